@@ -9,8 +9,8 @@ use waltz_client::{Client, OperatorRequest};
 use super::records::end_of;
 use super::target::Asker;
 use super::{Restore, Restored};
-use crate::Archive;
 use crate::census::Census;
+use crate::{Archive, Manifest};
 
 /// The pause before the restore point is compared with the original again.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -45,7 +45,11 @@ impl Restore<'_> {
                 ensure!(clock.now() < end, error);
                 clock.sleep(POLL_INTERVAL).await;
             }
-            self.take_over(archive).await
+            let state = self.claim(archive).await?;
+            // Consumers go on reading a sealed cluster, so their marks are newer than any restore point.
+            let last = original.until(async || census(&original).await).await?;
+            self.target.set_consumers(&state, &last).await?;
+            self.open(archive, Some(&state)).await
         };
         handed_over.await.context(
             "the takeover is not complete, and the original may be sealed: run the command \
@@ -60,14 +64,15 @@ pub(super) async fn is_written_by(archive: &Archive, cluster: &Client) -> anyhow
     Ok(cluster.terms().await?.new_logs().values().any(|claimed| Some(*claimed) == id))
 }
 
+async fn census(original: &Asker) -> anyhow::Result<Manifest> {
+    Ok(Census::take(&original.client).await?.context("the original is a copy itself")?.catalog)
+}
+
 /// Fails unless every server is sealed, and the newest restore point ends where its partitions do.
 async fn check_archived(original: &Asker, archive: &Archive) -> anyhow::Result<()> {
     let newest = archive.newest_catalog().await?.context("the archive has no restore point")?;
-    let now = Census::take(&original.client).await?.context("the original is a copy itself")?;
-    ensure!(
-        newest.is_like(&now.catalog),
-        "the newest restore point lacks the last changes of the logs"
-    );
+    let now = census(original).await?;
+    ensure!(newest.is_like(&now), "the newest restore point lacks the last changes of the logs");
     for (partition, archived) in newest.partitions() {
         // A server answers this only once it knows of the seal.
         let end = end_of(original, partition).await?;

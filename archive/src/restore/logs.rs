@@ -8,7 +8,7 @@ use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
 use super::target::{AHEAD, Asker};
-use crate::{Archive, ArchiveError, State, StateLog};
+use crate::{Archive, ArchiveError, Manifests, State, StateLog};
 
 const UNCHANGED: LogChange = LogChange { name: None, partitions: None, settings: None };
 
@@ -49,15 +49,30 @@ pub(super) async fn delete(asker: &Asker, id: LogId) -> anyhow::Result<()> {
     asker.until(delete).await
 }
 
-/// Whether a manifest up to this time has the log.
+/// Whether a manifest up to this time has the log, or all manifests that had it have expired.
 async fn existed_before(
     archive: &Archive,
     log: LogId,
     time: Option<WallTime>,
 ) -> Result<bool, ArchiveError> {
-    let times = archive.catalogs().await?.times.into_iter().rev();
-    for earlier in times.filter(|earlier| time.is_none_or(|time| *earlier <= time)) {
-        match archive.catalog(earlier).await {
+    let Manifests { times, horizon, .. } = archive.catalogs().await?;
+    let (earlier, later): (Vec<_>, _) =
+        times.into_iter().rev().partition(|other| time.is_none_or(|time| *other <= time));
+    if is_in_any(archive, log, earlier).await? {
+        return Ok(true);
+    }
+    Ok(horizon.is_some()
+        && !is_in_any(archive, log, later).await?
+        && archive.newest_catalog().await?.is_some_and(|newest| newest.log(log).is_none()))
+}
+
+async fn is_in_any(
+    archive: &Archive,
+    log: LogId,
+    manifests: Vec<WallTime>,
+) -> Result<bool, ArchiveError> {
+    for time in manifests {
+        match archive.catalog(time).await {
             Ok(manifest) if manifest.log(log).is_some() => return Ok(true),
             Err(error) if !error.is_of_object() => return Err(error),
             _ => {}

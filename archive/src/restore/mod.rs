@@ -79,7 +79,7 @@ impl<'a> Restore<'a> {
     /// `client` must be connected with the log name [`ALL_LOGS_OF_COPY`](waltz_core::cluster::ALL_LOGS_OF_COPY), so
     /// that nodes refuse its requests after a takeover.
     pub fn new(client: Client, options: RestoreOptions<'a>) -> Self {
-        let target = Target::new(client, options.timeout);
+        let target = Target::new(client, options);
         Self { options, target, reached: None, stall_reported: None }
     }
 
@@ -104,13 +104,18 @@ impl<'a> Restore<'a> {
     /// # Errors
     /// As [`Self::to`], and when another cluster has taken over.
     pub async fn take_over(mut self, archive: &Archive) -> anyhow::Result<Restored> {
+        let state = self.claim(archive).await?;
+        self.open(archive, Some(&state)).await
+    }
+
+    /// Stops the original's archiving, and copies its last restore point.
+    async fn claim(&mut self, archive: &Archive) -> anyhow::Result<State> {
         let cluster = self.target.identity().await?;
         archive.check_takeover(&cluster).await?;
         self.copy_newest(archive, true).await?;
         // Only now: a takeover that can't succeed must leave the original alone.
         archive.claim_takeover(&cluster, &shown_moment(self.target.clock().wall_time())).await?;
-        let state = self.copy_newest(archive, false).await?;
-        self.open(archive, Some(&state)).await
+        self.copy_newest(archive, false).await
     }
 
     /// Opens the cluster for appends with whatever a follower has copied.
@@ -232,13 +237,6 @@ impl<'a> Restore<'a> {
             );
         }
         warn_of_limits(&state);
-        for omitted in state.older().into_iter().filter(|_| self.target.ends().is_empty()) {
-            tracing::warn!(
-                "log {} begins without its first {} transactions, which the archive does not have",
-                omitted.log,
-                omitted.transactions
-            );
-        }
         Ok(state)
     }
 }

@@ -8,7 +8,8 @@ use bytes::{Bytes, BytesMut};
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt, StreamExt, TryFutureExt};
 use waltz_client::{
-    CopyStep, Mark, OperateError, OperatorRefusal, PartitionId, ReqId, TransactionId,
+    CopyStep, FeedError, HistoryOptions, Mark, OperateError, OperatorRefusal, PartitionId, Query,
+    ReqId, TransactionId,
 };
 use waltz_core::record::{known_to, said_extent};
 use waltz_core::wire::Version;
@@ -63,17 +64,41 @@ impl<'a> Tally<'a> {
     }
 }
 
-/// Brings a partition to the end that it had. With `is_new` the cluster is told first which log it is a copy of.
-/// Returns false if the partition is left as it is, because its log is excluded from archiving by now.
+/// How one partition is copied.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct CopyOptions<'a> {
+    /// The name of its log.
+    pub(super) name: &'a str,
+    /// Whether the cluster has to be told first which log the partition is a copy of.
+    pub(super) is_new: bool,
+    /// Whether its log is excluded from archiving.
+    pub(super) is_exempt: bool,
+    pub(super) accept_gap: bool,
+}
+
+/// Brings a partition to the end that it had. Returns false if the partition is left as it is, because its log is
+/// excluded from archiving by now.
 pub(super) async fn copy(
     asker: &Asker,
     wanted: &mut StatePartition,
-    is_new: bool,
-    is_exempt: bool,
+    CopyOptions { name, is_new, is_exempt, accept_gap }: CopyOptions<'_>,
     tally: &Tally<'_>,
 ) -> anyhow::Result<bool> {
-    let partition = wanted.id;
+    let (partition, number) = (wanted.id, wanted.id.within_log().0);
     let mut at = end_of(asker, partition).await?;
+    // Expired transactions are no gap for an empty cluster, but they are for a copy that ends before them.
+    if wanted.lacks.is_none() && Mark::NONE < at && at < wanted.start {
+        let gap = format!(
+            "it ends with transaction {at} here, and the archive begins after {}",
+            wanted.start
+        );
+        ensure!(
+            accept_gap,
+            "{gap}: restore into new, empty nodes, or pass --accept-gap to give up the later transactions"
+        );
+        tracing::warn!("partition {number} of log {name} gets no later transactions: {gap}");
+        wanted.lacks = Some(at.next());
+    }
     if !wanted.continue_after(at, is_exempt) {
         return Ok(false);
     }
@@ -83,6 +108,10 @@ pub(super) async fn copy(
         asker.step(CopyStep::Partition { partition, original, start }).await?;
     }
     if start > at {
+        tracing::warn!(
+            "partition {number} of log {name} begins without its first {} transactions, which the archive does not have",
+            start.count()
+        );
         let has_begun = async || {
             let at = end_of(asker, partition).await?;
             ensure!(at > Mark::NONE, "its server has not heard that it begins after {start}");
@@ -91,10 +120,32 @@ pub(super) async fn copy(
         at = asker.until(has_begun).await?;
     }
     let mut held = Held::default();
+    if let Some(last) = at.id().filter(|_| start == Mark::NONE && at <= wanted.end)
+        && with(wanted, last, &mut held).await?.is_none()
+    {
+        held.expired = expired_record(asker, wanted, last).await?;
+    }
     while !send_from(asker, wanted, at, &mut held, tally).await? {
         at = end_of(asker, partition).await?;
     }
     Ok(true)
+}
+
+/// Reads the last record of the copy from the cluster, because the archive no longer has it for a comparison. Without a
+/// fork before it, the original has had no other record with this id.
+async fn expired_record(
+    asker: &Asker,
+    wanted: &StatePartition,
+    id: TransactionId,
+) -> anyhow::Result<Option<(TransactionId, ReqId)>> {
+    if wanted.chain.lineage().names().filter_map(|(_, shared)| shared).any(|it| !it.includes(id)) {
+        return Ok(None);
+    }
+    let only = HistoryOptions::new().after(Mark::before(id)).upto(id.mark()).without_archive();
+    match asker.client.history_with(wanted.id, &Query::new(), only).await {
+        Err(FeedError::Trimmed { .. }) => Ok(None),
+        read => Ok(read?.transactions.first().map(|record| (id, record.req_id()))),
+    }
 }
 
 /// Sends all records after a mark. Later batches are read and sent while the cluster commits earlier ones. Returns
@@ -137,6 +188,8 @@ async fn send_from(
 struct Held {
     object: Option<Packed>,
     part: Option<(VerifiedObject, Mark)>,
+    /// The copy's last record and its request, if the archive lacks that record.
+    expired: Option<(TransactionId, ReqId)>,
 }
 
 /// The records of one request.
@@ -159,9 +212,12 @@ impl Batch {
             after <= end,
             "it has transactions up to {after} here, and had {end} then: {AHEAD}"
         );
-        let previous = match after.id() {
-            Some(id) => with(wanted, id, held).await?.and_then(|(object, _)| object.attempt(id)),
-            None => None,
+        let previous = match (after.id(), held.expired) {
+            (Some(id), Some((expired, request))) if id == expired => Some(request),
+            (Some(id), _) => {
+                with(wanted, id, held).await?.and_then(|(object, _)| object.attempt(id))
+            }
+            (None, _) => None,
         };
         if after == end {
             return Ok(Self { previous, records: Bytes::new(), last: after });

@@ -14,10 +14,10 @@ use waltz_core::planted::{Planted, PlantedBug};
 use waltz_runtime::Clock;
 
 use super::logs;
-use super::records::{self, Tally};
+use super::records::{self, CopyOptions, Tally};
 use crate::census::Census;
 use crate::polling::{PAUSE, retry_for};
-use crate::{Archive, Progress, State};
+use crate::{Archive, BACKUP_CONSUMER, Manifest, Progress, RestoreOptions, State};
 
 /// So many partitions are copied at a time, each with one object in memory.
 const AT_ONCE: usize = 8;
@@ -41,6 +41,7 @@ pub(super) struct Target {
     /// The logs that this run has kept from being trimmed.
     held: BTreeSet<LogId>,
     copied: u64,
+    accept_gap: bool,
     pub(super) is_following: bool,
 }
 
@@ -80,6 +81,30 @@ impl Asker {
         self.ask(OperatorRequest::Copy { step }).await
     }
 
+    async fn set_consumer(
+        &self,
+        partition: PartitionId,
+        name: &str,
+        mark: Mark,
+    ) -> Result<(), OperateError> {
+        let set = |back_from| {
+            let consumer = name.to_owned();
+            self.ask(OperatorRequest::SetConsumer {
+                partition,
+                consumer,
+                mark,
+                log: None,
+                back_from,
+            })
+        };
+        match set(None).await {
+            Err(OperateError::Refused(OperatorRefusal::ConsumerAt { applied, .. })) => {
+                set(Some(applied)).await
+            }
+            answer => answer,
+        }
+    }
+
     /// Looks until something is found. The last failure ends that once the time is over.
     pub(super) async fn until<T>(
         &self,
@@ -90,7 +115,8 @@ impl Asker {
 }
 
 impl Target {
-    pub(super) fn new(client: Client, timeout: Duration) -> Self {
+    pub(super) fn new(client: Client, options: RestoreOptions<'_>) -> Self {
+        let RestoreOptions { accept_gap, timeout, .. } = options;
         let (ends, originals, consumers, held) = Default::default();
         Self {
             asker: Asker { client, timeout, planted: Planted::NONE },
@@ -99,6 +125,7 @@ impl Target {
             consumers,
             held,
             copied: 0,
+            accept_gap,
             is_following: false,
         }
     }
@@ -237,11 +264,10 @@ impl Target {
                 }
                 let (asker, tally, name) = (&self.asker, &tally, &log.name);
                 let is_exempt = log.is_exempt && !planted.has(PlantedBug::ExclusionStopsFollower);
+                let options = CopyOptions { name, is_new, is_exempt, accept_gap: self.accept_gap };
                 copies.push(async move {
-                    let (copied, number) = (
-                        records::copy(asker, one, is_new, is_exempt, tally).await,
-                        one.id.within_log().0,
-                    );
+                    let (copied, number) =
+                        (records::copy(asker, one, options, tally).await, one.id.within_log().0);
                     let is_continued = copied.with_context(|| {
                         format!("partition {number} of log {name} is not copied")
                     })?;
@@ -266,6 +292,20 @@ impl Target {
         stream::iter(requests).buffer_unordered(REQUESTS_AT_ONCE).try_collect::<()>().await?;
         self.consumers.extend(marks);
         Ok(())
+    }
+
+    /// Moves consumers to the marks that they have in a manifest of the original, also backwards.
+    pub(super) async fn set_consumers(&self, state: &State, last: &Manifest) -> anyhow::Result<()> {
+        let archived =
+            state.logs.iter().filter(|log| !log.is_exempt).flat_map(|log| &log.partitions);
+        let mut requests = Vec::new();
+        for one in archived {
+            let marks = last.partition(one.id).into_iter().flat_map(|last| &last.consumers);
+            for (name, mark) in marks.filter(|(name, _)| *name != BACKUP_CONSUMER) {
+                requests.push(self.asker.set_consumer(one.id, name, one.end.min(*mark)));
+            }
+        }
+        Ok(stream::iter(requests).buffer_unordered(REQUESTS_AT_ONCE).try_collect::<()>().await?)
     }
 
     /// Suspends retention in the logs of a state, unless the cluster has an archive of its own: their age limits would

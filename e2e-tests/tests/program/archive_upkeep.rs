@@ -5,7 +5,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use super::archive_follow::{append, bounds, log, wait_until};
-use super::restore::{Site, assert_refuses_appends, done, identity, now};
+use super::restore::{Follower, Site, assert_refuses_appends, done, identity, now};
 use super::support::{Node, WALTZ, assert_fails, json_lines, stdout, waltz};
 
 #[test]
@@ -65,9 +65,17 @@ fn an_archive_moves_while_its_cluster_runs_and_the_old_place_is_refused() {
     append(&node, 0, 200);
     site.until_whole("node", 200);
     assert_fails(&waltz(["archive", "move", &old, "--to", &old]), 1, "is not empty");
+    let inside = format!("{old}/inside");
+    fs::create_dir(&inside).unwrap();
+    assert_fails(&waltz(["archive", "move", &old, "--to", &inside]), 1, "is inside");
     for _ in 0..2 {
         done(waltz(["archive", "move", &old, "--to", &new]));
     }
+    assert_fails(&waltz(["archive", "expire", &old, "--before=1s", "--yes"]), 1, "has moved to");
+    assert_fails(&waltz(["archive", "prune", &old, "--yes"]), 1, "has moved to");
+    let verify = |node: &Node| node.run(["admin", "cluster", "verify", "--archive", &new]);
+    let early = verify(&node);
+    assert!(!early.status.success() && stdout(&early).contains("restart the nodes"), "{early:?}");
     append(&node, 0, 100);
     wait_until(
         || fs::read_to_string(site.path("node.log")).unwrap().contains("has moved to"),
@@ -98,6 +106,7 @@ fn an_archive_moves_while_its_cluster_runs_and_the_old_place_is_refused() {
     );
     site.until_whole("new", 300);
     done(waltz(["archive", "verify", &new]));
+    done(verify(&node));
     done(other.run(["restore", &new]));
     assert_eq!(log(&other, 0), log(&node, 0));
 }
@@ -135,4 +144,105 @@ fn a_takeover_asks_at_a_terminal_and_seals_only_the_cluster_that_writes_the_arch
     assert_refuses_appends(&old, "default", "the cluster is sealed");
     done(old.run(["admin", "cluster", "seal", "--undo", "--yes"]));
     append(&old, 0, 1);
+}
+
+#[test]
+fn a_planned_takeover_carries_over_the_last_marks_of_consumers_and_kafka_groups() {
+    let site = Site::new();
+    // Restore points are a second apart, so the last one lacks the last marks.
+    let archive = site.archive("old");
+    let flags = ["--partitions=1", "--archive", &archive, "--archive-keep=all", "--archive-lag=8s"];
+    let (old, new) = (Node::start(&site.path("old"), &flags), site.plain("new"));
+    let set = |name: &str, applied: &str| {
+        done(old.run([
+            "consumer",
+            "set",
+            "--partition=0",
+            "--name",
+            name,
+            "--applied",
+            applied,
+            "--back",
+        ]));
+    };
+    append(&old, 0, 30);
+    for name in ["audit", "search", "__waltz.kafka.g"] {
+        set(name, "9");
+    }
+    site.until_whole("old", 30);
+    set("audit", "29");
+    set("search", "4");
+    set("__waltz.kafka.g", "29");
+    done(new.run(["restore", &archive, "--take-over", "--stop-original", &old.address]));
+    let consumers = json_lines(&new.run(["consumer", "list", "--json"]));
+    let marks: Vec<_> = consumers
+        .iter()
+        .map(|one| format!("{} {}", one["name"].as_str().unwrap(), one["applied"]))
+        .collect();
+    assert_eq!(marks, ["__waltz.kafka.g 29", "audit 29", "search 4"]);
+}
+
+#[test]
+fn a_follower_behind_an_expiry_takes_over_with_what_it_can_continue() {
+    let site = Site::new();
+    let (old, archive) =
+        (site.archiving_with("old", &["--archive-batch-for=0s"]), site.archive("old"));
+    done(old.run(["admin", "log", "create", "drafts", "--partitions=1"]));
+    let [far_behind, just_behind] = [("far", 10), ("near", 20)].map(|(name, end)| {
+        append(&old, 0, 10);
+        site.until_whole("old", end);
+        let new = site.plain(name);
+        let _follower = Follower::start(&new, &archive);
+        wait_until(|| log(&new, 0).len() as u64 == end, "it has followed");
+        new
+    });
+    done(old.run(["admin", "log", "delete", "drafts", "--yes"]));
+    append(&old, 0, 10);
+    site.until_whole("old", 30);
+    done(old.run(["admin", "partition", "trim", "--partition=0", "--to=19", "--yes"]));
+    wait_until(|| bounds(&old, 0).0 >= 20, "it is trimmed");
+    let before = now().replace("--at", "--before");
+    append(&old, 0, 1);
+    site.until_whole("old", 31);
+    let all = log(&old, 0);
+    drop(old);
+    done(waltz(["archive", "expire", &archive, &before, "--log=*", "--yes"]));
+    assert_eq!(json_lines(&waltz(["archive", "list", &archive, "--json"]))[0]["first"], 20);
+
+    assert_fails(&far_behind.run(["restore", &archive, "--take-over"]), 1, "pass --accept-gap");
+    let taken_over = far_behind.run(["restore", &archive, "--take-over", "--accept-gap"]);
+    assert_fails(&taken_over, 0, "gets no later transactions");
+    assert_eq!(log(&far_behind, 0), all[..10]);
+    append(&far_behind, 0, 1);
+
+    fs::remove_file(format!("{archive}/archive-successor")).unwrap();
+    done(just_behind.run(["restore", &archive, "--take-over"]));
+    assert_eq!(log(&just_behind, 0), all);
+}
+
+#[test]
+fn a_deletion_waits_for_the_archive_before_an_upgrade_and_for_that_of_a_command() {
+    let site = Site::new();
+    let (of_nodes, of_command) = (site.archive("old"), site.archive("command"));
+    let (old, plain) =
+        (site.archiving_with("old", &["--protocol-version=13"]), site.plain("plain"));
+    site.until_whole("old", 0);
+    for node in [&old, &plain] {
+        done(node.run(["admin", "log", "create", "orders", "--partitions=1"]));
+    }
+    let follow = ["archive", "follow", &of_command, "--log=orders", "--once"];
+    done(plain.run(follow));
+    let unmounted = site.path("unmounted");
+    fs::rename(&of_nodes, &unmounted).unwrap();
+    let delete =
+        |timeout| ["admin", "log", "delete", "orders", "--yes", "--archive-timeout", timeout];
+    for node in [&old, &plain] {
+        done(node.run(["append", "--log=orders", "--partition=0", "--data=paid"]));
+        assert_fails(&node.run(delete("200ms")), 1, "the archive lacks 1 transactions");
+    }
+    fs::rename(&unmounted, &of_nodes).unwrap();
+    done(plain.run(follow));
+    for node in [&old, &plain] {
+        done(node.run(delete("2m")));
+    }
 }
