@@ -5,8 +5,9 @@
 //! ```
 //!
 //! A table's origin is the creation id of its folder, in which an id always means the same record. The index is derived
-//! from the archive objects, so it may be deleted at any time. Restores, verification and moves ignore it.
+//! from the archive objects, so it may be deleted at any time. Restores and moves ignore it.
 
+mod check;
 pub(crate) mod indexer;
 pub(crate) mod search;
 #[cfg(test)]

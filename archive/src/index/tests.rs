@@ -127,9 +127,11 @@ async fn searches_agree_with_a_scan_in_both_directions() {
 async fn a_damaged_table_is_discarded_and_built_again() {
     let (_directory, archive, reader) = indexed().await;
     let files = archive.list_index(LOG).await.unwrap();
+    assert!(archive.damaged_tables(LOG).await.unwrap().is_empty());
     for file in files.iter().filter(|file| file.table.after == Mark::NONE && file.number > 0) {
         archive.put_index(*file, vec![0; 1 << 16].into()).await.unwrap();
     }
+    assert_eq!(archive.damaged_tables(LOG).await.unwrap().len(), 1);
     assert!(matches!(find(&reader, of_key(17, RECORDS)).await, Err(ArchiveFailure::Failed { .. })));
     assert_eq!(reader.statistics().unindexed_searches(), 1);
     index_log(&archive, LOG, OBJECT_BYTES).await.unwrap();

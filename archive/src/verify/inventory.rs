@@ -133,6 +133,11 @@ impl Inventory {
         Ok(self.logs.is_empty().then_some(Finding::NoArchive))
     }
 
+    /// The folders that have objects.
+    pub fn folders(&self) -> impl Iterator<Item = LogName> {
+        self.logs.keys().copied()
+    }
+
     /// How many objects there are.
     pub fn pieces(&self) -> u64 {
         self.logs.values().map(|objects| objects.len() as u64).sum()

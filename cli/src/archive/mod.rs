@@ -122,6 +122,14 @@ async fn verify(args: &VerifyArgs) -> anyhow::Result<Exit> {
             tracing::warn!("{finding}");
         }
     }
+    for folder in inventory.folders() {
+        for error in archive.damaged_tables(folder).await? {
+            tracing::warn!(
+                "in index/{folder}, {error}. No transaction is lost: the next search that needs the \
+                 table removes it, and nodes that write the archive build it again"
+            );
+        }
+    }
     print(&inventory, args.archive.json)?;
     Ok(exit)
 }
