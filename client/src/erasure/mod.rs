@@ -19,6 +19,7 @@ use cipher::{Key, Token};
 pub use table::KeyTable;
 use thiserror::Error;
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_protocol::log::lineage::Lineage;
 use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 
@@ -33,7 +34,7 @@ pub const ERASED_EVENT: &str = "waltz-erased";
 /// The partition whose erasures are replayed.
 const FIRST: PartitionId = PartitionId(0);
 /// The consumer that keeps them from being trimmed.
-const CONSUMER: &str = "erasures";
+pub(crate) const CONSUMER: &str = "erasures";
 const TOMBSTONE: &str = "erased";
 const REPLAYED: &str = "replayed";
 const BLINDING: &str = "blinding";
@@ -196,19 +197,21 @@ impl<S: KeyStore> Vault<S> {
                 Mark::before(TransactionId(next.parse().ok()?)),
             ))
         });
-        let newer = match stored {
-            Some((log, mark)) => match client
-                .history_with(FIRST, &query, HistoryOptions::new().log(log).after(mark))
-                .await
-            {
-                // The log was restored to an earlier time, so the position means nothing.
-                Err(FeedError::OtherLog { .. } | FeedError::AheadOfLog { .. }) => None,
-                found => Some(found?),
-            },
-            None => None,
+        let erasures_after = |log, mark| {
+            client.history_with(FIRST, &query, HistoryOptions::new().log(log).after(mark))
         };
-        let (is_new, found) = match newer {
-            Some(found) => (false, found),
+        let (is_new, found) = match stored {
+            Some((log, mark)) => match erasures_after(log, mark).await {
+                // After a restore or a recovery, the position counts only as far as the two logs are the same.
+                Err(FeedError::OtherLog { .. } | FeedError::AheadOfLog { .. }) => {
+                    self.register().await?;
+                    let lineage = self.lineage().await?;
+                    let shared = lineage.forked_after(log).unwrap_or(Mark::NONE).min(mark);
+                    (true, erasures_after(lineage.log(), shared).await?)
+                }
+                found => (false, found?),
+            },
+            // Keys are created only after a replay, so this store has none that a trimmed erasure should have destroyed.
             None => {
                 self.register().await?;
                 (true, client.retained_history(FIRST, &query, HistoryOptions::new()).await?)
@@ -227,6 +230,16 @@ impl<S: KeyStore> Vault<S> {
             return Ok(found.mark);
         }
         Ok(found.after)
+    }
+
+    async fn lineage(&self) -> Result<Lineage, FeedError> {
+        match self.client.lineages(Some(FIRST)).await.map(|mut known| known.partitions.pop()) {
+            Ok(Some((_, lineage))) => Ok(lineage),
+            Ok(None) => Err(FeedError::UnknownPartition(FIRST)),
+            Err(ClientError::TimedOut(reason)) => Err(FeedError::TimedOut(reason)),
+            Err(ClientError::Closed) => Err(FeedError::Closed),
+            Err(error) => Err(FeedError::Failed(error.to_string())),
+        }
     }
 
     /// Registers the consumer. The log's first key store gets its blinding key before that. So a store that lacks this
