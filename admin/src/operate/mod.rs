@@ -4,6 +4,7 @@
 //! survey and skip finished work, so running an interrupted operation again resumes it. Safety does not depend on this
 //! code: a plan may be stale, and the cluster validates every request.
 
+pub mod holds;
 pub mod operation;
 pub mod operator;
 pub mod plan;

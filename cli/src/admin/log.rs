@@ -11,6 +11,7 @@ use waltz_admin::command::connect::ServerArgs;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Table;
 use waltz_admin::logs::{LogLine, default_log, list};
+use waltz_admin::operate::holds::restore_holds;
 use waltz_admin::operate::operator::Operator;
 use waltz_admin::operate::roster::Roster;
 use waltz_admin::values::parse_bytes;
@@ -133,7 +134,8 @@ pub struct AlterArgs {
 #[command(
     after_help = "A restore or recovery may lose a log's settings and consumers, so nothing \
 is trimmed by age, size or consumers until you confirm them. Check and correct them before you run \
-this command."
+this command. It first registers the lost holds of entities, workers and erasures again, which it \
+finds in the log."
 )]
 pub struct ConfirmLogArgs {
     #[command(flatten)]
@@ -168,7 +170,7 @@ pub struct DeleteArgs {
     /// The log's name
     name: String,
 
-    /// How long to wait until the nodes have archived the log's transactions
+    /// How long to wait until the log's archives have its transactions
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
     archive_timeout: Duration,
 
@@ -281,25 +283,29 @@ async fn alter(args: AlterArgs) -> anyhow::Result<Exit> {
     operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
 }
 
-async fn confirm(args: ConfirmLogArgs) -> anyhow::Result<Exit> {
-    change_holds(&args.change, &args.name, |log| HoldsChange::Confirm { log }).await
+async fn confirm(ConfirmLogArgs { mut change, name }: ConfirmLogArgs) -> anyhow::Result<Exit> {
+    let operator = change.operator().await?;
+    let log = number_of(&operator, &name).await?;
+    change.server.log = Some(name);
+    let mut of_log = change.operator().await?;
+    if !restore_holds(&mut of_log).await? {
+        return of_log.leave(Exit::Failure).await;
+    }
+    of_log.leave(Exit::Success).await?;
+    change_holds(operator, HoldsChange::Confirm { log }).await
 }
 
 async fn archive(args: ArchiveLogArgs) -> anyhow::Result<Exit> {
-    let is_exempt = !args.on;
-    change_holds(&args.change, &args.name, |log| HoldsChange::Exempt { log, is_exempt }).await
+    let operator = args.change.operator().await?;
+    let log = number_of(&operator, &args.name).await?;
+    change_holds(operator, HoldsChange::Exempt { log, is_exempt: !args.on }).await
 }
 
-async fn change_holds(
-    args: &ChangeArgs,
-    name: &str,
-    change: impl FnOnce(LogId) -> HoldsChange,
-) -> anyhow::Result<Exit> {
-    let mut operator = args.operator().await?;
-    let change = change(match name {
-        DEFAULT_LOG => LogId::DEFAULT,
-        name => find(&operator, name).await?.0,
-    });
+async fn number_of(operator: &Operator, name: &str) -> anyhow::Result<LogId> {
+    Ok(if name == DEFAULT_LOG { LogId::DEFAULT } else { find(operator, name).await?.0 })
+}
+
+async fn change_holds(mut operator: Operator, change: HoldsChange) -> anyhow::Result<Exit> {
     let granted = operator.ask(OperatorRequest::ChangeTerms { change }).await?;
     operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
 }

@@ -37,7 +37,7 @@ use crate::transaction::Transaction;
 const CLAIM: &str = "waltz-claim";
 const REPAIR: &str = "waltz-repair";
 const SNAPSHOT: &str = "waltz-snapshot";
-const LAYOUT: &str = "waltz-layout";
+pub(crate) const LAYOUT: &str = "waltz-layout";
 
 /// The header of the changes in a repair.
 const REPLACEMENT: u32 = 1;
@@ -254,8 +254,8 @@ impl Snapshots {
 
 /// How the entities of a kind are spread over partitions.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Layout<'a> {
-    pub(super) partitions: u32,
+pub(crate) struct Layout<'a> {
+    pub(crate) partitions: u32,
     /// One key and its home, by which a program with another `home` function is noticed.
     pub(super) example: Option<(&'a str, &'a str)>,
 }
@@ -274,7 +274,7 @@ impl<'a> Layout<'a> {
             .fold(request, |request, (key, home)| request.label("key", key).label("home", home))
     }
 
-    pub(super) fn read(transaction: &'a Transaction) -> Option<Self> {
+    pub(crate) fn read(transaction: &'a Transaction) -> Option<Self> {
         let partitions = transaction.label("partitions")?.parse().ok()?;
         Some(Self { partitions, example: transaction.label("key").zip(transaction.label("home")) })
     }

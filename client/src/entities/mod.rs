@@ -22,7 +22,7 @@ mod cache;
 mod cursor;
 mod engine;
 mod error;
-mod format;
+pub(crate) mod format;
 mod known;
 mod model;
 mod registration;

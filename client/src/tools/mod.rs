@@ -1,6 +1,8 @@
 //! Helpers that commands, nodes and the archive share. They take their time from the client's runtime, so they also
 //! run in the simulator.
 
+#[cfg(all(feature = "erasure", feature = "workers"))]
+pub mod holds;
 pub mod silence;
 pub mod survey;
 

@@ -36,11 +36,11 @@ const NEWEST_FORMAT: u8 = 2;
 /// 1,000 years, in microseconds.
 const LONGEST_DELAY: u64 = 1000 * 366 * 86_400 * 1_000_000;
 
-pub(super) const TIMER: &str = "waltz-timer";
+pub(crate) const TIMER: &str = "waltz-timer";
 pub(super) const CANCELLATION: &str = "waltz-timer-cancelled";
-pub(super) const MESSAGE: &str = "waltz-message";
+pub(crate) const MESSAGE: &str = "waltz-message";
 pub(super) const DELIVERY: &str = "waltz-delivery";
-pub(super) const PROGRESS: &str = "waltz-jobs";
+pub(crate) const PROGRESS: &str = "waltz-jobs";
 pub(super) const CHECKPOINT: &str = "waltz-checkpoint";
 
 /// Whether an event name belongs to Waltz's own records. An erasure may be a job, to pass it on to other systems.
@@ -51,7 +51,7 @@ pub(super) fn is_reserved(event: &str) -> bool {
 /// The prefix of the consumer that stands before a worker's oldest unfinished job.
 pub(super) const BACKLOG_CONSUMER: &str = "worker.";
 /// The prefix of the consumer that retains a worker's checkpoint, and all that it refers to.
-pub(super) const STATE_CONSUMER: &str = "worker-state.";
+pub(crate) const STATE_CONSUMER: &str = "worker-state.";
 
 /// One period of a process's membership in one partition. It is random, and never used again after an eviction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

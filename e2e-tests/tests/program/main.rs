@@ -66,6 +66,7 @@ mod rereading;
 mod restore;
 mod restore_limits;
 mod restore_log;
+mod restored_applications;
 mod restored_bank;
 mod secrets;
 mod secured_coordinator;

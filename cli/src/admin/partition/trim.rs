@@ -4,6 +4,7 @@ use anyhow::{Context, ensure};
 use clap::Args;
 use indicatif::ProgressBar;
 use waltz_admin::command::exit::Exit;
+use waltz_admin::operate::holds::restore_holds;
 use waltz_admin::operate::operator::Operator;
 use waltz_admin::values::ranges::PartitionRanges;
 use waltz_archive::claim::check;
@@ -69,6 +70,9 @@ pub(super) async fn run(args: &TrimArgs) -> anyhow::Result<Exit> {
         args.to,
         partitions.len()
     ))?;
+    if !restore_holds(&mut operator).await? {
+        return operator.leave(Exit::Failure).await;
+    }
     let client = operator.client.clone();
     let logs = match &archive {
         Some(archive) => {
