@@ -12,6 +12,8 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.logging.Level;
 import java.util.logging.Logger;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
 
@@ -25,8 +27,15 @@ class LeakTest extends OnCluster {
 
     private static final Logger LOG = Logger.getLogger("waltz");
 
-    static {
+    @BeforeAll
+    static void silenceWarnings() {
         LOG.setLevel(Level.SEVERE);
+    }
+
+    /** Later tests in the same JVM wait for warnings. */
+    @AfterAll
+    static void restoreWarnings() {
+        LOG.setLevel(null);
     }
 
     /** Partition 1 is never mounted, so its decisions wait. */
