@@ -29,8 +29,8 @@ pub async fn restore_holds(operator: &mut Operator) -> anyhow::Result<bool> {
         return Ok(true);
     }
     let survey = Survey::take(&client).await?;
-    if survey.versions.values().any(|version| *version < Version::HOLDS) {
-        // Older versions have no such holds.
+    if survey.versions.values().max().is_some_and(|version| *version < Version::HOLDS) {
+        // Such holds can exist only once a node speaks this version.
         return Ok(true);
     }
     let mut search = pin!(required_holds(&client, survey.view.partitions.len() as u32));
