@@ -301,6 +301,8 @@ impl Target {
         let mut requests = Vec::new();
         for one in archived {
             let marks = last.partition(one.id).into_iter().flat_map(|last| &last.consumers);
+            // A census gives `Mark::NONE` to the consumers of a server that has not answered.
+            let marks = marks.filter(|(_, mark)| **mark != Mark::NONE);
             for (name, mark) in marks.filter(|(name, _)| *name != BACKUP_CONSUMER) {
                 requests.push(self.asker.set_consumer(one.id, name, one.end.min(*mark)));
             }
