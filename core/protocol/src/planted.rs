@@ -253,6 +253,18 @@ pub enum PlantedBug {
     PruneSharedFolder,
     /// A move copies an archive while the nodes go on writing to the old place.
     MoveWithoutFence,
+    /// Retention resumes after a metadata loss without the holds of entities, workers and erasures.
+    ConfirmWithoutHolds,
+    /// A key store from before a restore is used although erasures that it lacks were trimmed.
+    ReplayOnlyRetained,
+    /// A conditional write that the store refused because of a concurrent request counts as written.
+    ConflictIsWritten,
+    /// A log is deleted without waiting for an archive that the nodes have not claimed yet.
+    DeleteBeforeClaim,
+    /// A node with an archive's old address reports the records that it lacks there as trimmed.
+    MovedArchiveIsGap,
+    /// A recovery by force gives up transactions that the archive has.
+    RecoverWithoutArchive,
     /// A controller's deadline stays due while its writes are in flight, so its node never sleeps.
     SpinWhilePlanning,
     /// A client does not repeat a request whose connection it has closed because the partition has moved.
@@ -315,7 +327,7 @@ pub enum PlantedBug {
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 146] = [
+    pub const ALL: [Self; 152] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -433,6 +445,12 @@ impl PlantedBug {
         Self::DropBatchEarly,
         Self::PruneSharedFolder,
         Self::MoveWithoutFence,
+        Self::ConfirmWithoutHolds,
+        Self::ReplayOnlyRetained,
+        Self::ConflictIsWritten,
+        Self::DeleteBeforeClaim,
+        Self::MovedArchiveIsGap,
+        Self::RecoverWithoutArchive,
         Self::SpinWhilePlanning,
         Self::ForgetClosedRequest,
         Self::GiveUpOnTrim,
