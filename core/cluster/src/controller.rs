@@ -404,10 +404,12 @@ fn create_partitions(
     });
     let missing: BTreeMap<_, _> = partitions.filter(|(partition, _)| missing(partition)).collect();
     let mut storages = directory.placement();
-    let registered = processes.count(storages.iter().map(|one| one.node));
+    let counts: BTreeSet<_> = missing.values().copied().collect();
+    let at_first = |wanted| growth::at_first(wanted, growth::nodes_for(directory, processes, wanted));
+    let at_first: BTreeMap<_, _> = counts.into_iter().map(|one| (one, at_first(one))).collect();
     let request = |(&partition, &replicas): (&PartitionId, &u32)| PlacementRequest {
         partition,
-        replicas: growth::at_first(replicas, registered),
+        replicas: at_first[&replicas],
         current: ReplicaSet(Vec::new()),
     };
     let requests: Vec<_> = missing.iter().map(request).collect();

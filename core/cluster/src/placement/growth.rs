@@ -28,6 +28,21 @@ pub(crate) fn at_first(wanted: u32, nodes: usize) -> u32 {
     if nodes >= wanted { wanted } else { nodes.saturating_sub(1) | 1 }
 }
 
+/// How many nodes count for the replicas of a new partition that is to have `wanted`.
+///
+/// Nodes that are down count too, because they will return. But if no majority of the replicas would be up, and a
+/// recovery by force has already reduced the first partition to the nodes that are, the others are permanently lost.
+pub(crate) fn nodes_for(directory: &Directory, processes: &Processes, wanted: u32) -> usize {
+    let storages = directory.placement();
+    let takers = processes.count(storages.iter().filter(|one| one.takes).map(|one| one.node));
+    let first = directory.partition(PartitionId(0));
+    let is_reduced = first.is_some_and(|meta| meta.replicas.0.len() <= takers);
+    match is_reduced && 2 * takers <= wanted as usize {
+        true => takers,
+        false => processes.count(storages.iter().map(|one| one.node)),
+    }
+}
+
 /// How many replicas a new partition gets beside others with these sets: as many as was `recorded` when they were
 /// made, or more if all of them have got more since. A set that moves has one more for a while, which does not count.
 pub fn replicas_beside<'a>(recorded: u32, sets: impl Iterator<Item = &'a ReplicaSet>) -> u32 {

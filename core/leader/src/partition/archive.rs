@@ -74,7 +74,7 @@ impl PartitionServer {
     ) {
         let partition = self.partition;
         let State::Serving(serving) = &mut self.state else {
-            return;
+            return self.on_searched_record(cx, ticket, result, outputs);
         };
         if serving.sequencer.session() != ticket.session {
             return;
@@ -147,7 +147,7 @@ impl PartitionServer {
 /// Verifies the result of an archive read: valid records of this partition, with consecutive ids from `read.first`,
 /// within the requested range and size. The run gets the current `session`, because clients never see which session
 /// wrote a record.
-fn check(
+pub(super) fn check(
     partition: PartitionId,
     session: SessionId,
     read: &ArchiveRead,

@@ -9,7 +9,7 @@ use waltz_protocol::cluster::{LogSettings, Target};
 use waltz_protocol::id::{Fork, Mark, NodeId, ReplicaSet};
 use waltz_protocol::log::SetChange;
 use waltz_protocol::log::lineage::{Descent, Forks};
-use waltz_protocol::wire::PartitionStatus;
+use waltz_protocol::wire::{PartitionStatus, ReplicaStatus};
 
 use super::retention::RetentionConfig;
 use super::server::{PartitionOutput, PartitionOutputs, PartitionServer, State};
@@ -28,6 +28,8 @@ pub struct Instructions {
     pub is_copy: bool,
     /// Whether an operator has stopped all appends.
     pub is_sealed: bool,
+    /// The mark of the archive's retention hold, if this node archives the log.
+    pub archived: Option<Mark>,
     /// The target replica set, if one is set.
     pub target: Option<Target>,
     /// The marks of the consumers and retention holds that block trimming. Only an operator's trim can pass them.
@@ -138,6 +140,10 @@ impl PartitionServer {
     /// The partition's status, for operators. Consumers and wiped disks are not known here, so they are left unset.
     pub fn status(&self) -> PartitionStatus {
         let sequencer = self.sequencer();
+        let mut replicas = sequencer.map_or_else(Vec::new, Sequencer::replicas);
+        if self.instructions.is_sealed {
+            replicas.iter_mut().for_each(|replica| replica.note(ReplicaStatus::SEALED));
+        }
         PartitionStatus {
             partition: self.partition,
             session: sequencer.map(Sequencer::session),
@@ -147,7 +153,7 @@ impl PartitionServer {
             version: self.newest_set().version,
             members: self.newest_set().replicas.clone(),
             target: self.instructions.target.as_ref().map(|target| target.members.clone()),
-            replicas: sequencer.map_or_else(Vec::new, Sequencer::replicas),
+            replicas,
             consumers: Vec::new(),
         }
     }

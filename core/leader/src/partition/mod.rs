@@ -6,6 +6,7 @@
 
 mod admission;
 mod archive;
+mod archive_end;
 mod batching;
 mod boundaries;
 mod copying;

@@ -80,6 +80,15 @@ enum Phase {
     Over,
 }
 
+/// How far the archive has the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+enum ArchiveEnd {
+    Unknown,
+    /// The choice of the log waits for it. The survivors have the log up to this mark.
+    Awaited(Mark),
+    Known(Mark),
+}
+
 /// The leader's replication state machine for one session of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Sequencer {
@@ -92,6 +101,8 @@ pub struct Sequencer {
     survivors: Option<BTreeSet<NodeId>>,
     /// The fork point, if this session's first replica set forks the log. It is reported when the session opens.
     fork: Option<ForkPoint>,
+    /// What a recovery by force knows about the archive.
+    archive: ArchiveEnd,
     /// An empty log begins after this mark.
     begin: Mark,
     target: Option<ReplicaSet>,
@@ -130,6 +141,7 @@ impl Sequencer {
             hint,
             survivors: None,
             fork: None,
+            archive: ArchiveEnd::Known(Mark::NONE),
             begin: Mark::NONE,
             target: None,
             phase: Phase::Opening { votes: Votes::new() },

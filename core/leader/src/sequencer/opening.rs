@@ -17,7 +17,7 @@ use waltz_protocol::wire::Version;
 use super::choose::{
     Choice, Suspects, Vote, Votes, choose, choose_by_force, choose_within_room, known_up_to,
 };
-use super::{Phase, Progress, Sequencer, SequencerOutput, SequencerOutputs, Stage};
+use super::{ArchiveEnd, Phase, Progress, Sequencer, SequencerOutput, SequencerOutputs, Stage};
 
 impl Sequencer {
     /// Handles a replica's promise and its vote.
@@ -76,6 +76,25 @@ impl Sequencer {
     pub fn begin_after(&mut self, start: Mark) -> bool {
         self.begin = start;
         start == Mark::NONE || self.log().is_none_or(|log| log.last > Mark::NONE)
+    }
+
+    /// Makes a recovery by force wait for [`Self::on_archive_end`] before it gives up any transaction.
+    pub fn consult_archive(&mut self) {
+        self.archive = ArchiveEnd::Unknown;
+    }
+
+    /// The end of the survivors' log, while a recovery by force waits for [`Self::on_archive_end`].
+    pub fn awaits_archive_after(&self) -> Option<Mark> {
+        match self.archive {
+            ArchiveEnd::Awaited(survived) => Some(survived),
+            ArchiveEnd::Unknown | ArchiveEnd::Known(_) => None,
+        }
+    }
+
+    /// Handles the mark up to which the archive has the log, in the fork of the session's hint.
+    pub fn on_archive_end(&mut self, now: Time, end: Mark, outputs: &mut SequencerOutputs) {
+        self.archive = ArchiveEnd::Known(end);
+        self.decide(now, outputs);
     }
 
     /// Chooses the log to continue, if the votes so far are sufficient.
@@ -153,7 +172,24 @@ impl Sequencer {
         let usual = choose(votes, &self.suspects(), &self.hint.replicas, self.config.planted);
         let is_newest = log.set().version >= self.hint.version;
         let is_whole = is_newest && usual == Choice::Log { source, log: log.clone() };
-        let fork = self.fork_after(votes, &log).filter(|_| !is_whole);
+        let mut fork = self.fork_after(votes, &log).filter(|_| !is_whole);
+        let (from, mut origin) = (self.hint.version.fork(), format!("the log of {source}"));
+        // A survivor may know a newer fork than the metadata, whose transactions the archive has under another name.
+        if let Some((_, point)) = fork.as_mut().filter(|(_, point)| point.from <= from) {
+            match self.archive {
+                // The archive has only committed transactions. The log goes on after them, as if they were trimmed.
+                ArchiveEnd::Known(end) if end > log.last => {
+                    log.extend(self.session, log.last.next(), end);
+                    log.trim(end);
+                    (point.from, point.at, origin) = (from, end, "the archived log".to_owned());
+                }
+                ArchiveEnd::Known(_) => {}
+                ArchiveEnd::Unknown | ArchiveEnd::Awaited(_) => {
+                    self.archive = ArchiveEnd::Awaited(log.last);
+                    return;
+                }
+            }
+        }
         let lost = match fork {
             _ if is_whole => "nothing is lost".to_owned(),
             None => "what only others held is lost".to_owned(),
@@ -162,7 +198,7 @@ impl Sequencer {
             }
         };
         outputs.push(SequencerOutput::Notice(format!(
-            "recovered by force: the log of {source}, up to {}, goes on with {} replicas; {lost}",
+            "recovered by force: {origin}, up to {}, goes on with {} replicas; {lost}",
             log.last,
             replicas.0.len()
         )));
@@ -192,6 +228,8 @@ impl Sequencer {
 
     /// Fixes the chosen log, which happens once per session, and asks all replicas that have voted to adopt it.
     fn choose(&mut self, source: NodeId, mut log: LogSummary, outputs: &mut SequencerOutputs) {
+        // Later votes can make the archive irrelevant while the session waits for it.
+        self.archive = ArchiveEnd::Known(Mark::NONE);
         if log.last == Mark::NONE && self.begin > Mark::NONE {
             log.extend(self.session, TransactionId::FIRST, self.begin);
             log.trim(self.begin);

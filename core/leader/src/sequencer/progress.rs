@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{IdRange, Mark, Position, SetVersion, StorageId};
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::Version;
+use waltz_protocol::wire::{ReplicaStatus, Version};
 
 /// A replica's stage in the session.
 ///
@@ -156,8 +156,8 @@ impl Progress {
         let stage = self.stage.word();
         match self.stage {
             Stage::Unreachable => stage.to_owned(),
-            _ if self.is_full => format!("{stage}, disk full"),
-            _ if self.is_over_quota => format!("{stage}, at its quota"),
+            _ if self.is_full => format!("{stage}, {}", ReplicaStatus::DISK_FULL),
+            _ if self.is_over_quota => format!("{stage}, {}", ReplicaStatus::AT_QUOTA),
             _ => stage.to_owned(),
         }
     }

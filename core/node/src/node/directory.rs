@@ -9,7 +9,7 @@ use waltz_leader::partition::instructions::Instructions;
 use waltz_leader::partition::server::{PartitionOutputs, PartitionServer};
 use waltz_leader::sequencer::Driver;
 use waltz_protocol::cluster::PartitionMeta;
-use waltz_protocol::id::{NodeId, PartitionId};
+use waltz_protocol::id::{Mark, NodeId, PartitionId};
 use waltz_protocol::log::SetChange;
 use waltz_protocol::log::lineage::ForkPoint;
 use waltz_protocol::net::Address;
@@ -120,7 +120,12 @@ impl Body {
         let mut kept_for =
             directory.kept_for(partition, archives.then(|| directory.terms().archive_hold()));
         kept_for.extend(self.entity_trim_limit(partition));
+        let hold = directory.terms().archive_hold();
+        let archived = directory.consumed(partition).find(|(name, _)| *name == hold);
+        let archived = Some(archived.map_or(Mark::NONE, |(_, mark)| mark))
+            .filter(|_| archives && !self.config.planted.has(PlantedBug::RecoverWithoutArchive));
         let instructions = Instructions {
+            archived,
             fork: hint.version.fork(),
             forks: directory.terms().forks(partition).cloned().unwrap_or_default(),
             descent: directory.descent(partition).cloned(),

@@ -69,6 +69,27 @@ pub struct ReplicaStatus {
     pub wiped: bool,
 }
 
+/// The notes that can follow the first word of [`ReplicaStatus::state`], each after a comma.
+impl ReplicaStatus {
+    /// The replica's disk is full.
+    pub const DISK_FULL: &str = "disk full";
+    /// The replica has reached its log's quota.
+    pub const AT_QUOTA: &str = "at its quota";
+    /// The partition's server refuses appends, because the cluster is sealed.
+    pub const SEALED: &str = "sealed";
+
+    /// Adds a note to the state.
+    #[doc(hidden)]
+    pub fn note(&mut self, note: &str) {
+        self.state = format!("{}, {note}", self.state);
+    }
+
+    /// Whether the state has this note.
+    pub fn has_note(&self, note: &str) -> bool {
+        self.state.split(", ").skip(1).any(|one| one.starts_with(note))
+    }
+}
+
 /// A registered consumer, as the partition's server sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConsumerStatus {

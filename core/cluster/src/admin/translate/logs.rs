@@ -4,13 +4,14 @@ use waltz_protocol::cluster::{HoldsChange, Log, LogChange, OperatorRefusal, chec
 use waltz_protocol::id::LogId;
 
 use crate::metadata::{Directory, Edit};
+use crate::placement::growth;
 
 pub(super) fn create(directory: &Directory, log: Log) -> Result<Edit, OperatorRefusal> {
     let cluster = directory.cluster().ok_or(OperatorRefusal::NoCluster)?;
     let others = cluster.partitions + directory.logs().partitions();
     check_size(log.partitions, log.replicas, others)?;
     let (storages, processes) = (directory.placement(), directory.processes());
-    let known = processes.count(storages.iter().map(|storage| storage.node));
+    let known = growth::nodes_for(directory, &processes, log.replicas);
     let takers = storages.iter().filter(|storage| storage.takes);
     let takers = processes.count(takers.map(|storage| storage.node));
     let needed = log.replicas as usize;

@@ -79,13 +79,15 @@ impl Directory {
             return listed;
         }
         let claims = holds.archives(partition.log());
+        let is_claimed = claims.contains_key(ARCHIVE_HOLD);
         let has_ordinary = listed.iter().any(|one| one.name == ARCHIVE_CONSUMER);
         match listed.iter_mut().find(|one| one.name == ARCHIVE_HOLD) {
             Some(hold) if !has_ordinary && !claims.contains_key(ARCHIVE_CONSUMER) => {
                 hold.name = ARCHIVE_CONSUMER.into();
             }
-            // Without this row, the ordinary consumer would be mistaken for the hold.
-            None if has_ordinary && (archives || claims.contains_key(ARCHIVE_HOLD)) => {
+            // Without this row, the ordinary consumer would be mistaken for the hold. Nor would anything show that
+            // the node is configured with an archive that it has not been able to claim.
+            None if has_ordinary && is_claimed || archives && (has_ordinary || !is_claimed) => {
                 let (applied, consumed) = (Mark::NONE, Mark::NONE);
                 listed.push(ListedConsumer {
                     name: ARCHIVE_HOLD.into(),
