@@ -1,5 +1,7 @@
 //! The serializable cluster status that `waltz status` and the HTTP interface report, built from a survey of the nodes.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::Serialize;
 use waltz_client::tools::survey::{Survey, consumer_lags};
 use waltz_client::{
@@ -116,6 +118,62 @@ impl ReplicaLine {
         // The word may be followed by the version of the protocol that an older node speaks.
         self.counts && self.state.starts_with("joined")
     }
+}
+
+/// Why a partition that has a server refuses appends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    /// The cluster is sealed.
+    Sealed,
+    /// Too few of its replicas have disk space and quota.
+    NoRoom,
+}
+
+impl Obstacle {
+    /// Finds the obstacle in the report of a partition's server, if there is one.
+    pub fn of(status: &PartitionStatus) -> Option<Self> {
+        if status.replicas.iter().any(|one| one.has_note(ReplicaStatus::SEALED)) {
+            return Some(Self::Sealed);
+        }
+        let counting = || status.replicas.iter().filter(|one| one.counts);
+        let with_room = counting().filter(|one| one.state.starts_with("joined") && !is_full(one));
+        let has_majority = 2 * with_room.count() > status.members.0.len();
+        (!has_majority && counting().any(is_full)).then_some(Self::NoRoom)
+    }
+}
+
+impl std::fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Sealed => {
+                "the cluster is sealed. Unless another cluster has taken over, run `waltz admin \
+                 cluster seal --undo`"
+            }
+            Self::NoRoom => {
+                "too few replicas have room. Free disk space, raise the log's quota, or run `waltz \
+                 admin partition trim`"
+            }
+        })
+    }
+}
+
+/// Whether a replica's disk is full, or it has reached its quota.
+pub(crate) fn is_full(replica: &ReplicaStatus) -> bool {
+    replica.has_note(ReplicaStatus::DISK_FULL) || replica.has_note(ReplicaStatus::AT_QUOTA)
+}
+
+/// Describes each obstacle to appends in one line, with the partitions that have it.
+pub fn obstacles(survey: &Survey) -> Vec<String> {
+    let mut stopped = BTreeMap::<_, BTreeSet<_>>::new();
+    for (partition, status) in survey.served() {
+        if let Some(obstacle) = Obstacle::of(status) {
+            stopped.entry(obstacle).or_default().insert(partition);
+        }
+    }
+    let line = |(obstacle, partitions): (Obstacle, _)| {
+        format!("partitions {} take no appends: {obstacle}", survey.names.ranges(&partitions))
+    };
+    stopped.into_iter().map(line).collect()
 }
 
 /// One registered consumer.
@@ -246,6 +304,11 @@ pub fn members_of(set: &ReplicaSet) -> Vec<MemberLine> {
     let mut members: Vec<_> = set.0.iter().copied().map(MemberLine::from).collect();
     members.sort_unstable();
     members
+}
+
+/// The nodes of replicas, as people write them.
+pub fn nodes_of(members: &[MemberLine]) -> String {
+    members.iter().map(|member| member.node.to_string()).collect::<Vec<_>>().join(",")
 }
 
 fn replica_line(replica: &ReplicaStatus, committed: Mark) -> ReplicaLine {

@@ -6,7 +6,8 @@ use clap::Args;
 use waltz_admin::command::connect::{ServerArgs, connect};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::{Output, Table};
-use waltz_admin::status::{ClusterStatus, ConsumerLine, MemberLine, PartitionLine, date_consumers};
+pub use waltz_admin::status::nodes_of;
+use waltz_admin::status::{ClusterStatus, ConsumerLine, MemberLine, PartitionLine, date_consumers, obstacles};
 use waltz_client::tools::survey::Survey;
 use waltz_client::{NoDatabase, PartitionId};
 use waltz_core::id::SetVersion;
@@ -33,6 +34,7 @@ pub async fn run(args: StatusArgs) -> anyhow::Result<Exit> {
     }
     client.close().await;
     warn_of_silence(&status, &survey.names);
+    obstacles(&survey).iter().for_each(|obstacle| tracing::warn!("{obstacle}"));
     let mut output = Output::new();
     if args.server.json {
         output.json(&status)?;
@@ -151,11 +153,6 @@ pub fn replica_table(lines: &[PartitionLine]) -> Table {
         }
     }
     table
-}
-
-/// The nodes of replicas, as people write them.
-pub fn nodes_of(members: &[MemberLine]) -> String {
-    members.iter().map(|member| member.node.to_string()).collect::<Vec<_>>().join(",")
 }
 
 /// A number for people.

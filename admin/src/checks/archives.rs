@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use waltz_archive::claim::progress_of;
-use waltz_archive::{Archive, ObjectSource};
+use waltz_archive::{Archive, ObjectSource, awaits_claim};
 use waltz_client::tools::survey::Survey;
 use waltz_client::{ConsumerLag, LogId, PartitionId, RetentionHolds};
 
@@ -18,6 +18,12 @@ pub fn archives_keep_up(
     max_lag: Duration,
 ) -> Check {
     let mut check = Check::new("archives keep up");
+    if survey.served().values().any(|status| awaits_claim(holds, status)) {
+        check.fail(
+            "nodes are configured with an archive that they have not claimed; their logs say why"
+                .to_owned(),
+        );
+    }
     for (id, status) in survey.served() {
         let partition = survey.names.partition(id);
         for (name, claim) in holds.archives(id.log()) {

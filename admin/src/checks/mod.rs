@@ -10,10 +10,14 @@ mod partitions;
 mod records;
 mod replicas;
 
+use std::time::Duration;
+
 pub use archives::{archive_is_own, archives_keep_up};
 pub use records::Inspections;
 use serde::Serialize;
-use waltz_client::tools::survey::Survey;
+use waltz_archive::Archive;
+use waltz_client::tools::survey::{Survey, consumer_lags, inspect_all, terms};
+use waltz_client::{Client, PartitionId};
 
 /// The result of a check, ordered by severity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -65,6 +69,45 @@ impl Check {
     }
 }
 
+/// The limits of [`verify`].
+#[derive(Debug, Clone, Copy)]
+pub struct Tolerances {
+    /// How many committed transactions a replica may lack.
+    pub max_lag: u64,
+    /// How long a transaction may wait to be archived.
+    pub max_archive_lag: Duration,
+}
+
+/// Runs all checks through a client of all logs. If an archive is given, the cluster must be the one that writes it.
+///
+/// # Errors
+/// When the cluster can't be reached.
+pub async fn verify(
+    client: &Client,
+    tolerances: Tolerances,
+    archive: Option<&Archive>,
+) -> anyhow::Result<Vec<Check>> {
+    let survey = Survey::take(client).await?;
+    let inspections = inspect_all(client, &survey.view).await?;
+    let mut checks = check(&survey, &inspections, tolerances.max_lag);
+    // A cluster that is not formed yet has no metadata to read, and has failed a check above.
+    if survey.view.partitions.is_empty() {
+        return Ok(checks);
+    }
+    // Older versions don't report this, and can't be copies. A standby is one on purpose, so this is no failure.
+    if let Some(source) = client.lineages(Some(PartitionId(0))).await.unwrap_or_default().source
+        && let Some(writable) = checks.iter_mut().find(|check| check.name == partitions::WRITABLE)
+    {
+        writable.warn(format!("the cluster is a copy of archive {source}, and takes no appends yet"));
+    }
+    let (holds, lags) = (terms(client).await?, consumer_lags(client, &survey.view).await?);
+    checks.push(archives_keep_up(&survey, &holds, &lags, tolerances.max_archive_lag));
+    if let Some(archive) = archive {
+        checks.push(archive_is_own(&holds, archive).await);
+    }
+    Ok(checks)
+}
+
 /// Checks everything that a survey and the nodes' inspections tell.
 pub fn check(survey: &Survey, inspections: &Inspections, max_lag: u64) -> Vec<Check> {
     vec![
@@ -74,6 +117,7 @@ pub fn check(survey: &Survey, inspections: &Inspections, max_lag: u64) -> Vec<Ch
         partitions::made(survey),
         partitions::served(survey),
         partitions::open(survey),
+        partitions::writable(survey),
         partitions::sets(survey),
         partitions::targets(survey),
         replicas::quorum(survey),

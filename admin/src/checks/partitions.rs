@@ -3,6 +3,9 @@
 use waltz_client::tools::survey::Survey;
 
 use super::Check;
+use crate::status::{Obstacle, is_full, obstacles};
+
+pub(super) const WRITABLE: &str = "appends are accepted";
 
 /// There are partitions.
 pub(super) fn made(survey: &Survey) -> Check {
@@ -46,13 +49,26 @@ pub(super) fn served(survey: &Survey) -> Check {
     check
 }
 
-/// Each partition takes appends.
+/// Each partition has an open session.
 pub(super) fn open(survey: &Survey) -> Check {
     let mut check = Check::new("partitions are open");
     let served = survey.served();
     for view in &survey.view.partitions {
         if !served.get(&view.partition).is_some_and(|status| status.open) {
             check.fail(format!("partition {} is not open", survey.names.partition(view.partition)));
+        }
+    }
+    check
+}
+
+/// No seal and no lack of room stops appends.
+pub(super) fn writable(survey: &Survey) -> Check {
+    let mut check = Check::new(WRITABLE);
+    obstacles(survey).into_iter().for_each(|obstacle| check.fail(obstacle));
+    for (id, status) in survey.served().into_iter().filter(|(_, one)| Obstacle::of(one).is_none()) {
+        for replica in status.replicas.iter().filter(|replica| is_full(replica)) {
+            let (partition, node) = (survey.names.partition(id), replica.node.0);
+            check.warn(format!("partition {partition}: the replica on node {node} has no room"));
         }
     }
     check

@@ -20,6 +20,7 @@ use waltz_core::text::secret::Secret;
 
 use crate::command::output::Output;
 use crate::node::cluster_key;
+use crate::operate::connector::Connector;
 use crate::operate::operator::Operator;
 use crate::values::address::parse_node_address;
 use crate::values::log_mark::{LogMark, had_others};
@@ -113,17 +114,22 @@ impl ServerArgs {
         Self { log: None, ..self.clone() }
     }
 
+    /// Connects clients as [`Self::looking`] describes them. Without a log, they see the partitions of all logs.
+    pub fn connector(&self) -> Connector {
+        let args = self.clone();
+        let open = move |addresses: &[String], log: &str| {
+            let config = Self { server: addresses.to_vec(), ..args.clone() }.looking();
+            connect(config.log(log), NoDatabase::newest())
+        };
+        Connector::new(self.server.clone(), open).of_log(self.log.as_deref().unwrap_or(ALL_LOGS))
+    }
+
     /// Connects an operator who only looks. Without a log, the partitions of all logs are seen.
     ///
     /// # Errors
     /// When no node answers, or it refuses this client.
     pub async fn operator(&self) -> anyhow::Result<Operator> {
-        let config = self.looking();
-        let config = match &self.log {
-            Some(_) => config,
-            None => config.log(ALL_LOGS),
-        };
-        let client = connect(config, NoDatabase::newest()).await?;
+        let client = self.connector().connect().await?;
         let (output, json, timeout) = (Output::aside(), self.json, self.timeout);
         let names = LogNames::default();
         Ok(Operator { client, output, json, timeout, dry_run: false, yes: false, names })

@@ -38,6 +38,11 @@ impl From<Exit> for ExitCode {
 }
 
 impl Exit {
+    /// The exit status of a command whose request was granted or refused.
+    pub fn granted(is_granted: bool) -> Self {
+        if is_granted { Self::Success } else { Self::Failure }
+    }
+
     /// How a command ends that failed with this.
     pub fn of(error: &anyhow::Error) -> Self {
         match error.chain().any(is_denied) {

@@ -7,10 +7,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::Context;
-use tokio::time::timeout;
 use waltz_client::tools::holds::required_holds;
 use waltz_client::tools::survey::{Survey, terms};
 use waltz_client::{LogId, Mark, OperatorRequest};
+use waltz_core::planted::PlantedBug;
 use waltz_core::wire::Version;
 
 use super::operator::Operator;
@@ -25,7 +25,9 @@ const SILENCE: Duration = Duration::from_secs(5);
 pub async fn restore_holds(operator: &mut Operator) -> anyhow::Result<bool> {
     let client = operator.client.clone();
     let log = client.log_number().unwrap_or(LogId::DEFAULT);
-    if !terms(&client).await?.of(log).is_some_and(|holds| holds.is_held) {
+    if !terms(&client).await?.of(log).is_some_and(|holds| holds.is_held)
+        || client.planted().has(PlantedBug::ConfirmWithoutHolds)
+    {
         return Ok(true);
     }
     let survey = Survey::take(&client).await?;
@@ -33,10 +35,11 @@ pub async fn restore_holds(operator: &mut Operator) -> anyhow::Result<bool> {
         // Such holds can exist only once a node speaks this version.
         return Ok(true);
     }
-    let mut search = pin!(required_holds(&client, survey.view.partitions.len() as u32));
-    let required = match timeout(SILENCE, &mut search).await {
-        Ok(required) => required,
-        Err(_) => {
+    // A client of one log numbers its partitions as those of the log `default`.
+    let mut search = pin!(required_holds(&client, LogId::DEFAULT, survey.view.partitions.len() as u32));
+    let required = match client.clock().timeout(SILENCE, &mut search).await {
+        Some(required) => required,
+        None => {
             tracing::warn!(
                 "still searching the log for lost retention holds. If part of it is in an archive \
                  that is unavailable, the search waits for that archive"

@@ -1,12 +1,26 @@
-//! Routine cluster operations, shared by `waltz admin` and the HTTP interface.
+//! The procedures of operators, shared by `waltz admin`, the HTTP interface and the simulator.
 //!
-//! An operation surveys the cluster, plans admin requests and sends them. Plans (`plan`) are pure functions of the
-//! survey and skip finished work, so running an interrupted operation again resumes it. Safety does not depend on this
-//! code: a plan may be stale, and the cluster validates every request.
+//! A procedure surveys the cluster, plans admin requests and sends them. Plans (`plan`) are pure functions of the
+//! survey and skip finished work, so running an interrupted procedure again resumes it. A plan may be stale, so the
+//! cluster validates every request.
+//!
+//! Procedures reach the cluster and the clock only through clients, and write only to their [`operator::Operator`]. So
+//! they run unchanged on tokio and in the simulator.
 
+pub mod cluster;
+pub mod connector;
 pub mod holds;
+pub mod identities;
+pub mod logs;
+pub mod moves;
+pub mod nodes;
+pub mod opening;
 pub mod operation;
 pub mod operator;
 pub mod plan;
+mod polling;
+pub mod recovery;
 pub mod replicas;
 pub mod roster;
+pub mod trim;
+pub mod upgrade;

@@ -5,13 +5,14 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
-use waltz_client::tools::survey::describe;
-use waltz_client::{Client, Mark, NodeId, OperatorRequest, TransactionId};
+use waltz_client::{Client, NodeId, TransactionId};
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::text::lists::LogNames;
 
+use super::nodes::drain_server;
 use super::operator::Operator;
 use super::replicas::{drain, exchange, replace, request};
+use super::trim::Trim;
 use crate::command::exit::Exit;
 use crate::command::output::Output;
 use crate::values::ranges::PartitionRanges;
@@ -151,9 +152,7 @@ impl Operation {
     async fn carry_out(&self, operator: &mut Operator) -> anyhow::Result<Exit> {
         let moves = match self {
             Self::DrainServer { node, undo } => {
-                let request = OperatorRequest::DrainServer { node: NodeId(*node), drained: !undo };
-                let is_granted = operator.ask(request).await?;
-                return Ok(if is_granted { Exit::Success } else { Exit::Failure });
+                return drain_server(operator, NodeId(*node), *undo, true).await;
             }
             Self::DrainStorage { node, undo } => {
                 match drain(operator, NodeId(*node), *undo).await? {
@@ -167,24 +166,13 @@ impl Operation {
             Self::MoveReplicas { partitions, from, to, .. } => {
                 exchange(operator, partitions, NodeId(*from), NodeId(*to)).await?
             }
-            Self::Trim { partitions, to, .. } => return trim(operator, partitions, *to).await,
+            Self::Trim { partitions, to, .. } => {
+                let (partitions, to) = (partitions.clone(), TransactionId(*to));
+                return Trim { partitions, to, force: false }.run(operator).await;
+            }
         };
         request(operator, moves).await
     }
-}
-
-async fn trim(
-    operator: &mut Operator,
-    partitions: &PartitionRanges,
-    to: u64,
-) -> anyhow::Result<Exit> {
-    let (mut exit, start) = (Exit::Success, Mark::at(TransactionId(to)));
-    for partition in partitions.resolve(&describe(&operator.client).await?)? {
-        if !operator.ask(OperatorRequest::Trim { partition, start }).await? {
-            exit = Exit::Failure;
-        }
-    }
-    Ok(exit)
 }
 
 #[cfg(test)]

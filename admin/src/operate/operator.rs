@@ -2,7 +2,7 @@
 //! results.
 
 use std::io::{IsTerminal, Write};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use serde::Serialize;
@@ -13,12 +13,10 @@ use waltz_core::cluster::Cluster;
 use waltz_core::text::escape::Escaped;
 use waltz_core::text::lists::{LogNames, listed, number};
 
+use super::polling::Polling;
 use crate::command::exit::Exit;
 use crate::command::output::Output;
 use crate::logs::cluster_of;
-
-/// How long after one the next try comes, where something comes true by itself.
-const PAUSE: Duration = Duration::from_millis(250);
 
 /// A connected client, with the output and options of an admin command.
 #[derive(Debug)]
@@ -100,18 +98,30 @@ impl Operator {
         Ok(true)
     }
 
+    pub(super) fn polling(&self) -> Polling {
+        Polling::begin(&self.client)
+    }
+
+    /// Prints a line for people. Programs get none.
+    pub(super) fn say(&mut self, text: impl std::fmt::Display) -> std::io::Result<()> {
+        if !self.json {
+            self.output.line(text)?;
+        }
+        self.output.flush()
+    }
+
     /// The cluster's figures. One that is being formed is waited for.
     ///
     /// # Errors
     /// When no node answers, or none knows of a cluster in time.
     pub async fn cluster(&self) -> anyhow::Result<Cluster> {
-        let begun = Instant::now();
+        let polling = self.polling();
         loop {
             let cluster = cluster_of(&self.client.inspect(None).await?);
-            if cluster.is_ok() || begun.elapsed() >= self.timeout {
+            if cluster.is_ok() || polling.elapsed() >= self.timeout {
                 return cluster;
             }
-            tokio::time::sleep(PAUSE).await;
+            polling.pause().await;
         }
     }
 
@@ -128,12 +138,12 @@ impl Operator {
     /// # Errors
     /// When it does not in time.
     pub async fn coordinated(&self) -> anyhow::Result<()> {
-        let begun = Instant::now();
+        let polling = self.polling();
         while !self.is_coordinated().await? {
-            if begun.elapsed() >= self.timeout {
+            if polling.elapsed() >= self.timeout {
                 bail!("the cluster has no coordinator yet; run the command again");
             }
-            tokio::time::sleep(PAUSE).await;
+            polling.pause().await;
         }
         Ok(())
     }
@@ -143,18 +153,18 @@ impl Operator {
     /// # Errors
     /// When it does not get there in time.
     pub async fn record_at_rest(&self) -> anyhow::Result<()> {
-        let begun = Instant::now();
+        let polling = self.polling();
         while !self.dry_run
             && let Some(next) = Survey::take(&self.client).await?.next_keepers()
         {
-            if begun.elapsed() >= self.timeout {
+            if polling.elapsed() >= self.timeout {
                 bail!(
                     "the cluster metadata is still moving to nodes {}; don't stop any node while \
                      `waltz status` shows a voter that joins or leaves",
                     listed(next.iter().map(|node| node.0))
                 );
             }
-            tokio::time::sleep(PAUSE).await;
+            polling.pause().await;
         }
         Ok(())
     }
@@ -162,7 +172,7 @@ impl Operator {
     /// Sends a request, and retries temporary refusals: a log's old name is still reserved, a stopped node's lease has
     /// not expired, or a node that just started has not read the cluster metadata.
     async fn operate(&self, request: &OperatorRequest) -> Result<(), OperateError> {
-        let begun = Instant::now();
+        let polling = self.polling();
         loop {
             let result = self.client.operate(request.clone()).await;
             let is_early = match &result {
@@ -182,10 +192,10 @@ impl Operator {
                 }
                 _ => false,
             };
-            if !is_early || begun.elapsed() >= self.timeout {
+            if !is_early || polling.elapsed() >= self.timeout {
                 return result;
             }
-            tokio::time::sleep(PAUSE).await;
+            polling.pause().await;
         }
     }
 

@@ -118,6 +118,38 @@ pub async fn exchange(
     Ok(moves)
 }
 
+/// Plans to give partitions their replicas on exactly these nodes.
+///
+/// # Errors
+/// When the cluster can't be reached, or has no such partition or node.
+pub async fn assigned(
+    operator: &Operator,
+    partitions: &PartitionRanges,
+    nodes: &[u32],
+) -> anyhow::Result<Vec<Move>> {
+    let survey = Survey::take(&operator.client).await?;
+    let (layout, partitions) = (Layout::of(&survey), partitions.resolve(&survey.view)?);
+    let nodes = layout.named(nodes)?;
+    let planned = partitions.iter().map(|partition| layout.set(*partition, &nodes));
+    Ok(planned.filter_map(Result::transpose).collect::<Result<_, _>>()?)
+}
+
+/// Plans to spread the replicas of partitions over all zones and regions with the fewest moves. Without `replicas`,
+/// their number stays.
+///
+/// # Errors
+/// When the cluster can't be reached, has no such partition, or has too few nodes.
+pub async fn spread(
+    operator: &Operator,
+    partitions: &PartitionRanges,
+    replicas: Option<u32>,
+) -> anyhow::Result<Vec<Move>> {
+    let survey = Survey::take(&operator.client).await?;
+    let (layout, partitions) = (Layout::of(&survey), partitions.resolve(&survey.view)?);
+    let roster = Roster::take(&operator.client).await?;
+    Ok(Placing::new(&roster, &layout).sets(partitions, replicas)?)
+}
+
 /// Asks for all moves at once, and does not wait for them. [`Exit::Failure`]: one was refused.
 ///
 /// # Errors

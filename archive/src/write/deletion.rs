@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use anyhow::bail;
 use waltz_client::tools::survey::{Survey, terms};
-use waltz_client::{ArchiveHold, Client, Log, LogId, Mark, PartitionId};
+use waltz_client::{Client, Log, LogId, Mark, PartitionId, PartitionStatus, RetentionHolds};
+use waltz_core::log::archiving::ARCHIVE_HOLD;
+use waltz_core::planted::PlantedBug;
 
 use super::claim::progress_of;
 
@@ -30,15 +32,10 @@ pub async fn wait_for_archive(
     (id, log): (LogId, &Log),
     limit: Duration,
 ) -> anyhow::Result<()> {
-    let holds = terms(client).await?;
-    let archives = holds.archives(id);
-    if archives.is_empty() {
-        return Ok(());
-    }
     let clock = client.clock();
     let (started, mut ends, mut has_announced) = (clock.now(), BTreeMap::new(), false);
     loop {
-        let all = progress(client, id, &archives).await?;
+        let Some(all) = progress(client, id).await? else { return Ok(()) };
         for (number, one) in &all {
             ends.entry(*number).or_insert(one.committed);
         }
@@ -69,24 +66,36 @@ pub async fn wait_for_archive(
     }
 }
 
-/// The progress of the log's partitions that are served, by their numbers.
-async fn progress(
-    client: &Client,
-    log: LogId,
-    archives: &BTreeMap<&str, ArchiveHold>,
-) -> anyhow::Result<BTreeMap<u32, Progress>> {
-    let survey = Survey::take(client).await?;
+/// Whether a partition's server is configured with an archive that the cluster has not claimed, for example because
+/// the store has never been reachable. `holds` must be at least as recent as `status`.
+pub fn awaits_claim(holds: &RetentionHolds, status: &PartitionStatus) -> bool {
+    !holds.archives(status.partition.log()).contains_key(holds.archive_hold())
+        && !holds.is_exempt(status.partition.log())
+        && status.consumers.iter().any(|(name, _)| name == ARCHIVE_HOLD)
+}
+
+/// The progress of the log's partitions that are served, by their numbers. `None` if the log needs no archive.
+async fn progress(client: &Client, log: LogId) -> anyhow::Result<Option<BTreeMap<u32, Progress>>> {
+    let (survey, holds) = (Survey::take(client).await?, terms(client).await?);
+    let archives = holds.archives(log);
+    // Any server shows the nodes' configuration, also while this log has none.
+    let is_unclaimed = survey.served().values().any(|status| awaits_claim(&holds, status))
+        && !holds.is_exempt(log)
+        && !client.planted().has(PlantedBug::DeleteBeforeClaim);
+    if archives.is_empty() && !is_unclaimed {
+        return Ok(None);
+    }
     let served = survey.served().into_iter().filter(|(id, one)| id.log() == log && one.open);
     let progress = served.map(|(id, status)| {
         let marks = archives.iter().filter_map(|(name, hold)| {
             let registered = progress_of(status, name).map(|(_, mark)| *mark);
             registered.or(hold.is_whole.then_some(Mark::NONE))
         });
-        let held = marks.min().unwrap_or(status.committed);
+        let held = marks.chain(is_unclaimed.then_some(Mark::NONE)).min().unwrap_or(status.committed);
         let PartitionId(number) = id.within_log();
         (number, Progress { committed: status.committed, archived: held.max(status.start) })
     });
-    Ok(progress.collect())
+    Ok(Some(progress.collect()))
 }
 
 fn warn_of_late_appends<'a>(name: &str, all: impl Iterator<Item = &'a Progress>) {

@@ -3,31 +3,21 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use tokio::time::{sleep, timeout};
 use waltz_admin::command::connect::ServerArgs;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Table;
 use waltz_admin::logs::{LogLine, default_log, list};
-use waltz_admin::operate::holds::restore_holds;
-use waltz_admin::operate::operator::Operator;
-use waltz_admin::operate::roster::Roster;
+use waltz_admin::operate::logs::{NewLog, confirm_log, create_log, delete_log, exclude_log, find};
 use waltz_admin::values::parse_bytes;
-use waltz_archive::wait_for_archive;
 use waltz_client::tools::survey::terms;
-use waltz_client::{
-    HoldsChange, Log, LogChange, LogId, LogSettings, OperatorRefusal, OperatorRequest,
-    RetentionHolds,
-};
-use waltz_core::cluster::{DEFAULT_LOG, MAX_PARTITIONS, MAX_REPLICAS, replicas_beside};
+use waltz_client::{LogChange, LogId, LogSettings, OperatorRequest, RetentionHolds};
+use waltz_core::cluster::{DEFAULT_LOG, MAX_PARTITIONS, MAX_REPLICAS};
 use waltz_core::text::duration::{format_duration, parse_duration};
 
 use super::operator::ChangeArgs;
-
-/// How often to look whether a new log has its partitions.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
@@ -204,69 +194,10 @@ pub(super) async fn run(command: LogCommand) -> anyhow::Result<Exit> {
 
 async fn create(args: CreateArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
-    let replicas = match args.replicas {
-        Some(replicas) => {
-            require_nodes(&operator, replicas).await?;
-            replicas
-        }
-        None => usual_replicas(&operator).await?,
-    };
     let settings = args.settings.over(LogSettings::default());
-    let log = Log { name: args.name.clone(), partitions: args.partitions, replicas, settings };
-    let granted = operator.ask(OperatorRequest::CreateLog { log }).await?;
-    if granted && !operator.dry_run {
-        if args.replicas.is_none()
-            && !operator.json
-            && require_nodes(&operator, replicas)
-                .await
-                .is_err_and(|error| error.is::<OperatorRefusal>())
-        {
-            operator.output.line(format_args!("there are too few nodes for {replicas} replicas; partitions get the rest when nodes join"))?;
-        }
-        let made = timeout(operator.timeout, until_made(&operator, &args.name)).await;
-        if !made.is_ok_and(|made| made.is_ok()) {
-            tracing::warn!("the log has no partitions yet; check with `waltz status`");
-        }
-    }
-    operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
-}
-
-/// As many as the log `default` has now, if there are nodes for them; otherwise as many as it was made with.
-async fn usual_replicas(operator: &Operator) -> anyhow::Result<u32> {
-    let (recorded, view) = (operator.cluster().await?.replicas, operator.client.cluster().await?);
-    let default = view.partitions.iter().filter(|one| one.partition.log() == LogId::DEFAULT);
-    let replicas = replicas_beside(recorded, default.map(|one| &one.replicas));
-    if replicas > recorded
-        && let Err(error) = require_nodes(operator, replicas).await
-    {
-        tracing::warn!(
-            "the log gets {recorded} replicas, fewer than the log `default` has: {error}"
-        );
-        return Ok(recorded);
-    }
-    Ok(replicas)
-}
-
-/// Waits until a log has its partitions, which the next command needs. A new coordinator takes seconds for them.
-async fn until_made(operator: &Operator, name: &str) -> anyhow::Result<()> {
-    loop {
-        let (logs, view) = (operator.client.logs().await?, operator.client.cluster().await?);
-        let made = |id| view.partitions.iter().filter(|one| one.partition.log() == id).count();
-        if logs.iter().any(|(id, log)| log.name == name && made(*id) >= log.partitions as usize) {
-            return Ok(());
-        }
-        sleep(LOOK_EVERY).await;
-    }
-}
-
-/// Makes sure that a log gets as many replicas at once as somebody has asked for.
-async fn require_nodes(operator: &Operator, needed: u32) -> anyhow::Result<()> {
-    let nodes = Roster::take(&operator.client).await?.takers();
-    let registered = u32::try_from(nodes).unwrap_or(u32::MAX);
-    if registered < needed {
-        bail!(OperatorRefusal::TooFewStorages { registered, needed });
-    }
-    Ok(())
+    let wanted = NewLog { name: args.name, partitions: args.partitions, replicas: args.replicas, settings };
+    let exit = create_log(&mut operator, wanted).await?;
+    operator.leave(exit).await
 }
 
 async fn alter(args: AlterArgs) -> anyhow::Result<Exit> {
@@ -283,45 +214,23 @@ async fn alter(args: AlterArgs) -> anyhow::Result<Exit> {
     operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
 }
 
-async fn confirm(ConfirmLogArgs { mut change, name }: ConfirmLogArgs) -> anyhow::Result<Exit> {
-    let operator = change.operator().await?;
-    let log = number_of(&operator, &name).await?;
-    change.server.log = Some(name);
-    let mut of_log = change.operator().await?;
-    if !restore_holds(&mut of_log).await? {
-        return of_log.leave(Exit::Failure).await;
-    }
-    of_log.leave(Exit::Success).await?;
-    change_holds(operator, HoldsChange::Confirm { log }).await
+async fn confirm(args: ConfirmLogArgs) -> anyhow::Result<Exit> {
+    let (mut operator, connector) = (args.change.operator().await?, args.change.server.connector());
+    let exit = confirm_log(&mut operator, &connector, &args.name).await?;
+    operator.leave(exit).await
 }
 
 async fn archive(args: ArchiveLogArgs) -> anyhow::Result<Exit> {
-    let operator = args.change.operator().await?;
-    let log = number_of(&operator, &args.name).await?;
-    change_holds(operator, HoldsChange::Exempt { log, is_exempt: !args.on }).await
-}
-
-async fn number_of(operator: &Operator, name: &str) -> anyhow::Result<LogId> {
-    Ok(if name == DEFAULT_LOG { LogId::DEFAULT } else { find(operator, name).await?.0 })
-}
-
-async fn change_holds(mut operator: Operator, change: HoldsChange) -> anyhow::Result<Exit> {
-    let granted = operator.ask(OperatorRequest::ChangeTerms { change }).await?;
-    operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
+    let mut operator = args.change.operator().await?;
+    let exit = exclude_log(&mut operator, &args.name, !args.on).await?;
+    operator.leave(exit).await
 }
 
 async fn delete(args: DeleteArgs) -> anyhow::Result<Exit> {
-    let DeleteArgs { change, name, archive_timeout, without_archive } = args;
-    let mut operator = change.operator().await?;
-    let (id, log) = find(&operator, &name).await?;
-    let question =
-        format!("delete log {name} with all transactions in its {} partitions?", log.partitions);
-    operator.confirm(&question)?;
-    if !without_archive && !operator.dry_run {
-        wait_for_archive(&operator.client, (id, &log), archive_timeout).await?;
-    }
-    let granted = operator.ask(OperatorRequest::DeleteLog { name, id }).await?;
-    operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
+    let mut operator = args.change.operator().await?;
+    let archive_timeout = Some(args.archive_timeout).filter(|_| !args.without_archive);
+    let exit = delete_log(&mut operator, &args.name, archive_timeout).await?;
+    operator.leave(exit).await
 }
 
 async fn show(server: &ServerArgs, name: Option<&str>) -> anyhow::Result<Exit> {
@@ -371,12 +280,6 @@ fn archives(holds: &RetentionHolds, log: LogId) -> String {
         names if names.is_empty() => "none".to_owned(),
         names => names.join(", "),
     }
-}
-
-async fn find(operator: &Operator, name: &str) -> anyhow::Result<(LogId, Log)> {
-    let logs = operator.client.logs().await?;
-    let found = logs.into_iter().find(|(_, log)| log.name == name);
-    found.with_context(|| format!("the cluster has no log {name}"))
 }
 
 impl SettingsArgs {

@@ -1,7 +1,7 @@
 //! `waltz admin`: the commands for operators.
 //!
-//! A command plans admin requests, sends them and prints the results; `--dry-run` only prints the plan. The code shared
-//! with the HTTP interface is in [`waltz_admin::operate`].
+//! A command parses its flags and runs a procedure of [`waltz_admin::operate`], which plans admin requests and sends
+//! them. `--dry-run` only prints the plan.
 //!
 //! Node commands cover the partitions of all logs. Partition commands apply to one log.
 
@@ -12,20 +12,12 @@ mod moves;
 mod operator;
 pub mod partition;
 mod progress;
-mod recall;
 pub mod recover;
 pub mod server;
 pub mod storage;
 
-use std::time::Duration;
-
 use clap::Subcommand;
 use waltz_admin::command::exit::Exit;
-use waltz_client::{Address, NodeId};
-use waltz_core::cluster::Processes;
-
-/// How often a command looks whether its change has come about.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Subcommand)]
 pub enum AdminCommand {
@@ -57,10 +49,4 @@ pub async fn run(command: AdminCommand) -> anyhow::Result<Exit> {
         AdminCommand::Partition(command) => partition::run(command).await,
         AdminCommand::Connectivity(args) => connectivity::run(args).await,
     }
-}
-
-/// Whether these nodes are the shards of one process. A command then keeps to `--server`, as the client does: behind a
-/// mapped port, the advertised address may be unreachable or lead to another cluster.
-fn is_one_process<'a>(nodes: impl Iterator<Item = (NodeId, &'a Address)> + Clone) -> bool {
-    Processes::at(nodes.clone()).count(nodes.map(|(node, _)| node)) == 1
 }

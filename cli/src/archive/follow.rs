@@ -25,8 +25,7 @@ use waltz_client::{
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
 use waltz_core::text::duration::parse_duration;
 
-use super::ArchivedLine;
-use super::logs::{Logs, wait_until_served};
+use super::{ArchivedLine, Logs, wait_until_served};
 use crate::progress::shown_in;
 
 #[derive(Debug, Args)]

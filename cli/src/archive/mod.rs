@@ -2,16 +2,16 @@
 
 mod expire;
 mod follow;
-mod logs;
 mod prune;
 mod relocate;
 
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
-pub use logs::{Logs, wait_until_served};
 use serde::Serialize;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::{Output, Table};
+pub use waltz_admin::operate::identities::{Logs, wait_until_served};
+pub use waltz_admin::operate::trim::ArchivedLine;
 use waltz_admin::values::shown_moment;
 use waltz_archive::{Archive, Inventory, LogLine, RestoreWindow};
 #[doc(hidden)]
@@ -68,24 +68,6 @@ struct JsonLine {
     line: LogLine,
     restorable_from: Option<String>,
     restorable_until: Option<String>,
-}
-
-/// The JSON output for a partition that was archived up to a transaction.
-#[derive(Debug, Serialize)]
-pub struct ArchivedLine<'a> {
-    /// `archived`, or `planned` in a dry run.
-    pub outcome: &'static str,
-    /// The log, where several are archived.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub log: Option<&'a str>,
-    pub partition: u32,
-    /// Where the archive is.
-    pub archive: &'a str,
-    /// The last transaction there.
-    pub to: u64,
-    /// How it came there.
-    #[serde(flatten)]
-    pub archived: Option<&'a Archived>,
 }
 
 pub async fn run(command: ArchiveCommand) -> anyhow::Result<Exit> {

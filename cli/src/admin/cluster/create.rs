@@ -2,11 +2,11 @@
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
+use waltz_admin::operate::opening::wait_until_open;
 use waltz_client::OperatorRequest;
 use waltz_core::cluster::{MAX_PARTITIONS, MAX_REPLICAS};
 
 use super::super::operator::ChangeArgs;
-use super::opening::wait_until_open;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -37,7 +37,7 @@ pub(super) async fn run(args: &CreateArgs) -> anyhow::Result<Exit> {
         return operator.leave(Exit::Failure).await;
     }
     if !args.detach && !operator.dry_run {
-        wait_until_open(&mut operator, &args.change.server, Some(partitions as usize)).await?;
+        wait_until_open(&mut operator, &args.change.server.connector(), Some(partitions as usize)).await?;
     }
     operator.leave(Exit::Success).await
 }

@@ -2,8 +2,7 @@
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
-use waltz_client::OperatorRequest;
-use waltz_client::tools::survey::Survey;
+use waltz_admin::operate::cluster::delete_cluster;
 
 use super::super::operator::ChangeArgs;
 
@@ -21,11 +20,6 @@ pub struct DeleteArgs {
 /// When no node can be reached, or nobody says yes.
 pub async fn run(args: &DeleteArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
-    let partitions = Survey::take(&operator.client).await?.view.partitions.len();
-    operator.confirm(&format!("delete the cluster of {partitions} partitions?"))?;
-    let exit = match operator.ask(OperatorRequest::DeleteCluster).await? {
-        true => Exit::Success,
-        false => Exit::Failure,
-    };
+    let exit = delete_cluster(&mut operator).await?;
     operator.leave(exit).await
 }

@@ -3,7 +3,6 @@
 pub mod create;
 pub mod delete;
 pub mod describe;
-pub(super) mod opening;
 pub mod recover;
 pub mod restore;
 pub mod seal;

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
-use waltz_client::OperatorRequest;
+use waltz_admin::operate::cluster::seal;
 
 use super::super::operator::ChangeArgs;
 
@@ -24,11 +24,6 @@ pub(super) async fn run(args: &SealArgs) -> anyhow::Result<Exit> {
         "a seal applies to all logs: leave --log out"
     );
     let mut operator = args.change.operator().await?;
-    operator.confirm(if args.undo {
-        "accept appends again? This is only safe if no other cluster has taken over."
-    } else {
-        "refuse appends to all logs?"
-    })?;
-    let is_granted = operator.ask(OperatorRequest::Seal { sealed: !args.undo }).await?;
-    operator.leave(if is_granted { Exit::Success } else { Exit::Failure }).await
+    let exit = seal(&mut operator, !args.undo).await?;
+    operator.leave(exit).await
 }

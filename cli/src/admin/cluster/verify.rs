@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use clap::Args;
 use serde::Serialize;
-use waltz_admin::checks::{Check, Outcome, archive_is_own, archives_keep_up, check};
+use waltz_admin::checks::{Check, Outcome, Tolerances, verify};
 use waltz_admin::command::connect::ServerArgs;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Table;
 use waltz_admin::operate::operator::Operator;
 use waltz_archive::Archive;
-use waltz_client::tools::survey::{Survey, consumer_lags, inspect_all, terms};
 use waltz_core::text::duration::parse_duration;
 
 #[derive(Debug, Args)]
@@ -41,18 +40,9 @@ struct Verdict<'a> {
 
 pub(super) async fn run(args: &VerifyArgs) -> anyhow::Result<Exit> {
     let mut operator = args.server.of_all_logs().operator().await?;
-    let survey = Survey::take(&operator.client).await?;
-    let inspections = inspect_all(&operator.client, &survey.view).await?;
-    let mut checks = check(&survey, &inspections, args.max_lag);
-    // A cluster that is not formed yet has no metadata to read, and has failed a check above.
-    if !survey.view.partitions.is_empty() {
-        let holds = terms(&operator.client).await?;
-        let lags = consumer_lags(&operator.client, &survey.view).await?;
-        checks.push(archives_keep_up(&survey, &holds, &lags, args.max_archive_lag));
-        if let Some(url) = &args.archive {
-            checks.push(archive_is_own(&holds, &Archive::open(url)?).await);
-        }
-    }
+    let tolerances = Tolerances { max_lag: args.max_lag, max_archive_lag: args.max_archive_lag };
+    let archive = args.archive.as_deref().map(Archive::open).transpose()?;
+    let checks = verify(&operator.client, tolerances, archive.as_ref()).await?;
     let outcome = checks.iter().map(|check| check.outcome).max().unwrap_or(Outcome::Fail);
     match operator.json {
         true => operator.output.json(&Verdict { outcome, checks: &checks })?,

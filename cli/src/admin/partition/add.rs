@@ -2,11 +2,11 @@
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
+use waltz_admin::operate::opening::wait_until_open;
 use waltz_client::tools::survey::describe;
 use waltz_client::{LogChange, OperatorRequest};
 use waltz_core::cluster::{DEFAULT_LOG, MAX_PARTITIONS};
 
-use super::super::cluster::opening::wait_until_open;
 use super::super::operator::ChangeArgs;
 
 #[derive(Debug, Args)]
@@ -47,7 +47,7 @@ pub(super) async fn run(args: &AddArgs) -> anyhow::Result<Exit> {
         return operator.leave(Exit::Failure).await;
     }
     if !args.detach && !operator.dry_run {
-        wait_until_open(&mut operator, &args.change.server.of_one_log(), Some(args.total as usize))
+        wait_until_open(&mut operator, &args.change.server.of_one_log().connector(), Some(args.total as usize))
             .await?;
     }
     operator.leave(Exit::Success).await

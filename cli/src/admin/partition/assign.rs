@@ -4,15 +4,13 @@
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
-use waltz_admin::operate::plan::{Layout, Placing};
-use waltz_admin::operate::replicas::exchange;
-use waltz_admin::operate::roster::Roster;
+use waltz_admin::operate::moves::carry_out;
+use waltz_admin::operate::replicas::{assigned, exchange, spread};
 use waltz_admin::values::ranges::PartitionRanges;
 use waltz_client::NodeId;
-use waltz_client::tools::survey::Survey;
 use waltz_core::cluster::MAX_REPLICAS;
 
-use super::super::moves::{MovesArgs, carry_out};
+use super::super::moves::MovesArgs;
 use super::super::operator::ChangeArgs;
 
 #[derive(Debug, Args)]
@@ -72,17 +70,11 @@ pub struct MoveArgs {
 /// When the cluster can't be reached, or has no such partition or node.
 pub async fn assign(args: &AssignArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.of_one_log().operator().await?;
-    let survey = Survey::take(&operator.client).await?;
-    let (layout, partitions) = (Layout::of(&survey), args.partition.resolve(&survey.view)?);
-    let moves = if args.auto {
-        let roster = Roster::take(&operator.client).await?;
-        Placing::new(&roster, &layout).sets(partitions, args.replicas)?
-    } else {
-        let nodes = layout.named(&args.set)?;
-        let planned = partitions.iter().map(|partition| layout.set(*partition, &nodes));
-        planned.filter_map(Result::transpose).collect::<Result<_, _>>()?
+    let moves = match args.auto {
+        true => spread(&operator, &args.partition, args.replicas).await?,
+        false => assigned(&operator, &args.partition, &args.set).await?,
     };
-    let exit = carry_out(&mut operator, moves, &args.moves).await?;
+    let exit = carry_out(&mut operator, moves, args.moves.pace(args.change.server.json)).await?;
     operator.leave(exit).await
 }
 
@@ -95,6 +87,6 @@ pub async fn move_replicas(args: &MoveArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.of_one_log().operator().await?;
     let (from, to) = (NodeId(args.from), NodeId(args.to));
     let moves = exchange(&operator, &args.partition, from, to).await?;
-    let exit = carry_out(&mut operator, moves, &args.moves).await?;
+    let exit = carry_out(&mut operator, moves, args.moves.pace(args.change.server.json)).await?;
     operator.leave(exit).await
 }

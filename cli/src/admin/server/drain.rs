@@ -2,13 +2,9 @@
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
-use waltz_admin::operate::operator::Operator;
-use waltz_admin::operate::plan::Layout;
-use waltz_admin::operate::roster::Roster;
-use waltz_client::tools::survey::Survey;
-use waltz_client::{NodeId, OperatorRequest};
+use waltz_admin::operate::nodes::drain_server;
+use waltz_client::NodeId;
 
-use super::super::LOOK_EVERY;
 use super::super::operator::ChangeArgs;
 
 #[derive(Debug, Args)]
@@ -34,46 +30,6 @@ pub struct DrainArgs {
 
 pub(super) async fn run(args: &DrainArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
-    let node = NodeId(args.node);
-    let request = OperatorRequest::DrainServer { node, drained: !args.undo };
-    let exit = if operator.ask(request).await? { Exit::Success } else { Exit::Failure };
-    if exit == Exit::Success && !args.undo && !args.detach && !operator.dry_run {
-        wait_until_idle(&mut operator, node).await?;
-    }
+    let exit = drain_server(&mut operator, NodeId(args.node), args.undo, args.detach).await?;
     operator.leave(exit).await
-}
-
-/// Waits until others serve what the node served. Where no other node can serve, it goes on.
-async fn wait_until_idle(operator: &mut Operator, node: NodeId) -> anyhow::Result<()> {
-    let mut told = None;
-    loop {
-        let roster = Roster::take(&operator.client).await?;
-        let can_serve = |other: &waltz_client::NodeRegistration| {
-            other.live && other.server && !other.operations.server_drained
-        };
-        let survey = Survey::take(&operator.client).await?;
-        let shards = Layout::of(&survey).shards(node);
-        let served = survey.served();
-        let views = || survey.view.partitions.iter();
-        let left = views().filter(|view| view.owner.is_some_and(|it| shards.contains(&it))).count();
-        let opening =
-            views().filter(|view| !served.get(&view.partition).is_some_and(|it| it.open)).count();
-        let text = match (roster.iter().any(can_serve), left, opening) {
-            (false, _, _) => {
-                format!("node {} continues to serve: no other node can take over", node.0)
-            }
-            (true, 0, 0) => format!("node {} serves nothing", node.0),
-            (true, 0, opening) => format!("{opening} partitions are opening on other nodes"),
-            (true, left, _) => format!("node {} serves {left} partitions", node.0),
-        };
-        if told.as_ref() != Some(&text) && !operator.json {
-            operator.output.line(&text)?;
-            operator.output.flush()?;
-            told = Some(text);
-        }
-        if left + opening == 0 || !roster.iter().any(can_serve) {
-            return Ok(());
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
 }

@@ -1,16 +1,21 @@
 //! `waltz admin storage add`: waits for a new storage node to register, and optionally moves replicas to it.
 
+use std::time::Duration;
+
 use clap::Args;
 use waltz_admin::command::exit::Exit;
+use waltz_admin::operate::moves::carry_out;
 use waltz_admin::operate::operator::Operator;
 use waltz_admin::operate::plan::{Layout, Placing, PlanError};
 use waltz_admin::operate::roster::Roster;
 use waltz_client::NodeId;
 use waltz_client::tools::survey::Survey;
 
-use super::super::LOOK_EVERY;
-use super::super::moves::{MovesArgs, carry_out};
+use super::super::moves::MovesArgs;
 use super::super::operator::ChangeArgs;
+
+/// How often the command checks whether the node has registered.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 #[command(after_help = "A node joins automatically when it is started with the cluster's \
@@ -41,7 +46,7 @@ pub(super) async fn run(args: &AddArgs) -> anyhow::Result<Exit> {
     let exit = if args.rebalance {
         let layout = Layout::of(&Survey::take(&operator.client).await?);
         let moves = Placing::new(&roster, &layout).relieving(node)?;
-        carry_out(&mut operator, moves, &args.moves).await?
+        carry_out(&mut operator, moves, args.moves.pace(args.change.server.json)).await?
     } else {
         Exit::Success
     };

@@ -1,13 +1,11 @@
 //! `waltz admin storage drain`: moves all replicas off a node, and excludes it from placement.
 
-use std::ops::ControlFlow;
-
 use clap::Args;
 use waltz_admin::command::exit::Exit;
-use waltz_admin::operate::replicas::drain;
+use waltz_admin::operate::nodes::drain_storage;
 use waltz_client::NodeId;
 
-use super::super::moves::{MovesArgs, carry_out};
+use super::super::moves::MovesArgs;
 use super::super::operator::ChangeArgs;
 
 #[derive(Debug, Args)]
@@ -30,12 +28,7 @@ pub struct DrainArgs {
 
 pub(super) async fn run(args: &DrainArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
-    let exit = match drain(&mut operator, NodeId(args.node), args.undo).await? {
-        ControlFlow::Break(exit) => exit,
-        ControlFlow::Continue(moves) => carry_out(&mut operator, moves, &args.moves).await?,
-    };
-    if exit == Exit::Success && !args.undo && !args.moves.detach {
-        operator.record_at_rest().await?;
-    }
+    let pace = args.moves.pace(operator.json);
+    let exit = drain_storage(&mut operator, NodeId(args.node), args.undo, pace).await?;
     operator.leave(exit).await
 }

@@ -2,7 +2,8 @@
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
-use waltz_client::{NodeId, OperatorRequest};
+use waltz_admin::operate::nodes::remove_node;
+use waltz_client::NodeId;
 
 use super::super::operator::ChangeArgs;
 
@@ -19,11 +20,6 @@ pub struct RemoveArgs {
 
 pub(super) async fn run(args: &RemoveArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
-    operator.confirm(&format!("remove node {} from the cluster?", args.node))?;
-    let forget = OperatorRequest::ForgetNode { node: NodeId(args.node) };
-    let exit = if operator.ask(forget).await? { Exit::Success } else { Exit::Failure };
-    if exit == Exit::Success {
-        operator.record_at_rest().await?;
-    }
+    let exit = remove_node(&mut operator, NodeId(args.node)).await?;
     operator.leave(exit).await
 }

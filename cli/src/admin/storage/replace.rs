@@ -2,10 +2,11 @@
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
+use waltz_admin::operate::moves::carry_out;
 use waltz_admin::operate::replicas::replace;
 use waltz_client::NodeId;
 
-use super::super::moves::{MovesArgs, carry_out};
+use super::super::moves::MovesArgs;
 use super::super::operator::ChangeArgs;
 
 #[derive(Debug, Args)]
@@ -29,6 +30,6 @@ pub(super) async fn run(args: &ReplaceArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
     let (node, with) = (NodeId(args.node), args.with.map(NodeId));
     let moves = replace(&mut operator, node, with).await?;
-    let exit = carry_out(&mut operator, moves, &args.moves).await?;
+    let exit = carry_out(&mut operator, moves, args.moves.pace(args.change.server.json)).await?;
     operator.leave(exit).await
 }

@@ -1,18 +1,16 @@
 //! Waits for partitions to open after they were created, recovered or restored, and reports any that lack a quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
 
 use anyhow::ensure;
 use serde::Serialize;
-use waltz_admin::command::connect::ServerArgs;
-use waltz_admin::operate::operator::Operator;
 use waltz_client::tools::survey::Survey;
 use waltz_client::{LogId, Member, NodeId, PartitionId, PartitionView};
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::text::lists::{nodes, ranges};
 
-use super::super::LOOK_EVERY;
+use super::connector::Connector;
+use super::operator::Operator;
 
 /// Partitions of one log that have no majority of their replicas, as nodes are gone.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,25 +37,22 @@ struct StrandedLine<'a> {
 ///
 /// # Errors
 /// When the cluster can't be reached any more, or after a recovery no further partition opens within the timeout.
-pub(in crate::admin) async fn wait_until_open(
+pub async fn wait_until_open(
     operator: &mut Operator,
-    server: &ServerArgs,
+    connector: &Connector,
     created: Option<usize>,
 ) -> anyhow::Result<()> {
-    let (mut progressed, mut most) = (Instant::now(), None);
+    let (mut progressed, mut most) = (operator.polling(), None);
     loop {
-        let survey = fresh_survey(server).await?;
+        let survey = connector.survey().await?;
         let (served, partitions) =
             (survey.served(), survey.view.partitions.len().max(created.unwrap_or(0)));
         let is_open =
             |view: &&PartitionView| served.get(&view.partition).is_some_and(|status| status.open);
         let open = survey.view.partitions.iter().filter(is_open).count();
         if most < Some(open) {
-            (progressed, most) = (Instant::now(), Some(open));
-            if !operator.json {
-                operator.output.line(format_args!("{open} of {partitions} partitions are open"))?;
-                operator.output.flush()?;
-            }
+            (progressed, most) = (operator.polling(), Some(open));
+            operator.say(format_args!("{open} of {partitions} partitions are open"))?;
         }
         if open > 0 && open == partitions {
             return Ok(());
@@ -75,20 +70,12 @@ pub(in crate::admin) async fn wait_until_open(
                 return Ok(());
             }
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        progressed.pause().await;
     }
 }
 
-/// Surveys the cluster through a new client. An older one still lists the partitions of logs that were deleted since.
-pub(in crate::admin) async fn fresh_survey(server: &ServerArgs) -> anyhow::Result<Survey> {
-    let client = server.operator().await?.client;
-    let survey = Survey::take(&client).await;
-    client.close().await;
-    survey
-}
-
 /// Whether a replica's node answers, and still has the replica's disk.
-pub(in crate::admin) fn is_there(survey: &Survey, replica: Member) -> bool {
+pub(super) fn is_there(survey: &Survey, replica: Member) -> bool {
     survey.is_up(replica.node)
         && survey
             .view

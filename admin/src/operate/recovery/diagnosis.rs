@@ -7,7 +7,8 @@ use waltz_client::tools::survey::Survey;
 use waltz_client::{NodeId, PartitionId};
 use waltz_core::text::lists::{LogNames, nodes};
 
-use super::super::cluster::opening::is_there;
+use crate::operate::opening::is_there;
+use crate::status::Obstacle;
 
 /// A message names this many partitions.
 const NAMED: usize = 8;
@@ -15,7 +16,7 @@ const NAMED: usize = 8;
 /// Something that keeps the cluster from working.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "problem", rename_all = "snake_case")]
-pub(super) enum Problem {
+pub enum Problem {
     /// No node reaches a coordinator, and the voters are not the cause.
     NoCoordinator,
     /// Most voters of the cluster metadata don't answer.
@@ -26,6 +27,10 @@ pub(super) enum Problem {
     NoPartitionQuorum { partitions: Vec<PartitionId>, missing: Vec<NodeId>, survivors: Vec<NodeId> },
     /// These partitions have a majority, and no session yet.
     NotOpen { partitions: Vec<PartitionId> },
+    /// An operator or a takeover has stopped all appends.
+    Sealed,
+    /// Most replicas of these partitions have full disks, or have reached their quota.
+    NoRoom { partitions: Vec<PartitionId> },
 }
 
 /// The problem of the cluster metadata. `has_cluster` is `None` if no node reaches a coordinator.
@@ -63,8 +68,15 @@ pub(super) fn of_partitions(survey: &Survey) -> Vec<Problem> {
     let stranded = stranded.into_iter().map(|((missing, survivors), partitions)| {
         Problem::NoPartitionQuorum { partitions, missing, survivors }
     });
+    let with = |wanted| {
+        let stopped = served.values().filter(|status| Obstacle::of(status) == Some(wanted));
+        Vec::from_iter(stopped.map(|status| status.partition))
+    };
+    let full = with(Obstacle::NoRoom);
     stranded
         .chain((!closed.is_empty()).then_some(Problem::NotOpen { partitions: closed }))
+        .chain((!with(Obstacle::Sealed).is_empty()).then_some(Problem::Sealed))
+        .chain((!full.is_empty()).then_some(Problem::NoRoom { partitions: full }))
         .collect()
 }
 
@@ -77,12 +89,12 @@ impl Problem {
                 !survivors.is_empty() && missing.iter().copied().all(is_lost)
             }
             Self::MetadataLost => true,
-            Self::NoCoordinator | Self::NotOpen { .. } => false,
+            Self::NoCoordinator | Self::NotOpen { .. } | Self::Sealed | Self::NoRoom { .. } => false,
         }
     }
 
     /// Describes the problem and its remedy for the operator.
-    pub(super) fn advice(&self, names: &LogNames) -> String {
+    pub fn advice(&self, names: &LogNames) -> String {
         let named = |all: &[PartitionId]| {
             let first = all.iter().take(NAMED).map(|one| names.partition(*one));
             let rest = (all.len() > NAMED).then(|| format!("and {} more", all.len() - NAMED));
@@ -124,6 +136,10 @@ impl Problem {
                 named(partitions),
                 nodes(missing)
             ),
+            Self::Sealed => format!("No partition takes appends: {}", Obstacle::Sealed),
+            Self::NoRoom { partitions } => {
+                format!("Partitions {} take no appends: {}", named(partitions), Obstacle::NoRoom)
+            }
             Self::NotOpen { partitions } => format!(
                 "Partitions {} have a majority and are not open. If that lasts, check that a node with the role \
                  server runs, and see why with: waltz admin partition describe",

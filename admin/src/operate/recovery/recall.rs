@@ -2,17 +2,15 @@
 //! changes in a restore or an unsafe recovery.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
 
 use anyhow::ensure;
-use waltz_admin::command::connect::ServerArgs;
-use waltz_admin::operate::operator::Operator;
 use waltz_client::tools::survey::{Survey, ask_all, describe, inspect_all};
 use waltz_client::{ClusterView, OperatorRequest};
 use waltz_core::cluster::{DEFAULT_LOG, MetadataCopy};
 use waltz_core::metadata_quorum::lacking;
 
-use super::LOOK_EVERY;
+use crate::operate::connector::Connector;
+use crate::operate::operator::Operator;
 
 /// Returns the cluster view according to the current metadata.
 ///
@@ -22,21 +20,21 @@ use super::LOOK_EVERY;
 ///
 /// # Errors
 /// When no node answers, or the node does not reach a coordinator in time.
-async fn recorded_view(server: &ServerArgs) -> anyhow::Result<ClusterView> {
-    let begun = Instant::now();
+async fn recorded_view(operator: &Operator, connector: &Connector) -> anyhow::Result<ClusterView> {
+    let polling = operator.polling();
     loop {
-        let operator = server.operator().await?;
-        let view = describe(&operator.client).await?;
-        let has_read_record = operator.is_coordinated().await?;
-        operator.client.close().await;
-        if has_read_record {
+        let client = connector.connect().await?;
+        let view = describe(&client).await?;
+        let has_read_metadata = client.inspect(None).await?.coordinator;
+        client.close().await;
+        if has_read_metadata {
             return Ok(view);
         }
         ensure!(
-            begun.elapsed() < operator.timeout,
+            polling.elapsed() < operator.timeout,
             "the node that was reached has no connection to a coordinator; run the command again"
         );
-        tokio::time::sleep(LOOK_EVERY).await;
+        polling.pause().await;
     }
 }
 
@@ -50,7 +48,7 @@ pub(super) async fn metadata_copy(operator: &Operator) -> anyhow::Result<Metadat
 
 /// The same, once all nodes have read the recovered metadata. Before that, a node may still repeat lost renames.
 async fn settled_metadata_copy(operator: &Operator) -> anyhow::Result<MetadataCopy> {
-    let begun = Instant::now();
+    let polling = operator.polling();
     loop {
         let all = metadata_copies(operator).await?;
         let losses: BTreeSet<_> = all
@@ -58,10 +56,10 @@ async fn settled_metadata_copy(operator: &Operator) -> anyhow::Result<MetadataCo
             .filter(|one| **one != MetadataCopy::default())
             .map(|one| one.age.0)
             .collect();
-        if losses.len() <= 1 || begun.elapsed() >= operator.timeout {
+        if losses.len() <= 1 || polling.elapsed() >= operator.timeout {
             return Ok(MetadataCopy::of_all(all));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        polling.pause().await;
     }
 }
 
@@ -76,12 +74,12 @@ async fn metadata_copies(operator: &Operator) -> anyhow::Result<Vec<MetadataCopy
 ///
 /// # Errors
 /// When no node can be asked, or nothing can be printed.
-pub(super) async fn recall(operator: &mut Operator, server: &ServerArgs) -> anyhow::Result<()> {
+pub(super) async fn recall(operator: &mut Operator, connector: &Connector) -> anyhow::Result<()> {
     let copy = settled_metadata_copy(operator).await?;
     let survey = Survey::take(&operator.client).await?;
     let answers = inspect_all(&operator.client, &survey.view).await?;
     let inspections: Vec<_> = answers.into_values().filter_map(Result::ok).collect();
-    let view = recorded_view(server).await?;
+    let view = recorded_view(operator, connector).await?;
     let recorded = view.partitions.iter().map(|one| (one.partition, one.version));
     let (partitions, untold) = lacking(&inspections, &copy, &recorded.collect(), &survey.served());
     untold.iter().for_each(|error| tracing::warn!("{error}; then run the command again"));
