@@ -13,7 +13,7 @@ use waltz_core::id::{ClusterKey, Member, NodeId, PartitionId, SHARD_NUMBERS};
 use waltz_core::io::{Address, Report};
 use waltz_core::journal::{Place, segment_name};
 use waltz_core::limits::Limits;
-use waltz_core::node::{Node, Recovered};
+use waltz_core::node::{Node, Recovered, STOPS_TO_UPGRADE};
 use waltz_core::text::lists::LogNames;
 use waltz_core::wire::Version;
 use waltz_runtime::journal::{JournalConfig, JournalError};
@@ -342,6 +342,11 @@ impl Cluster {
     }
 
     fn stopped(&self, index: u32, failure: Failure) {
+        if matches!(&failure, Failure::Disk(reason) if reason == STOPS_TO_UPGRADE) {
+            // The restart kills this task, so it needs a process of its own.
+            let (cluster, init) = (self.clone(), Address(format!("{}-init", address(index))));
+            return drop(self.world.start(&init, |_| async move { cluster.upgrade(index) }));
+        }
         let mut state = self.lock();
         state.stopped.insert(index);
         // Otherwise only a node whose disk failed in this life of it may stop.

@@ -52,6 +52,7 @@ mod shards;
 pub mod shrink;
 mod story;
 mod sweep;
+mod terminal;
 #[cfg(test)]
 mod testing;
 mod witness;

@@ -194,7 +194,8 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         world.trace().keep_notes();
     }
     remains.trace.get_or_init(|| world.trace().clone());
-    if let Some(focus) = request.overrides.restores.and_then(restores::Focus::numbered) {
+    let product = request.overrides.product.map(|_| restores::Focus::Product);
+    if let Some(focus) = product.or(request.overrides.restores.and_then(restores::Focus::numbered)) {
         return Box::pin(restores::perform(&world, &plan, focus)).await;
     }
     let history = JournalHistory::default();

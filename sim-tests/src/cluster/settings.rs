@@ -65,6 +65,7 @@ impl Cluster {
             Roles { storage: index < shape.storages, server: index >= shape.nodes - shape.servers };
         config.kafka = crate::kafka::listener(&self.plan, index);
         if self.lock().old.contains(&index) {
+            config.awaits_upgrade = self.plan.disasters.is_some();
             config.newest = match (self.plan.disasters, self.plan.past) {
                 (Some(_), Past::Released(version)) => version,
                 _ => Version::OLDEST,

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use madsim::time::sleep;
-use waltz_client::{CreationId, PartitionId, TransactionId};
+use waltz_client::{CreationId, PartitionId, ReqId, Transaction, TransactionId};
 use waltz_core::time::Random;
 use waltz_marks::{Cell, Failure, FailureKind, Mode, Purpose, Rows};
 
@@ -20,6 +20,8 @@ struct Partition {
     next_id: Option<i64>,
     log: Option<CreationId>,
     rows: Vec<TransactionId>,
+    /// The request that appended each row's transaction, which tells the forks of a log apart.
+    requests: Vec<ReqId>,
     /// Whether the last row is followed by another member of its atomic group.
     group_continues: bool,
 }
@@ -53,7 +55,7 @@ struct State {
 
 /// The server. Clones share it.
 #[derive(Clone)]
-pub(super) struct Database(Arc<Mutex<State>>);
+pub(crate) struct Database(Arc<Mutex<State>>);
 
 /// A connection. Dropping it rolls its transaction back.
 pub(super) struct Connection {
@@ -70,7 +72,7 @@ fn lost() -> Failure {
 }
 
 impl Database {
-    pub(super) fn new(mut random: Random) -> Self {
+    pub(crate) fn new(mut random: Random) -> Self {
         Self(Arc::new(Mutex::new(State {
             tables: Tables::new(),
             standby: Tables::new(),
@@ -97,7 +99,7 @@ impl Database {
     }
 
     /// Ends the connections of an instance that is killed.
-    pub(super) fn disconnect(&self, instance: u32) {
+    pub(crate) fn disconnect(&self, instance: u32) {
         self.lock().sessions.retain(|_, session| session.instance != instance);
     }
 
@@ -114,7 +116,7 @@ impl Database {
         state.sessions.clear();
     }
 
-    pub(super) fn calm(&self) {
+    pub(crate) fn calm(&self) {
         self.lock().has_faults = false;
     }
 
@@ -136,6 +138,10 @@ impl Database {
         self.lock().tampered.contains(&partition)
     }
 
+    pub(crate) fn requests(&self, partition: PartitionId) -> Vec<ReqId> {
+        self.lock().tables.get(&partition).map(|stored| stored.requests.clone()).unwrap_or_default()
+    }
+
     pub(super) fn applied(&self) -> u64 {
         self.lock().tables.values().map(|stored| stored.rows.len() as u64).sum()
     }
@@ -144,7 +150,7 @@ impl Database {
         self.lock().report(violation);
     }
 
-    pub(super) fn violations(&self) -> Vec<String> {
+    pub(crate) fn violations(&self) -> Vec<String> {
         self.lock().violations.clone()
     }
 
@@ -246,20 +252,16 @@ impl Connection {
     }
 
     /// Inserts a row of the application. Now and then that deadlocks.
-    pub(super) async fn insert(
-        &self,
-        partition: PartitionId,
-        id: TransactionId,
-        group_continues: bool,
-    ) -> Result<(), Failure> {
+    pub(super) async fn insert(&self, transaction: &Transaction) -> Result<(), Failure> {
         self.round_trip().await?;
         if self.database.strikes(40) {
             self.database.lock().end(self.number, false)?;
             return Err(error(1213, "deadlock"));
         }
-        self.change(partition, |stored| {
-            stored.rows.push(id);
-            stored.group_continues = group_continues;
+        self.change(transaction.partition(), |stored| {
+            stored.rows.push(transaction.id());
+            stored.requests.push(transaction.req_id());
+            stored.group_continues = transaction.group_continues();
         })
         .await
     }

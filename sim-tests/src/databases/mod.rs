@@ -14,10 +14,10 @@ mod service;
 
 use std::time::Duration;
 
-use database::Database;
+pub(crate) use database::Database;
 use futures_util::future::join_all;
 use madsim::time::{sleep, timeout};
-use service::Service;
+pub(crate) use service::Service;
 use waltz_client::{AppendRequest, Client, LockId, LockKind, Outcome, PartitionId, SubmitOptions};
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::time::Random;

@@ -18,14 +18,14 @@ use super::database::{Connection, Database};
 use super::rows_lock;
 
 #[derive(Clone)]
-pub(super) struct Service {
+pub(crate) struct Service {
     database: Database,
     instance: u32,
     marks: Marks,
 }
 
 impl Service {
-    pub(super) fn new(database: Database, instance: u32, seed: u64, planted: Planted) -> Self {
+    pub(crate) fn new(database: Database, instance: u32, seed: u64, planted: Planted) -> Self {
         // Short enough for retries to run out now and then.
         let timeout = Duration::from_millis(20);
         let marks = Marks::new(Options { timeout, seed, planted, ..Options::new(Dialect::MySql) });
@@ -96,13 +96,14 @@ impl Service {
     ) -> Result<(), Failure> {
         let (partition, id) = (transaction.partition(), transaction.id());
         let counted = transaction.loaded_bytes().filter(|data| !data.is_empty());
+        let counted = counted.filter(|_| transaction.event().is_none());
         if counted.is_some_and(|count| count != id.0.to_string().as_bytes()) {
             self.database.report(format!("{partition} {id} was decided on other rows"));
         }
         let failure =
             |text: &dyn ToString| Failure::new(FailureKind::Application, text.to_string());
         guard.check("INSERT INTO applied VALUES (?)").map_err(|refusal| failure(&refusal))?;
-        if let Err(error) = connection.insert(partition, id, transaction.group_continues()).await {
+        if let Err(error) = connection.insert(transaction).await {
             guard.statement_failed(&error);
             let is_caught = self.database.strikes(2);
             return if is_caught { Ok(()) } else { Err(error) };

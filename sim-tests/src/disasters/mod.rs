@@ -12,7 +12,6 @@ mod pace;
 mod past;
 mod register;
 mod service;
-mod survey;
 mod tokens;
 
 use std::time::Duration;
@@ -78,7 +77,7 @@ pub(crate) async fn happen(
     history: &JournalHistory,
 ) -> Aftermath {
     let register = Register::default();
-    let mut operator = Operator::new(world.clone(), cluster.clone(), history.clone(), plan);
+    let mut operator = Operator::new(world.clone(), cluster.clone(), history.clone(), (plan, pace));
     let (over, is_over) = watch::channel(false);
     let (mut services, mut first) = (Vec::new(), None);
     let mut serve = async |log| {
@@ -99,7 +98,7 @@ pub(crate) async fn happen(
         operator.begin().await?;
         serve(DEFAULT_LOG).await;
         operator.upgrade(pace).await?;
-        operator.make_log().await?;
+        operator.make_log(NAMED).await?;
         serve(NAMED).await;
         operator.settle().await?;
         if pace != Pace::Seconds {
@@ -107,7 +106,7 @@ pub(crate) async fn happen(
         }
         operator.work(pace).await
     };
-    let mut violations: Vec<_> = worked.await.err().into_iter().collect();
+    let mut violations: Vec<_> = worked.await.err().iter().map(|error| format!("{error:#}")).collect();
     // Nobody listens any more if every service has failed.
     let _ = over.send(true);
     for service in services {
@@ -123,7 +122,7 @@ pub(crate) async fn happen(
         let identities = history.identities();
         match operator.read_all(&register.decided_in(), &identities).await {
             Ok(logs) => violations.extend(register.judge(&logs, &identities, operator.deleted())),
-            Err(error) => violations.push(format!("the logs can't be read: {error}")),
+            Err(error) => violations.push(format!("the logs can't be read: {error:#}")),
         }
     }
     violations.extend(register.violations());

@@ -1,4 +1,4 @@
-//! The simulated operator of the disaster scenario. It follows the same steps and rules as `waltz admin`.
+//! The plot of the disaster scenario: what breaks, and which procedures of `waltz admin` the operator runs then.
 
 mod beginning;
 mod growth;
@@ -11,36 +11,39 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use anyhow::{Context, bail};
 use madsim::time::sleep;
-use tokio::sync::oneshot;
+use waltz_admin::command::exit::Exit;
+use waltz_admin::operate::logs::{NewLog, create_log, delete_log};
+use waltz_admin::operate::trim::Trim;
+use waltz_admin::values::ranges::PartitionRanges;
+use waltz_client::tools::survey::{Survey, describe};
 use waltz_client::{
-    Client, ClientConfig, Log, LogChange, LogId, LogSettings, Member, NoDatabase, NodeId,
-    OperatorRequest, PartitionId, PartitionStatus, PartitionView, Partitions,
+    Client, ClientConfig, LogChange, LogId, LogSettings, Mark, Member, NodeId, OperatorRequest,
+    PartitionId, PartitionStatus, PartitionView,
 };
-use waltz_core::cluster::ALL_LOGS;
 use waltz_core::id::SHARD_NUMBERS;
 use waltz_core::io::Address;
 use waltz_core::time::Random;
 use waltz_runtime_sim::{Crash, Event, SimWorld};
 
-use super::survey::Survey;
 use super::tokens::ADMIN;
 use super::{NAMED, Pace, Past};
 use crate::cluster::{Cluster, address};
 use crate::history::JournalHistory;
 use crate::plan::Plan;
 use crate::replicas::Replicas;
+use crate::terminal::{Terminal, parallel};
 
+const HOST: &str = "operator";
 /// How long it waits before it looks again.
 const PAUSE: Duration = Duration::from_millis(500);
 /// How often it looks before it says that something does not come about.
 const LOOKS: u32 = 120;
-/// How long a node may take to answer.
-const ANSWER: Duration = Duration::from_secs(3);
+/// The `--timeout` of commands.
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long dead nodes are taken for live ones, at most.
 const LEASES: Duration = Duration::from_secs(8);
-/// Longer than any run.
-const FOR_EVER: Duration = Duration::from_secs(1_000_000_000);
 /// How many disasters there are at least, and how many more at most.
 const STEPS: (u32, u32) = (3, 5);
 /// Each so many looks lost replicas are replaced.
@@ -89,9 +92,10 @@ const SOON: &[Disaster] = &[
 /// What happens in hours only.
 const IN_TIME: &[Disaster] = &[Disaster::Leave, Disaster::Waste];
 
-/// The operator. What it can't bring about is an error, in words.
+/// The operator. What it can't bring about is an error.
 pub(super) struct Operator {
     world: SimWorld,
+    terminal: Terminal,
     cluster: Cluster,
     history: JournalHistory,
     /// Whether the cluster metadata is outside of it.
@@ -102,8 +106,8 @@ pub(super) struct Operator {
     segment_bytes: u64,
     random: Random,
     deleted: BTreeSet<LogId>,
-    /// How many logs have given up their name.
-    renamed: u32,
+    /// The logs that have given up their name.
+    retired: BTreeSet<LogId>,
 }
 
 impl Operator {
@@ -111,14 +115,24 @@ impl Operator {
         world: SimWorld,
         cluster: Cluster,
         history: JournalHistory,
-        plan: &Plan,
+        (plan, pace): (&Plan, Pace),
     ) -> Self {
+        let mut runtime = None;
+        drop(world.start(&Address(HOST.to_owned()), |host| {
+            runtime = Some(host.runtime());
+            std::future::pending::<()>()
+        }));
+        let config = ClientConfig::new((0..plan.shape.nodes).map(|index| address(index).0));
+        let config = ClientConfig { planted: plan.planted, ..config.token(ADMIN) };
+        let (runtime, timeout) = (runtime.expect("it has booted"), TIMEOUT * pace.slowness().isqrt());
+        let terminal = Terminal::new(&world, runtime, config, timeout);
         let random = world.random();
         let (nodes, replicas) = (plan.shape.nodes, plan.shape.replicas);
-        let (deleted, renamed) = (BTreeSet::new(), 0);
+        let (deleted, retired) = Default::default();
         let segment_bytes = plan.segment_bytes.into();
         Self {
             world,
+            terminal,
             cluster,
             history,
             outside: plan.outside,
@@ -128,7 +142,7 @@ impl Operator {
             segment_bytes,
             random,
             deleted,
-            renamed,
+            retired,
         }
     }
 
@@ -138,7 +152,7 @@ impl Operator {
     }
 
     /// Does one thing after another. Each time it waits until the cluster is whole again.
-    pub(super) async fn work(&mut self, pace: Pace) -> Result<(), String> {
+    pub(super) async fn work(&mut self, pace: Pace) -> anyhow::Result<()> {
         let mut fewest = STEPS.0 + self.below(STEPS.1);
         while fewest > 0 || self.world.now() < pace.end() {
             fewest = fewest.saturating_sub(1);
@@ -164,21 +178,17 @@ impl Operator {
                 Ok(()) => self.settle().await,
                 Err(error) => Err(error),
             };
-            settled.map_err(|error| format!("{scenario:?}: {error}"))?;
+            settled.with_context(|| format!("{scenario:?}"))?;
             self.rest(pace).await;
         }
         Ok(())
     }
 
-    /// Does nothing for a while. In hours its last command ends, whose pings would go on.
     async fn rest(&mut self, pace: Pace) {
-        if pace != Pace::Seconds {
-            self.world.crash(&Address("operator".to_owned()), Crash::Power);
-        }
         sleep(pace.rest(self.world.now(), &mut self.random)).await;
     }
 
-    async fn restart(&mut self) -> Result<(), String> {
+    async fn restart(&mut self) -> anyhow::Result<()> {
         let node = self.below(self.nodes);
         self.cluster.crash(node, Crash::Power);
         self.pause(LEASES).await;
@@ -186,66 +196,82 @@ impl Operator {
         Ok(())
     }
 
-    async fn move_replicas(&mut self) -> Result<(), String> {
-        let client = self.connect(0..self.nodes).await;
-        let view = client.cluster().await.map_err(|error| error.to_string())?;
-        for partition in view.partitions {
-            let nodes = self.some_nodes(self.replicas).into_iter().map(node).collect();
-            let request = OperatorRequest::SetReplicas { partition: partition.partition, nodes };
-            drop(client.operate(request).await);
+    async fn move_replicas(&mut self) -> anyhow::Result<()> {
+        for view in describe(&self.terminal.connect().await?).await?.partitions {
+            let (nodes, moves) = (self.some_nodes(self.replicas), self.below(2) as u16);
+            self.assign(view.partition, nodes.into_iter().map(node).collect(), moves).await;
         }
         Ok(())
     }
 
-    pub(super) async fn make_log(&mut self) -> Result<(), String> {
-        let client = self.connect(0..self.nodes).await;
-        for _ in 0..LOOKS {
-            let (name, settings) = (NAMED.to_owned(), LogSettings::default());
-            let log = Log { name, partitions: 1, replicas: self.replicas, settings };
-            drop(client.operate(OperatorRequest::CreateLog { log }).await);
-            if number_of(&client, NAMED).await.is_some() {
-                return Ok(());
-            }
-            sleep(PAUSE).await;
-        }
-        Err("the log is not made".to_owned())
+    /// A failure only leaves the replicas where they are.
+    async fn assign(&self, partition: PartitionId, nodes: Vec<NodeId>, moves: u16) {
+        let partitions = PartitionRanges::Some([partition].into());
+        let nodes = Vec::from_iter(nodes.into_iter().map(|node| node.0));
+        drop(self.terminal.assign(&partitions, &nodes, parallel(moves)).await);
     }
 
-    async fn rename(&mut self) -> Result<(), String> {
-        let client = self.connect(0..self.nodes).await;
-        let id = number_of(&client, NAMED).await.ok_or("the log has no name")?;
-        self.renamed += 1;
-        let name = format!("{NAMED}.{}", self.renamed);
-        for _ in 0..LOOKS {
-            let change = LogChange { name: Some(name.clone()), partitions: None, settings: None };
-            let request = OperatorRequest::AlterLog { name: NAMED.to_owned(), change };
-            drop(client.operate(request).await);
-            if number_of(&client, &name).await == Some(id) {
-                return self.make_log().await;
+    /// A request whose answer is lost is refused when it is repeated, so each of these commands first looks at the logs.
+    pub(super) async fn make_log(&self, name: &str) -> anyhow::Result<()> {
+        let (replicas, settings) = (Some(self.replicas), LogSettings::default());
+        let log = NewLog { name: name.to_owned(), partitions: 1, replicas, settings };
+        let create = self.terminal.repeat("admin log create", async |operator, _| {
+            match number_of(&operator.client, name).await? {
+                Some(id) if !self.retired.contains(&id) => Ok(Exit::Success),
+                _ => create_log(operator, log.clone()).await,
             }
-            sleep(PAUSE).await;
-        }
-        Err("the log is not renamed".to_owned())
+        });
+        create.await
     }
 
-    async fn delete(&mut self) -> Result<(), String> {
-        let client = self.connect(0..self.nodes).await;
-        let id = number_of(&client, NAMED).await.ok_or("the log has no name")?;
+    async fn rename(&mut self) -> anyhow::Result<()> {
+        let id = self.retire(NAMED).await?;
+        let name = format!("{NAMED}.{}", self.retired.len());
+        let change = LogChange { name: Some(name.clone()), partitions: None, settings: None };
+        let request = OperatorRequest::AlterLog { name: NAMED.to_owned(), change };
+        let rename = self.terminal.repeat("admin log alter", async |operator, _| {
+            let is_done = number_of(&operator.client, &name).await? == Some(id);
+            Ok(Exit::granted(is_done || operator.ask(request.clone()).await?))
+        });
+        rename.await?;
+        self.make_log(NAMED).await
+    }
+
+    async fn delete(&mut self) -> anyhow::Result<()> {
+        self.delete_log(NAMED).await?;
+        self.make_log(NAMED).await
+    }
+
+    async fn delete_log(&mut self, name: &str) -> anyhow::Result<()> {
+        let id = self.retire(name).await?;
         self.deleted.insert(id);
-        for _ in 0..LOOKS {
-            let request = OperatorRequest::DeleteLog { name: NAMED.to_owned(), id };
-            drop(client.operate(request).await);
-            if number_of(&client, NAMED).await != Some(id) {
-                return self.make_log().await;
+        let delete = self.terminal.repeat("admin log delete", async |operator, _| {
+            match number_of(&operator.client, name).await? == Some(id) {
+                true => delete_log(operator, name, Some(TIMEOUT)).await,
+                false => Ok(Exit::Success),
             }
-            sleep(PAUSE).await;
-        }
-        Err("the log is not deleted".to_owned())
+        });
+        delete.await
+    }
+
+    /// Notes that the log with this name is about to lose it, and returns the log's number.
+    async fn retire(&mut self, name: &str) -> anyhow::Result<LogId> {
+        let id = number_of(&self.terminal.connect().await?, name).await?;
+        let id = id.with_context(|| format!("there is no log {name}"))?;
+        self.retired.insert(id);
+        Ok(id)
+    }
+
+    /// A failure only leaves the transactions where they are.
+    async fn trim(&self, log: &str, start: Mark) {
+        let Some(to) = start.id() else { return };
+        let (trim, terminal) =
+            (Trim { partitions: PartitionRanges::All, to, force: false }, self.terminal.of_log(log));
+        drop(terminal.run("admin partition trim", async |it, _| trim.run(it).await).await);
     }
 
     /// Waits until every partition is open, with all its replicas on disks that are there.
-    pub(super) async fn settle(&mut self) -> Result<(), String> {
-        let client = self.connect(0..self.nodes).await;
+    pub(super) async fn settle(&mut self) -> anyhow::Result<()> {
         let mut unsettled = "nobody answers".to_owned();
         for look in 1..=LOOKS {
             sleep(PAUSE).await;
@@ -253,34 +279,47 @@ impl Operator {
                 self.cluster.replace_founder();
                 self.cluster.replace_disk(FOUNDER);
             }
-            let Some(survey) = Survey::take(&client, &self.cluster).await else { continue };
+            let Ok(survey) = self.survey().await else { continue };
             let served = survey.served();
             let waits: Vec<_> = (survey.view.partitions.iter())
                 .filter(|view| {
                     !served.get(&view.partition).is_some_and(|status| self.is_whole(status))
                 })
                 .collect();
-            let is_settled = survey.is_coordinated() && self.is_record_safe();
+            let is_settled = survey.statuses().all(|node| node.coordinator) && self.is_record_safe();
             if waits.is_empty() && !survey.view.partitions.is_empty() && is_settled {
                 return Ok(());
             }
             unsettled = format!("{waits:?} wait; they are served as {served:?}");
             for view in waits.into_iter().filter(|_| look.is_multiple_of(LOOKS_AT_LOST)) {
-                self.complete(&client, view).await;
+                self.complete(view).await;
             }
         }
-        Err(unsettled)
+        bail!(unsettled)
+    }
+
+    async fn survey(&self) -> anyhow::Result<Survey> {
+        Survey::take(&self.terminal.connect().await?).await
+    }
+
+    /// The disks that store the cluster metadata.
+    fn metadata_disks(&self) -> Vec<Member> {
+        let logs = self.history.logs_of(PartitionId::RECORD);
+        Replicas::new(&logs).set().map(|set| set.replicas.0.clone()).unwrap_or_default()
+    }
+
+    fn voters(&self) -> Vec<NodeId> {
+        self.metadata_disks().into_iter().map(|disk| disk.node).collect()
     }
 
     /// Whether the cluster metadata outlives the loss of any node.
     fn is_record_safe(&self) -> bool {
-        let logs = self.history.logs_of(PartitionId::RECORD);
         let is_there = |member: &Member| self.cluster.disk(member.node.0 - 1) == Some(*member);
-        let set = Replicas::new(&logs).set().map(|set| &set.replicas.0);
+        let disks = self.metadata_disks();
         // 0.1.0 (01b2313) stores the cluster metadata on one node.
         self.outside
             || !self.cluster.held_back().is_empty()
-            || set.is_some_and(|disks| disks.len() > 2 && disks.iter().all(is_there))
+            || disks.len() > 2 && disks.iter().all(is_there)
     }
 
     fn is_whole(&self, status: &PartitionStatus) -> bool {
@@ -293,19 +332,13 @@ impl Operator {
     }
 
     /// Wants as many replicas as there should be: those that are on their disks still, and others.
-    async fn complete(&mut self, client: &Client, view: &PartitionView) {
+    async fn complete(&mut self, view: &PartitionView) {
         let is_there = |member: &&Member| self.cluster.disk(member.node.0 - 1) == Some(**member);
-        let there = view.replicas.0.iter().filter(is_there).map(|one| one.node).collect();
-        let nodes = self.filled_up(there, None);
-        let request = OperatorRequest::SetReplicas { partition: view.partition, nodes };
-        drop(client.operate(request).await);
-    }
-
-    /// Nodes for a partition's replicas: these first, one in each process, and none in one that leaves.
-    fn filled_up(&mut self, first: Vec<NodeId>, leaving: Option<u32>) -> Vec<NodeId> {
-        let mut taken: BTreeSet<_> = leaving.into_iter().collect();
-        let all = first.into_iter().chain(self.some_nodes(self.nodes).into_iter().map(node));
-        all.filter(|node| taken.insert(process(*node))).take(self.replicas as usize).collect()
+        let there = Vec::from_iter(view.replicas.0.iter().filter(is_there).map(|one| one.node));
+        let all = there.into_iter().chain(self.some_nodes(self.nodes).into_iter().map(node));
+        let mut taken = BTreeSet::new();
+        let nodes = all.filter(|node| taken.insert(process(*node))).take(self.replicas as usize);
+        self.assign(view.partition, nodes.collect(), 0).await;
     }
 
     /// Some nodes, in any order.
@@ -322,28 +355,8 @@ impl Operator {
         sleep(self.random.between(Duration::ZERO, longest)).await;
     }
 
-    /// A client that begins with these nodes, in the place of the last one.
-    async fn connect(&self, nodes: impl IntoIterator<Item = u32>) -> Client {
-        let config = ClientConfig::new(nodes.into_iter().map(|index| address(index).0))
-            .log(ALL_LOGS)
-            .partitions(Partitions::none());
-        self.connect_as("operator", config).await
-    }
-
-    async fn connect_as(&self, host: &str, config: ClientConfig) -> Client {
-        let config = config.token(ADMIN).connect_timeout(FOR_EVER).request_timeout(ANSWER);
-        let (done, client) = oneshot::channel();
-        drop(self.world.start(&Address(host.to_owned()), move |host| async move {
-            let client = Client::connect_on(host.runtime(), config, NoDatabase::newest()).await;
-            // Nobody has given up.
-            let _ = done.send(client.expect("it looks for ever"));
-            std::future::pending::<()>().await;
-        }));
-        client.await.expect("its process goes on")
-    }
-
     fn note(&self, text: fmt::Arguments<'_>) {
-        let host = Address("operator".to_owned());
+        let host = Address(HOST.to_owned());
         self.world.trace().record(self.world.now(), Event::on(&host, text));
     }
 }
@@ -357,7 +370,6 @@ fn process(node: NodeId) -> u32 {
     node.0 % SHARD_NUMBERS - 1
 }
 
-async fn number_of(client: &Client, name: &str) -> Option<LogId> {
-    let logs = client.logs().await.unwrap_or_default();
-    logs.into_iter().find(|(_, log)| log.name == name).map(|(id, _)| id)
+async fn number_of(client: &Client, name: &str) -> anyhow::Result<Option<LogId>> {
+    Ok(client.logs().await?.into_iter().find(|(_, log)| log.name == name).map(|(id, _)| id))
 }

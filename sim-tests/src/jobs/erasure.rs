@@ -15,9 +15,20 @@ const PEOPLE: usize = 4;
 
 type Entries = BTreeMap<String, String>;
 
-struct Keys(Mutex<(Entries, Random)>);
+/// A key store in memory.
+pub(crate) struct Keys(Mutex<(Entries, Random)>);
 
 impl Keys {
+    pub(crate) fn new(random: Random) -> Self {
+        Self(Mutex::new((Entries::new(), random)))
+    }
+
+    /// Another store with the same entries.
+    pub(crate) fn backup(&self) -> Self {
+        let (entries, random) = &mut *self.0.lock().expect("nobody panics");
+        Self(Mutex::new((entries.clone(), Random::new(random.bits()))))
+    }
+
     /// Fails now and then, before or after the operation takes effect.
     fn perform<T>(&self, operation: impl FnOnce(&mut Entries) -> T) -> Result<T, CallbackError> {
         let (entries, random) = &mut *self.0.lock().expect("nobody panics");
@@ -54,7 +65,7 @@ async fn insist<T, E, F: Future<Output = Result<T, E>>>(call: impl Fn() -> F) ->
 }
 
 pub(super) async fn check(client: &Client, mut random: Random) -> anyhow::Result<()> {
-    let keys = Keys(Mutex::new((Entries::new(), Random::new(random.bits()))));
+    let keys = Keys::new(Random::new(random.bits()));
     let (vault, mut secrets, mut backups) = (client.vault(&keys), Vec::new(), Vec::new());
     let people: Vec<_> = (0..PEOPLE).map(|person| person.to_string()).collect();
     for person in &people {

@@ -14,6 +14,7 @@ mod service;
 use std::time::Duration;
 
 use anyhow::Context;
+pub(crate) use erasure::Keys;
 use futures_util::future::{Either, select};
 use madsim::time::sleep;
 pub(crate) use oracle::Oracle;

@@ -19,6 +19,8 @@ pub(crate) struct Oracle {
     partitions: [Unfinished; PARTITIONS as usize],
     /// The data of the messages that were sent and of those that were delivered, by source and destination.
     routes: BTreeMap<(u32, u32), [Vec<String>; 2]>,
+    /// When an operator gave up transactions. Of an earlier message, only the source or the delivery may be left.
+    lost_at: Option<SystemTime>,
 }
 
 #[derive(Debug, Default)]
@@ -40,6 +42,11 @@ impl Oracle {
             }
         }
         Self::default()
+    }
+
+    /// Checks a log that is kept whole, and that has lost its last transactions at this time, if at any.
+    pub(crate) fn after_loss(lost_at: Option<SystemTime>) -> Self {
+        Self { lost_at, ..Self::default() }
     }
 
     /// Checks the transactions that are new.
@@ -81,7 +88,7 @@ impl Oracle {
                 )
             }
             "waltz-timer-cancelled" => _ = timers.remove(&label("key")?),
-            "waltz-message" => {
+            "waltz-message" if Some(time) > self.lost_at => {
                 self.routes.entry((here, label("to")?.parse()?)).or_default()[0].push(data.into())
             }
             "waltz-delivery" => {
@@ -146,7 +153,9 @@ impl Oracle {
             );
         }
         for (route, [sent, delivered]) in &self.routes {
-            ensure!(sent == delivered, "on the route {route:?}, {sent:?} arrived as {delivered:?}");
+            let mut delivered = delivered.clone();
+            delivered.retain(|message| self.lost_at.is_none() || sent.contains(message));
+            ensure!(*sent == delivered, "on the route {route:?}, {sent:?} arrived as {delivered:?}");
         }
         Ok(())
     }

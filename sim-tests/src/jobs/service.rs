@@ -103,7 +103,7 @@ impl Service {
     }
 
     /// Works for a random time, and then closes the worker.
-    async fn serve(&self, client: &Client, appends: bool, random: &mut Random) {
+    pub(crate) async fn serve(&self, client: &Client, appends: bool, random: &mut Random) {
         let options = WorkerOptions::new(WORKER).event("order").key("key").tiny();
         let options = options.attempts(3).backoff(PAUSE / 4).timeout(10 * PAUSE).lease(2 * PAUSE);
         let Ok(worker) = client.worker(options).await else { return };

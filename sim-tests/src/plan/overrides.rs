@@ -66,6 +66,8 @@ pub struct Overrides {
     /// Clusters are archived, followed, backed up and restored, in place of the workload: 1 or 0. With 2 the
     /// operator often moves the archive, and with 3 a standby takes over from the running cluster.
     pub restores: Option<u32>,
+    /// Any number selects the scenario in which a whole application lives through the operator's procedures.
+    pub product: Option<u32>,
     /// Kafka listeners and a consumer group take the place of the workload: 1 or 0.
     pub kafka: Option<u32>,
     /// Whether servers trim the logs, in seeds in which they do: 1 or 0.
@@ -224,6 +226,7 @@ impl Overrides {
             ("jobs", self.jobs),
             ("carriers", self.carriers),
             ("restores", self.restores),
+            ("product", self.product),
             ("kafka", self.kafka),
             ("retention", self.retention),
             ("calm", self.calm),
@@ -259,6 +262,7 @@ impl Overrides {
             "jobs" => Some(&mut self.jobs),
             "carriers" => Some(&mut self.carriers),
             "restores" => Some(&mut self.restores),
+            "product" => Some(&mut self.product),
             "kafka" => Some(&mut self.kafka),
             "retention" => Some(&mut self.retention),
             "calm" => Some(&mut self.calm),

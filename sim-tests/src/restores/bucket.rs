@@ -26,6 +26,8 @@ use super::Scene;
 const NEWEST: &str = "newest.catalog";
 /// Within this time a cluster publishes another restore point, and a follower copies it.
 const SLOW_READ: Duration = Duration::from_millis(1_500);
+/// So many of 256 conditional writes are refused without an effect.
+const CONFLICTS: u8 = 50;
 const UNLISTED_MANIFESTS: usize = 3;
 
 /// How one process's view of the store is behind.
@@ -124,6 +126,9 @@ impl ObjectStore for Bucket {
             self.store.put(name, bytes.clone()).await.map_err(failed)?;
         } else if !self.has_conditions {
             return unsupported();
+        } else if madsim::rand::random::<u8>() < CONFLICTS {
+            // S3 answers 409 to a write that races with another request, and `object_store` reports that in this way.
+            return Err(Error::AlreadyExists { path: name.to_owned(), source: "a conflict".into() });
         } else if !self.store.create(name, bytes.clone()).await.map_err(failed)? {
             return Err(Error::AlreadyExists { path: name.to_owned(), source: "it exists".into() });
         }

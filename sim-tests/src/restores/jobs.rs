@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 use madsim::time::sleep;
 use waltz_archive::RestoreTime;
-use waltz_client::{ClientConfig, Log, OperatorRequest, Partitions};
+use waltz_client::{Log, OperatorRequest, Partitions};
 use waltz_core::cluster::{ALL_LOGS, ALL_LOGS_OF_COPY};
 
 use super::site::Site;
@@ -17,10 +17,7 @@ use crate::jobs::{Oracle, PARTITIONS, Service};
 const LOG: &str = "jobs";
 
 pub(super) async fn perform(scene: &Scene) -> anyhow::Result<()> {
-    let config = |site: &Site| ClientConfig {
-        planted: scene.planted,
-        ..site.config(LOG).partitions(Partitions::All)
-    };
+    let config = |site: &Site| site.config(LOG).partitions(Partitions::All);
     let original = Site::start(scene, 3, true).await?;
     let log = Log {
         name: LOG.to_owned(),

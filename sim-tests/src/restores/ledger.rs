@@ -26,6 +26,8 @@ pub(super) struct Ledger {
     pub(super) logs: BTreeMap<LogId, LogHistory>,
     /// All appends, by their partition and the serial number that is their data.
     pub(super) appends: BTreeMap<(PartitionId, u64), Append>,
+    /// Whether the archive may have gaps in logs that were deleted before this history began.
+    has_earlier_gaps: bool,
 }
 
 #[derive(Debug, Default)]
@@ -95,12 +97,26 @@ impl Ledger {
         }
     }
 
+    /// A node may still serve expired transactions from its cache, also as those of a log that was restored without them.
+    /// No later restore of that log has to have them.
+    pub(super) fn inherit_expiry(&mut self, (log, restored): (LogId, &LogImage), original: LogId) {
+        let expired = self.logs[&original].expired;
+        for (number, one) in (0..).zip(&restored.partitions) {
+            for entry in one.entries.iter().filter(|entry| Some(entry.time) <= expired) {
+                let key = (PartitionId::of(log, number), entry.serial);
+                let append = self.appends.get_mut(&key).expect("it was added as restored");
+                append.span = *append.span.start()..=NEVER;
+            }
+        }
+    }
+
     /// A follower excludes a log from its own archive while the original does, and may trim it meanwhile. So that archive
     /// can have a gap, and before the gap transactions that the cluster no longer shows.
     pub(super) fn inherit_exclusions(&mut self, original: &Self) {
+        let mut deleted = original.logs.iter().filter(|(id, _)| !self.logs.contains_key(id));
+        self.has_earlier_gaps = deleted.any(|(_, log)| log.was_excluded());
         for (id, log) in &mut self.logs {
-            let mut shapes = original.logs[id].changes.iter().flat_map(|(_, shape)| shape);
-            if shapes.any(|shape| shape.is_excluded) {
+            if original.logs[id].was_excluded() {
                 log.may_have_gaps = true;
                 for (key, append) in
                     original.appends.iter().filter(|((partition, _), _)| partition.log() == *id)
@@ -143,7 +159,7 @@ impl Ledger {
     }
 
     pub(super) fn may_have_gaps(&self) -> bool {
-        self.logs.values().any(|log| log.may_have_gaps)
+        self.has_earlier_gaps || self.logs.values().any(|log| log.may_have_gaps)
     }
 
     /// Checks that an image has exactly the logs and transactions of the expected time.
@@ -248,11 +264,56 @@ impl Append {
 }
 
 impl LogHistory {
+    fn was_excluded(&self) -> bool {
+        self.changes.iter().flat_map(|(_, shape)| shape).any(|shape| shape.is_excluded)
+    }
+
     /// The shapes that the log may have had within a span. `None` means that it did not exist.
     fn shapes(&self, span: &Span) -> Vec<Option<&Shape>> {
         let done = self.changes.partition_point(|(change, _)| change.end() <= span.start());
         let begun = self.changes.partition_point(|(change, _)| change.start() <= span.end());
         let all = [None].into_iter().chain(self.changes.iter().map(|(_, shape)| shape.as_ref()));
         all.take(begun + 1).skip(done).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ORIGINAL: LogId = LogId(1);
+    const COPY: LogId = LogId(2);
+
+    /// A log whose transactions have these ids, which are also their serial numbers and times.
+    fn log_of(ids: RangeInclusive<u64>) -> LogImage {
+        let entry = |id| Entry { id: TransactionId(id), time: WallTime(id), serial: id };
+        let partition = PartitionImage { entries: ids.map(entry).collect(), ..Default::default() };
+        LogImage { shape: Shape::default(), partitions: vec![partition] }
+    }
+
+    #[test]
+    fn a_restored_log_may_lack_only_the_expired_transactions_that_a_cache_showed() {
+        let mut ledger = Ledger::default();
+        ledger.log(ORIGINAL).expired = Some(WallTime(4));
+        ledger.add_restored(COPY, &log_of(0..=9), Some(&(WallTime(20)..=WallTime(21))));
+        ledger.inherit_expiry((COPY, &log_of(0..=9)), ORIGINAL);
+        let check = |ids| {
+            let image = Image { logs: [(COPY, log_of(ids))].into(), ..Image::default() };
+            ledger.check_log(COPY, &image, &Expected::within(WallTime(30)..=WallTime(30)))
+        };
+        assert!(check(0..=9).is_ok() && check(5..=9).is_ok());
+        assert!(check(6..=9).is_err());
+    }
+
+    #[test]
+    fn a_follower_may_have_gaps_in_an_excluded_log_that_was_deleted_before_the_takeover() {
+        for is_excluded in [false, true] {
+            let (mut original, mut follower) = (Ledger::default(), Ledger::default());
+            let shape = Shape { is_excluded, ..Shape::default() };
+            original.change(ORIGINAL, WallTime(1)..=WallTime(2), Some(shape));
+            original.change(ORIGINAL, WallTime(3)..=WallTime(4), None);
+            follower.inherit_exclusions(&original);
+            assert_eq!(follower.may_have_gaps(), is_excluded);
+        }
     }
 }

@@ -15,6 +15,7 @@ mod jobs;
 mod ledger;
 mod one_log;
 mod operator;
+mod product;
 mod site;
 mod standby;
 mod upkeep;
@@ -71,6 +72,8 @@ pub(crate) enum Focus {
     Moves,
     /// Takeovers from a running cluster, which race with the standby's followers.
     Takeovers,
+    /// A whole application instead of plain writers (`product/`).
+    Product,
 }
 
 impl Focus {
@@ -163,9 +166,12 @@ pub(crate) async fn perform(world: &SimWorld, plan: &Plan, focus: Focus) -> (Sum
                 committed,
                 boots,
             };
-            let result =
-                if has_jobs { jobs::perform(&scene).await } else { all_clusters(&scene).await };
-            let violation = result.err().map(|error| format!("promise 11: {error:#}"));
+            let (promise, result) = match focus {
+                Focus::Product => (12, Box::pin(product::perform(&scene)).await),
+                _ if has_jobs => (11, Box::pin(jobs::perform(&scene)).await),
+                _ => (11, Box::pin(all_clusters(&scene)).await),
+            };
+            let violation = result.err().map(|error| format!("promise {promise}: {error:#}"));
             let summary = Summary {
                 committed: scene.committed.get(),
                 ..Summary::of(&scene.world, scene.boots.get())
@@ -201,7 +207,7 @@ async fn run_until_replaced(
     operator.folder().forget_before(operator.wait_for_restore_point().await?);
     let mut standby = None;
     let has_standby = match scene.focus {
-        Focus::Mixed => scene.one_in(2),
+        Focus::Mixed | Focus::Product => scene.one_in(2),
         Focus::Moves => false,
         Focus::Takeovers => true,
     };

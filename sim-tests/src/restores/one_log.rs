@@ -90,6 +90,7 @@ impl Operator {
         let span = begun..=self.scene.now();
         let mut restored = retry(async || LogImage::read(&self.site, shape.clone()).await).await?;
         self.ledger.borrow_mut().add_restored(log, &restored, Some(&span));
+        self.ledger.borrow_mut().inherit_expiry((log, &restored), original);
         wanted.name.clone_into(&mut restored.shape.name);
         restored.partitions.iter_mut().for_each(|one| one.reports_gap = accept_gap);
         let image = Image { logs: [(original, restored)].into(), ..Image::default() };

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use madsim::time::sleep;
-use waltz_archive::wait_for_archive;
+use waltz_admin::command::exit::Exit;
+use waltz_admin::operate::logs::delete_log;
 use waltz_client::tools::survey::Survey;
 use waltz_client::{
     Client, HoldsChange, Log, LogChange, LogId, LogSettings, Mark, NodeId, OperatorRequest,
     PartitionId,
 };
 use waltz_core::cluster::ALL_LOGS;
-use waltz_core::planted::PlantedBug;
 use waltz_runtime_sim::Latency;
 
 use super::image::{Image, Shape};
@@ -159,12 +159,18 @@ impl Operator {
         if let Some(writer) = self.writers.remove(&id) {
             writer.stop().await;
         }
-        let log = self.log_of(shape);
-        if !self.scene.planted.has(PlantedBug::DeleteUnarchived) {
-            retry(async || wait_for_archive(&self.connect().await?, (id, &log), TIMEOUT).await)
-                .await?;
-        }
-        self.change(OperatorRequest::DeleteLog { name: log.name, id }, Some(id), None).await
+        let (terminal, begun) = (self.site.terminal(), self.scene.now());
+        let delete = terminal.repeat("admin log delete", async |operator, _| {
+            // It fails if an earlier attempt took effect, so only the result counts.
+            let deleted = delete_log(operator, &shape.name, Some(TIMEOUT)).await;
+            let is_gone = !Shape::of_all(&operator.client).await?.contains_key(&id);
+            ensure!(is_gone && operator.is_coordinated().await?, "it has no effect: {deleted:?}");
+            Ok(Exit::Success)
+        });
+        delete.await?;
+        sleep(SPREADING).await;
+        self.ledger.borrow_mut().change(id, begun..=self.scene.now(), None);
+        Ok(())
     }
 
     /// Trims a partition to its end, without waiting for the archive.

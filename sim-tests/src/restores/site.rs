@@ -17,11 +17,14 @@ use waltz_runtime::node::{World, run_node};
 use waltz_runtime_sim::{Crash, SimHost, SimWorld};
 
 use super::bucket::Folder;
-use super::{Scene, TIMEOUT, retry};
+use super::{Focus, Scene, TIMEOUT, retry};
 use crate::archive::{SimArchivePort, Usage};
 use crate::archiving;
 use crate::cluster::{LIMITS, reporter};
+use crate::terminal::Terminal;
 
+/// Where the first node says that its Kafka listener is, in the scenario that has one.
+pub(super) const KAFKA_HOST: &str = "reports";
 const CLUSTER: ClusterKey = ClusterKey(1);
 
 #[derive(Clone)]
@@ -30,6 +33,8 @@ pub(super) struct Site {
     pub(super) name: String,
     pub(super) hosts: Vec<Address>,
     pub(super) folder: Option<Folder>,
+    /// Whether the first node is told to join the others, as it has to be once its disk was replaced.
+    pub(super) is_founded: bool,
     batch_for: Duration,
 }
 
@@ -40,7 +45,7 @@ impl Site {
         let hosts = (1..=nodes).map(|node| Address(format!("{name}-n{node}"))).collect();
         let folder = archives.then(|| Folder::new(scene, &name));
         let batch_for = Duration::from_secs([0, 2, 6, 6, 60][scene.below(5)]);
-        let site = Self { scene: scene.clone(), name, hosts, folder, batch_for };
+        let site = Self { scene: scene.clone(), name, hosts, folder, is_founded: false, batch_for };
         site.boot_all();
         site.wait_until_served().await?;
         Ok(site)
@@ -54,11 +59,16 @@ impl Site {
     pub(super) fn boot(&self, index: usize) {
         let (nodes, host) = (self.hosts.len() as u32, &self.hosts[index]);
         let coordinator = match index {
+            _ if self.is_founded => {
+                CoordinatorAt::Remote(self.hosts.iter().filter(|it| *it != host).cloned().collect())
+            }
             0 => CoordinatorAt::Here(ControllerConfig::new(1, nodes, nodes).expect("it is valid")),
             _ => CoordinatorAt::Remote(vec![self.hosts[0].clone()]),
         };
         let config = NodeConfig::new(NodeId(index as u32 + 1), CLUSTER, host.clone(), coordinator);
         let mut config = config.with_limits(LIMITS).with_planted(self.scene.planted);
+        let has_listener = index == 0 && self.scene.focus == Focus::Product;
+        config.kafka = has_listener.then(|| Address(KAFKA_HOST.to_owned()));
         config.archives = self.folder.is_some();
         let mounts = Arc::make_mut(&mut config.partition.mounts);
         mounts.archive_reads = usize::from(config.archives);
@@ -87,7 +97,22 @@ impl Site {
     /// The settings of a client that mounts no partition.
     pub(super) fn config(&self, log: &str) -> ClientConfig {
         let config = ClientConfig::new(self.hosts.iter().map(|host| &host.0)).log(log);
+        let config = ClientConfig { planted: self.scene.planted, ..config };
         config.partitions(Partitions::none()).request_timeout(TIMEOUT)
+    }
+
+    pub(super) fn terminal(&self) -> Terminal {
+        let Scene { world, runtime, .. } = &self.scene;
+        Terminal::new(world, runtime.clone(), self.config(ALL_LOGS), TIMEOUT / 2)
+    }
+
+    /// Fails unless every node has the cluster metadata on its disk.
+    pub(super) async fn check_all_vote(&self) -> anyhow::Result<()> {
+        let survey = Survey::take(&self.connect(ALL_LOGS).await?).await?;
+        let is_all = |count| count == self.hosts.len();
+        let agreeing = survey.standings.values().filter(|node| is_all(node.keepers.len()));
+        ensure!(is_all(agreeing.count()) && survey.next_keepers().is_none(), "a node is no voter");
+        Ok(())
     }
 
     pub(super) async fn connect(&self, log: &str) -> anyhow::Result<Client> {

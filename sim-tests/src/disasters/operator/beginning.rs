@@ -1,5 +1,8 @@
 //! Brings a new cluster into the scenario's initial state, for example by a rolling upgrade.
 
+use anyhow::{Context, ensure};
+use waltz_admin::command::exit::Exit;
+use waltz_admin::operate::upgrade::upgrade;
 use waltz_runtime_sim::Crash;
 
 use super::{Operator, Pace, Past};
@@ -8,7 +11,7 @@ use crate::disasters::{P, past};
 
 impl Operator {
     /// Waits until the cluster is whole, and as old as it is to be.
-    pub(in crate::disasters) async fn begin(&mut self) -> Result<(), String> {
+    pub(in crate::disasters) async fn begin(&mut self) -> anyhow::Result<()> {
         self.settle().await?;
         if self.past != Past::Aged {
             return Ok(());
@@ -28,14 +31,23 @@ impl Operator {
         self.settle().await
     }
 
-    /// Upgrades the nodes in any order. Replicas move between nodes of both releases meanwhile.
-    pub(in crate::disasters) async fn upgrade(&mut self, pace: Pace) -> Result<(), String> {
+    /// Upgrades some nodes by a restart, and the rest by command. Replicas move between both releases meanwhile.
+    pub(in crate::disasters) async fn upgrade(&mut self, pace: Pace) -> anyhow::Result<()> {
         while let old @ [_, ..] = &self.cluster.held_back()[..] {
             self.move_replicas().await?;
             self.rest(pace).await;
-            let index = old[self.below(old.len() as u32) as usize];
-            self.cluster.upgrade(index);
-            self.settle().await.map_err(|error| format!("an upgrade: {error}"))?;
+            if self.below(4) > 0 {
+                let index = old[self.below(old.len() as u32) as usize];
+                self.cluster.upgrade(index);
+            } else {
+                let command = self.terminal.repeat("admin cluster upgrade", async |it, nodes| {
+                    let limit = it.timeout;
+                    upgrade(it, nodes, limit).await.map(|()| Exit::Success)
+                });
+                command.await?;
+                ensure!(self.cluster.held_back().is_empty(), "the upgrade has left a node out");
+            }
+            self.settle().await.context("an upgrade")?;
         }
         Ok(())
     }

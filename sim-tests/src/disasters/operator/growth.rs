@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use madsim::time::sleep;
+use waltz_client::tools::survey::{describe, inspect_all};
 
-use super::{Operator, Survey};
+use super::Operator;
 use crate::cluster::address;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -32,19 +33,23 @@ impl Operator {
     /// Says what has grown since the first quiet minute. So many records are kept.
     pub(in crate::disasters) async fn compare(&mut self, first: u64, records: u64) -> Vec<String> {
         let mut grown = Vec::new();
-        grown.extend(self.settle().await.err());
+        grown.extend(self.settle().await.err().map(|error| format!("{error:#}")));
         let last = self.quiet_minute().await;
         if last > first + first / 4 {
             grown.push(format!("a quiet minute had {first} events, and has {last} now"));
         }
-        let client = self.connect(0..self.nodes).await;
-        let Some(survey) = Survey::take(&client, &self.cluster).await else {
+        let inspected = async {
+            let client = self.terminal.connect().await?;
+            let view = describe(&client).await?;
+            anyhow::Ok((inspect_all(&client, &view).await?, view))
+        };
+        let Ok((inspections, view)) = inspected.await else {
             grown.push("nobody answers at the end".to_owned());
             return grown;
         };
         let is_known =
-            |partition| survey.view.partitions.iter().any(|one| one.partition == partition);
-        for node in &survey.inspections {
+            |partition| view.partitions.iter().any(|one| one.partition == partition);
+        for node in inspections.values().flatten() {
             let replicas = node.replicas.iter().map(|replica| replica.partition);
             let kept = replicas.chain(node.generations.iter().map(|(partition, _)| *partition));
             let left: Vec<_> = kept.filter(|partition| !is_known(*partition)).collect();

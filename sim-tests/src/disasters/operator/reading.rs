@@ -2,33 +2,34 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Context, Error, bail};
 use waltz_archive::{LogName, ObjectFormat, ObjectWriter};
 use waltz_client::{
-    CreationId, FeedOptions, LogId, Mark, OperatorRequest, PartitionId, TransactionId,
+    CreationId, FeedOptions, LogId, Mark, PartitionId, TransactionId,
 };
 use waltz_core::cluster::DEFAULT_LOG;
 
-use super::{NAMED, Operator, Survey, number_of};
+use super::{NAMED, Operator, number_of};
 use crate::disasters::P;
 use crate::disasters::register::Read;
 use crate::history::Identity;
 
 impl Operator {
     /// Archives all that is left of a log, under the name that the log has now, and trims it.
-    pub(super) async fn archive(&mut self) -> Result<(), String> {
-        let client = self.connect(0..self.nodes).await;
+    pub(super) async fn archive(&mut self) -> anyhow::Result<()> {
+        let client = self.terminal.connect().await?;
         let (name, id) = match self.below(2) {
             0 => (DEFAULT_LOG, LogId::DEFAULT),
-            _ => (NAMED, number_of(&client, NAMED).await.ok_or("the log has no name")?),
+            _ => (NAMED, number_of(&client, NAMED).await?.context("the log has no name")?),
         };
         let partition = PartitionId::of(id, P.0);
-        let survey = Survey::take(&client, &self.cluster).await.ok_or("nobody answers")?;
+        let survey = self.survey().await?;
         let start = survey.served().get(&partition).filter(|it| it.open).map(|it| it.start);
         let Some(start) = start else { return Ok(()) };
         let mut feed = client.log(name).feed_with(P, start, FeedOptions::new().until_now());
         let mut object = None;
         while let Some(transaction) = feed.next().await {
-            let transaction = transaction.map_err(|error| error.to_string())?;
+            let transaction = transaction?;
             let log = LogName { partition: P, creation: feed.log().expect("it has answered") };
             let (_, writer) = object.get_or_insert_with(|| {
                 (log, ObjectWriter::new(ObjectFormat::Compressed, log, start.next()))
@@ -37,9 +38,8 @@ impl Operator {
         }
         let Some((log, writer)) = object else { return Ok(()) };
         let start = Mark::before(writer.next());
-        self.cluster.archive().expect("the plan has one").finish(log, writer).await?;
-        let answer = client.operate(OperatorRequest::Trim { partition, start }).await;
-        self.note(format_args!("trims {name} up to {start}: {answer:?}"));
+        self.cluster.archive().expect("the plan has one").finish(log, writer).await.map_err(Error::msg)?;
+        self.trim(name, start).await;
         Ok(())
     }
 
@@ -49,9 +49,9 @@ impl Operator {
         &mut self,
         decided_in: &BTreeMap<CreationId, TransactionId>,
         identities: &BTreeMap<CreationId, Identity>,
-    ) -> Result<BTreeMap<PartitionId, Read>, String> {
-        let client = self.connect(0..self.nodes).await;
-        let logs = client.logs().await.map_err(|error| error.to_string())?;
+    ) -> anyhow::Result<BTreeMap<PartitionId, Read>> {
+        let client = self.terminal.connect().await?;
+        let logs = client.logs().await?;
         let logs = logs.into_iter().map(|(id, log)| (id, log.name));
         let mut all = BTreeMap::new();
         for (id, name) in [(LogId::DEFAULT, DEFAULT_LOG.to_owned())].into_iter().chain(logs) {
@@ -60,9 +60,10 @@ impl Operator {
             let mut read = Read::default();
             let mut feed = log.feed_with(P, origin, FeedOptions::new().until_now());
             while let Some(transaction) = feed.next().await {
-                let transaction = transaction.map_err(|error| error.to_string())?;
-                let data = transaction.bytes().await.map_err(|error| error.to_string())?;
-                read.records.insert(transaction.id(), String::from_utf8_lossy(&data).parse()?);
+                let transaction = transaction?;
+                let data = transaction.bytes().await?;
+                let record = String::from_utf8_lossy(&data).parse().map_err(|error: String| Error::msg(error))?;
+                read.records.insert(transaction.id(), record);
             }
             read.log = feed.log();
             let is_former = |log: &CreationId| {
@@ -77,7 +78,7 @@ impl Operator {
                         Some(Ok(_)) => {}
                         Some(Err(error)) => match feed.fork() {
                             Some(fork) => break fork.shared,
-                            None => return Err(format!("{partition} as log {former}: {error}")),
+                            None => bail!("{partition} as log {former}: {error}"),
                         },
                         None => break Mark::at(*last),
                     }

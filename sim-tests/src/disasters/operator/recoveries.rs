@@ -1,19 +1,19 @@
-//! Destroys the founding node's disk, a majority of nodes or the cluster metadata, then recovers by the documented
-//! procedure.
+//! Destroys the founding node's disk, a majority of nodes or the cluster metadata, and then recovers.
 
 use madsim::time::sleep;
-use waltz_client::{
-    Client, NodeId, OperateError, OperatorRefusal, OperatorRequest, PartitionView, ReplicaSet,
-};
-use waltz_core::metadata_quorum::{Restoration, RestorationError, lacking, restoration};
+use waltz_admin::operate::cluster::delete_cluster;
+use waltz_admin::operate::recovery::{PartitionRecovery, recover_cluster};
+use waltz_client::tools::survey::describe;
+use waltz_client::{NodeId, PartitionView};
+use waltz_core::cluster::DEFAULT_LOG;
 use waltz_runtime_sim::Crash;
 
-use super::{FOUNDER, LEASES, LOOKS, Operator, PAUSE, Pace, Survey, node, process};
+use super::{FOUNDER, LEASES, Operator, Pace, address, node, process};
 
 impl Operator {
     /// The founder's new cluster is none that the others follow, so it stops, and its operator does as it is
     /// told then.
-    pub(super) async fn found_again(&mut self) -> Result<(), String> {
+    pub(super) async fn found_again(&mut self) -> anyhow::Result<()> {
         (0..self.nodes).for_each(|index| self.cluster.crash(index, Crash::Power));
         self.cluster.may_stop(FOUNDER);
         self.cluster.replace_disk(FOUNDER);
@@ -24,23 +24,23 @@ impl Operator {
     }
 
     /// A majority is lost, and comes back in some way.
-    pub(super) async fn recover(&mut self, pace: Pace) -> Result<(), String> {
-        let client = self.connect(0..self.nodes).await;
-        let view = client.cluster().await.map_err(|error| error.to_string())?;
-        let survivors = self.some_nodes(self.nodes / 2);
-        let left = |members: &ReplicaSet| -> Vec<NodeId> {
-            members.nodes().filter(|member| survivors.contains(&process(*member))).collect()
+    pub(super) async fn recover(&mut self, pace: Pace) -> anyhow::Result<()> {
+        let client = self.terminal.connect().await?;
+        let (view, survivors) = (describe(&client).await?, self.some_nodes(self.nodes / 2));
+        let left = |partition: &PartitionView| -> Vec<NodeId> {
+            partition.replicas.nodes().filter(|one| survivors.contains(&process(*one))).collect()
         };
-        if view.partitions.iter().any(|partition| left(&partition.replicas).is_empty()) {
+        if view.partitions.iter().any(|partition| left(partition).is_empty()) {
             return Ok(());
         }
+        let is_voter = |index: &u32| self.voters().contains(&node(*index));
+        let voter = survivors.iter().copied().find(is_voter);
         let lost: Vec<_> = (0..self.nodes).filter(|index| !survivors.contains(index)).collect();
         lost.iter().for_each(|index| self.cluster.crash(*index, Crash::Power));
         sleep(LEASES * pace.slowness()).await;
-        if self.outside || self.recover_record(&survivors).await {
-            let client = self.connect(survivors.iter().copied()).await;
-            self.recall(&client).await?;
-            self.recover_partitions(&client, left).await?;
+        if let Some(entry) = voter.or(self.outside.then_some(survivors[0])) {
+            self.recover_in_parts(entry, &survivors, left(&view.partitions[0])).await;
+            self.terminal.recover(&Vec::from_iter(lost.iter().map(|index| node(*index).0))).await?;
             self.pause(LEASES).await;
             if self.below(3) == 0 {
                 // Nobody is up who knows that they were given up.
@@ -63,100 +63,32 @@ impl Operator {
         Ok(())
     }
 
-    /// Recovers the cluster metadata on the surviving nodes. Returns whether it exists afterwards.
-    async fn recover_record(&mut self, survivors: &[u32]) -> bool {
-        let nodes: Vec<_> = survivors.iter().copied().map(node).collect();
-        for index in survivors {
-            let client = self.connect([*index]).await;
-            let request = OperatorRequest::RecoverCluster { survivors: nodes.clone() };
-            match client.operate(request).await {
-                Err(OperateError::Refused(OperatorRefusal::NoReplica { .. })) => {}
-                answer => {
-                    self.note(format_args!("recovers the metadata: {answer:?}"));
-                    return true;
-                }
+    /// Sometimes begins with the command for the metadata, or that for one partition. They are refused if these need no
+    /// recovery, and `waltz recover` does the rest in any case.
+    async fn recover_in_parts(&mut self, entry: u32, survivors: &[u32], replicas: Vec<NodeId>) {
+        let terminal = self.terminal.at(&address(entry));
+        let voters = survivors.iter().copied().map(node).collect();
+        let (log, partition) = (DEFAULT_LOG.to_owned(), crate::disasters::P);
+        let first = PartitionRecovery { log, partition, survivors: replicas, detach: true };
+        let _ = match self.below(4) {
+            0 => {
+                let name = "admin cluster recover";
+                terminal.run(name, async |it, nodes| recover_cluster(it, nodes, voters).await).await
             }
-        }
-        false
+            1 => {
+                let name = "admin partition recover";
+                terminal.run(name, async |it, nodes| first.run(it, nodes).await).await
+            }
+            _ => Ok(()),
+        };
     }
 
-    async fn recover_partitions(
-        &mut self,
-        client: &Client,
-        left: impl Fn(&ReplicaSet) -> Vec<NodeId>,
-    ) -> Result<(), String> {
-        for _ in 0..LOOKS {
-            sleep(PAUSE).await;
-            let Some(survey) = Survey::take(client, &self.cluster).await else { continue };
-            let served = survey.served();
-            let is_open =
-                |one: &&PartitionView| served.get(&one.partition).is_some_and(|one| one.open);
-            let closed: Vec<_> =
-                survey.view.partitions.iter().filter(|one| !is_open(one)).collect();
-            if closed.is_empty() && survey.is_coordinated() {
-                return Ok(());
-            }
-            for PartitionView { partition, version, replicas, .. } in closed {
-                let (partition, version, survivors) = (*partition, *version, left(replicas));
-                let request = OperatorRequest::Recover { partition, survivors, version };
-                let answer = client.operate(request).await;
-                self.note(format_args!("recovers {partition}: {answer:?}"));
-            }
+    pub(super) async fn restore(&mut self) -> anyhow::Result<()> {
+        self.terminal.repeat("admin cluster delete", async |it, _| delete_cluster(it).await).await?;
+        // A script goes on before all nodes have heard of its last command.
+        if self.below(2) == 0 {
+            self.pause(LEASES).await;
         }
-        Err("partitions are not recovered".to_owned())
-    }
-
-    pub(super) async fn restore(&mut self) -> Result<(), String> {
-        let client = self.connect(0..self.nodes).await;
-        let answer = client.operate(OperatorRequest::DeleteCluster).await;
-        self.note(format_args!("deletes the cluster: {answer:?}"));
-        for _ in 0..LOOKS {
-            // A script goes on before all nodes have heard of its last command.
-            if self.below(2) == 0 {
-                self.pause(LEASES).await;
-            }
-            let Some(survey) = Survey::take(&client, &self.cluster).await else { continue };
-            match restoration(survey.inspections, &survey.metadata_copy) {
-                Ok(Restoration { replicas, partitions }) => {
-                    let request = OperatorRequest::RestoreCluster { replicas, partitions };
-                    let answer = client.operate(request).await;
-                    self.note(format_args!("restores the cluster: {answer:?}"));
-                }
-                Err(RestorationError::Known { .. }) => return self.recall(&client).await,
-                Err(error) => self.note(format_args!("can't restore the cluster: {error}")),
-            }
-        }
-        Err("the cluster is not restored".to_owned())
-    }
-
-    /// Restores missing cluster metadata from the disks of the live nodes.
-    async fn recall(&mut self, client: &Client) -> Result<(), String> {
-        let mut lacks = "nobody coordinates".to_owned();
-        for _ in 0..LOOKS {
-            sleep(PAUSE).await;
-            let Some(survey) = Survey::take(client, &self.cluster).await else { continue };
-            if !survey.is_coordinated() {
-                continue;
-            }
-            let recorded = survey.view.partitions.iter().map(|one| (one.partition, one.version));
-            let (partitions, _) = lacking(
-                &survey.inspections,
-                &survey.metadata_copy,
-                &recorded.collect(),
-                &survey.served(),
-            );
-            let known = client.logs().await.unwrap_or_default();
-            let holds = client.terms().await.unwrap_or_default();
-            if partitions.is_empty() && survey.metadata_copy.is_in(&known, &holds) {
-                return Ok(());
-            }
-            let copy = survey.metadata_copy;
-            lacks =
-                format!("it has {known:?} and {holds:?}; they have {copy:?} and {partitions:?}");
-            let answer =
-                client.operate(OperatorRequest::Recall { recollection: copy, partitions }).await;
-            self.note(format_args!("restores missing metadata from disks: {answer:?}"));
-        }
-        Err(format!("the cluster metadata lacks entries that disks have: {lacks}"))
+        self.terminal.recover(&[]).await
     }
 }

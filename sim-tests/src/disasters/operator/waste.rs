@@ -1,12 +1,8 @@
 //! Fills a log, trims it and deletes it: nothing of it may be left on any disk.
 
-use madsim::time::sleep;
-use waltz_client::{
-    AppendRequest, ClientConfig, Log, LogSettings, Mark, OperatorRequest, PartitionId,
-};
+use waltz_client::{AppendRequest, Mark, Partitions};
 
-use super::{LOOKS, Operator, PAUSE, number_of};
-use crate::cluster::address;
+use super::Operator;
 use crate::disasters::P;
 
 const WASTE: &str = "waste";
@@ -14,23 +10,10 @@ const RECORDS: u32 = 200;
 const RECORD_BYTES: usize = 4 << 10;
 
 impl Operator {
-    pub(super) async fn waste(&mut self) -> Result<(), String> {
-        let client = self.connect(0..self.nodes).await;
-        let mut id = None;
-        for _ in 0..LOOKS {
-            let settings = LogSettings::default();
-            let log =
-                Log { name: WASTE.to_owned(), partitions: 1, replicas: self.replicas, settings };
-            drop(client.operate(OperatorRequest::CreateLog { log }).await);
-            id = number_of(&client, WASTE).await;
-            if id.is_some() {
-                break;
-            }
-            sleep(PAUSE).await;
-        }
-        let id = id.ok_or("the log to be wasted is not made")?;
-        let addresses = (0..self.nodes).map(|index| address(index).0);
-        let writer = self.connect_as("waster", ClientConfig::new(addresses).log(WASTE)).await;
+    pub(super) async fn waste(&mut self) -> anyhow::Result<()> {
+        self.make_log(WASTE).await?;
+        let writer = self.terminal.of_log(WASTE).connect().await?;
+        writer.set_partitions(Partitions::All).await?;
         let mut last = Mark::NONE;
         for _ in 0..RECORDS {
             let appended = writer.append(P, AppendRequest::new(vec![7; RECORD_BYTES])).await;
@@ -38,19 +21,8 @@ impl Operator {
         }
         writer.close().await;
         if self.below(2) == 0 {
-            let request =
-                OperatorRequest::Trim { partition: PartitionId::of(id, P.0), start: last };
-            let answer = client.operate(request).await;
-            self.note(format_args!("trims {WASTE} up to {last}: {answer:?}"));
+            self.trim(WASTE, last).await;
         }
-        for _ in 0..LOOKS {
-            let request = OperatorRequest::DeleteLog { name: WASTE.to_owned(), id };
-            drop(client.operate(request).await);
-            if number_of(&client, WASTE).await.is_none() {
-                return Ok(());
-            }
-            sleep(PAUSE).await;
-        }
-        Err("the log to be wasted is not deleted".to_owned())
+        self.delete_log(WASTE).await
     }
 }

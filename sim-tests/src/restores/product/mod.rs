@@ -1,0 +1,172 @@
+//! Promise 12: after any documented procedure, an application continues with exactly what its log holds, or stops with
+//! an error that names the cause (`--set product=1`).
+//!
+//! A shop with a SQL copy, entities, a worker, timers, messages, a vault and a Kafka group runs on a cluster that
+//! archives and trims all that it may. An operator runs the real procedures of `waltz admin`, expires and moves the
+//! archive, and may end with a restore. Then each part of the application is compared with the log.
+
+mod group;
+mod people;
+mod recoveries;
+mod shop;
+mod upkeep;
+
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use futures_util::future::join;
+use people::People;
+use shop::Shop;
+use waltz_admin::checks::{Outcome, Tolerances, verify};
+use waltz_admin::command::exit::Exit;
+use waltz_admin::operate::logs::{NewLog, create_log};
+use waltz_client::{AppendRequest, Client, LogSettings, PartitionId, Partitions};
+use waltz_core::cluster::DEFAULT_LOG;
+
+use super::bucket::Folder;
+use super::site::Site;
+use super::{Scene, faults, retry};
+use crate::jobs::PARTITIONS;
+use crate::terminal::Terminal;
+
+/// The retention of a log that is trimmed as soon as its holds allow it.
+const SHORT_AGE: Duration = Duration::from_millis(300);
+
+#[derive(Debug, Clone, Copy)]
+enum Step {
+    Trim,
+    Seal,
+    MoveReplicas,
+    Expire,
+    MoveArchive,
+    Erase,
+    /// Lets the log of erasures expire, deletes it and restores it.
+    ForgetErasures,
+    LoseMetadata,
+    LoseMajority,
+}
+
+const STEPS: [Step; 9] = [
+    Step::Trim,
+    Step::Seal,
+    Step::MoveReplicas,
+    Step::Expire,
+    Step::MoveArchive,
+    Step::Erase,
+    Step::ForgetErasures,
+    Step::LoseMetadata,
+    Step::LoseMajority,
+];
+
+/// The cluster, its application and its operator.
+struct Product {
+    scene: Scene,
+    site: Site,
+    shop: Shop,
+    people: People,
+}
+
+pub(super) async fn perform(scene: &Scene) -> anyhow::Result<()> {
+    let is_store_late = scene.one_in(8);
+    scene.world.store().change_quality(|store| store.is_away = is_store_late);
+    let site = Site::start(scene, 3, true).await?;
+    let (shop, people) = (Shop::new(scene), People::new(scene));
+    let mut product = Product { scene: scene.clone(), site, shop, people };
+    product.create(shop::LOG, PARTITIONS, Some(SHORT_AGE)).await?;
+    product.create(people::LOG, 1, None).await?;
+    if is_store_late {
+        product.delete_before_claim().await?;
+    }
+    product.shop.start(&product.site);
+    for _ in 0..1 + scene.below(3) {
+        scene.pause_up_to(1_000).await;
+        let step = STEPS[scene.below(STEPS.len())];
+        scene.note(format_args!("begins: {step:?}"));
+        product.take(step).await.with_context(|| format!("{step:?}"))?;
+        product.verify().await.with_context(|| format!("after {step:?}"))?;
+    }
+    if scene.one_in(3) {
+        product.lose_cluster().await.context("the loss of the cluster")?;
+    }
+    product.people.judge(&product.client(people::LOG).await?).await.context("the vault")?;
+    let client = product.client(shop::LOG).await?;
+    scene.committed.set(product.shop.judge(&product.site, &client).await?);
+    Ok(())
+}
+
+impl Product {
+    async fn take(&mut self, step: Step) -> anyhow::Result<()> {
+        match step {
+            Step::Trim => self.beside_fault(self.trim()).await,
+            Step::Seal => self.beside_fault(self.seal()).await,
+            Step::MoveReplicas => self.beside_fault(self.move_replicas()).await,
+            Step::Expire => self.beside_fault(self.expire()).await,
+            Step::Erase => self.beside_fault(self.erase()).await,
+            Step::MoveArchive => self.move_archive().await,
+            Step::ForgetErasures => self.forget_erasures().await,
+            Step::LoseMetadata => self.lose_metadata().await,
+            Step::LoseMajority => self.lose_majority().await,
+        }
+    }
+
+    async fn beside_fault<T>(&self, step: impl Future<Output = T>) -> T {
+        join(step, faults::strike(&self.scene, &self.site)).await.0
+    }
+
+    fn terminal(&self) -> Terminal {
+        self.site.terminal()
+    }
+
+    fn folder(&self) -> &Folder {
+        self.site.folder.as_ref().expect("the first cluster archives")
+    }
+
+    /// A client that mounts all partitions of a log.
+    async fn client(&self, log: &str) -> anyhow::Result<Client> {
+        retry(async || {
+            let client = self.site.connect(log).await?;
+            client.set_partitions(Partitions::All).await?;
+            Ok(client)
+        })
+        .await
+    }
+
+    async fn create(&self, name: &str, partitions: u32, age: Option<Duration>) -> anyhow::Result<()> {
+        let settings = LogSettings { retain_age: age, ..LogSettings::default() };
+        let log = NewLog { name: name.to_owned(), partitions, replicas: None, settings };
+        self.terminal().run("admin log create", async |it, _| create_log(it, log).await).await
+    }
+
+    /// Waits for a restore point that has all that was committed before this call.
+    async fn wait_for_restore_point(&self) -> anyhow::Result<()> {
+        let begun = self.scene.now();
+        retry(async || {
+            if self.folder().published().last() > Some(&begun) {
+                return Ok(());
+            }
+            // An idle cluster publishes none.
+            self.client(DEFAULT_LOG).await?.append(PartitionId(0), AppendRequest::new("")).await?;
+            anyhow::bail!("no restore point is published")
+        })
+        .await
+    }
+
+    /// The checks that `waltz admin cluster verify` fails.
+    async fn failed_checks(&self, client: &Client) -> anyhow::Result<Vec<String>> {
+        let tolerances = Tolerances { max_lag: 100, max_archive_lag: Duration::from_secs(10) };
+        let archive = self.site.folder.as_ref().map(Folder::open);
+        let checks = verify(client, tolerances, archive.as_ref()).await?.into_iter();
+        Ok(checks.filter(|check| check.outcome == Outcome::Fail).flat_map(|it| it.found).collect())
+    }
+
+    /// Waits until `waltz admin cluster verify` passes.
+    async fn verify(&self) -> anyhow::Result<()> {
+        self.terminal()
+            .repeat("admin cluster verify", async |operator, _| {
+                let failed = self.failed_checks(&operator.client).await?;
+                ensure!(failed.is_empty(), "{failed:?}");
+                Ok(Exit::Success)
+            })
+            .await
+    }
+}
