@@ -6,11 +6,11 @@ use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
 use waltz_admin::status::ClusterStatus;
 use waltz_client::tools::survey::{Survey, inspect_all};
-use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
+use waltz_client::{Client, ClientConfig, Mark, NoDatabase, Partitions};
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG, listed_archive_hold};
 use waltz_core::id::SHARD_NUMBERS;
 
-use crate::{Day, TIMEOUT, until};
+use crate::{Day, TIMEOUT, application, until};
 
 /// The transactions in the sample of 0.1.0 (01b2313).
 const OLD_TRANSACTIONS: u64 = 52;
@@ -73,7 +73,7 @@ impl Day {
         let logs = reader.logs().await?.into_iter().map(|(_, log)| log.name);
         let logs: BTreeSet<_> = logs.chain([DEFAULT_LOG.to_owned()]).collect();
         reader.close().await;
-        ensure!(logs.iter().eq(self.services.keys()), "the cluster has the logs {logs:?}");
+        ensure!(logs == BTreeSet::from_iter(self.all_logs()), "the cluster has the logs {logs:?}");
         let mut committed = 0;
         for (log, service) in &self.services {
             let (reader, foreign) = (self.site.reader(log).await?, self.foreign(log));
@@ -122,7 +122,7 @@ impl Day {
     async fn rehearse(&self) -> anyhow::Result<()> {
         self.until_archived().await?;
         // The manifest is written shortly after the transactions.
-        until(async || {
+        let restored = until(async || {
             let restored = self.site.restored().await?;
             for (log, service) in &self.services {
                 let config = ClientConfig::new(restored.addresses()).log(log);
@@ -131,9 +131,22 @@ impl Day {
                 service.audit(&reader, self.foreign(log)).await.with_context(|| log.clone())?;
                 reader.close().await;
             }
-            Ok(())
+            let copy = Client::connect(
+                ClientConfig::new(restored.addresses()).log(application::LOG),
+                NoDatabase::newest(),
+            )
+            .await?;
+            let original = self.site.reader(application::LOG).await?;
+            ensure!(
+                ends(&copy).await? == ends(&original).await?,
+                "the restore point lacks the application's last transactions"
+            );
+            Ok(restored)
         })
-        .await
+        .await?;
+        self.application
+            .judge_stopped(ClientConfig::new(restored.addresses()).log(application::LOG))
+            .await
     }
 
     /// How many transactions of a log no service of the day has appended.
@@ -143,7 +156,8 @@ impl Day {
 
     /// Stops everything, and verifies disks and archive. One that nodes have written is restored, too.
     pub(crate) async fn end(&mut self) -> anyhow::Result<()> {
-        self.stop_services().await?;
+        self.application.until_trimmed(&self.site).await?;
+        self.stop_all().await?;
         if self.site.archives {
             self.rehearse().await?;
         }
@@ -154,4 +168,9 @@ impl Day {
         }
         self.site.waltz("archive verify archive").await
     }
+}
+
+/// Where the partitions of a client's log end.
+async fn ends(client: &Client) -> anyhow::Result<Vec<Mark>> {
+    Ok(Survey::take(client).await?.served().values().map(|status| status.committed).collect())
 }

@@ -1,16 +1,20 @@
 //! Tests random admin operations on real processes (a "day of operations").
 //!
 //! The cluster starts with one node. The test performs the procedures of `docs/operations.md` in a seeded order, while
-//! one service per log submits transactions. After each step the cluster must be healthy and every service must commit.
+//! one service per log submits transactions. After each step the cluster must be healthy and every service must commit, and
+//! an application with entities, a worker, a vault and a Kafka group must have lost nothing (`application/`).
 //! At the end, every acknowledged transaction is read back by log name, and the nodes must store no more than they
 //! need.
 //!
 //! `cargo test` runs 20 s of it. An hour: `cargo test -p waltz-e2e-tests --test day -- --duration 1h --seed 7`
 
+mod application;
 mod checks;
 mod database;
 #[path = "../shared/first_release.rs"]
 mod first_release;
+#[path = "../shared/keys.rs"]
+mod keys;
 mod service;
 mod site;
 #[path = "../shared/small_disk.rs"]
@@ -22,10 +26,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use application::Application;
 use clap::Parser;
 use service::Service;
 use site::Site;
 use steps::Step;
+use tokio::task::LocalSet;
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::text::duration::parse_duration;
 use waltz_core::time::Random;
@@ -59,6 +65,7 @@ struct Day {
     site: Site,
     /// The service of each log, by the name that the log has now.
     services: BTreeMap<String, Service>,
+    application: Application,
     random: Random,
     /// How many names were made up.
     names: u32,
@@ -74,7 +81,7 @@ async fn main() -> anyhow::Result<()> {
         return Ok(());
     }
     let directory = tempfile::Builder::new().prefix("waltz-day").tempdir()?;
-    let lived = live(directory.path(), &arguments).await;
+    let lived = LocalSet::new().run_until(live(directory.path(), &arguments)).await;
     let seed = arguments.seed;
     lived.with_context(|| format!("seed {seed}; the logs are in {}", directory.keep().display()))
 }
@@ -84,9 +91,13 @@ async fn live(directory: &Path, arguments: &Arguments) -> anyhow::Result<()> {
     let (is_old, archives) = (arguments.seed.is_multiple_of(2), arguments.seed % 4 < 2);
     let site = Site::found(directory, is_old, archives).await?;
     let (services, random) = (BTreeMap::new(), Random::new(arguments.seed));
-    let mut day = Day { site, services, random, names: 0, losses: 0, churn: arguments.churn };
+    let application = Application::create(&site).await?;
+    let mut day =
+        Day { site, services, application, random, names: 0, losses: 0, churn: arguments.churn };
     day.until_whole().await?;
+    day.application.start(&day.site, false).await?;
     day.serve(DEFAULT_LOG).await?;
+    day.application.judge(&day.site).await?;
     let (mut chosen, mut taken) = (arguments.steps.iter().copied(), 0);
     while let Some(step) = match arguments.steps.is_empty() {
         true => (began.elapsed() < arguments.duration).then(|| day.draw()),

@@ -7,8 +7,9 @@ use std::net::Ipv4Addr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::LazyLock;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::process::Command;
@@ -26,14 +27,14 @@ pub(crate) const DISK_MEBIBYTES: u64 = 3000;
 /// What would take days takes seconds with these. Disks are filled to the brim.
 const SETTINGS: &str =
     "[storage]\nslack = \"256M\"\ncheckpoint_every = \"32M\"\nkeep_free = \"0\"\n";
-/// Only the steps of a day trim, so that they know what is left.
+/// Only the steps of a day trim the logs of services, so that they know what is left.
 const ARCHIVING: &str = "[archive]\nkeep = \"all\"\nlag = \"2s\"\n";
 
 /// A node with what it stands on.
 pub(crate) struct Machine {
     pub(crate) node: NodeProcess,
     health: Held,
-    pub(crate) kafka: Held,
+    kafka: Held,
     /// `None` where this user may not mount one.
     pub(crate) disk: Option<SmallDisk>,
 }
@@ -138,6 +139,10 @@ impl Site {
         &mut self.machines.get_mut(&number).expect("it is set up").node
     }
 
+    pub(crate) fn directory(&self) -> &Path {
+        &self.plan.directory
+    }
+
     pub(crate) fn numbers(&self) -> Vec<u32> {
         self.machines.keys().copied().collect()
     }
@@ -171,6 +176,21 @@ impl Site {
         write!(File::options().create(true).append(true).open(log)?, "{now} $ {words}\n{said}")?;
         ensure!(output.status.success(), "`waltz {words}` fails:\n{said}");
         Ok(())
+    }
+
+    /// Runs kcat until the end of a log. Returns what it has printed, and whether it has succeeded.
+    pub(crate) async fn kcat(&self, words: &str) -> anyhow::Result<(String, anyhow::Result<()>)> {
+        let ports = self.machines.values().map(|machine| machine.kafka.number());
+        let brokers: Vec<_> = ports.map(|port| format!("127.0.0.1:{port}")).collect();
+        let mut command = Command::new("kcat");
+        command.args(["-e", "-b", &brokers.join(",")]).args(words.split(' '));
+        let ended =
+            timeout(TIMEOUT, command.stdin(Stdio::null()).kill_on_drop(true).output()).await;
+        let output = ended.with_context(|| format!("`kcat {words}` does not end"))??;
+        let failure =
+            || anyhow!("`kcat {words}` fails: {}", String::from_utf8_lossy(&output.stderr));
+        let ending = if output.status.success() { Ok(()) } else { Err(failure()) };
+        Ok((String::from_utf8(output.stdout)?, ending))
     }
 
     /// Starts a node outside the cluster, and restores the archive's newest restore point there.
@@ -236,6 +256,12 @@ impl Machine {
         let shards = [data.to_owned()].into_iter().chain(entries(&data.join("shards")));
         shards.map(|shard| entries(&shard.join("journal")).collect())
     }
+}
+
+/// Whether the Kafka client is installed. Without it, the day says once that it skips Kafka.
+pub(crate) fn has_kcat() -> bool {
+    static HAS: LazyLock<bool> = LazyLock::new(|| waltz_databases::has(&[("kcat", "kcat")]));
+    *HAS
 }
 
 /// What is in a directory, if that is there.

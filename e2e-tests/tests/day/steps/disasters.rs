@@ -8,7 +8,7 @@ use waltz_core::id::SHARD_NUMBERS;
 
 use super::nodes::THREE_REPLICAS;
 use crate::database::Database;
-use crate::{Day, until};
+use crate::{Day, application, until};
 
 impl Day {
     pub(super) async fn crash(&mut self) -> anyhow::Result<()> {
@@ -58,16 +58,17 @@ impl Day {
     }
 
     pub(super) async fn restore_record(&mut self) -> anyhow::Result<()> {
-        self.stop_services().await?;
+        self.stop_all().await?;
         self.site.admin("cluster delete").await?;
         self.site.admin("cluster restore").await?;
         self.confirm_logs().await?;
-        self.start_services().await
+        self.start_services().await?;
+        self.application.start(&self.site, false).await
     }
 
     /// The survivor has every transaction when the others die, so none may be lost.
     pub(super) async fn recover(&mut self) -> anyhow::Result<()> {
-        self.stop_services().await?;
+        self.stop_all().await?;
         let mut partitions = until(async || {
             let partitions = ClusterStatus::of(&self.survey().await?).partitions;
             let mut replicas = partitions.iter().flat_map(|partition| &partition.replicas);
@@ -98,19 +99,22 @@ impl Day {
             self.site.admin(&format!("storage remove {node}")).await?;
             self.join().await?;
         }
-        for log in self.logs() {
+        for log in self.all_logs() {
             self.assign(&log, THREE_REPLICAS).await?;
         }
         self.confirm_logs().await?;
         // They may have applied more than the survivor knew to be committed.
         self.services.values_mut().for_each(|service| service.database = Database::default());
-        self.start_services().await
+        self.start_services().await?;
+        self.application.start(&self.site, true).await
     }
 
+    /// The application's holds have to come back while it is stopped.
     async fn confirm_logs(&self) -> anyhow::Result<()> {
-        for log in self.services.keys() {
+        self.application.register_consumers(&self.site).await?;
+        for log in self.all_logs() {
             self.site.admin(&format!("log confirm {log}")).await?;
         }
-        Ok(())
+        self.application.judge_stopped(self.site.config(application::LOG)).await
     }
 }

@@ -1,57 +1,32 @@
-//! The step in which a parked job, a timer, a message and an erasure have to survive a blackout. Then an operator
-//! lists, parks, retries and discards jobs.
+//! The steps in which an operator lists, parks, retries and discards jobs, and removes workers.
 
-use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use waltz_client::erasure::KeyStore;
-use waltz_client::workers::{JobState, Timer, WorkerOptions, message};
-use waltz_client::{
-    AppendRequest, CallbackError, Client, NoDatabase, PartitionId, Query, RequestName,
-};
+use waltz_client::workers::{JobState, Timer, WorkerOptions};
+use waltz_client::{AppendRequest, Client, NoDatabase, PartitionId, Query, RequestName};
 
+use crate::application::{LOG, WORKER};
 use crate::{Day, until};
 
-#[derive(Default)]
-struct Keys(Mutex<BTreeMap<String, String>>);
-
-impl KeyStore for &Keys {
-    async fn get(&self, name: &str) -> Result<Option<String>, CallbackError> {
-        Ok(self.0.lock().unwrap().get(name).cloned())
-    }
-
-    async fn insert(&self, name: &str, value: &str) -> Result<(), CallbackError> {
-        self.0.lock().unwrap().entry(name.to_owned()).or_insert(value.to_owned());
-        Ok(())
-    }
-
-    async fn update(&self, name: &str, value: &str) -> Result<(), CallbackError> {
-        self.0.lock().unwrap().insert(name.to_owned(), value.to_owned());
-        Ok(())
-    }
-}
-
 impl Day {
+    pub(super) async fn remove_live_worker(&self) -> anyhow::Result<()> {
+        let removed = self.site.waltz(&format!("worker remove {WORKER} --log={LOG} --yes")).await;
+        ensure!(format!("{removed:?}").contains("is alive"), "the removal gives {removed:?}");
+        Ok(())
+    }
+
     pub(super) async fn jobs(&mut self) -> anyhow::Result<()> {
-        let (log, keys) = (self.new_name(), Keys::default());
-        self.make(&log, 2).await?;
+        let log = self.new_name();
+        self.make(&log, 1).await?;
         let client =
             until(
                 async || Ok(Client::connect(self.site.config(&log), NoDatabase::newest()).await?),
             )
             .await?;
-        let secret =
-            until(async || Ok(client.vault(&keys).encrypt("p1", "an address").await?)).await?;
-        let backup = Keys(Mutex::new(keys.0.lock().unwrap().clone()));
-        until(async || Ok(client.vault(&keys).erase("p1").await?)).await?;
-
         let options = WorkerOptions::new("pay").event("placed").attempts(1);
         let order = AppendRequest::new("")
             .event("placed")
-            .followed_by(Timer::new("pay", "t").after(Duration::from_secs(2), ""))
-            .followed_by(message("pay", PartitionId(1), "m", ""))
             .followed_by(Timer::new("pay", "unwanted").after(Duration::from_secs(86_400), ""));
         until(async || {
             client
@@ -97,15 +72,8 @@ impl Day {
                 let (status, done) =
                     (client.worker_status("pay").await?, Query::new().event("done"));
                 ensure!(status.backlog + status.timers == 0, "the worker still has {status:?}");
-                for (partition, expected) in [(0, 2), (1, 1)] {
-                    let results =
-                        client.history(PartitionId(partition), &done).await?.transactions.len();
-                    ensure!(results == expected, "partition {partition} has {results} results");
-                }
-                ensure!(
-                    client.vault(&backup).decrypt(&secret).await?.is_none(),
-                    "an erased person is back"
-                );
+                let results = client.history(PartitionId(0), &done).await?.transactions.len();
+                ensure!(results == 1, "the job has {results} results");
                 Ok(())
             })
             .await;

@@ -7,7 +7,7 @@ use waltz_core::cluster::DEFAULT_LOG;
 
 use crate::database::Database;
 use crate::service::Service;
-use crate::{Day, until};
+use crate::{Day, application, until};
 
 /// How many partitions a service's log begins with.
 const PARTITIONS: u32 = 2;
@@ -33,7 +33,13 @@ impl Day {
         Ok(service)
     }
 
-    pub(crate) async fn stop_services(&mut self) -> anyhow::Result<()> {
+    /// Stops the application and the services.
+    pub(crate) async fn stop_all(&mut self) -> anyhow::Result<()> {
+        self.application.stop().await?;
+        self.stop_services().await
+    }
+
+    async fn stop_services(&mut self) -> anyhow::Result<()> {
         try_join_all(self.services.values_mut().map(Service::stop)).await.map(drop)
     }
 
@@ -117,14 +123,26 @@ impl Day {
         self.resume(&log, service).await
     }
 
+    pub(super) async fn restore_application(&mut self) -> anyhow::Result<()> {
+        self.application.stop().await?;
+        self.delete(application::LOG).await?;
+        self.site
+            .waltz(&format!("restore archive --log={} --timeout=30s", application::LOG))
+            .await?;
+        self.application.judge_stopped(self.site.config(application::LOG)).await?;
+        self.application.start(&self.site, false).await
+    }
+
     /// The command refuses an archive that has no restore point yet, and a time at which a log was being deleted.
     pub(super) async fn expire(&mut self) -> anyhow::Result<()> {
-        until(async || self.site.waltz("archive expire archive --before=1s --yes").await).await
+        let words = format!("archive expire archive --before=1s --log={} --yes", application::LOG);
+        until(async || self.site.waltz(&words).await).await
     }
 
     pub(super) async fn seal(&mut self) -> anyhow::Result<()> {
         self.stop_services().await?;
         self.site.admin("cluster seal").await?;
+        self.application.until_refused("the cluster is sealed").await?;
         self.audit().await?;
         self.site.admin("cluster seal --undo").await?;
         self.until_whole().await?;

@@ -9,10 +9,10 @@ mod logs;
 mod nodes;
 mod space;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use clap::ValueEnum;
 
-use crate::Day;
+use crate::{Day, application};
 
 const MOST_NODES: usize = 5;
 const MOST_LOGS: usize = 4;
@@ -53,18 +53,22 @@ pub(crate) enum Step {
     Backup,
     /// A log is deleted by mistake, and restored from the archive. Its service goes on with its database.
     RestoreLog,
-    /// The archive's older restore points expire.
+    /// The same for the application's log.
+    RestoreApplication,
+    /// The archive's older restore points expire, and so do the application's transactions that no hold needs.
     Expire,
-    /// The cluster is sealed, and opened again.
+    /// The cluster is sealed while the application runs, and opened again.
     Seal,
     /// A log gets a named atomic group and an entity, and keeps them through a blackout and attempts to trim it.
     Events,
     /// A log gets a stored index, which loses files before a blackout, and is removed with the log.
     Index,
-    /// A Kafka client reads a log. A group keeps its offset through a blackout, and its retention hold follows it.
+    /// A Kafka client reads a log.
     Kafka,
-    /// A parked job, a timer, a message and an erasure survive a blackout.
+    /// A parked job survives a blackout. An operator retries it, discards a timer, and removes the worker.
     Jobs,
+    /// An operator tries to remove the application's worker while it runs.
+    RemoveLiveWorker,
     /// A log of many partitions is made and deleted.
     Sprawl,
     /// Logs are made, filled and deleted, beside one that is trimmed.
@@ -103,18 +107,19 @@ impl Day {
             Step::DeleteLog | Step::AddPartition => logs > 1,
             Step::FillDisks => self.site.machines.values().all(|machine| machine.disk.is_some()),
             Step::Jobs
+            | Step::RemoveLiveWorker
             | Step::Blackout
             | Step::Readdress
             | Step::Index
             | Step::Kafka
             | Step::Seal => true,
             Step::RestoreLog => self.site.archives && logs > 1,
-            Step::Expire => self.site.archives,
+            Step::Expire | Step::RestoreApplication => self.site.archives,
             Step::Events | Step::Archive | Step::Sprawl | Step::Churn | Step::Audit => true,
         }
     }
 
-    /// Takes a step, and waits until the cluster is whole and at work.
+    /// Takes a step, waits until the cluster is whole and at work, and judges the application.
     pub(crate) async fn take(&mut self, step: Step) -> anyhow::Result<()> {
         ensure!(self.allows(step), "the cluster lacks the nodes, logs or disks for it");
         self.losses += u32::from(matches!(step, Step::RestoreRecord | Step::Recover));
@@ -123,6 +128,7 @@ impl Day {
             Step::Events => self.events().await,
             Step::Index => self.index().await,
             Step::Jobs => self.jobs().await,
+            Step::RemoveLiveWorker => self.remove_live_worker().await,
             Step::Shrink => self.shrink().await,
             Step::Crash => self.crash().await,
             Step::Blackout => self.blackout().await,
@@ -138,6 +144,7 @@ impl Day {
             Step::Archive => self.archive().await,
             Step::Backup => self.backup().await,
             Step::RestoreLog => self.restore_log().await,
+            Step::RestoreApplication => self.restore_application().await,
             Step::Expire => self.expire().await,
             Step::Seal => self.seal().await,
             Step::Kafka => self.kafka().await,
@@ -149,7 +156,8 @@ impl Day {
             Step::Audit => self.audit().await.map(drop),
         }?;
         self.until_whole().await?;
-        self.until_at_work().await
+        self.until_at_work().await?;
+        self.application.judge(&self.site).await.context("the application")
     }
 
     fn any<T: Clone>(&mut self, among: &[T]) -> T {
@@ -168,8 +176,14 @@ impl Day {
         self.any(&self.site.numbers())
     }
 
+    /// The logs of the services.
     fn logs(&self) -> Vec<String> {
         self.services.keys().cloned().collect()
+    }
+
+    /// The same with the application's log.
+    pub(crate) fn all_logs(&self) -> Vec<String> {
+        [self.logs(), vec![application::LOG.to_owned()]].concat()
     }
 
     /// A name that no log has had.

@@ -16,7 +16,7 @@ impl Day {
             }
         } else if self.site.is_old || joined != [2, 3] {
             // Partitions get more replicas by themselves, unless 0.1.0 (01b2313) or an operator chose one.
-            for log in self.logs() {
+            for log in self.all_logs() {
                 self.assign(&log, THREE_REPLICAS).await?;
             }
         }
@@ -34,7 +34,7 @@ impl Day {
     pub(super) async fn shrink(&mut self) -> anyhow::Result<()> {
         let (leaving, staying) = self.split_nodes(2);
         if staying.len() == 1 {
-            for log in self.logs() {
+            for log in self.all_logs() {
                 self.assign(&log, &set_of(&staying)).await?;
             }
         }
@@ -66,7 +66,7 @@ impl Day {
     }
 
     pub(super) async fn readdress(&mut self) -> anyhow::Result<()> {
-        self.stop_services().await?;
+        self.stop_all().await?;
         for node in self.site.numbers() {
             self.site.node(node).stop(TIMEOUT).await?;
             self.site.readdress(node)?;
@@ -74,11 +74,12 @@ impl Day {
         for node in self.site.numbers() {
             self.site.start(node).await?;
         }
-        self.start_services().await
+        self.start_services().await?;
+        self.application.start(&self.site, false).await
     }
 
     pub(super) async fn move_replicas(&mut self) -> anyhow::Result<()> {
-        let (log, (nodes, _)) = (self.any(&self.logs()), self.split_nodes(3));
+        let (log, (nodes, _)) = (self.any(&self.all_logs()), self.split_nodes(3));
         self.assign(&log, &set_of(&nodes)).await
     }
 }
