@@ -48,7 +48,7 @@ pub use format::packer::Packer;
 pub use format::stream;
 pub use format::verified::VerifiedObject;
 pub use index::IndexSource;
-pub use index::indexer::run_indexer;
+pub use index::indexer::{index_on_demand, run_indexer};
 pub use manifest::stall::Stall;
 pub use manifest::{Manifest, ManifestLog, ManifestPartition, Manifests, census};
 pub use prune::DeletedLog;
@@ -68,7 +68,7 @@ pub use verify::finding::{Finding, Gap, GapCause};
 pub use verify::inventory::{Inventory, LogLine};
 pub use write::archiver::{Archiver, ArchiverConfig};
 pub use write::claim;
-pub use write::deletion::wait_for_archive;
+pub use write::deletion::{awaits_claim, wait_for_archive};
 pub use write::service::ArchiveService;
 pub use write::upload::{Archived, Upload};
 

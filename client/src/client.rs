@@ -191,6 +191,12 @@ impl Client {
         &self.clock
     }
 
+    /// Returns the bug that a simulation has planted in this client.
+    #[doc(hidden)]
+    pub fn planted(&self) -> Planted {
+        self.planted
+    }
+
     /// Returns the id that identifies this client in ReqIds. It is chosen at random whenever a client is created.
     pub fn id(&self) -> ClientId {
         self.id

@@ -520,6 +520,15 @@ pub enum FeedError {
 }
 
 impl FeedError {
+    /// Converts the failure of a request for metadata that a read depends on.
+    pub(crate) fn of_request(error: ClientError) -> Self {
+        match error {
+            ClientError::TimedOut(reason) => Self::TimedOut(reason),
+            ClientError::Closed => Self::Closed,
+            error => Self::Failed(error.to_string()),
+        }
+    }
+
     /// Why the data of a partition's transaction can't be loaded.
     pub(crate) fn loading(partition: PartitionId, why: Unanswered) -> Self {
         match why {

@@ -1,9 +1,10 @@
 //! `NamedLog`, which reads another log of the cluster than the one that the client is configured for.
 
 use waltz_core_client::Start;
-use waltz_protocol::id::PartitionId;
+use waltz_protocol::id::{LogId, PartitionId};
 
 use crate::client::Client;
+use crate::error::FeedError;
 use crate::feed::{Feed, FeedAll, FeedOptions};
 use crate::marks::Marks;
 
@@ -30,6 +31,27 @@ impl Client {
     /// [`ClientConfig::log`](crate::ClientConfig::log).
     pub fn log(&self, name: impl Into<String>) -> NamedLog {
         NamedLog { client: self.clone(), name: name.into() }
+    }
+
+    /// Like [`Self::feed_with`], but a client of all logs can pass a partition of any log. A feed needs a connection
+    /// that is bound to its log, so this looks up the log's current name.
+    ///
+    /// # Errors
+    /// When the log was deleted, or no node answers in time.
+    #[doc(hidden)]
+    pub async fn feed_of_any_log(
+        &self,
+        partition: PartitionId,
+        after: Start,
+        options: FeedOptions,
+    ) -> Result<Feed, FeedError> {
+        if partition.log() == LogId::DEFAULT {
+            return Ok(self.feed_with(partition, after, options));
+        }
+        let logs = self.logs().await.map_err(FeedError::of_request)?;
+        let found = logs.into_iter().find(|(id, _)| *id == partition.log());
+        let (_, log) = found.ok_or(FeedError::UnknownPartition(partition))?;
+        Ok(self.log(log.name).feed_with(partition.within_log(), after, options))
     }
 }
 

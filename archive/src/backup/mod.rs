@@ -10,7 +10,7 @@ use waltz_client::tools::survey::describe;
 use waltz_client::{Client, FeedError, Mark, PartitionId};
 use waltz_core::planted::PlantedBug;
 
-use crate::census::Census;
+use crate::census::{Census, HoldSearch};
 use crate::polling::retry_for;
 use crate::{
     Archive, LogName, ManifestLog, ManifestPartition, ObjectFormat, ObjectSource, Progress, Upload,
@@ -80,7 +80,13 @@ impl Backup<'_> {
 
     /// Takes a census. A partition that moves to another server gets `timeout` to be served again.
     async fn census(&self) -> anyhow::Result<Option<Census>> {
-        retry_for(self.client.clock(), self.timeout, async || Census::take(self.client).await).await
+        let mut search = if self.without_archive {
+            HoldSearch::without_archive()
+        } else {
+            HoldSearch::default()
+        };
+        let take = async || Census::take_with(self.client, &mut search).await;
+        retry_for(self.client.clock(), self.timeout, take).await
     }
 
     /// Writes the last stretch of a partition that can be read without a hole, and returns the mark that it begins after.

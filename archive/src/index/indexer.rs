@@ -9,21 +9,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use waltz_client::{Client, PartitionStatus};
+use waltz_client::tools::explain;
+use waltz_client::{Client, ClientConfig, NoDatabase, PartitionStatus};
 use waltz_core::cluster::listed_archive_hold;
 use waltz_core::id::{Mark, PartitionId, TransactionId};
 use waltz_core::index::{
     Geometry, TableEntry, TableError, TableFile, TableName, Terms, cover, merge, to_merge, write,
 };
+use waltz_runtime::{Clock, Runtime};
 
 use super::search::UNINDEXED;
 use super::{IndexSource, Tables, discard, of_store};
 use crate::read::resolver::Resolver;
-use crate::{ArchiveStatistics, ArchiverConfig, LogName, PIECE_BYTES};
+use crate::{Archive, ArchiveStatistics, ArchiverConfig, LogName, PIECE_BYTES};
 
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// After a failure, or after it has looked for lost tables, the indexer waits so many pauses before it does so again.
 const RETRY_PAUSES: u32 = 15;
+/// How long a node that only reads the archive waits after a failure. Its credentials may not allow it to write.
+const READER_RETRY: Duration = Duration::from_secs(3600);
 /// A new table ends at the latest after reading so many full objects.
 const OBJECTS_PER_TABLE: u64 = 16;
 
@@ -70,6 +74,56 @@ pub async fn run_indexer(
             }
         }
     }
+}
+
+/// Indexes an archive that a command writes, for a node that only reads it. It sends no request until one of the node's
+/// searches has found no index, and runs until it is dropped. `client` configures a client of all logs.
+pub async fn index_on_demand(
+    config: ArchiverConfig,
+    runtime: impl Runtime,
+    client: ClientConfig,
+    archive: &Archive,
+    statistics: &ArchiveStatistics,
+) {
+    let (clock, mut missed) = (Clock::of(runtime.clone()), 0);
+    loop {
+        clock.sleep(LONGEST_PAUSE).await;
+        if statistics.unindexed_searches() == missed {
+            continue;
+        }
+        missed = statistics.unindexed_searches();
+        match index_trimmed(config, runtime.clone(), client.clone(), archive).await {
+            Ok(()) => clock.sleep(RETRY_PAUSES * LONGEST_PAUSE).await,
+            Err(error) => {
+                tracing::warn!(
+                    "the archive's index can't be written, so searches of trimmed transactions may be slow: {}",
+                    explain(&error)
+                );
+                clock.sleep(READER_RETRY).await;
+            }
+        }
+    }
+}
+
+/// Indexes the node's trimmed partitions, unless the archive has an owner, whose nodes do that.
+async fn index_trimmed(
+    config: ArchiverConfig,
+    runtime: impl Runtime,
+    client: ClientConfig,
+    archive: &Archive,
+) -> anyhow::Result<()> {
+    // This fails if the archive has moved.
+    archive.successor().await?;
+    if archive.owner().await?.is_some() {
+        return Ok(());
+    }
+    let client = Client::connect_on(runtime, client, NoDatabase::newest()).await?;
+    for status in client.status(Some(config.node)).await?.partitions {
+        if status.start > Mark::NONE {
+            index_partition(config, &client, archive, status.partition).await?;
+        }
+    }
+    Ok(())
 }
 
 async fn index_partition(

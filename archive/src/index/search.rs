@@ -32,7 +32,7 @@ const LISTED: usize = 4096;
 pub(crate) struct IndexMemory {
     cache: Mutex<BlockCache>,
     listings: Mutex<BTreeMap<LogName, Listing>>,
-    planted: Planted,
+    pub(crate) planted: Planted,
 }
 
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@ use waltz_client::{Client, Lineage, Mark, NodeId, PartitionId, TransactionId};
 use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
-use crate::census::Census;
+use crate::census::{Census, HoldSearch};
 use crate::{Archive, ArchiveError, ArchiveStatistics, Chain, Manifest, ObjectSource, Stall};
 
 /// So many manifests are taken within the archive's lag.
@@ -53,6 +53,7 @@ struct Written {
     waiting: Vec<Manifest>,
     /// The stored `newest` is checked each time this number has doubled.
     rounds_since_newest: u64,
+    hold_search: HoldSearch,
 }
 
 /// Goes on until it is dropped. The client sees all logs.
@@ -111,7 +112,9 @@ impl Written {
         archive: &Archive,
         lag: Duration,
     ) -> anyhow::Result<()> {
-        let Some(mut census) = Census::take(client).await? else { return Ok(()) };
+        let Some(mut census) = Census::take_with(client, &mut self.hold_search).await? else {
+            return Ok(());
+        };
         for log in census.catalog.logs.iter_mut().filter(|log| log.is_exempt) {
             for one in &mut log.partitions {
                 (one.start, one.before, one.after) = (Mark::NONE, Mark::NONE, Mark::NONE);

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use waltz_core::id::{Mark, PartitionId, TransactionId};
 use waltz_core::io::{ArchiveFailure, ArchiveRead};
+use waltz_core::planted::PlantedBug;
 
 use super::resolver::Resolver;
 use crate::format::blocks::{HEAD_BYTES, Index};
@@ -245,7 +246,7 @@ impl<A: ObjectSource> ArchiveReader<A> {
         let objects = self.archive.list(log, TransactionId::FIRST).await?;
         let objects = Resolver::of(log, objects);
         let holding = objects.holding(id);
-        if holding.is_empty() {
+        if holding.is_empty() && !self.index.planted.has(PlantedBug::MovedArchiveIsGap) {
             self.archive.confirm_gap().await?;
         }
         let mut memory = self.lock();

@@ -9,7 +9,7 @@ use waltz_client::{Client, OperatorRequest};
 use super::records::end_of;
 use super::target::Asker;
 use super::{Restore, Restored};
-use crate::census::Census;
+use crate::census::{Census, HoldSearch};
 use crate::{Archive, Manifest};
 
 /// The pause before the restore point is compared with the original again.
@@ -40,14 +40,14 @@ impl Restore<'_> {
         let handed_over = async {
             original.ask(OperatorRequest::Seal { sealed: true }).await?;
             let clock = original.client.clock();
-            let end = clock.now() + limit;
-            while let Err(error) = check_archived(&original, archive).await {
+            let (end, mut search) = (clock.now() + limit, HoldSearch::default());
+            while let Err(error) = check_archived(&original, archive, &mut search).await {
                 ensure!(clock.now() < end, error);
                 clock.sleep(POLL_INTERVAL).await;
             }
             let state = self.claim(archive).await?;
             // Consumers go on reading a sealed cluster, so their marks are newer than any restore point.
-            let last = original.until(async || census(&original).await).await?;
+            let last = original.until(async || census(&original, &mut search).await).await?;
             self.target.set_consumers(&state, &last).await?;
             self.open(archive, Some(&state)).await
         };
@@ -64,14 +64,19 @@ pub(super) async fn is_written_by(archive: &Archive, cluster: &Client) -> anyhow
     Ok(cluster.terms().await?.new_logs().values().any(|claimed| Some(*claimed) == id))
 }
 
-async fn census(original: &Asker) -> anyhow::Result<Manifest> {
-    Ok(Census::take(&original.client).await?.context("the original is a copy itself")?.catalog)
+async fn census(original: &Asker, search: &mut HoldSearch) -> anyhow::Result<Manifest> {
+    let census = Census::take_with(&original.client, search).await?;
+    Ok(census.context("the original is a copy itself")?.catalog)
 }
 
 /// Fails unless every server is sealed, and the newest restore point ends where its partitions do.
-async fn check_archived(original: &Asker, archive: &Archive) -> anyhow::Result<()> {
+async fn check_archived(
+    original: &Asker,
+    archive: &Archive,
+    search: &mut HoldSearch,
+) -> anyhow::Result<()> {
     let newest = archive.newest_catalog().await?.context("the archive has no restore point")?;
-    let now = census(original).await?;
+    let now = census(original, search).await?;
     ensure!(newest.is_like(&now), "the newest restore point lacks the last changes of the logs");
     for (partition, archived) in newest.partitions() {
         // A server answers this only once it knows of the seal.

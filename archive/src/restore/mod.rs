@@ -12,6 +12,7 @@ pub(crate) mod point;
 #[cfg(test)]
 mod point_tests;
 mod records;
+mod room;
 pub(crate) mod takeover;
 mod target;
 

@@ -13,6 +13,7 @@ use waltz_core::codec::hash::stable_hash;
 
 use super::handover::is_written_by;
 use super::lookup::Around;
+use super::room::NoRoom;
 use super::target::Asker;
 use super::{Restore, Restored, check_current, logs};
 use crate::{
@@ -61,7 +62,20 @@ impl Restore<'_> {
         }
         let (log, settings) = (log.id, log.settings.clone());
         self.target.hold(&state).await?;
-        self.target.fill(&mut state, archive.planted, self.options.progress).await?;
+        self.target.register_final_marks(&state).await?;
+        match self.target.fill(&mut state, archive.planted, self.options.progress).await {
+            // Other logs need the space, and a repeated command would only fill it again.
+            Err(error) if error.is::<NoRoom>() => {
+                return Err(match logs::delete(&self.target.asker, log).await {
+                    Ok(()) => error.context("the log is not restored, and its partial copy is deleted"),
+                    Err(why) => error.context(format!(
+                        "the log is not restored, and its partial copy can't be deleted ({why}): delete the \
+                         log `{STAGING_PREFIX}…` with `waltz admin log delete --without-archive`"
+                    )),
+                });
+            }
+            filled => filled?,
+        }
         let publish = CopyStep::Publish {
             log,
             name: name.to_owned(),
@@ -183,10 +197,11 @@ async fn find(asker: &Asker, name: &str) -> anyhow::Result<Option<LogId>> {
 
 /// Finds or creates the staging log, and deletes those that interrupted restores have left for the same name.
 async fn stage(asker: &Asker, log: &StateLog, new_name: &str) -> anyhow::Result<LogId> {
-    let contents = log
-        .partitions
-        .iter()
-        .flat_map(|one| [one.chain.lineage().log().0, one.start.count(), one.end.count()]);
+    // Consumers can't move back, so a copy with other marks is not continued.
+    let contents = log.partitions.iter().flat_map(|one| {
+        let marks = [one.start, one.end].into_iter().chain(one.consumers.values().copied());
+        [one.chain.lineage().log().0].into_iter().chain(marks.map(|mark| mark.count()))
+    });
     let prefix = format!("{STAGING_PREFIX}{:016x}-", stable_hash(new_name.bytes()));
     let name = format!("{prefix}{:016x}", stable_hash(contents.flat_map(u64::to_le_bytes)));
     for (id, other) in asker.client.logs().await? {

@@ -14,6 +14,7 @@ use waltz_client::{
 use waltz_core::record::{known_to, said_extent};
 use waltz_core::wire::Version;
 
+use super::room::{Room, Stride};
 use super::target::{AHEAD, Asker};
 use crate::read::chain::Packed;
 use crate::{Progress, State, StatePartition, VerifiedObject};
@@ -79,13 +80,15 @@ pub(super) struct CopyOptions<'a> {
 /// Brings a partition to the end that it had. Returns false if the partition is left as it is, because its log is
 /// excluded from archiving by now.
 pub(super) async fn copy(
-    asker: &Asker,
+    room: &Room<'_>,
     wanted: &mut StatePartition,
     CopyOptions { name, is_new, is_exempt, accept_gap }: CopyOptions<'_>,
     tally: &Tally<'_>,
 ) -> anyhow::Result<bool> {
     let (partition, number) = (wanted.id, wanted.id.within_log().0);
-    let mut at = end_of(asker, partition).await?;
+    let asker = room.asker;
+    let current_end = || room.retry(partition, move || end_of(asker, partition));
+    let mut at = current_end().await?;
     // Expired transactions are no gap for an empty cluster, but they are for a copy that ends before them.
     if wanted.lacks.is_none() && Mark::NONE < at && at < wanted.start {
         let gap = format!(
@@ -113,7 +116,7 @@ pub(super) async fn copy(
             start.count()
         );
         let has_begun = async || {
-            let at = end_of(asker, partition).await?;
+            let at = current_end().await?;
             ensure!(at > Mark::NONE, "its server has not heard that it begins after {start}");
             Ok(at)
         };
@@ -125,8 +128,8 @@ pub(super) async fn copy(
     {
         held.expired = expired_record(asker, wanted, last).await?;
     }
-    while !send_from(asker, wanted, at, &mut held, tally).await? {
-        at = end_of(asker, partition).await?;
+    while !send_from(room, wanted, at, &mut held, tally).await? {
+        at = current_end().await?;
     }
     Ok(true)
 }
@@ -151,7 +154,7 @@ async fn expired_record(
 /// Sends all records after a mark. Later batches are read and sent while the cluster commits earlier ones. Returns
 /// false if the partition turned out to end elsewhere.
 async fn send_from(
-    asker: &Asker,
+    room: &Room<'_>,
     wanted: &mut StatePartition,
     after: Mark,
     held: &mut Held,
@@ -159,14 +162,17 @@ async fn send_from(
 ) -> anyhow::Result<bool> {
     let (partition, mut in_flight, mut next, mut is_in_place) =
         (wanted.id, FuturesOrdered::new(), Some(after), true);
+    let mut stride = Stride::default();
     loop {
         let answered = match next.filter(|_| is_in_place && in_flight.len() < tally.window) {
             Some(after) => {
                 let Batch { previous, records, last } = Batch::read(wanted, after, held).await?;
                 let count = last.count() - after.count();
+                room.pace(partition, &mut stride, after, records.len()).await;
+                let request =
+                    move || send(room.asker, partition, (after, previous), records.clone());
                 in_flight.push_back(
-                    send(asker, partition, (after, previous), records)
-                        .map_ok(move |elsewhere| (elsewhere, count)),
+                    room.retry(partition, request).map_ok(move |elsewhere| (elsewhere, count)),
                 );
                 next = (last < wanted.end).then_some(last);
                 // A request is sent when it is first polled.
@@ -266,7 +272,7 @@ fn plain_records(object: &VerifiedObject, first: TransactionId, to: Mark) -> (By
 }
 
 /// Where a partition of the copy ends.
-pub(super) async fn end_of(asker: &Asker, partition: PartitionId) -> anyhow::Result<Mark> {
+pub(super) async fn end_of(asker: &Asker, partition: PartitionId) -> Result<Mark, OperateError> {
     Ok(send(asker, partition, (Mark::NONE, None), Bytes::new()).await?.unwrap_or(Mark::NONE))
 }
 

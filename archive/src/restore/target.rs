@@ -1,9 +1,11 @@
 //! The target cluster of a restore: checks that it can be restored into, and brings its logs to the requested state.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use futures_util::future::select;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use waltz_client::tools::survey::describe;
 use waltz_client::{
@@ -15,6 +17,7 @@ use waltz_runtime::Clock;
 
 use super::logs;
 use super::records::{self, CopyOptions, Tally};
+use super::room::Room;
 use crate::census::Census;
 use crate::polling::{PAUSE, retry_for};
 use crate::{Archive, BACKUP_CONSUMER, Manifest, Progress, RestoreOptions, State};
@@ -247,6 +250,12 @@ impl Target {
         self.advance(moved.collect()).await
     }
 
+    /// Registers the consumers of a staging log at their final marks, so that retention can trim it while it is copied.
+    /// Nobody sees these marks early, because the log gets its name only when it is complete.
+    pub(super) async fn register_final_marks(&mut self, state: &State) -> anyhow::Result<()> {
+        self.advance(consumers(state).into_iter().collect()).await
+    }
+
     async fn copy_records(
         &mut self,
         state: &mut State,
@@ -255,6 +264,7 @@ impl Target {
     ) -> anyhow::Result<()> {
         let (_, speaks) = self.asker.client.status_with_version(None).await?;
         let tally = Tally::new(state, &self.ends, speaks, progress);
+        let room = Room::new(&self.asker, state).await?;
         let mut copies = Vec::new();
         for log in &mut state.logs {
             for one in &mut log.partitions {
@@ -262,12 +272,12 @@ impl Target {
                 if !is_new && self.ends.get(&one.id) == Some(&one.end) {
                     continue;
                 }
-                let (asker, tally, name) = (&self.asker, &tally, &log.name);
+                let (room, tally, name) = (&room, &tally, &log.name);
                 let is_exempt = log.is_exempt && !planted.has(PlantedBug::ExclusionStopsFollower);
                 let options = CopyOptions { name, is_new, is_exempt, accept_gap: self.accept_gap };
                 copies.push(async move {
                     let (copied, number) =
-                        (records::copy(asker, one, options, tally).await, one.id.within_log().0);
+                        (records::copy(room, one, options, tally).await, one.id.within_log().0);
                     let is_continued = copied.with_context(|| {
                         format!("partition {number} of log {name} is not copied")
                     })?;
@@ -275,8 +285,8 @@ impl Target {
                 });
             }
         }
-        let copied: anyhow::Result<Vec<_>> =
-            stream::iter(copies).buffer_unordered(AT_ONCE).try_collect().await;
+        let copies = stream::iter(copies).buffer_unordered(AT_ONCE).try_collect::<Vec<_>>();
+        let copied = select(pin!(copies), pin!(room.keep())).await.factor_first().0;
         self.copied += tally.copied();
         for (partition, end, original) in copied? {
             self.ends.insert(partition, end);
@@ -301,8 +311,6 @@ impl Target {
         let mut requests = Vec::new();
         for one in archived {
             let marks = last.partition(one.id).into_iter().flat_map(|last| &last.consumers);
-            // A census gives `Mark::NONE` to the consumers of a server that has not answered.
-            let marks = marks.filter(|(_, mark)| **mark != Mark::NONE);
             for (name, mark) in marks.filter(|(name, _)| *name != BACKUP_CONSUMER) {
                 requests.push(self.asker.set_consumer(one.id, name, one.end.min(*mark)));
             }

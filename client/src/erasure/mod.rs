@@ -9,7 +9,8 @@
 //! |---|---|
 //! | `person.` and the SHA-256 of the person's id, in hex | a key in base64, or `erased` |
 //! | `blinding` | the key of [`Vault::blind`] |
-//! | `replayed` | the log's id in hex, `/`, and the first transaction of partition 0 that was not replayed |
+//! | `replayed` | the log's id in hex, `/`, and the first transaction of partition 0 that was not replayed; or `trusted` |
+//! | `in-use` | `yes`; it is written after `replayed`, so that the loss of that entry is noticed |
 
 mod cipher;
 mod table;
@@ -37,6 +38,9 @@ const FIRST: PartitionId = PartitionId(0);
 pub(crate) const CONSUMER: &str = "erasures";
 const TOMBSTONE: &str = "erased";
 const REPLAYED: &str = "replayed";
+/// An operator sets [`REPLAYED`] to this to declare that the store has every erasure that was trimmed.
+const TRUSTED: &str = "trusted";
+const IN_USE: &str = "in-use";
 const BLINDING: &str = "blinding";
 /// Without erasures, the replay position is stored after so many transactions.
 const STORE_POSITION_EVERY: u64 = 10_000;
@@ -107,6 +111,27 @@ impl Client {
     }
 }
 
+/// How far a key store has replayed the erasures.
+enum Position {
+    /// Up to this mark of this log.
+    At(CreationId, Mark),
+    /// The store has no key that a trimmed erasure should have destroyed: it is new, or an operator has said so.
+    Clean,
+    /// The store may have keys, and its position is missing or unreadable.
+    Lost,
+}
+
+impl Position {
+    fn parse(text: &str) -> Option<Self> {
+        if text == TRUSTED {
+            return Some(Self::Clean);
+        }
+        let (log, next) = text.split_once('/')?;
+        let log = CreationId(u64::from_str_radix(log, 16).ok()?);
+        Some(Self::At(log, Mark::before(TransactionId(next.parse().ok()?))))
+    }
+}
+
 fn entry_of(person: &str) -> Result<String, VaultError> {
     match person.len() {
         1..=LONGEST_ID => Ok(cipher::entry_name(person.as_bytes())),
@@ -127,7 +152,7 @@ impl<S: KeyStore> Vault<S> {
         value: impl AsRef<[u8]>,
     ) -> Result<String, VaultError> {
         let entry = entry_of(person)?;
-        self.replay().await?;
+        self.replay_before_using(Some(&entry)).await?;
         let key = match self.store.get(&entry).await? {
             Some(key) => key,
             None => {
@@ -147,8 +172,9 @@ impl<S: KeyStore> Vault<S> {
     /// When the text was changed, or the key store has lost the key. Neither is mistaken for an erasure.
     pub async fn decrypt(&self, encrypted: &str) -> Result<Option<Vec<u8>>, VaultError> {
         let token = Token::parse(encrypted)?;
-        self.replay().await?;
-        match self.store.get(&entry_of(&token.person)?).await?.as_deref() {
+        let entry = entry_of(&token.person)?;
+        self.replay_before_using(Some(&entry)).await?;
+        match self.store.get(&entry).await?.as_deref() {
             Some(TOMBSTONE) => Ok(None),
             Some(key) => Key::parse(key)?.open(token).map(Some),
             None => Err(VaultError::Invalid(format!(
@@ -189,19 +215,24 @@ impl<S: KeyStore> Vault<S> {
     /// # Errors
     /// When the key store or the log is unavailable, or erasures that the store may lack were trimmed.
     pub async fn replay(&self) -> Result<Mark, VaultError> {
+        self.replay_before_using(None).await
+    }
+
+    /// `entry` is that of the person whose key the caller needs.
+    async fn replay_before_using(&self, entry: Option<&str>) -> Result<Mark, VaultError> {
         let (client, query) = (&self.client, Query::new().event(ERASED_EVENT));
-        let stored = self.store.get(REPLAYED).await?.and_then(|text| {
-            let (log, next) = text.split_once('/')?;
-            Some((
-                CreationId(u64::from_str_radix(log, 16).ok()?),
-                Mark::before(TransactionId(next.parse().ok()?)),
-            ))
-        });
         let erasures_after = |log, mark| {
             client.history_with(FIRST, &query, HistoryOptions::new().log(log).after(mark))
         };
-        let (is_new, found) = match stored {
-            Some((log, mark)) => match erasures_after(log, mark).await {
+        let retained_erasures = || client.retained_history(FIRST, &query, HistoryOptions::new());
+        let (is_new, found) = match self.position(entry).await? {
+            Position::At(log, mark) => match erasures_after(log, mark).await {
+                Err(FeedError::OtherLog { .. } | FeedError::AheadOfLog { .. })
+                    if client.planted.has(PlantedBug::ReplayOnlyRetained) =>
+                {
+                    self.register().await?;
+                    (true, retained_erasures().await?)
+                }
                 // After a restore or a recovery, the position counts only as far as the two logs are the same.
                 Err(FeedError::OtherLog { .. } | FeedError::AheadOfLog { .. }) => {
                     self.register().await?;
@@ -211,10 +242,22 @@ impl<S: KeyStore> Vault<S> {
                 }
                 found => (false, found?),
             },
-            // Keys are created only after a replay, so this store has none that a trimmed erasure should have destroyed.
-            None => {
+            Position::Clean => {
                 self.register().await?;
-                (true, client.retained_history(FIRST, &query, HistoryOptions::new()).await?)
+                (true, retained_erasures().await?)
+            }
+            Position::Lost => {
+                self.register().await?;
+                match client.history(FIRST, &query).await {
+                    Err(FeedError::Trimmed { start, .. }) => {
+                        return Err(VaultError::Invalid(format!(
+                            "the key store's entry `{REPLAYED}` is missing or unreadable, and partition 0 is trimmed up \
+                             to {start}, so the store may have keys of erased persons; restore a newer backup of it, or \
+                             set that entry to `{TRUSTED}` if you know that the store has every erasure"
+                        )));
+                    }
+                    found => (true, found?),
+                }
             }
         };
         if !client.planted.has(PlantedBug::SkipErasureReplay) {
@@ -227,19 +270,32 @@ impl<S: KeyStore> Vault<S> {
             || found.mark.count() >= found.after.count() + STORE_POSITION_EVERY
         {
             self.put(REPLAYED, &format!("{:x}/{}", found.log.0, found.mark.count())).await?;
+            self.get_or_insert(IN_USE, "yes").await?;
             return Ok(found.mark);
         }
         Ok(found.after)
     }
 
-    async fn lineage(&self) -> Result<Lineage, FeedError> {
-        match self.client.lineages(Some(FIRST)).await.map(|mut known| known.partitions.pop()) {
-            Ok(Some((_, lineage))) => Ok(lineage),
-            Ok(None) => Err(FeedError::UnknownPartition(FIRST)),
-            Err(ClientError::TimedOut(reason)) => Err(FeedError::TimedOut(reason)),
-            Err(ClientError::Closed) => Err(FeedError::Closed),
-            Err(error) => Err(FeedError::Failed(error.to_string())),
+    async fn position(&self, entry: Option<&str>) -> Result<Position, CallbackError> {
+        let mut stored = self.store.get(REPLAYED).await?;
+        if stored.is_none() {
+            // Keys and `IN_USE` are written only after the position. Version 0.1.2 does not write `IN_USE`.
+            let has_key = match entry {
+                Some(entry) => self.store.get(entry).await?.is_some_and(|key| key != TOMBSTONE),
+                None => false,
+            };
+            if !has_key && self.store.get(IN_USE).await?.is_none() {
+                return Ok(Position::Clean);
+            }
+            // Another process may have used a new store since the first read.
+            stored = self.store.get(REPLAYED).await?;
         }
+        Ok(stored.as_deref().and_then(Position::parse).unwrap_or(Position::Lost))
+    }
+
+    async fn lineage(&self) -> Result<Lineage, FeedError> {
+        let mut known = self.client.lineages(Some(FIRST)).await.map_err(FeedError::of_request)?;
+        Ok(known.partitions.pop().ok_or(FeedError::UnknownPartition(FIRST))?.1)
     }
 
     /// Registers the consumer. The log's first key store gets its blinding key before that. So a store that lacks this

@@ -60,11 +60,8 @@ impl Client {
         most_bytes: usize,
         mut history: History,
     ) -> Result<History, FeedError> {
-        let mut feed = self.feed_with(
-            partition,
-            history.after,
-            FeedOptions::new().log(history.log).needs_labels(),
-        );
+        let options = FeedOptions::new().log(history.log).needs_labels();
+        let mut feed = self.feed_of_any_log(partition, history.after.into(), options).await?;
         let (mut found, mut bytes, mut at) = (VecDeque::new(), 0, history.after);
         let size = |one: &Transaction| one.view().plain_bytes();
         while at < history.mark {

@@ -11,38 +11,57 @@ use crate::entities::format::{LAYOUT, Layout};
 use crate::erasure::{self, ERASED_EVENT};
 use crate::workers::format::{MESSAGE, PROGRESS, STATE_CONSUMER, TIMER};
 use crate::workers::options::is_valid_name;
-use crate::{Client, FeedError, HistoryOptions, PartitionId, Query};
+use crate::{Client, FeedError, HistoryOptions, LogId, PartitionId, Query};
 
-/// The partition that has the layouts of entities, and the erasures that vaults replay.
-const FIRST: PartitionId = PartitionId(0);
-
-/// Returns the partition and the consumer name of each hold that the client's log needs in its `partitions`.
+/// Returns the partition and the consumer name of each hold that a log needs in its `partitions`.
+///
+/// `client` is a client of all logs, or else `log` is [`LogId::DEFAULT`], which then means the client's own log.
 ///
 /// # Errors
 /// When a partition can't be read.
 pub async fn required_holds(
     client: &Client,
+    log: LogId,
     partitions: u32,
 ) -> Result<BTreeSet<(PartitionId, String)>, FeedError> {
-    let mut holds = BTreeSet::new();
-    let with_entities = partitions_with_entities(client).await?;
-    for partition in (0..partitions).map(PartitionId) {
-        holds.extend((partition.0 < with_entities).then(|| (partition, ENTITY_HOLD.to_owned())));
+    required_holds_with(client, log, partitions, HistoryOptions::new()).await
+}
+
+/// Like [`required_holds`], with options for its searches, such as [`HistoryOptions::without_archive`].
+///
+/// # Errors
+/// When a partition can't be read.
+pub async fn required_holds_with(
+    client: &Client,
+    log: LogId,
+    partitions: u32,
+    options: HistoryOptions,
+) -> Result<BTreeSet<(PartitionId, String)>, FeedError> {
+    // The first partition has the layouts of entities, and the erasures that vaults replay.
+    let (first, mut holds) = (PartitionId::of(log, 0), BTreeSet::new());
+    let with_entities = partitions_with_entities(client, first, options.clone()).await?;
+    for number in 0..partitions {
+        let partition = PartitionId::of(log, number);
+        holds.extend((number < with_entities).then(|| (partition, ENTITY_HOLD.to_owned())));
         for worker in workers_in(client, partition).await? {
             holds.insert((partition, format!("{STATE_CONSUMER}{worker}")));
         }
     }
-    let (erased, one) = (Query::new().event(ERASED_EVENT), HistoryOptions::new().limit(1));
-    if !client.retained_history(FIRST, &erased, one).await?.transactions.is_empty() {
-        holds.insert((FIRST, erasure::CONSUMER.to_owned()));
+    let erased = Query::new().event(ERASED_EVENT);
+    if !client.retained_history(first, &erased, options.limit(1)).await?.transactions.is_empty() {
+        holds.insert((first, erasure::CONSUMER.to_owned()));
     }
     Ok(holds)
 }
 
 /// The largest number of partitions that the entities of one type are spread over.
-async fn partitions_with_entities(client: &Client) -> Result<u32, FeedError> {
+async fn partitions_with_entities(
+    client: &Client,
+    first: PartitionId,
+    options: HistoryOptions,
+) -> Result<u32, FeedError> {
     let query = Query::new().event(LAYOUT);
-    let layouts = client.retained_history(FIRST, &query, HistoryOptions::new()).await?.transactions;
+    let layouts = client.retained_history(first, &query, options).await?.transactions;
     Ok(layouts.iter().filter_map(Layout::read).map(|layout| layout.partitions).max().unwrap_or(0))
 }
 

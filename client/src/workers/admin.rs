@@ -1,9 +1,9 @@
-//! Parks, retries and discards jobs, and upgrades and removes workers. No process of the worker needs to run.
+//! Parks, retries and discards jobs, and upgrades workers. No process of the worker needs to run.
 
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::query::Query;
 
-use super::format::{BACKLOG_CONSUMER, STATE_CONSUMER, Step};
+use super::format::Step;
 use super::status::Inspected;
 use super::store::Store;
 use super::{JobState, Timer, WorkerError, WorkerOptions};
@@ -244,22 +244,5 @@ impl Client {
             }
         }
         was_needed.ok_or_else(|| unknown(worker))
-    }
-
-    /// Removes the consumers of a worker whose processes have all stopped, so that retention can trim its state.
-    ///
-    /// # Errors
-    /// When there is no such worker, or the cluster does not answer in time.
-    pub async fn remove_worker(&self, worker: &str) -> Result<(), WorkerError> {
-        let mut result = Err(unknown(worker));
-        for consumer in [STATE_CONSUMER, BACKLOG_CONSUMER].map(|prefix| format!("{prefix}{worker}"))
-        {
-            let partitions: Vec<_> = self.consumer_marks(&consumer).await?.partitions().collect();
-            for partition in partitions {
-                self.remove_consumer(partition, &consumer).await?;
-                result = Ok(());
-            }
-        }
-        result
     }
 }

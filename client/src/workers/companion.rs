@@ -21,6 +21,12 @@ use crate::taps::locked;
 pub(crate) struct Companion(pub(super) Client);
 
 impl Companion {
+    /// Starts a client of the owner's log that mounts nothing.
+    pub(super) fn unmounted(owner: &Client) -> Self {
+        let id = ClientId(mix(owner.id().0 ^ mix(owner.shared.taps.next_number())));
+        Self(owner.without_callbacks(id))
+    }
+
     /// Returns the client's companion, and starts it if necessary. A client without callbacks needs none.
     pub(super) fn of(owner: &Client) -> Option<Arc<Self>> {
         if !owner.has_callbacks {
@@ -28,13 +34,11 @@ impl Companion {
         }
         let mut known = locked(&owner.shared.workers.companion);
         known.upgrade().or_else(|| {
-            let id = ClientId(mix(owner.id().0 ^ mix(owner.shared.taps.next_number())));
-            let client = owner.without_callbacks(id);
+            let companion = Arc::new(Self::unmounted(owner));
             // A closed client drops the task.
             let _ = owner
                 .calls
-                .send(Call::Spawn(Box::pin(follow(client.clone(), owner.shared.clone()))));
-            let companion = Arc::new(Self(client));
+                .send(Call::Spawn(Box::pin(follow(companion.0.clone(), owner.shared.clone()))));
             *known = Arc::downgrade(&companion);
             Some(companion)
         })

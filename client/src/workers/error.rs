@@ -57,6 +57,9 @@ pub enum WorkerError {
         /// The parked job's transaction.
         id: TransactionId,
     },
+    /// The worker can't be removed, because one of its processes is alive or may be.
+    #[error("{0}")]
+    Running(String),
     /// The log can't be read.
     #[error(transparent)]
     Read(#[from] FeedError),

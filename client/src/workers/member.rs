@@ -108,6 +108,8 @@ pub(super) struct Member {
     /// The mark that the application has to reach before this process wants jobs.
     resumes_at: Option<Mark>,
     owes_heartbeat: bool,
+    /// This process has answered the operators' roll calls up to this mark, or has started after them.
+    answered: Mark,
     /// The slots that the batch in flight gives up, if there is such a batch.
     batch: Option<u64>,
     batch_jobs: usize,
@@ -145,6 +147,7 @@ impl Member {
             // A process whose database is being rebuilt could not run its share of the jobs.
             resumes_at: Some(queue.mark),
             owes_heartbeat: false,
+            answered: queue.mark,
             queue,
             prepared: Vec::new(),
             settled: Vec::new(),
@@ -263,6 +266,12 @@ impl Member {
             if demand == Demand::Wanted && self.batch.is_none() {
                 let steps = [Step::Join].into_iter().chain(self.priority_step(demand)).collect();
                 writes.push(self.send(steps, Vec::new(), Flight::default()));
+            } else if demand == Demand::Idle
+                && self.batch.is_none()
+                && self.answered < self.queue.operator_call
+            {
+                self.answered = self.queue.operator_call;
+                writes.push(self.send(Vec::new(), Vec::new(), Flight::default()));
             }
             return PAUSE;
         };

@@ -44,6 +44,7 @@ pub(crate) mod options;
 mod queue;
 mod registry;
 mod relay;
+mod removal;
 mod requests;
 mod roster;
 mod status;

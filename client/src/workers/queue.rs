@@ -59,6 +59,8 @@ pub(super) struct Queue {
     pub(super) claims: Claims,
     /// The newest eviction since the checkpoint that this queue was loaded from.
     pub(super) last_eviction: Mark,
+    /// An operator's newest roll call since that checkpoint. Processes answer it even if they are not members.
+    pub(super) operator_call: Mark,
     finished_ahead: BTreeSet<TransactionId>,
     /// The deadline and transaction of each timer that is pending, or has fired and is unfinished.
     timers: BTreeMap<KeyHash, (WallTime, TransactionId)>,
@@ -106,6 +108,7 @@ impl Queue {
             roster: Roster { priorities: extension.priorities, ..base.roster },
             claims: extension.claims,
             last_eviction: Mark::NONE,
+            operator_call: Mark::NONE,
             finished_ahead: base.finished_ahead,
             timers,
             pending: base.pending.into_iter().collect(),
@@ -409,7 +412,10 @@ impl Queue {
             }
             (Step::Prioritize(priority), Some(writer)) => self.roster.prioritize(writer, priority),
             (Step::HandOver(slots), Some(writer)) => self.roster.hand_over(writer, slots),
-            (Step::RollCall, _) => self.roster.call = self.mark,
+            (Step::RollCall, Some(_)) => self.roster.call = self.mark,
+            (Step::RollCall, None) => {
+                (self.roster.call, self.operator_call) = (self.mark, self.mark)
+            }
             (Step::Evict { member, call }, _) => {
                 if self.roster.members.get(&member).is_some_and(|it| it.heard < call) {
                     self.roster.remove(member);

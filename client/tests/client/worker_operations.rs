@@ -2,7 +2,9 @@
 
 use tokio::time::{Instant, sleep};
 use waltz_client::workers::{JobError, JobState, Timer, Unpark, WorkerError, WorkerOptions};
-use waltz_client::{AppendRequest, Client, NoDatabase};
+use waltz_client::{
+    AppendRequest, Client, NoDatabase, OperatorRequest, PartitionLocalLock, Partitions,
+};
 
 use crate::workers::{P, SECOND, done, expect, expect_none, options, order, results, start};
 
@@ -124,4 +126,59 @@ async fn the_timers_of_a_worker_that_never_started_are_retained_and_overdue() {
     let status = client.worker_status("later").await.unwrap();
     assert_eq!((status.timers, status.backlog, status.oldest.is_some()), (0, 1, true));
     expect(&client.worker(WorkerOptions::new("later")).await.unwrap(), "due").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_is_removed_only_when_no_process_is_alive() {
+    let (cluster, client, worker) = start(options()).await;
+    let operator = cluster.client(NoDatabase::newest()).await;
+    operator.set_partitions(Partitions::none()).await.unwrap();
+    let refused = async || {
+        assert!(matches!(operator.remove_worker("w").await, Err(WorkerError::Running(_))));
+        assert_eq!(client.workers().await.unwrap().len(), 1);
+    };
+    // A process that asks for no jobs is in no roster.
+    assert_eq!(client.worker_status("w").await.unwrap().processes, 0);
+    refused().await;
+    tokio::select! {
+        _ = worker.next() => unreachable!("the log is idle"),
+        () = async { sleep(SECOND).await; refused().await } => {}
+    }
+
+    // A killed process stays in the roster.
+    drop(worker);
+    assert_eq!(client.worker_status("w").await.unwrap().processes, 1);
+    operator.remove_worker("w").await.unwrap();
+    assert!(client.workers().await.unwrap().is_empty());
+
+    client.worker(WorkerOptions::new("closed")).await.unwrap().close().await;
+    client.remove_worker("closed").await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_has_lost_its_state_or_has_never_started_can_start_after_its_removal() {
+    let (_cluster, client, worker) = start(options()).await;
+    worker.close().await;
+    let start = order(&client, "a", "").await.mark();
+    client.operate(OperatorRequest::Trim { partition: P, start }).await.unwrap();
+    client.append(P, Timer::new("late", "t").after(SECOND, "")).await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(client.worker_status("w").await, Err(WorkerError::StateTrimmed(P)));
+    for (name, options) in [("w", options()), ("late", WorkerOptions::new("late"))] {
+        client.remove_worker(name).await.unwrap();
+        client.worker(options).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_with_an_unreadable_record_can_be_removed() {
+    let (_cluster, client, worker) = start(options()).await;
+    worker.close().await;
+    let lock = PartitionLocalLock::keyed("waltz-worker", "w");
+    client
+        .append(P, AppendRequest::new("damaged").event("waltz-jobs").append_lock(lock))
+        .await
+        .unwrap();
+    assert!(matches!(client.worker_status("w").await, Err(WorkerError::Unreadable { .. })));
+    client.remove_worker("w").await.unwrap();
 }

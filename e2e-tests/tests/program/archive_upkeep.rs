@@ -166,12 +166,13 @@ fn a_planned_takeover_carries_over_the_last_marks_of_consumers_and_kafka_groups(
         ]));
     };
     append(&old, 0, 30);
-    for name in ["audit", "search", "__waltz.kafka.g"] {
+    for name in ["audit", "search", "rebuilt", "__waltz.kafka.g"] {
         set(name, "9");
     }
     site.until_whole("old", 30);
     set("audit", "29");
     set("search", "4");
+    set("rebuilt", "none");
     set("__waltz.kafka.g", "29");
     done(new.run(["restore", &archive, "--take-over", "--stop-original", &old.address]));
     let consumers = json_lines(&new.run(["consumer", "list", "--json"]));
@@ -179,7 +180,7 @@ fn a_planned_takeover_carries_over_the_last_marks_of_consumers_and_kafka_groups(
         .iter()
         .map(|one| format!("{} {}", one["name"].as_str().unwrap(), one["applied"]))
         .collect();
-    assert_eq!(marks, ["__waltz.kafka.g 29", "audit 29", "search 4"]);
+    assert_eq!(marks, ["__waltz.kafka.g 29", "audit 29", "rebuilt null", "search 4"]);
 }
 
 #[test]
@@ -245,4 +246,22 @@ fn a_deletion_waits_for_the_archive_before_an_upgrade_and_for_that_of_a_command(
     for node in [&old, &plain] {
         done(node.run(delete("2m")));
     }
+}
+
+#[test]
+fn a_node_does_not_write_an_archive_whose_owner_another_cluster_has_become_first() {
+    let site = Site::new();
+    let node = site.archiving("node");
+    site.until_whole("node", 0);
+    drop(node);
+    // If two clusters claim an empty archive at once, both record its id, and only one becomes the owner.
+    fs::write(format!("{}/archive-owner", site.archive("node")), "rival\n").unwrap();
+    let node = site.archiving("node");
+    append(&node, 0, 1);
+    let refusal = "belongs to another cluster, which is called \"rival\"";
+    wait_until(
+        || fs::read_to_string(site.path("node.log")).unwrap().contains(refusal),
+        "the node says why",
+    );
+    assert_eq!(site.newest("node").unwrap().1, 0);
 }

@@ -7,7 +7,7 @@ use super::restore::{Site, done};
 use super::support::{Node, assert_fails, json_lines, stdout};
 
 #[derive(Clone, Default)]
-pub(crate) struct Counter(i64);
+pub(crate) struct Counter(pub(crate) i64);
 
 impl Entity for Counter {
     const KIND: &str = "counter";

@@ -37,6 +37,8 @@ mod groups;
 mod health;
 mod history;
 mod http;
+#[path = "../shared/keys.rs"]
+mod keys;
 mod labels;
 mod load;
 mod logs;
@@ -66,6 +68,7 @@ mod rereading;
 mod restore;
 mod restore_limits;
 mod restore_log;
+mod restore_space;
 mod restored_applications;
 mod restored_bank;
 mod secrets;

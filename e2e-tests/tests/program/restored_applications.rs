@@ -1,44 +1,20 @@
 //! Tests that entities, timers and erasures survive recoveries and restores.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::path::Path;
 use std::time::Duration;
 
-use waltz_client::erasure::{KeyStore, VaultError};
+use futures_util::future::try_join_all;
+use waltz_client::erasure::VaultError;
 use waltz_client::workers::{Timer, WorkerOptions};
-use waltz_client::{CallbackError, Client, ClientConfig, FeedError, NoDatabase, PartitionId};
+use waltz_client::{AppendRequest, Client, ClientConfig, FeedError, NoDatabase, PartitionId};
 
 use super::archive_follow::{append, bounds, wait_until};
 use super::entities::Counter;
-use super::restore::{Site, done};
-use super::support::{Node, assert_fails, json_lines};
+use super::keys::Keys;
+use super::restore::{Site, done, now};
+use super::support::{Node, assert_fails, json_lines, waltz};
 
 const HOUR: Duration = Duration::from_secs(3600);
-
-#[derive(Clone, Default)]
-struct Keys(Arc<Mutex<BTreeMap<String, String>>>);
-
-impl Keys {
-    fn backup(&self) -> Self {
-        Self(Arc::new(Mutex::new(self.0.lock().unwrap().clone())))
-    }
-}
-
-impl KeyStore for Keys {
-    async fn get(&self, name: &str) -> Result<Option<String>, CallbackError> {
-        Ok(self.0.lock().unwrap().get(name).cloned())
-    }
-
-    async fn insert(&self, name: &str, value: &str) -> Result<(), CallbackError> {
-        self.0.lock().unwrap().entry(name.to_owned()).or_insert_with(|| value.to_owned());
-        Ok(())
-    }
-
-    async fn update(&self, name: &str, value: &str) -> Result<(), CallbackError> {
-        self.0.lock().unwrap().insert(name.to_owned(), value.to_owned());
-        Ok(())
-    }
-}
 
 async fn connect(node: &Node, log: &str) -> Client {
     let config = ClientConfig::new([node.address.as_str()]).log(log);
@@ -123,4 +99,127 @@ async fn a_restored_log_refuses_a_key_store_that_has_missed_a_trimmed_erasure() 
     let vault = restored.vault(keys);
     assert_eq!(vault.decrypt(&erased).await.unwrap(), None);
     assert_eq!(vault.decrypt(&kept).await.unwrap().unwrap(), b"18@example.com");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_store_without_its_position_is_refused_if_it_may_have_missed_an_erasure() {
+    let site = Site::new();
+    let node = site.plain("node");
+    let trim = |to: u64| {
+        done(node.run([
+            "admin",
+            "partition",
+            "trim",
+            "--partition=0",
+            &format!("--to={to}"),
+            "--yes",
+        ]));
+        wait_until(|| bounds(&node, 0).0 == to + 1, "it is trimmed");
+    };
+    let (client, keys) = (connect(&node, "default").await, Keys::default());
+    let vault = client.vault(keys.clone());
+    append(&node, 0, 2);
+    trim(0);
+    // A store that has only blinded has no position yet, and no key that could be erased.
+    vault.blind("17@example.com").await.unwrap();
+    let erased = vault.encrypt("c17", "17@example.com").await.unwrap();
+    let stale = keys.backup();
+    vault.erase("c17").await.unwrap();
+    let changed = |keys: &Keys, removed: &[&str], position: Option<&str>| {
+        let keys = keys.backup();
+        let mut entries = keys.0.lock().unwrap();
+        entries.retain(|name, _| !removed.contains(&name.as_str()));
+        entries.extend(position.map(|text| ("replayed".to_owned(), text.to_owned())));
+        drop(entries);
+        client.vault(keys)
+    };
+    append(&node, 0, 2);
+    trim(3);
+
+    let refusals = [
+        changed(&stale, &[], Some("garbage")).decrypt(&erased).await.map(drop),
+        changed(&stale, &["replayed"], None).encrypt("c18", "").await.map(drop),
+        changed(&stale, &["replayed"], None).replay().await.map(drop),
+        // Version 0.1.2 has written this store.
+        changed(&stale, &["replayed", "in-use"], None).decrypt(&erased).await.map(drop),
+    ];
+    for refusal in refusals {
+        assert!(refusal.unwrap_err().to_string().contains("missing or unreadable"));
+    }
+    assert_eq!(changed(&keys, &[], Some("trusted")).decrypt(&erased).await.unwrap(), None);
+}
+
+async fn add_five(client: &Client) {
+    client.entities::<Counter>(1).decide("a", |_| Ok::<_, ()>((vec![5], ()))).await.unwrap();
+}
+
+async fn count(node: &Node, log: &str) -> i64 {
+    connect(node, log).await.entities::<Counter>(1).read("a", |counter| counter.0).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_points_of_an_unconfirmed_log_have_its_holds() {
+    let site = Site::new();
+    let (node, archive) =
+        (site.archiving_with("node", &["--archive-batch-for=0s"]), site.archive("node"));
+    add_five(&connect(&node, "default").await).await;
+    site.until_whole("node", 2);
+    append(&node, 0, 200);
+    wait_until(|| bounds(&node, 0).0 >= 2, "the entity is only in the archive");
+
+    lose_the_metadata(&node);
+    append(&node, 0, 1);
+    site.until_whole("node", 203);
+    done(waltz([
+        "archive",
+        "expire",
+        &archive,
+        &now().replace("--at", "--before"),
+        "--log=default",
+        "--yes",
+    ]));
+    let new = site.archiving("new");
+    site.until_whole("new", 0);
+    done(new.run(["restore", &archive]));
+    assert!(consumers(&new, "default").contains(&"0 __waltz.entities".to_owned()));
+    assert_eq!((count(&node, "default").await, count(&new, "default").await), (5, 5));
+}
+
+/// Starts a node that only reads its archive. A command has put an entity of the log `shop` there, and more
+/// transactions than a server searches without an index.
+async fn node_with_archived_entity(site: &Site) -> Node {
+    let archive = site.archive("node");
+    let node = Node::start(&site.path("node"), &["--partitions=1", "--archive", &archive]);
+    done(node.run(["admin", "log", "create", "shop", "--partitions=1"]));
+    let client = connect(&node, "shop").await;
+    add_five(&client).await;
+    try_join_all((0..5000).map(|_| client.append(PartitionId(0), AppendRequest::new(""))))
+        .await
+        .unwrap();
+    client.close().await;
+    done(node.run(["archive", "follow", &archive, "--log=shop", "--once"]));
+    let trim = ["admin", "partition", "trim", "--log=shop", "--partition=0", "--to=5000", "--yes"];
+    wait_until(|| node.run(trim).status.success(), "the server knows what is archived");
+    node
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_an_unconfirmed_log_has_the_holds_that_only_its_archive_shows() {
+    let site = Site::new();
+    let (node, new, backup) =
+        (node_with_archived_entity(&site).await, site.plain("new"), site.path("backup"));
+    lose_the_metadata(&node);
+    done(node.run(["backup", "create", "--to", backup.to_str().unwrap()]));
+    done(new.run(["restore", backup.to_str().unwrap()]));
+    assert_eq!(consumers(&new, "shop"), ["0 __waltz.entities"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_indexes_the_archive_of_a_command_once_it_has_had_to_scan_it() {
+    let site = Site::new();
+    let (node, archive) = (node_with_archived_entity(&site).await, site.archive("node"));
+    assert_eq!(count(&node, "shop").await, 5);
+    wait_until(|| Path::new(&archive).join("index").exists(), "the archive gets an index");
+    assert_eq!(count(&node, "shop").await, 5);
+    done(waltz(["archive", "verify", &archive]));
 }

@@ -1,4 +1,4 @@
-//! Validates the archive settings, and starts the thread that archives the partitions that a shard serves.
+//! Validates the archive settings, and starts the thread that archives or indexes the partitions that a shard serves.
 
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -7,7 +7,9 @@ use std::thread;
 use std::time::Duration;
 
 use tokio::runtime::Builder;
-use waltz_archive::{Archive, ArchiveService, ArchiveStatistics, ArchiverConfig, Packer};
+use waltz_archive::{
+    Archive, ArchiveService, ArchiveStatistics, ArchiverConfig, Packer, index_on_demand,
+};
 use waltz_client::{ClientConfig, Limits};
 use waltz_core::cluster::ALL_LOGS;
 use waltz_core::id::NodeId;
@@ -56,7 +58,8 @@ pub(super) fn check(settings: &Settings) -> Result<(), Conflict> {
     Err(Conflict::new(format_args!("--archive-keep (archive.keep) {reason}")))
 }
 
-/// Starts the archiver of a shard whose process listens here, if it is to have one. It ends with the process.
+/// Starts the archiver of a shard whose process listens here, if it is to have one. It ends with the process. A shard
+/// that only reads an archive gets an indexer instead.
 ///
 /// # Errors
 /// When the archive can't be named, or the system refuses a thread.
@@ -66,29 +69,39 @@ pub(super) fn start(
     statistics: Arc<ArchiveStatistics>,
 ) -> anyhow::Result<()> {
     let settings = &shard.settings;
-    let (Some(ArchiveUrl(url)), Some(keep)) = (&settings.archive.url, settings.archive.keep) else {
-        return Ok(());
-    };
+    let Some(ArchiveUrl(url)) = &settings.archive.url else { return Ok(()) };
     let mut config = ArchiverConfig::new(NodeId(settings.node.id), settings.archive.lag.0);
     let object_bytes = settings.archive.write_memory.0 / OBJECTS_IN_MEMORY;
     config.sizes.bytes = object_bytes.clamp(SMALLEST_OBJECT, config.sizes.bytes);
-    if let Keep::Bytes(bytes) = keep {
+    if let Some(Keep::Bytes(bytes)) = settings.archive.keep {
         config.urgent_bytes = bytes / URGENT_SHARE;
     }
     let client = own_client::config(settings, listen).log(ALL_LOGS).limits(Limits::WIDEST);
     let client = security::tls_files(&settings.tls)?.into_iter().fold(client, ClientConfig::tls);
     let archive = Archive::open(url.expose())?.counting_in(statistics.clone());
-    let cluster = settings.cluster.name.clone();
-    let (format, named) = (settings.log.format, shard.named());
+    if settings.archive.keep.is_none() {
+        return spawn(shard, async move {
+            let runtime = TokioRuntime::current().unhurried();
+            index_on_demand(config, runtime, client, &archive, &statistics).await;
+        });
+    }
+    let (cluster, format) = (settings.cluster.name.clone(), settings.log.format);
     let packer = Packer::start(|| lower_priority(19))?;
     let speaks = settings.node.protocol_version.map_or(Version::NEWEST, |held| held.0);
     let batch_for = settings.archive.batch_for.0;
     let service =
         ArchiveService { config, batch_for, client, archive, cluster, speaks, packer, statistics };
-    let archiving = async move {
+    spawn(shard, async move {
         let report = |report, names: &_| shard::log(format, report, names);
         service.run(TokioRuntime::current().unhurried(), report).await;
-    };
+    })
+}
+
+fn spawn(
+    shard: &Shard,
+    archiving: impl Future<Output = ()> + Send + 'static,
+) -> anyhow::Result<()> {
+    let named = shard.named();
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let run = move || {
         // Without its archiver a node would fill its disk. One that has ended is replaced, and started again.

@@ -27,7 +27,7 @@ use waltz_client::{Client, ClientError, PartitionStatus, RetentionHolds};
 use waltz_core::cluster::listed_archive_hold;
 use waltz_core::id::{CreationId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
-use waltz_core::log::archiving::{ARCHIVE_HOLD, ObjectSizes};
+use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD, ObjectSizes};
 use waltz_core::planted::Planted;
 use waltz_core::text::lists::LogNames;
 use waltz_core::time::Time;
@@ -258,6 +258,15 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
             if one.consumers.iter().any(|(name, _)| name == holds.archive_hold()) {
                 // What fails is seen again.
                 let _ = self.client.remove_consumer(one.partition, ARCHIVE_HOLD).await;
+            }
+        }
+        for one in &mut served {
+            // Unless another consumer has the legacy name, a registered hold is listed under that name. A row under
+            // the system name then only says that the archive is not claimed yet.
+            if one.consumers.iter().all(|(name, _)| name != ARCHIVE_CONSUMER)
+                && !holds.archives(one.partition.log()).contains_key(ARCHIVE_CONSUMER)
+            {
+                one.consumers.retain(|(name, mark)| name != ARCHIVE_HOLD || *mark > Mark::NONE);
             }
         }
         // Until the metadata has recorded a fork, the hold's mark refers to the log before it.

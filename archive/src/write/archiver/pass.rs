@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use waltz_client::{Feed, FeedError, FeedOptions, Start};
-use waltz_core::id::{LogId, Mark, PartitionId, TransactionId};
+use waltz_core::id::{Mark, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
 use waltz_core::log::archiving::{ARCHIVE_HOLD, Listing};
 use waltz_core::planted::PlantedBug;
@@ -250,21 +250,13 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         Ok(())
     }
 
-    /// A named log is read by the name that it has now.
     async fn open(
         &self,
         partition: PartitionId,
         after: Start,
         options: FeedOptions,
     ) -> Result<Feed, Failure> {
-        if partition.log() == LogId::DEFAULT {
-            return Ok(self.client.feed_with(partition, after, options));
-        }
-        let mut logs = self.client.logs().await.map_err(of_cluster)?.into_iter();
-        let (_, log) = logs
-            .find(|(id, _)| *id == partition.log())
-            .ok_or_else(|| of_cluster("its log is deleted"))?;
-        Ok(self.client.log(log.name).feed_with(partition.within_log(), after, options))
+        self.client.feed_of_any_log(partition, after, options).await.map_err(of_cluster)
     }
 
     /// The next records of a feed; none at its end.

@@ -1,0 +1,106 @@
+//! Removes a worker's retention holds, unless a roll call shows that one of its processes is alive.
+//!
+//! The roster can't show that: a killed process stays in it until another one evicts it, and a process that wants no
+//! jobs leaves it. The roll call needs none of the worker's state, so a worker whose state is damaged can be removed.
+
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use waltz_core_client::Partitions;
+use waltz_protocol::id::PartitionId;
+
+use super::admin::unknown;
+use super::claims::Note;
+use super::companion::Companion;
+use super::format::{self, BACKLOG_CONSUMER, PROGRESS, Progress, STATE_CONSUMER, Step};
+use super::store::Store;
+use super::{WorkerError, WorkerOptions};
+use crate::client::Client;
+use crate::history::HistoryOptions;
+use crate::transaction::Transaction;
+
+/// How long processes have to answer. With the default lease, members are evicted after half of this time.
+const ANSWER_TIME: Duration = Duration::from_secs(3);
+
+impl Client {
+    /// Removes the consumers of a worker whose processes have all stopped, so that retention can trim its state. If the
+    /// worker has ever run, this appends a roll call to each partition and waits 3 s for answers. The partitions need
+    /// not be mounted.
+    ///
+    /// # Errors
+    /// [`WorkerError::Running`] if a process is alive. Also when there is no such worker, or the cluster does not
+    /// answer in time.
+    pub async fn remove_worker(&self, worker: &str) -> Result<(), WorkerError> {
+        let mut holds = Vec::new();
+        for prefix in [STATE_CONSUMER, BACKLOG_CONSUMER] {
+            let consumer = format!("{prefix}{worker}");
+            let marks = self.consumer_marks(&consumer).await?;
+            holds.extend(marks.partitions().map(|partition| (partition, consumer.clone())));
+        }
+        if holds.is_empty() {
+            return Err(unknown(worker));
+        }
+        let (companion, options) = (Companion::unmounted(self), WorkerOptions::new(worker));
+        companion.0.set_partitions(Partitions::All).await?;
+        let mut calls = Vec::new();
+        for number in 0..self.partitions() {
+            calls.push(expect_stopped(Store::new(&companion.0, &options, PartitionId(number))));
+        }
+        try_join_all(calls).await?;
+        for (partition, consumer) in holds {
+            self.remove_consumer(partition, consumer).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Fails if a process answers a roll call in the store's partition.
+async fn expect_stopped(store: Store<'_>) -> Result<(), WorkerError> {
+    let (client, partition, name) = (store.client, store.partition, &store.name.text);
+    let query = store.name.query().event(PROGRESS);
+    let any = HistoryOptions::new().without_archive().limit(1);
+    // No process has opened the worker here. After a roll call, it would look like one that has lost its checkpoint.
+    if client.retained_history(partition, &query, any).await?.transactions.is_empty() {
+        return Ok(());
+    }
+    let request = store.name.progress(None, vec![Step::RollCall]);
+    let request = request.retries(u32::MAX).timeout(client.connect_timeout);
+    let call = match client.append(partition, request).await {
+        Ok(call) => call,
+        // A full disk refuses the roll call, and the worker's hold may be what fills it.
+        Err(error) => {
+            return match store.load().await {
+                Ok(Some(queue)) if queue.roster.members.is_empty() => Ok(()),
+                _ => Err(WorkerError::Running(format!(
+                    "worker {name:?} was not removed: its processes may be alive, and a roll call can't be appended to \
+                     partition {}: {error}. Try again later; or, if you know that all have stopped, run `waltz consumer \
+                     remove --partition all --name` for {STATE_CONSUMER}{name} and {BACKLOG_CONSUMER}{name}",
+                    partition.0
+                ))),
+            };
+        }
+    };
+    client.clock().sleep(ANSWER_TIME).await;
+    let later = HistoryOptions::new().after(call.mark());
+    match client
+        .history_with(partition, &query, later)
+        .await?
+        .transactions
+        .iter()
+        .any(is_from_process)
+    {
+        false => Ok(()),
+        true => Err(WorkerError::Running(format!(
+            "worker {name:?} was not removed, because one of its processes is alive and would lose its jobs and timers; \
+             stop all of them first. A node that runs the worker over HTTP stops it 30 s after the last request"
+        ))),
+    }
+}
+
+/// Whether a process, rather than an operator, has written a progress record. A newer version may use another format.
+fn is_from_process(record: &Transaction) -> bool {
+    match format::decode::<Progress, Vec<Note>>(&record.data_at_hand()) {
+        Ok((progress, _)) => progress.member.is_some(),
+        Err(_) => true,
+    }
+}
