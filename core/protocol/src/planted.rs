@@ -203,7 +203,7 @@ pub enum PlantedBug {
     CommitOfOldGeneration,
     /// A fenced Kafka group coordinator takes the offsets over again, and keeps its members.
     KeepMembersWhenFenced,
-    /// A Kafka group's offsets are read from a node's cache, without fencing the writes in flight.
+    /// A Kafka group's offsets are read from a node's cache, without asking the coordinator whether it is current.
     OffsetsFromCache,
     /// A Kafka group never expels a member that has stopped sending heartbeats.
     KeepSilentMember,
@@ -311,11 +311,19 @@ pub enum PlantedBug {
     ConflictForEver,
     /// A job is retried however many of its earlier attempts still hang.
     RetryWhileStuck,
+    /// OffsetFetch reports an outage only for the whole request, and lists no partition.
+    OutageAsNoOffset,
+    /// The members of a Kafka group stay when another log takes the name of their topic.
+    KeepMembersOfReplacedLog,
+    /// A gap that one Kafka client has met moves the earliest offset of the others.
+    GapOfOtherReader,
+    /// One token can use all the memory of a Kafka listener.
+    OneTokenTakesAll,
 }
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 146] = [
+    pub const ALL: [Self; 150] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -462,6 +470,10 @@ impl PlantedBug {
         Self::IgnoreCrashes,
         Self::ConflictForEver,
         Self::RetryWhileStuck,
+        Self::OutageAsNoOffset,
+        Self::KeepMembersOfReplacedLog,
+        Self::GapOfOtherReader,
+        Self::OneTokenTakesAll,
     ];
 }
 

@@ -2,10 +2,12 @@
 
 use waltz_io::Context;
 use waltz_protocol::cluster::OperatorRefusal;
-use waltz_protocol::coordinator::{CoordinatorRefusal, ToCoordinator};
+use waltz_protocol::coordinator::{CoordinatorRefusal, ToCoordinator, Versioned};
+use waltz_protocol::id::LogId;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
 
+use super::pending::Pending;
 use super::{Agent, AgentEvent, RETRY};
 use crate::metadata::edit_queue::Folded;
 use crate::metadata::{Edit, EditId, Name};
@@ -20,6 +22,37 @@ impl Agent {
         let id = self.edits.add(edit, deadline)?;
         self.is_stirred = true;
         Ok(id)
+    }
+
+    /// Begins a linearizable read on behalf of a log. [`AgentEvent::Edited`] follows, and reports success once the
+    /// directory has every write of this key that was acknowledged before the call. Nothing is written.
+    ///
+    /// # Errors
+    /// When too many changes and reads wait already.
+    pub fn read(
+        &mut self,
+        name: Name,
+        log: LogId,
+        deadline: Time,
+    ) -> Result<EditId, OperatorRefusal> {
+        let id = self.edits.add_read(name, log, deadline)?;
+        self.is_stirred = true;
+        Ok(id)
+    }
+
+    /// Ends the reads that this value confirms. An external coordinator's answer can overtake its watch. The reads
+    /// then stay queued, and ask again.
+    pub(super) fn on_value(
+        &mut self,
+        request: u64,
+        current: Option<Versioned>,
+        events: &mut Vec<AgentEvent>,
+    ) {
+        let Some(Pending { write, edits, .. }) = self.in_flight.end(request) else { return };
+        let known = self.mirror.revision(write.name());
+        if current.map_or(known.is_none(), |current| known >= Some(current.revision)) {
+            edits.into_iter().for_each(|edit| self.end_edit(edit, Ok(()), events));
+        }
     }
 
     pub(super) fn on_refused(

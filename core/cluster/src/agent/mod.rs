@@ -290,7 +290,7 @@ impl Agent {
                 self.is_stirred |= !self.unnumbered.is_empty();
                 return;
             }
-            FromCoordinator::Value { .. } => return,
+            FromCoordinator::Value { request, current } => self.on_value(request, current, events),
             FromCoordinator::Set { request, .. } => self.on_set(request, events),
             FromCoordinator::Conflict { request, current } => {
                 self.on_conflict(cx, request, current, events);
@@ -612,10 +612,14 @@ impl Agent {
         }
         let value = match &write {
             Write::Set(entry) => Some(entry.value()),
-            Write::Delete(_) => None,
+            Write::Delete(_) | Write::Confirm(_) => None,
         };
-        let expected = self.mirror.revision(name);
+        let (key, expected) = (name.key(), self.mirror.revision(name));
+        let is_read = matches!(write, Write::Confirm(_));
         let request = self.in_flight.add(Pending { write, expected, edits });
-        out.push(ToCoordinator::CompareAndSet { request, key: name.key(), expected, value, lease });
+        out.push(match is_read {
+            true => ToCoordinator::Get { request, key },
+            false => ToCoordinator::CompareAndSet { request, key, expected, value, lease },
+        });
     }
 }

@@ -83,5 +83,6 @@ fn is_awaited(write: &Write) -> bool {
     match write {
         Write::Set(entry) => entry.name().has(Role::Planned),
         Write::Delete(name) => name.has(Role::Planned) || name.partition().is_some(),
+        Write::Confirm(_) => false,
     }
 }

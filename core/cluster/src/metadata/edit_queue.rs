@@ -2,6 +2,9 @@
 //!
 //! All queued edits of one key are combined into one write, in arrival order. If the compare-and-set fails, they are
 //! applied again to the newer value. An edit stays queued across reconnects, until its deadline if it has one.
+//!
+//! Linearizable reads wait in the same queue. A successful write of their key confirms them, and without one the
+//! coordinator is asked for the key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,6 +29,14 @@ pub struct EditId(pub u64);
 struct Waiting {
     edit: Edit,
     deadline: Option<Time>,
+    /// For a read, the log on whose behalf it waits. Its edit is an [`Edit::Fence`] that need not be written.
+    reader: Option<LogId>,
+}
+
+impl Waiting {
+    fn tenant(&self) -> Option<LogId> {
+        self.reader.or_else(|| self.edit.tenant())
+    }
 }
 
 /// The value that a key is to get.
@@ -35,6 +46,8 @@ pub(crate) enum Write {
     Set(MetadataEntry),
     /// Nothing: there is to be no such key.
     Delete(Name),
+    /// The value that it has: the coordinator only confirms that the agent's copy is current.
+    Confirm(Name),
 }
 
 impl Write {
@@ -42,7 +55,7 @@ impl Write {
     pub(crate) fn name(&self) -> Name {
         match self {
             Self::Set(entry) => entry.name(),
-            Self::Delete(name) => *name,
+            Self::Delete(name) | Self::Confirm(name) => *name,
         }
     }
 }
@@ -63,7 +76,7 @@ pub(crate) struct Folded {
 pub(crate) struct Edits {
     last: u64,
     waiting: BTreeMap<EditId, Waiting>,
-    /// How many of the waiting edits each log has, as [`Edit::tenant`] counts them.
+    /// How many of the waiting edits each log has, including its reads.
     by_log: BTreeMap<LogId, usize>,
 }
 
@@ -78,10 +91,24 @@ impl Edits {
         edit: Edit,
         deadline: Option<Time>,
     ) -> Result<EditId, OperatorRefusal> {
+        self.push(Waiting { edit, deadline, reader: None })
+    }
+
+    /// Queues a read of a key, in one of the places of `log`.
+    pub(crate) fn add_read(
+        &mut self,
+        name: Name,
+        log: LogId,
+        deadline: Time,
+    ) -> Result<EditId, OperatorRefusal> {
+        self.push(Waiting { edit: Edit::Fence(name), deadline: Some(deadline), reader: Some(log) })
+    }
+
+    fn push(&mut self, waiting: Waiting) -> Result<EditId, OperatorRefusal> {
         if self.waiting.len() >= MOST {
             return Err(OperatorRefusal::Busy);
         }
-        if let Some(log) = edit.tenant() {
+        if let Some(log) = waiting.tenant() {
             let free = (MOST - RESERVED).saturating_sub(self.waiting.len());
             if self.by_log.get(&log).copied().unwrap_or(0) >= free {
                 return Err(OperatorRefusal::Busy);
@@ -90,7 +117,7 @@ impl Edits {
         }
         self.last += 1;
         let id = EditId(self.last);
-        self.waiting.insert(id, Waiting { edit, deadline });
+        self.waiting.insert(id, waiting);
         Ok(id)
     }
 
@@ -113,7 +140,13 @@ impl Edits {
             changed.drop_orphaned_logs(partition, entries);
         }
         let (mut made, mut refused, mut is_fenced) = (Vec::new(), Vec::new(), false);
+        let mut is_read = false;
         for (&id, waiting) in self.waiting.iter().filter(|(_, one)| one.edit.name() == name) {
+            if waiting.reader.is_some() {
+                is_read = true;
+                made.push(id);
+                continue;
+            }
             if matches!(waiting.edit, Edit::WhileCopying(_)) && !entries.is_copying() {
                 refused.push((id, OperatorRefusal::NoCopy));
                 continue;
@@ -131,13 +164,13 @@ impl Edits {
         let entry = changed.get(name);
         let write = (entry != current || is_fenced && entry.is_some())
             .then(|| entry.map_or(Write::Delete(name), Write::Set));
-        Folded { write, made, refused }
+        Folded { write: write.or(is_read.then_some(Write::Confirm(name))), made, refused }
     }
 
     /// An edit has ended; false if it had before.
     pub(crate) fn end(&mut self, id: EditId) -> bool {
         let Some(ended) = self.waiting.remove(&id) else { return false };
-        if let Some(log) = ended.edit.tenant()
+        if let Some(log) = ended.tenant()
             && let Some(count) = self.by_log.remove(&log).filter(|count| *count > 1)
         {
             self.by_log.insert(log, count - 1);
@@ -252,6 +285,16 @@ mod tests {
         let id = edits.add(Edit::Target { partition: PARTITION, target }, None).expect("room");
         let folded = edits.fold(Name::Target(PARTITION), &directory.entries);
         assert_eq!((folded.write, folded.made), (None, vec![id]));
+    }
+
+    #[test]
+    fn a_read_writes_nothing_and_takes_a_place_of_its_log() {
+        let (mut edits, name) = (Edits::default(), Name::Partition(PARTITION));
+        let read = edits.add_read(name, LogId(1), Time(5)).expect("there is room");
+        let folded = edits.fold(name, &directory().entries);
+        assert_eq!((folded.write, folded.made), (Some(Write::Confirm(name)), vec![read]));
+        let more = (0..).take_while(|_| edits.add_read(name, LogId(1), Time(5)).is_ok()).count();
+        assert_eq!(more + 1, (MOST - RESERVED) / 2);
     }
 
     #[test]

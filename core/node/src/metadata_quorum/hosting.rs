@@ -21,6 +21,7 @@ use waltz_protocol::time::Time;
 use waltz_protocol::wire::{FromCoordinator, ToCoordinator, Version};
 
 use super::ledger::{Ledger, RecordLog};
+use super::reads::Reads;
 use super::{MetadataQuorum, MetadataQuorumOutput, MetadataQuorumOutputs, Role};
 
 /// How long a voter may be down before another node, if available, replaces it.
@@ -39,12 +40,13 @@ pub(super) struct Hosting {
     told: Option<ReplicaSet>,
     /// How often each caller has asked to prolong its lease while no quorum was there, and has no answer yet.
     unanswered: BTreeMap<Caller, u32>,
+    pub(super) reads: Reads,
 }
 
 impl Hosting {
     fn new(coordinator: Coordinator, ledger: Ledger) -> Self {
-        let (absent, unanswered) = Default::default();
-        Self { coordinator, ledger, absent, reviews_at: None, told: None, unanswered }
+        let (absent, unanswered, reads) = Default::default();
+        Self { coordinator, ledger, absent, reviews_at: None, told: None, unanswered, reads }
     }
 
     pub(super) fn is_journalled(&self) -> bool {
@@ -102,6 +104,11 @@ impl MetadataQuorum {
             return out
                 .push(MetadataQuorumOutput::Reply(caller, FromCoordinator::Elsewhere { address }));
         };
+        if matches!(request, ToCoordinator::Get { .. })
+            && hosting.sequencer().is_some_and(Sequencer::is_open)
+        {
+            return self.on_read(cx, caller, request, out);
+        }
         let mut unanswered = 0;
         if matches!(request, ToCoordinator::KeepAlive { .. }) {
             let session = hosting.sequencer().filter(|session| session.is_open());
@@ -129,6 +136,7 @@ impl MetadataQuorum {
     pub fn on_closed(&mut self, caller: Caller) {
         if let Role::Hosting(hosting) = &mut self.role {
             hosting.unanswered.remove(&caller);
+            hosting.reads.forget(caller);
             hosting.coordinator.on_closed(caller);
         }
     }
@@ -398,6 +406,6 @@ fn is_founding(request: &ToCoordinator) -> bool {
     matches!(request, ToCoordinator::CompareAndSet { key, value: Some(_), .. } if *key == Name::Cluster.key())
 }
 
-fn reply(replies: Vec<(Caller, FromCoordinator)>, out: &mut MetadataQuorumOutputs) {
+pub(super) fn reply(replies: Vec<(Caller, FromCoordinator)>, out: &mut MetadataQuorumOutputs) {
     out.extend(replies.into_iter().map(|(to, answer)| MetadataQuorumOutput::Reply(to, answer)));
 }

@@ -25,6 +25,7 @@ mod hosting;
 mod ledger;
 mod notes;
 mod other_clusters;
+mod reads;
 mod recovery;
 mod restoration;
 mod session;

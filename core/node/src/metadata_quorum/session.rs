@@ -157,7 +157,10 @@ impl Driver for MetadataQuorum {
                 self.give_up(cx, &format!("the metadata log can't be read: {reason}"), out);
             }
             SequencerOutput::Committed(run) => self.on_committed(cx, &run, next, out),
-            SequencerOutput::SetCommitted(change) => self.on_set_committed(cx, &change, out),
+            SequencerOutput::SetCommitted(change) => {
+                self.on_set_committed(cx, &change, out);
+                self.ask_voters(next);
+            }
             SequencerOutput::Over { promise, reason } => {
                 self.highest = self.highest.max(promise.map(|promise| promise.epoch));
                 self.give_up(cx, &reason, out);
@@ -166,9 +169,9 @@ impl Driver for MetadataQuorum {
                     self.stands_at = Some(cx.now + cx.random.between(TURN / 4, TURN));
                 }
             }
+            SequencerOutput::Confirmed { .. } => self.on_confirmed(cx, next, out),
             // Nobody outside follows the metadata log.
             SequencerOutput::Forked(_)
-            | SequencerOutput::Confirmed { .. }
             | SequencerOutput::Searched { .. }
             | SequencerOutput::Weighed { .. } => {}
         }

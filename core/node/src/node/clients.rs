@@ -7,8 +7,6 @@ use waltz_io::Context;
 use waltz_io::outputs::OutboundMessage;
 use waltz_leader::partition::refuse::{refuse, refuse_appends};
 use waltz_leader::partition::server::{PartitionOutputs, PartitionServer};
-use waltz_protocol::access::Role;
-use waltz_protocol::cluster::kafka::KafkaQuestion;
 use waltz_protocol::cluster::{CopyStep, Scope};
 use waltz_protocol::id::{ClientId, Member, PartitionId};
 use waltz_protocol::locks::HotLock;
@@ -98,9 +96,7 @@ impl Body {
                 return;
             }
             &ClientRequest::Kafka { call, question } => {
-                let reply = self.kafka_view(cx, conn, call, question);
-                self.links.send(cx, conn, &Message::Server(reply));
-                return;
+                return self.on_kafka_question(cx, (conn, call), question);
             }
             ClientRequest::Status { call } => {
                 let status = self.status(self.links.scope(conn));
@@ -199,24 +195,6 @@ impl Body {
             partitions: self.partitions.values().map(|server| self.partition(server)).collect(),
             coordinator: self.agent.is_synced(),
         }
-    }
-
-    fn kafka_view(
-        &self,
-        cx: &Context<'_>,
-        conn: ConnectionId,
-        call: u64,
-        question: KafkaQuestion,
-    ) -> ServerReply {
-        let directory = self.agent.directory();
-        if directory.cluster().is_none() {
-            return ServerReply::FetchRefused { call, reason: FetchRefusal::NotOwner };
-        }
-        let mut view =
-            directory.kafka_view(question, |log| self.has_role_in(conn, log, Role::Reader));
-        (view.brokers, view.is_current) =
-            (self.agent.kafka_brokers(), self.agent.is_current(cx.now));
-        ServerReply::Kafka { call, view }
     }
 
     fn lineages(&self, call: u64, only: Option<PartitionId>) -> ServerReply {

@@ -21,6 +21,7 @@ mod disk_generation;
 mod duplicate_id;
 mod holds;
 mod inspecting;
+mod kafka;
 mod links;
 mod log_rates;
 mod logs;

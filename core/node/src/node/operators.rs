@@ -9,6 +9,7 @@ use waltz_cluster::admin::{edits_of, edits_of_restore};
 use waltz_cluster::metadata::{Edit, EditId};
 use waltz_io::Context;
 use waltz_protocol::cluster::CopyStep;
+use waltz_protocol::cluster::kafka::KafkaQuestion;
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply, Version};
@@ -19,13 +20,13 @@ use super::Body;
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The same while no coordinator is at hand: one is elected sooner, if one can be.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How many parts of one request are on their way at once.
 const AT_ONCE: usize = 64;
 
 /// Who asked for something, and under which number.
-type Asked = (ConnectionId, u64);
+pub(super) type Asked = (ConnectionId, u64);
 
 /// What operators asked for and has not ended.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -35,6 +36,8 @@ pub(super) struct Operators {
     edits: BTreeMap<EditId, Asked>,
     /// The connections of restores, whose requests are refused after a takeover.
     restores: BTreeSet<ConnectionId>,
+    /// The questions of Kafka listeners that wait for a read of the coordinator.
+    pub(super) questions: BTreeMap<EditId, (Asked, KafkaQuestion)>,
 }
 
 impl Operators {
@@ -123,6 +126,9 @@ impl Body {
         edit: EditId,
         result: Result<(), OperatorRefusal>,
     ) {
+        if let Some((asked, question)) = self.operators.questions.remove(&edit) {
+            return self.answer_kafka_question(cx, asked, question, result.is_ok());
+        }
         let Some(asked) = self.operators.edits.remove(&edit) else { return };
         let Some(pending) = self.operators.pending.get_mut(&asked) else { return };
         pending.waiting.remove(&edit);
@@ -137,6 +143,7 @@ impl Body {
         self.operators.set_restore(conn, false);
         self.operators.pending.retain(|(asker, _), _| *asker != conn);
         self.operators.edits.retain(|_, (asker, _)| *asker != conn);
+        self.operators.questions.retain(|_, ((asker, _), _)| *asker != conn);
     }
 
     /// Asks for the next parts, if any are left.

@@ -26,7 +26,11 @@ pub struct GroupKey(pub u64);
 
 impl GroupKey {
     pub fn new(topic: &str, group: &str) -> Self {
-        Self(u64::from(name_hash(topic)) << 32 | u64::from(name_hash(group)))
+        Self::of_hashes(name_hash(topic), name_hash(group))
+    }
+
+    pub(super) fn of_hashes(topic: u32, group: u32) -> Self {
+        Self(u64::from(topic) << 32 | u64::from(group))
     }
 
     pub fn all_of(topic: &str) -> RangeInclusive<Self> {
@@ -44,7 +48,8 @@ pub(super) fn name_hash(name: &str) -> u32 {
 pub struct FencingToken {
     /// Chosen at random whenever a listener begins to coordinate the group.
     pub term: u64,
-    /// Orders the writes of one term.
+    /// Orders the writes of one term. Where offsets expire, listeners raise it to the wall time in microseconds to
+    /// record that the group is in use.
     pub sequence: u64,
 }
 

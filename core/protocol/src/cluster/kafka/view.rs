@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::offsets::name_hash;
-use super::{CommittedOffset, GroupOffsets};
+use super::{CommittedOffset, GroupKey, GroupOffsets};
 use crate::cluster::LogSettings;
 use crate::id::{LogId, NodeId};
 use crate::log::lineage::Lineage;
@@ -40,10 +40,24 @@ pub struct KafkaQuestion {
     pub groups: Selection,
 }
 
+impl KafkaQuestion {
+    /// Returns the key of the offsets, if the question is about one group in one topic. A node answers such a question
+    /// only after the coordinator has confirmed its copy of that key, so the read is linearizable.
+    pub fn group_key(self) -> Option<GroupKey> {
+        match (self.topics, self.groups) {
+            (Selection::Hash(topic), Selection::Hash(group)) => {
+                Some(GroupKey::of_hashes(topic, group))
+            }
+            _ => None,
+        }
+    }
+}
+
 /// A node's answer to a [`KafkaQuestion`], from its cached metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct KafkaView {
-    /// Whether the node is in contact with the coordinator of the metadata.
+    /// Whether the node is in contact with the coordinator of the metadata, and the coordinator has confirmed the
+    /// [key](KafkaQuestion::group_key) that was asked for.
     pub is_current: bool,
     /// The live nodes with a Kafka listener, and their advertised addresses, ascending.
     pub brokers: Vec<(NodeId, Address)>,
