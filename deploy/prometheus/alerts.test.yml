@@ -190,6 +190,17 @@ tests:
         exp_samples:
           - { labels: '{instance="a:1"}', value: 1 }
 
+  - name: a refused commit of a Kafka group raises an alert, and one from long ago does not
+    interval: 15s
+    input_series:
+      - { series: 'waltz_kafka_refused_commits_total{job="waltz", instance="a:1"}', values: "0x70 1x10" }
+      - { series: 'waltz_kafka_refused_commits_total{job="waltz", instance="a:2"}', values: "0 1x80" }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="WaltzKafkaOffsetsFull", alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{instance="a:1"}', value: 1 }
+
   - name: an old job raises an alert, and the hold of a distant timer does not
     interval: 15s
     input_series:

@@ -154,6 +154,12 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           action: "Renew the file: the node reloads it without a restart. Peers refuse an expired certificate."
+      - alert: WaltzKafkaOffsetsFull
+        expr: sum by (job, instance) (increase(waltz_kafka_refused_commits_total[15m])) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} refuses commits of Kafka groups, because their log's share of offsets is full"
+          action: "The node's log names the topic. Delete groups that are no longer used, or set kafka.offsets_retention."
       - alert: WaltzSlowSync
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(waltz_journal_sync_seconds_bucket[5m]))) > 0.5
         for: 10m

@@ -7,13 +7,15 @@ use std::sync::{Arc, Mutex, Weak};
 use futures_util::future::BoxFuture;
 use waltz_client::{Address, Client, ClientConfig, ConnectError, NodeId};
 use waltz_core::codec::hash::stable_hash;
+use waltz_core::planted::PlantedBug;
 use waltz_core::text::secret::Secret;
 use waltz_runtime::{Clock, Runtime};
 
 use crate::caller::{Caller, Connect};
 use crate::group::Groups;
 use crate::lock;
-use crate::read::ReadBudget;
+use crate::read::{Gaps, ReadBudget};
+use crate::tenant::Tenant;
 
 /// The settings of a listener.
 #[derive(Debug, Clone)]
@@ -26,9 +28,9 @@ pub struct BrokerConfig {
     pub client: ClientConfig,
     /// The label whose value becomes a record's key.
     pub key_label: String,
-    /// The memory for records that are read ahead of consumers, in bytes.
+    /// The memory for records that are read ahead of consumers, and for responses that are not sent yet, in bytes.
     pub read_memory: u64,
-    /// The maximum number of connections to nodes for reading records.
+    /// The maximum number of connections to nodes for reading records. One token gets up to three quarters of them.
     pub feeds: usize,
 }
 
@@ -55,7 +57,9 @@ pub struct Broker {
     pub groups: Groups,
     /// What the listener has done so far.
     pub statistics: Arc<Statistics>,
-    connect: Connect,
+    pub(crate) connect: Connect,
+    /// The gaps of all connections. Only a planted bug shares them.
+    pub(crate) shared_gaps: Option<Gaps>,
     callers: Mutex<HashMap<Option<Secret>, Weak<Caller>>>,
 }
 
@@ -66,10 +70,11 @@ impl Broker {
         runtime: impl Runtime,
         connect: impl Fn(ClientConfig) -> F + Send + Sync + 'static,
     ) -> Self {
-        let clock = Clock::of(runtime.clone());
+        let (clock, planted) = (Clock::of(runtime.clone()), config.client.planted);
         Self {
-            groups: Groups::new(config.node, runtime.clone(), config.client.planted),
-            budget: ReadBudget::new(config.read_memory, config.feeds),
+            groups: Groups::new(config.node, runtime.clone(), planted),
+            budget: ReadBudget::new(config.read_memory, config.feeds, planted),
+            shared_gaps: planted.has(PlantedBug::GapOfOtherReader).then(Gaps::default),
             spawn: Box::new(move |task| runtime.spawn(task)),
             statistics: Arc::default(),
             connect: Arc::new(move |config| Box::pin(connect(config))),
@@ -91,7 +96,8 @@ impl Broker {
         let config = token
             .iter()
             .fold(self.config.client.clone(), |config, token| config.token(token.expose()));
-        let caller = Arc::new(Caller::connect(config, self.connect.clone()).await?);
+        let tenant = Tenant::of(token.as_ref());
+        let caller = Arc::new(Caller::connect(config, self.connect.clone(), tenant).await?);
         let mut callers = lock(&self.callers);
         callers.retain(|_, caller| caller.strong_count() > 0);
         callers.insert(token, Arc::downgrade(&caller));

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
-use waltz_client::{Client, ClientConfig, ClientError, ConnectError, LogId};
+use tokio::sync::Semaphore;
+use waltz_client::{Client, ClientConfig, ClientError, ConnectError, CreationId, LogId};
 use waltz_core::cluster::kafka::{KafkaQuestion, KafkaView, NO_LOG, Selection, Topic};
 
 use crate::epoch::Epochs;
 use crate::error::{ErrorCode, Result, unavailable};
 use crate::lock;
-use crate::read::Gaps;
+use crate::tenant::Tenant;
 
 /// How many logs a caller stays connected to. Open feeds don't count, as they have their own connections.
 const CACHED_LOGS: usize = 16;
@@ -22,7 +23,9 @@ pub(crate) type Connect =
 pub struct Caller {
     /// A client of no log, for metadata and offsets.
     pub(crate) client: Client,
-    pub(crate) gaps: Gaps,
+    pub(crate) tenant: Tenant,
+    /// The permit for the one unsent response that may exceed the token's share of the memory.
+    pub(crate) excess: Semaphore,
     config: ClientConfig,
     connect: Connect,
     /// The newest client is first.
@@ -33,9 +36,17 @@ impl Caller {
     pub(crate) async fn connect(
         config: ClientConfig,
         connect: Connect,
+        tenant: Tenant,
     ) -> Result<Self, ConnectError> {
         let client = connect(config.clone().log(NO_LOG)).await?;
-        Ok(Self { client, gaps: Gaps::default(), config, connect, logs: Mutex::default() })
+        Ok(Self {
+            client,
+            tenant,
+            excess: Semaphore::new(1),
+            config,
+            connect,
+            logs: Mutex::default(),
+        })
     }
 
     pub(crate) async fn view(
@@ -103,6 +114,12 @@ impl Topics {
     pub(crate) fn get(&self, name: &str) -> Result<&Topic> {
         let topic = self.0.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         topic.as_ref().ok_or(ErrorCode::TopicAuthorizationFailed)
+    }
+
+    /// Returns the identities of a topic's partitions, or none if the caller sees no such topic.
+    pub(crate) fn logs(&self, name: &str) -> Vec<CreationId> {
+        let partitions = self.get(name).into_iter().flat_map(|topic| &topic.partitions);
+        partitions.map(|partition| partition.lineage.log()).collect()
     }
 
     pub(crate) fn epochs(&self, name: &str, partition: u32) -> Result<Epochs<'_>> {

@@ -53,7 +53,7 @@ impl Broker {
         stream: Box<dyn Stream>,
         from: IpAddr,
     ) -> futures_util::future::BoxFuture<'_, ()> {
-        let (stream, fetcher) = (BufReader::new(stream), Fetcher::default());
+        let (stream, fetcher) = (BufReader::new(stream), Fetcher::new(self));
         let mut connection =
             Connection { broker: self, stream, from, caller: None, handshake: None, fetcher };
         Box::pin(async move {
@@ -175,6 +175,9 @@ impl Connection<'_> {
                 }
             }
         }
+        let (budget, caller) = (&self.broker.budget, self.caller.clone());
+        let _unsent =
+            caller.as_ref().map(|caller| budget.hold(caller, w.own_bytes())).transpose()?;
         self.send(&w.finish()).await?;
         outcome
     }

@@ -68,6 +68,10 @@ pub(crate) enum Disconnect {
     Unanswered(#[from] ClientError),
     #[error("it produced with acks=0, and the listener is read-only: append with a Waltz client")]
     UnacknowledgedProduce,
+    #[error(
+        "the clients of its token have not read their responses, and have used their share of kafka.read_memory"
+    )]
+    UnreadResponses,
 }
 
 impl From<ConnectError> for Disconnect {

@@ -7,7 +7,7 @@
 //!
 //! Like the HTTP interface, this is a gateway built on `waltz-client`. It presents each connection's token to the
 //! nodes, which enforce access control. It reaches the network and the clock only through a
-//! [`Runtime`](waltz_runtime::Runtime), so the simulator runs its consumer groups.
+//! [`Runtime`](waltz_runtime::Runtime), so the simulator runs all of it.
 
 mod api;
 mod broker;
@@ -17,6 +17,7 @@ mod epoch;
 mod error;
 pub mod group;
 mod read;
+mod tenant;
 mod wire;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

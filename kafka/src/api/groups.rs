@@ -3,12 +3,16 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use waltz_core::planted::PlantedBug;
+
 use super::OPERATIONS_OMITTED;
 use crate::Caller;
 use crate::error::{ErrorCode, Result};
 use crate::group::{GroupHandle, Groups, Join, JoinOutcome, Joined, Offset};
 use crate::wire::request::GroupCall;
 use crate::wire::{ByTopic, Writer};
+
+const COORDINATOR_LOAD_IN_PROGRESS: i16 = 14;
 
 pub(super) async fn answer(group: GroupHandle<'_>, from: IpAddr, call: GroupCall, w: &mut Writer) {
     match call {
@@ -109,6 +113,8 @@ async fn join(group: GroupHandle<'_>, request: Join, w: &mut Writer) {
     );
 }
 
+/// An error of the whole request is also given for each partition. Some clients look only there, and take a partition
+/// that is missing for one without an offset.
 async fn fetch_offsets(group: GroupHandle<'_>, topics: Option<ByTopic<()>>, w: &mut Writer) {
     let topics = match topics {
         Some(topics) => Ok(topics),
@@ -123,16 +129,21 @@ async fn fetch_offsets(group: GroupHandle<'_>, topics: Option<ByTopic<()>>, w: &
         error = offsets.as_ref().err().copied().filter(|code| is_about_group(*code));
         results.push((topic, each_partition(&partitions, offsets)));
     }
-    if error.is_some() && w.version >= 2 {
+    if error.is_some() && group.planted().has(PlantedBug::OutageAsNoOffset) {
         results.clear();
     }
+    // In this response, aiokafka and librdkafka don't retry COORDINATOR_NOT_AVAILABLE.
+    let code = |error| match error {
+        Some(ErrorCode::CoordinatorNotAvailable) => COORDINATOR_LOAD_IN_PROGRESS,
+        error => error.map_or(0, |code| code as i16),
+    };
     w.throttle(3).by_topic(results, |w, result| {
         let error = result.as_ref().err().copied();
         let none = Offset { offset: -1, epoch: -1, metadata: String::new() };
         let Offset { offset, epoch, metadata } = result.ok().flatten().unwrap_or(none);
-        w.i64(offset).since(5, |w| w.i32(epoch)).string(&metadata).error(error)
+        w.i64(offset).since(5, |w| w.i32(epoch)).string(&metadata).i16(code(error))
     });
-    w.since(2, |w| w.error(error));
+    w.since(2, |w| w.i16(code(error)));
 }
 
 pub(super) async fn describe(

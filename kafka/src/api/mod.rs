@@ -28,8 +28,11 @@ pub(crate) async fn answer(
         Call::Metadata(names) => topics::metadata(broker, caller, names, w).await?,
         Call::DescribeConfigs(resources) => topics::configs(caller, resources, w).await?,
         Call::DescribeLogDirs => _ = w.throttle(0).empty_array(),
+        Call::CreateTopics(names) => refused::create_topics(caller, names, w).await?,
         Call::Fetch(fetch) => reading::fetch(broker, caller, fetcher, fetch, w).await?,
-        Call::ListOffsets(topics) => reading::list_offsets(caller, topics, w).await?,
+        Call::ListOffsets(topics) => {
+            reading::list_offsets(caller, &fetcher.gaps, topics, w).await?
+        }
         Call::OffsetForLeaderEpoch(topics) => reading::epoch_ends(caller, topics, w).await?,
         Call::Group(name, call) => {
             groups::answer(broker.groups.get(caller, &name), from, call, w).await

@@ -6,7 +6,7 @@ use waltz_client::{Client, ClientError, PartitionId};
 use crate::caller::{Topics, including};
 use crate::epoch::Epochs;
 use crate::error::{ErrorCode, Result, unavailable};
-use crate::read::{Fetcher, find_offset};
+use crate::read::{Fetcher, Gaps, find_offset};
 use crate::wire::request::Fetch;
 use crate::wire::{ByTopic, Writer};
 use crate::{Broker, Caller};
@@ -64,13 +64,14 @@ async fn for_each_partition<'a, Q: Copy, T, F: Future<Output = Result<T>>>(
 
 pub(super) async fn list_offsets(
     caller: &Caller,
+    gaps: &Gaps,
     wanted: ByTopic<(i32, i64)>,
     w: &mut Writer,
 ) -> Result<(), ClientError> {
     let topics = caller.topics(including(wanted.iter().map(|(name, _)| name))).await?;
     let found =
         for_each_partition(caller, &topics, wanted, |client, partition, epochs, time| async move {
-            let after = caller.gaps.last(client.clock().now(), epochs.lineage.log());
+            let after = gaps.last(client.clock().now(), epochs.lineage.log());
             let found = find_offset(&client, partition, after, time).await?;
             Ok(found.map(|(mark, time)| (mark.count() as i64, time, epochs.current())))
         });

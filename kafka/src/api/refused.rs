@@ -1,5 +1,9 @@
 //! Refuses writes, with error codes that clients do not retry.
 
+use waltz_client::ClientError;
+
+use crate::Caller;
+use crate::caller::including;
 use crate::error::Disconnect;
 use crate::error::ErrorCode::{PolicyViolation, TransactionalIdAuthorizationFailed};
 use crate::wire::Writer;
@@ -7,6 +11,24 @@ use crate::wire::request::Write;
 
 const APPEND: &str = "Waltz's Kafka listener is read-only: append with a Waltz client or over HTTP, where locks are checked";
 const ADMIN: &str = "Waltz's Kafka listener is read-only: change logs with `waltz admin log`";
+const TOPIC_ALREADY_EXISTS: i16 = 36;
+
+/// Clients that create a topic unless it exists go on after `TOPIC_ALREADY_EXISTS`, and fail after any other error.
+pub(super) async fn create_topics(
+    caller: &Caller,
+    names: Vec<String>,
+    w: &mut Writer,
+) -> Result<(), ClientError> {
+    let topics = caller.topics(including(&names)).await?;
+    w.throttle(2).array(names, |w, name| {
+        let (code, message) = match topics.get(&name) {
+            Ok(_) => (TOPIC_ALREADY_EXISTS, "a log with this name already exists"),
+            Err(_) => (PolicyViolation as i16, ADMIN),
+        };
+        w.string(&name).i16(code).since(1, |w| w.string(message))
+    });
+    Ok(())
+}
 
 pub(super) fn answer(write: Write, w: &mut Writer) -> Result<(), Disconnect> {
     match write {
@@ -33,7 +55,6 @@ pub(super) fn answer(write: Write, w: &mut Writer) -> Result<(), Disconnect> {
             .i32(-1)
             .string("")
             .i32(-1),
-        Write::CreateTopics(topics) => refuse_topics(w.throttle(2), topics, 1),
         Write::DeleteTopics(topics) => refuse_topics(w.throttle(1), topics, 5),
         Write::CreatePartitions(topics) => refuse_topics(w.throttle(0), topics, 0),
         Write::DeleteRecords(topics) => {

@@ -1,161 +1,296 @@
-//! The state machine of all groups of one listener. It bounds their memory, and decides who may write offsets.
+//! The state machine of all groups of one listener. It divides their memory, and decides who may write offsets.
 //!
 //! A write gets its fencing token in the step that checks its sender's membership, and the cluster refuses a write
-//! after one with a later token. Reading offsets is a write, too. So once a partition's new owner has read its offset,
-//! no commit of an earlier owner can be stored, however long it was delayed.
+//! after one with a later token. Reads write nothing, so they fence nobody. Instead, the coordinator notes the last
+//! write of a topic's offsets before its members read them. If another coordinator writes after that, the members'
+//! positions may be outdated, and they are expelled before they can commit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use waltz_client::CreationId;
-use waltz_core::cluster::kafka::FencingToken;
+use waltz_client::{CreationId, LogId};
+use waltz_core::cluster::kafka::{FencingToken, GroupAction};
+use waltz_core::codec::hash::stable_hash;
 use waltz_core::planted::PlantedBug;
-use waltz_core::time::Time;
+use waltz_core::time::{Time, WallTime};
 
 use super::Membership;
 use super::rebalance::{ITEM_BYTES, Members, Step};
 use crate::error::{ErrorCode, Result};
+use crate::tenant::{Tenant, room};
 
 /// The memory for all groups.
 const MAX_BYTES: usize = 64 << 20;
 /// What a group without members costs.
 const GROUP_BYTES: usize = 2 << 10;
 /// How long a group without members stays in memory.
-const IDLE: Duration = Duration::from_secs(60);
+pub(super) const IDLE: Duration = Duration::from_secs(60);
 /// How often groups without requests are checked for expiry.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a group's heartbeats check whether its topics still have the same logs.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The token and the log whose share of the memory a group uses. The log is `None` if it reads no existing topic.
+pub(super) type Account = (Tenant, Option<LogId>);
 
 /// The purpose of a write to a group's offsets.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Purpose<'a> {
-    Read,
     Commit(&'a Membership),
     Delete,
+    /// Records that the group is in use at this time.
+    Renew(WallTime),
+    /// Deletes the offsets of an unused group, if this is still their last write.
+    Expire(FencingToken),
+}
+
+/// What the cluster metadata has of one topic and a group's offsets in it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Observed<'a> {
+    pub(super) topic: &'a str,
+    /// The identities of the topic's partitions.
+    pub(super) logs: &'a [CreationId],
+    /// The last write of the offsets.
+    pub(super) token: Option<FencingToken>,
+}
+
+/// The state of a topic on which the members' positions are based.
+#[derive(Debug)]
+struct Baseline {
+    partitions: usize,
+    /// A hash of the identities of these partitions.
+    logs: u64,
+    token: Option<FencingToken>,
+}
+
+fn hash(logs: &[CreationId]) -> u64 {
+    stable_hash(logs.iter().flat_map(|log| log.0.to_le_bytes()))
 }
 
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) members: Members,
+    account: Account,
     /// The token of the last write.
     token: FencingToken,
-    /// The topics whose offsets this term has taken over, with the identities that their partitions had then.
-    topics: BTreeMap<String, Vec<CreationId>>,
+    /// By topic. They are dropped with the last member.
+    baselines: BTreeMap<String, Baseline>,
     used: Time,
+    /// When a heartbeat last compared the baselines with the topics.
+    checked: Time,
+    /// Whether it has had members or commits since [`Coordinator::take_active`].
+    is_active: bool,
 }
 
 impl Group {
+    fn new(step: &Step) -> Self {
+        Self {
+            members: Members::default(),
+            account: Account::default(),
+            token: FencingToken { term: step.random, sequence: 0 },
+            baselines: BTreeMap::new(),
+            used: step.now,
+            checked: step.now,
+            is_active: false,
+        }
+    }
+
     fn bytes(&self) -> usize {
-        let topics = self.topics.values().map(|logs| ITEM_BYTES + size_of_val(&logs[..]));
-        GROUP_BYTES + self.members.bytes() + topics.sum::<usize>()
+        GROUP_BYTES + self.members.bytes() + ITEM_BYTES * self.baselines.len()
     }
 
-    fn next_token(&mut self) -> FencingToken {
-        self.token.sequence += 1;
-        self.token
+    fn expire(&mut self, step: &mut Step) {
+        self.members.expire(step);
+        self.note_members();
     }
 
-    fn permit(&mut self, step: &Step, topic: &str, purpose: Purpose<'_>) -> Result<()> {
+    fn note_members(&mut self) {
+        match self.members.is_empty() {
+            true => self.baselines.clear(),
+            false => self.is_active = true,
+        }
+    }
+
+    fn expel_all(&mut self, step: &mut Step) {
+        self.members.expel_all(step);
+        self.baselines.clear();
+    }
+
+    /// Whether there are members, and they have no baseline in this topic yet.
+    pub(super) fn lacks_baseline(&self, topic: &str) -> bool {
+        !self.members.is_empty() && !self.baselines.contains_key(topic)
+    }
+
+    pub(super) fn set_baseline(&mut self, Observed { topic, logs, token }: Observed<'_>) {
+        if self.lacks_baseline(topic) {
+            let baseline = Baseline { partitions: logs.len(), logs: hash(logs), token };
+            self.baselines.insert(topic.to_owned(), baseline);
+        }
+    }
+
+    /// Returns the topics that this member's heartbeat should pass to [`Self::compare_logs`].
+    pub(super) fn topics_to_check(&mut self, step: &Step, who: &Membership) -> Vec<String> {
+        if step.now.since(self.checked) < CHECK_INTERVAL
+            || self.members.heartbeat(step, who).is_err()
+        {
+            return Vec::new();
+        }
+        self.checked = step.now;
+        self.baselines.keys().cloned().collect()
+    }
+
+    /// Expels the members if a partition has got another history. A member without leader epochs would otherwise keep
+    /// its position. `logs` is empty while no log has the topic's name.
+    pub(super) fn compare_logs(&mut self, step: &mut Step, topic: &str, logs: &[CreationId]) {
+        let Some(known) = self.baselines.get_mut(topic).filter(|_| !logs.is_empty()) else {
+            return;
+        };
+        if logs.get(..known.partitions).map(hash) == Some(known.logs) {
+            (known.partitions, known.logs) = (logs.len(), hash(logs));
+        } else if !step.planted.has(PlantedBug::KeepMembersOfReplacedLog) {
+            tracing::warn!(
+                "expelled the members of a Kafka group, because {topic} was forked, restored or replaced"
+            );
+            self.expel_all(step);
+        }
+    }
+
+    pub(super) fn permit(&mut self, step: &Step, topic: &str, purpose: Purpose<'_>) -> Result<()> {
         match purpose {
             Purpose::Commit(who) => self.members.check_commit(step, who),
             Purpose::Delete if self.members.topics().contains(topic) => {
                 Err(ErrorCode::GroupSubscribedToTopic)
             }
-            Purpose::Read | Purpose::Delete => Ok(()),
+            Purpose::Expire(_) if self.is_active => Err(ErrorCode::NonEmptyGroup),
+            Purpose::Delete | Purpose::Renew(_) | Purpose::Expire(_) => Ok(()),
         }
     }
 
-    /// Returns the token for a write, and whether this term has taken the topic's offsets over already. `logs` are the
-    /// current identities of the topic's partitions.
+    /// Returns the token for a write, and the takeover that must come first if another term has written last.
     pub(super) fn begin_write(
         &mut self,
         step: &mut Step,
-        topic: &str,
-        logs: &[CreationId],
+        observed: Observed<'_>,
         purpose: Purpose<'_>,
-    ) -> Result<(FencingToken, bool)> {
-        if let Some(known) = self.topics.get_mut(topic) {
-            if known.iter().zip(logs).any(|(known, now)| known != now) {
-                // The members' positions may be in the old log, and a commit without an epoch would not say so.
-                self.members.expel_all(step);
-                known.clear();
-            }
-            known.extend(logs.iter().skip(known.len()));
+    ) -> Result<(FencingToken, Option<GroupAction>)> {
+        let Observed { topic, logs, token: last } = observed;
+        self.permit(step, topic, purpose)?;
+        self.compare_logs(step, topic, logs);
+        let is_own = last.is_some_and(|last| last.term == self.token.term);
+        let is_fenced = !is_own && self.baselines.get(topic).is_some_and(|old| old.token != last);
+        if is_fenced && !step.planted.has(PlantedBug::KeepMembersWhenFenced) {
+            // The members of the other coordinator may have consumed what these members own.
+            self.expel_all(step);
         }
         self.permit(step, topic, purpose)?;
-        Ok((self.next_token(), self.topics.contains_key(topic)))
-    }
-
-    pub(super) fn has_taken_over(&self, topic: &str) -> bool {
-        self.topics.contains_key(topic)
-    }
-
-    pub(super) fn on_taken_over(
-        &mut self,
-        token: FencingToken,
-        topic: &str,
-        logs: Vec<CreationId>,
-    ) {
-        if token.term == self.token.term {
-            self.topics.entry(topic.to_owned()).or_insert(logs);
-        }
-    }
-
-    /// Another coordinator has written the offsets, so its members may have consumed what these members own.
-    pub(super) fn on_fenced(&mut self, step: &mut Step, token: FencingToken) {
-        if token.term == self.token.term {
-            if !step.planted.has(PlantedBug::KeepMembersWhenFenced) {
-                self.members.expel_all(step);
+        match purpose {
+            Purpose::Commit(_) => {
+                self.is_active = true;
+                self.set_baseline(observed);
             }
-            self.token = FencingToken { term: step.random, sequence: 0 };
-            self.topics.clear();
+            Purpose::Renew(now) => self.token.sequence = self.token.sequence.max(now.0),
+            Purpose::Expire(unused) if !is_own && last != Some(unused) => {
+                return Err(ErrorCode::NonEmptyGroup);
+            }
+            Purpose::Delete | Purpose::Expire(_) => {}
         }
+        self.token.sequence += 1;
+        Ok((self.token, (!is_own).then_some(GroupAction::TakeOver(last))))
+    }
+}
+
+/// The bytes of all groups, by account.
+#[derive(Debug, Default)]
+struct Usage {
+    total: usize,
+    accounts: BTreeMap<Account, usize>,
+}
+
+impl Usage {
+    fn add(&mut self, group: &Group) {
+        let bytes = group.bytes();
+        self.total += bytes;
+        *self.accounts.entry(group.account).or_default() += bytes;
+    }
+
+    fn remove(&mut self, group: &Group) {
+        let bytes = group.bytes();
+        self.total -= bytes;
+        if let Some(held) = self.accounts.remove(&group.account).filter(|held| *held > bytes) {
+            self.accounts.insert(group.account, held - bytes);
+        }
+    }
+
+    /// A token gets a share of the memory, and each of its logs a share of that.
+    fn room(&self, step: &Step, account @ (tenant, _): Account) -> usize {
+        let of_tenant = self.accounts.range((tenant, None)..).take_while(|(of, _)| of.0 == tenant);
+        let held = of_tenant.map(|(_, bytes)| bytes).sum();
+        let free = room(MAX_BYTES.saturating_sub(self.total), held, step.planted);
+        room(free, self.accounts.get(&account).copied().unwrap_or(0), step.planted)
     }
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Coordinator {
     groups: BTreeMap<String, Group>,
-    bytes: usize,
+    usage: Usage,
     swept: Option<Time>,
 }
 
 impl Coordinator {
-    /// Applies an input to a group, after its timeouts. The input may add up to `growth` bytes.
+    /// Applies an input that needs no more memory to a group, after its timeouts.
     pub(super) fn step<T>(
         &mut self,
         step: &mut Step,
         name: &str,
-        growth: usize,
-        input: impl FnOnce(&mut Group, &mut Step) -> Result<T>,
-    ) -> Result<T> {
+        input: impl FnOnce(&mut Group, &mut Step) -> T,
+    ) -> T {
         self.sweep(step);
-        let before = self.groups.get(name).map_or(0, Group::bytes);
-        if (growth > 0 || before == 0) && self.bytes + growth > MAX_BYTES {
-            return Err(ErrorCode::GroupMaxSizeReached);
-        }
-        let group = self.groups.entry(name.to_owned()).or_insert_with(|| Group {
-            members: Members::default(),
-            token: FencingToken { term: step.random, sequence: 0 },
-            topics: BTreeMap::new(),
-            used: step.now,
-        });
-        group.members.expire(step);
-        let result = input(group, step);
+        let known = self.groups.remove_entry(name).inspect(|(_, group)| self.usage.remove(group));
+        let (name, mut group) = known.unwrap_or_else(|| (name.to_owned(), Group::new(step)));
+        group.expire(step);
+        let result = input(&mut group, step);
+        group.note_members();
         group.used = step.now;
-        self.bytes = self.bytes - before + group.bytes();
         // A question about an unknown group leaves nothing behind.
-        if group.bytes() == GROUP_BYTES && group.token.sequence == 0 && !group.members.was_joined()
-        {
-            self.unload(step, name);
+        if group.bytes() > GROUP_BYTES || group.token.sequence > 0 || group.members.was_joined() {
+            self.usage.add(&group);
+            self.groups.insert(name, group);
         }
         result
+    }
+
+    /// Applies an input that may create the group and add `growth` bytes to it. Returns `None` if they don't fit.
+    /// A group keeps its account while it has members, and otherwise passes to `account`.
+    pub(super) fn grow<T>(
+        &mut self,
+        step: &mut Step,
+        name: &str,
+        account: Account,
+        growth: usize,
+        input: impl FnOnce(&mut Group, &mut Step) -> T,
+    ) -> Option<T> {
+        self.sweep(step);
+        let (account, bytes) = match self.groups.get(name) {
+            Some(group) if !group.members.is_empty() || group.account == account => {
+                (group.account, growth)
+            }
+            Some(group) => (account, group.bytes() + growth),
+            None => (account, GROUP_BYTES + growth),
+        };
+        (bytes <= self.usage.room(step, account)).then(|| {
+            self.step(step, name, |group, step| {
+                group.account = account;
+                input(group, step)
+            })
+        })
     }
 
     /// Forgets a group. Its members have to join again.
     pub(super) fn unload(&mut self, step: &mut Step, name: &str) {
         if let Some(mut group) = self.groups.remove(name) {
-            self.bytes -= group.bytes();
-            group.members.expel_all(step);
+            self.usage.remove(&group);
+            group.expel_all(step);
         }
     }
 
@@ -164,14 +299,25 @@ impl Coordinator {
         self.groups.iter().map(|(name, group)| (name, &group.members))
     }
 
+    /// Returns the groups that have had members or commits since the last call, if that was less than [`IDLE`] ago.
+    pub(super) fn take_active(&mut self, step: &mut Step) -> BTreeSet<String> {
+        self.sweep(step);
+        let active = self.groups.iter_mut().filter_map(|(name, group)| {
+            let has_members = !group.members.is_empty();
+            std::mem::replace(&mut group.is_active, has_members).then(|| name.clone())
+        });
+        active.collect()
+    }
+
     fn sweep(&mut self, step: &mut Step) {
         if self.swept.is_some_and(|swept| step.now.since(swept) < SWEEP_INTERVAL) {
             return;
         }
         self.groups.retain(|_, group| {
-            group.members.expire(step);
+            group.expire(step);
             !group.members.is_empty() || step.now.since(group.used) < IDLE
         });
-        (self.swept, self.bytes) = (Some(step.now), self.groups.values().map(Group::bytes).sum());
+        (self.swept, self.usage) = (Some(step.now), Usage::default());
+        self.groups.values().for_each(|group| self.usage.add(group));
     }
 }

@@ -1,11 +1,12 @@
 //! Decides whether committed offsets belong to the current history of their partitions.
 
-use waltz_client::{CreationId, Mark, TransactionId};
+use waltz_client::{CreationId, LogId, Mark, TransactionId};
 use waltz_core::cluster::kafka::{
     CommittedOffset, FencingToken, GroupOffsets, KafkaView, MAX_OFFSET_METADATA,
 };
 use waltz_core::planted::{Planted, PlantedBug};
 
+use super::coordinator::Observed;
 use super::{Membership, Offset};
 use crate::caller::Topics;
 use crate::error::{ErrorCode, Result};
@@ -13,13 +14,16 @@ use crate::error::{ErrorCode, Result};
 /// The error for an offset of another history. Clients neither retry it nor apply `auto.offset.reset`.
 pub(super) const OTHER_HISTORY: ErrorCode = ErrorCode::PolicyViolation;
 
-/// What a node's cache has of one group in one topic.
+/// What the cluster metadata has of one group in one topic.
 #[derive(Debug)]
 pub(super) struct Stored<'a> {
     group: &'a str,
-    topic: &'a str,
+    pub(super) topic: &'a str,
     topics: Topics,
+    logs: Vec<CreationId>,
     entry: Option<GroupOffsets>,
+    /// The last write that is known.
+    pub(super) token: Option<FencingToken>,
     planted: Planted,
 }
 
@@ -37,18 +41,21 @@ impl<'a> Stored<'a> {
         if entry.is_none() {
             topics.get(topic)?;
         }
-        Ok(Self { group, topic, topics, entry, planted })
+        let (logs, token) = (topics.logs(topic), entry.as_ref().map(|entry| entry.token));
+        Ok(Self { group, topic, topics, logs, entry, token, planted })
     }
 
-    pub(super) fn token(&self) -> Option<FencingToken> {
-        self.entry.as_ref().map(|entry| entry.token)
+    pub(super) fn observed(&self) -> Observed<'_> {
+        Observed { topic: self.topic, logs: &self.logs, token: self.token }
     }
 
-    /// The identities of the topic's partitions.
-    pub(super) fn logs(&self) -> Vec<CreationId> {
-        let partitions =
-            self.topics.get(self.topic).into_iter().flat_map(|topic| &topic.partitions);
-        partitions.map(|partition| partition.lineage.log()).collect()
+    /// The log that has the topic's name.
+    pub(super) fn log(&self) -> Option<LogId> {
+        self.topics.get(self.topic).ok().map(|topic| topic.log)
+    }
+
+    pub(super) fn has_offset(&self, partition: u32) -> bool {
+        self.entry.as_ref().is_some_and(|entry| entry.offsets.contains_key(&partition))
     }
 
     /// A group's retention hold stands in for a missing offset, because the hold belongs to the log and not to its name.
@@ -65,7 +72,8 @@ impl<'a> Stored<'a> {
         let Some(CommittedOffset { mark, log, metadata }) = self.committed(partition) else {
             return Ok(None);
         };
-        let epochs = self.topics.epochs(self.topic, partition)?;
+        // Some clients take UNKNOWN_TOPIC_OR_PARTITION for "no offset", and the log may yet be restored.
+        let epochs = self.topics.epochs(self.topic, partition).map_err(|_| OTHER_HISTORY)?;
         if epochs.lineage.translated(*log, *mark) < *mark
             && !self.planted.has(PlantedBug::OffsetOfOtherHistory)
         {

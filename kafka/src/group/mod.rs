@@ -9,8 +9,10 @@
 //! | `coordinator` | the state machine of all groups of a listener: limits, and who may write offsets |
 //! | `history` | whether an offset belongs to a partition's current log |
 //! | `service`, `offsets` | run these against the cluster, on any runtime |
+//! | `expiry` | deletes the offsets of unused groups |
 
 mod coordinator;
+mod expiry;
 mod history;
 mod messages;
 mod offsets;

@@ -1,22 +1,22 @@
 //! Reads and writes a group's offsets in the cluster metadata, under the fencing tokens of `coordinator.rs`.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use waltz_client::{OperateError, OperatorRefusal, OperatorRequest};
-use waltz_core::cluster::kafka::{
-    CommittedOffset, FencingToken, GroupAction, GroupChange, KafkaView, Selection,
-};
-use waltz_core::planted::PlantedBug;
+use waltz_core::cluster::kafka::{CommittedOffset, GroupAction, GroupChange, Selection};
+use waltz_core::time::WallTime;
 
 use super::coordinator::Purpose;
 use super::history::{OTHER_HISTORY, Stored};
+use super::rebalance::ITEM_BYTES;
 use super::service::no_coordinator;
 use super::{GroupHandle, Membership, Offset};
 use crate::caller::Topics;
 use crate::error::{ErrorCode, Result};
 use crate::wire::ByTopic;
 
-/// How often a write is tried that loses against concurrent writes or a lagging cache. Then the client retries.
+/// How often a write is tried that loses against concurrent writes. Then the client retries.
 const ATTEMPTS: u32 = 20;
 const BACKOFF: Duration = Duration::from_millis(2);
 /// The bytes of offsets in one write. Nodes take messages of up to 4 KiB from clients that are not admins.
@@ -27,60 +27,46 @@ const OFFSET_BYTES: usize = 28;
 type Changes = Vec<(u32, Option<CommittedOffset>)>;
 
 impl<'a> GroupHandle<'a> {
-    async fn current_view(self, topics: Selection) -> Result<KafkaView> {
-        let view = self.view(topics).await?;
-        if !view.is_current {
-            return Err(no_coordinator("this node has lost contact with it"));
-        }
-        Ok(view)
-    }
-
+    /// Reads the group's offsets in a topic. The read is linearizable, and writes nothing.
     async fn stored(self, topic: &'a str) -> Result<Stored<'a>> {
-        let view = self.current_view(Selection::named(topic)).await?;
+        let view = self.view(Selection::named(topic), Selection::named(self.name)).await?;
+        if !view.is_current {
+            return Err(no_coordinator("this node can't confirm the committed offsets"));
+        }
         Stored::new(view, self.name, topic, self.groups.planted)
     }
 
-    /// Stores changes under one token, which it returns. Takes the offsets over first if necessary.
+    /// Stores changes under one token. Takes the offsets over first if necessary.
     async fn write(
         self,
-        topic: &'a str,
+        stored: &mut Stored<'a>,
         purpose: Purpose<'_>,
         changes: Changes,
-    ) -> Result<FencingToken> {
+    ) -> Result<()> {
+        let topic = stored.topic;
         for attempt in 1..=ATTEMPTS {
-            let stored = self.stored(topic).await?;
-            let logs = stored.logs();
-            let (token, is_taken) =
-                self.step(|group, step| group.begin_write(step, topic, &logs, purpose))?;
-            // The cluster may have evicted an entry without offsets.
-            let is_taken = is_taken && stored.token().is_some();
-            let action = if is_taken {
-                GroupAction::Set(changes.clone())
-            } else {
-                GroupAction::TakeOver(stored.token())
-            };
+            let growth =
+                ITEM_BYTES * usize::from(self.step(|group, _| group.lacks_baseline(topic)));
+            let (token, takeover) =
+                self.grow(stored.log().map(|log| (log, topic)), growth, |group, step| {
+                    group.begin_write(step, stored.observed(), purpose)
+                })?;
+            let is_last = takeover.is_none() || changes.is_empty();
+            let action = takeover.unwrap_or_else(|| GroupAction::Set(changes.clone()));
             let change =
                 GroupChange { group: self.name.to_owned(), topic: topic.to_owned(), token, action };
             match self.caller.client.operate(OperatorRequest::ChangeGroup { change }).await {
                 Ok(()) => {
-                    self.step(|group, _| {
-                        group.on_taken_over(token, topic, logs);
-                        Ok(())
-                    })?;
-                    if is_taken || changes.is_empty() {
-                        return Ok(token);
+                    stored.token = Some(token);
+                    if is_last {
+                        return Ok(());
                     }
                     continue;
                 }
-                Err(OperateError::Refused(refusal)) if refusal == GroupChange::fenced() => self
-                    .step(|group, step| {
-                        if is_taken {
-                            group.on_fenced(step, token);
-                        }
-                        Ok(())
-                    })?,
+                Err(OperateError::Refused(refusal)) if refusal == GroupChange::fenced() => {}
                 Err(OperateError::Refused(OperatorRefusal::Busy)) => {}
                 Err(OperateError::Refused(OperatorRefusal::Refused { reason })) => {
+                    self.groups.refused_commits.fetch_add(1, Relaxed);
                     tracing::warn!(
                         "can't store the offsets of Kafka group {:?} in {topic}: {reason}",
                         self.name
@@ -91,53 +77,41 @@ impl<'a> GroupHandle<'a> {
                 Err(error) => return Err(no_coordinator(error)),
             }
             self.groups.clock.sleep(BACKOFF * attempt).await;
+            *stored = self.stored(topic).await?;
         }
         Err(no_coordinator("other writes of the group's offsets keep coming first"))
     }
 
-    /// Stores any number of changes, in as few writes as fit. Returns the last token.
+    /// Stores any number of changes, in as few writes as fit.
     async fn write_all(
         self,
-        topic: &'a str,
+        stored: &mut Stored<'a>,
         purpose: Purpose<'_>,
         changes: Changes,
-    ) -> Result<FencingToken> {
+    ) -> Result<()> {
         let (mut part, mut bytes) = (Vec::new(), 0);
         for change in changes {
             let size = OFFSET_BYTES + change.1.as_ref().map_or(0, |offset| offset.metadata.len());
             if bytes + size > WRITE_BYTES {
-                self.write(topic, purpose, std::mem::take(&mut part)).await?;
+                self.write(stored, purpose, std::mem::take(&mut part)).await?;
                 bytes = 0;
             }
             bytes += size;
             part.push(change);
         }
-        self.write(topic, purpose, part).await
+        self.write(stored, purpose, part).await
     }
 
-    /// Waits until the node's cache has a write.
-    async fn stored_after(self, topic: &'a str, written: FencingToken) -> Result<Stored<'a>> {
-        for attempt in 1..=ATTEMPTS {
-            let stored = self.stored(topic).await?;
-            if stored
-                .token()
-                .is_some_and(|last| last.term == written.term && last.sequence >= written.sequence)
-            {
-                return Ok(stored);
+    /// Notes the state of a topic before members read their offsets in it.
+    pub(super) async fn set_baseline(self, topic: &'a str) -> Result<()> {
+        if self.step(|group, _| group.lacks_baseline(topic)) {
+            match self.stored(topic).await {
+                Ok(stored) => self.step(|group, _| group.set_baseline(stored.observed())),
+                Err(ErrorCode::UnknownTopicOrPartition) => {}
+                Err(code) => return Err(code),
             }
-            self.groups.clock.sleep(BACKOFF * attempt).await;
         }
-        Err(no_coordinator("another node has taken the group over"))
-    }
-
-    pub(super) async fn take_over(self, topic: &'a str) -> Result<()> {
-        if self.step(|group, _| Ok(group.has_taken_over(topic)))? {
-            return Ok(());
-        }
-        match self.write(topic, Purpose::Read, Vec::new()).await {
-            Ok(_) | Err(ErrorCode::UnknownTopicOrPartition) => Ok(()),
-            Err(code) => Err(code),
-        }
+        Ok(())
     }
 
     /// Answers OffsetFetch for one topic. The read is linearizable.
@@ -146,30 +120,17 @@ impl<'a> GroupHandle<'a> {
         topic: &'a str,
         partitions: &[u32],
     ) -> Result<Vec<Result<Option<Offset>>>> {
-        let offsets = self.read(topic, partitions).await;
-        // librdkafka gives this request up after a few errors, and then keeps its partitions without reading them. As
-        // a new member it asks again.
-        if offsets == Err(ErrorCode::CoordinatorNotAvailable) {
-            self.unload();
-        }
-        offsets
-    }
-
-    async fn read(self, topic: &'a str, partitions: &[u32]) -> Result<Vec<Result<Option<Offset>>>> {
-        let stored = if self.groups.planted.has(PlantedBug::OffsetsFromCache) {
-            self.stored(topic).await?
-        } else {
-            match self.write(topic, Purpose::Read, Vec::new()).await {
-                Err(ErrorCode::UnknownTopicOrPartition) => {
-                    return Ok(vec![Ok(None); partitions.len()]);
-                }
-                written => self.stored_after(topic, written?).await?,
+        match self.stored(topic).await {
+            Ok(stored) => {
+                let offsets = partitions.iter().map(|partition| stored.offset(*partition));
+                Ok(self.explained(topic, offsets.collect()))
             }
-        };
-        Ok(self.explained(
-            topic,
-            partitions.iter().map(|partition| stored.offset(*partition)).collect(),
-        ))
+            Err(ErrorCode::UnknownTopicOrPartition) => Ok(vec![Ok(None); partitions.len()]),
+            Err(code @ ErrorCode::CoordinatorNotAvailable) => {
+                self.resign_if_cut_off().await.and(Err(code))
+            }
+            Err(code) => Err(code),
+        }
     }
 
     /// Answers OffsetCommit for one topic.
@@ -179,8 +140,9 @@ impl<'a> GroupHandle<'a> {
         topic: &'a str,
         offsets: &[(u32, Offset)],
     ) -> Result<Vec<Result<()>>> {
-        let (stored, mut changes, mut results) =
+        let (mut stored, mut changes, mut results) =
             (self.stored(topic).await?, Vec::new(), Vec::new());
+        self.step(|group, step| group.compare_logs(step, topic, stored.observed().logs));
         for (partition, offset) in offsets {
             results.push(
                 stored
@@ -189,20 +151,40 @@ impl<'a> GroupHandle<'a> {
             );
         }
         if !changes.is_empty() {
-            self.write_all(topic, Purpose::Commit(who), changes).await?;
+            self.write_all(&mut stored, Purpose::Commit(who), changes).await?;
+            // After a rebalance during the write, the next owner may have resumed at the earlier offsets.
+            self.step(|group, step| group.permit(step, topic, Purpose::Commit(who)))?;
         }
         Ok(self.explained(topic, results))
     }
 
     pub(crate) async fn delete_offsets(self, topic: &'a str, partitions: &[u32]) -> Result<()> {
-        let changes = partitions.iter().map(|partition| (*partition, None)).collect();
-        let written = self.write_all(topic, Purpose::Delete, changes).await?;
-        self.stored_after(topic, written).await.map(drop)
+        self.remove(topic, partitions, Purpose::Delete).await
     }
 
-    /// Returns the existing partitions in which the group has an offset.
+    pub(super) async fn remove(
+        self,
+        topic: &'a str,
+        partitions: &[u32],
+        purpose: Purpose<'_>,
+    ) -> Result<()> {
+        let mut stored = self.stored(topic).await?;
+        let existing = partitions.iter().filter(|partition| stored.has_offset(**partition));
+        let changes: Changes = existing.map(|partition| (*partition, None)).collect();
+        match changes.is_empty() {
+            true => self.step(|group, step| group.permit(step, topic, purpose)),
+            false => self.write_all(&mut stored, purpose, changes).await,
+        }
+    }
+
+    /// Records that the group is in use.
+    pub(super) async fn renew(self, topic: &'a str, now: WallTime) -> Result<()> {
+        self.write(&mut self.stored(topic).await?, Purpose::Renew(now), Vec::new()).await
+    }
+
+    /// Returns the existing partitions in which the group has an offset, as the node's cache has them.
     pub(crate) async fn committed_partitions(self) -> Result<ByTopic<()>> {
-        let mut view = self.current_view(Selection::All).await?;
+        let mut view = self.view(Selection::All, Selection::named(self.name)).await?;
         let topics = Topics::take_from(&mut view);
         let each = view.groups.into_iter().filter_map(|entry| {
             let existing = entry
@@ -212,7 +194,13 @@ impl<'a> GroupHandle<'a> {
             let partitions: Vec<_> = existing.map(|number| (number, ())).collect();
             (!partitions.is_empty()).then_some((entry.topic, partitions))
         });
-        Ok(each.collect())
+        let all: ByTopic<()> = each.collect();
+        // During an outage, each listed partition gets its own error.
+        if all.is_empty() && !view.is_current {
+            self.resign_if_cut_off().await?;
+            return Err(no_coordinator("this node has lost contact with it"));
+        }
+        Ok(all)
     }
 
     /// Logs what the error code of another history can't tell the client.

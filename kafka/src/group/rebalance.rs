@@ -71,7 +71,7 @@ struct Member {
 }
 
 impl Join {
-    pub(super) fn bytes(&self) -> usize {
+    fn bytes(&self) -> usize {
         let texts = [&self.client, &self.protocol_type]
             .into_iter()
             .chain(&self.member.instance)
@@ -124,6 +124,18 @@ impl Members {
     pub(super) fn bytes(&self) -> usize {
         let members = self.members.values().map(|member| member.bytes + member.assignment.len());
         members.sum::<usize>() + 2 * ITEM_BYTES * self.invited.len()
+    }
+
+    /// The bytes that a join adds at most. A member that joins again replaces its earlier request.
+    pub(super) fn growth_by_join(&self, request: &Join) -> usize {
+        let replaced = self.members.get(&request.member.id).map_or(0, |member| member.bytes);
+        request.bytes().saturating_sub(replaced)
+    }
+
+    /// The bytes that the leader's assignments add at most, which replace those of the last generation.
+    pub(super) fn growth_by_sync(&self, assignments: &[(String, Bytes)]) -> usize {
+        let new: usize = assignments.iter().map(|(_, assignment)| assignment.len()).sum();
+        new.saturating_sub(self.members.values().map(|member| member.assignment.len()).sum())
     }
 
     pub(super) fn topics(&self) -> BTreeSet<String> {

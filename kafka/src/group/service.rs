@@ -2,13 +2,15 @@
 //! make it, and lets joins and syncs wait.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
-use waltz_client::{Address, NodeId, Planted};
-use waltz_core::cluster::kafka::{KafkaView, MAX_GROUP_NAME, Selection};
+use waltz_client::{Address, LogId, NodeId, Planted};
+use waltz_core::cluster::kafka::{GroupOffsets, KafkaView, MAX_GROUP_NAME, Selection};
+use waltz_core::time::Time;
 use waltz_runtime::{Clock, Runtime};
 
 use super::coordinator::{Coordinator, Group};
@@ -22,6 +24,9 @@ use crate::{Caller, lock};
 
 /// How often a waiting request checks its group's timeouts.
 const TICK: Duration = Duration::from_millis(200);
+/// How long a listener without contact to the cluster metadata lets clients wait for their offsets. Then it sends them
+/// to look for another coordinator.
+const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Waiters<T> = BTreeMap<Ticket, oneshot::Sender<Result<T>>>;
 
@@ -31,6 +36,8 @@ struct State {
     last_ticket: Ticket,
     joins: Waiters<JoinOutcome>,
     syncs: Waiters<Bytes>,
+    /// Since when the node is known to have no contact with the coordinator of the cluster metadata.
+    cut_off: Option<Time>,
 }
 
 /// The groups that one listener coordinates.
@@ -38,6 +45,7 @@ pub struct Groups {
     node: NodeId,
     pub(super) clock: Clock,
     pub(super) planted: Planted,
+    pub(super) refused_commits: Arc<AtomicU64>,
     random: Box<dyn Fn() -> u64 + Send + Sync>,
     state: Mutex<State>,
 }
@@ -57,6 +65,7 @@ impl Groups {
             node,
             clock,
             planted,
+            refused_commits: Arc::default(),
             random: Box::new(move || runtime.random()),
             state: Mutex::default(),
         }
@@ -65,6 +74,15 @@ impl Groups {
     /// Returns a handle to the group with this name, which need not exist.
     pub fn get<'a>(&'a self, caller: &'a Caller, name: &'a str) -> GroupHandle<'a> {
         GroupHandle { groups: self, caller, name }
+    }
+
+    /// Returns the counter of commits that the cluster metadata had no room for.
+    pub fn refused_commits(&self) -> Arc<AtomicU64> {
+        self.refused_commits.clone()
+    }
+
+    pub(super) fn take_active(&self) -> BTreeSet<String> {
+        self.step(|state, step| state.coordinator.take_active(step))
     }
 
     /// Takes one step of the state machine, and delivers its replies.
@@ -83,7 +101,7 @@ impl Groups {
         result
     }
 
-    fn coordinates(&self, view: &KafkaView, group: &str) -> bool {
+    pub(super) fn coordinates(&self, view: &KafkaView, group: &str) -> bool {
         choose(&view.brokers, group.as_bytes()).is_some_and(|(node, _)| *node == self.node)
     }
 
@@ -114,16 +132,62 @@ pub(super) fn no_coordinator(reason: impl std::fmt::Display) -> ErrorCode {
     ErrorCode::CoordinatorNotAvailable
 }
 
+/// Logs that a group's memory does not fit its share. `topic` is the one that the group is counted towards.
+fn no_memory(topic: Option<(LogId, &str)>) -> ErrorCode {
+    let topic = topic.map_or("no existing topic", |(_, name)| name);
+    tracing::warn!(
+        "refused a request of a Kafka group: the groups that read {topic} with its token have used their share of the \
+         listener's memory; stop members that are not needed, or shorten their session.timeout.ms"
+    );
+    ErrorCode::GroupMaxSizeReached
+}
+
 impl GroupHandle<'_> {
-    pub(super) fn step<T>(
-        self,
-        input: impl FnOnce(&mut Group, &mut Step) -> Result<T>,
-    ) -> Result<T> {
-        self.groups.step(|state, step| state.coordinator.step(step, self.name, 0, input))
+    pub(crate) fn planted(self) -> Planted {
+        self.groups.planted
     }
 
-    pub(super) fn unload(self) {
+    pub(super) fn step<T>(self, input: impl FnOnce(&mut Group, &mut Step) -> T) -> T {
+        self.groups.step(|state, step| state.coordinator.step(step, self.name, input))
+    }
+
+    /// Like [`Self::step`], for an input that may add `growth` bytes. They count towards the caller's share for `topic`.
+    pub(super) fn grow<T>(
+        self,
+        topic: Option<(LogId, &str)>,
+        growth: usize,
+        input: impl FnOnce(&mut Group, &mut Step) -> Result<T>,
+    ) -> Result<T> {
+        self.groups.step(|state, step| self.grow_in(state, step, topic, growth, input))
+    }
+
+    fn grow_in<T>(
+        self,
+        state: &mut State,
+        step: &mut Step,
+        topic: Option<(LogId, &str)>,
+        growth: usize,
+        input: impl FnOnce(&mut Group, &mut Step) -> Result<T>,
+    ) -> Result<T> {
+        let account = (self.caller.tenant, topic.map(|(log, _)| log));
+        let result = state.coordinator.grow(step, self.name, account, growth, input);
+        result.unwrap_or_else(|| Err(no_memory(topic)))
+    }
+
+    fn unload(self) {
         self.groups.step(|state, step| state.coordinator.unload(step, self.name));
+    }
+
+    /// Gives the group up if the node has been cut off for long, because another listener may coordinate it by now.
+    /// The members are expelled: librdkafka would otherwise keep its partitions without asking for their offsets again.
+    pub(super) async fn resign_if_cut_off(self) -> Result<()> {
+        self.topics(Selection::Nothing).await?;
+        let (since, now) = (lock(&self.groups.state).cut_off, self.groups.clock.now());
+        if since.is_some_and(|since| now.since(since) >= CUT_OFF_TIMEOUT) {
+            self.unload();
+            return Err(ErrorCode::NotCoordinator);
+        }
+        Ok(())
     }
 
     /// Answers FindCoordinator.
@@ -138,14 +202,17 @@ impl GroupHandle<'_> {
             .ok_or(ErrorCode::CoordinatorNotAvailable)
     }
 
-    /// Returns these topics with the group's offsets, if this listener coordinates the group.
-    pub(super) async fn view(self, topics: Selection) -> Result<KafkaView> {
+    /// Returns topics and the group's offsets in them, if this listener coordinates the group.
+    pub(super) async fn view(self, topics: Selection, groups: Selection) -> Result<KafkaView> {
         if !(1..=MAX_GROUP_NAME).contains(&self.name.len()) {
             return Err(ErrorCode::InvalidGroupId);
         }
-        let groups =
-            if topics == Selection::Nothing { topics } else { Selection::named(self.name) };
         let mut view = self.caller.view(topics, groups).await.map_err(no_coordinator)?;
+        // A read of offsets can also fail because its log has too many reads in flight.
+        if view.is_current || groups == Selection::Nothing {
+            let (mut state, now) = (lock(&self.groups.state), self.groups.clock.now());
+            state.cut_off = (!view.is_current).then(|| state.cut_off.unwrap_or(now));
+        }
         if !self.groups.coordinates(&view, self.name) {
             self.unload();
             return Err(ErrorCode::NotCoordinator);
@@ -154,30 +221,45 @@ impl GroupHandle<'_> {
         Ok(view)
     }
 
+    async fn topics(self, topics: Selection) -> Result<Topics> {
+        Ok(Topics::take_from(&mut self.view(topics, Selection::Nothing).await?))
+    }
+
+    /// Returns the group's entries in all topics that the caller may read, as the node's cache has them.
+    async fn entries(self) -> Result<Vec<GroupOffsets>> {
+        Ok(self.view(Selection::All, Selection::named(self.name)).await?.groups)
+    }
+
     /// Checks that the caller may read `topics` and all topics of the group's members. Returns those that exist.
-    async fn authorize(self, mut topics: BTreeSet<String>) -> Result<BTreeSet<String>> {
-        topics.extend(self.step(|group, _| Ok(group.members.topics()))?);
-        let known = Topics::take_from(&mut self.view(including(&topics)).await?);
+    async fn authorize(self, mut topics: BTreeSet<String>) -> Result<Vec<(LogId, String)>> {
+        topics.extend(self.step(|group, _| group.members.topics()));
+        let known = self.topics(including(&topics)).await?;
         if topics.iter().any(|topic| known.is_denied(topic)) {
             return Err(ErrorCode::GroupAuthorizationFailed);
         }
-        topics.retain(|topic| known.get(topic).is_ok());
-        Ok(topics)
+        Ok(topics.into_iter().filter_map(|name| Some((known.get(&name).ok()?.log, name))).collect())
     }
 
-    /// Gives the state machine a request with a ticket, and waits for the reply.
-    async fn wait<T>(
+    /// Gives the state machine a request with a ticket, and waits for the reply. The group's memory counts towards the
+    /// first of its `topics`.
+    async fn wait<R, T>(
         self,
         waiters: fn(&mut State) -> &mut Waiters<T>,
-        growth: usize,
-        input: impl FnOnce(&mut Members, &mut Step, Ticket) -> Result<()>,
+        topics: &[(LogId, String)],
+        request: R,
+        growth: impl FnOnce(&Members, &R) -> usize,
+        input: impl FnOnce(&mut Members, &mut Step, Ticket, R) -> Result<()>,
     ) -> Result<T> {
         let (sender, mut reply) = oneshot::channel();
         self.groups.step(|state, step| {
             state.last_ticket += 1;
-            let ticket = state.last_ticket;
-            state.coordinator.step(step, self.name, growth, |group, step| {
-                input(&mut group.members, step, ticket)
+            let (ticket, topic) =
+                (state.last_ticket, topics.first().map(|(log, name)| (*log, name.as_str())));
+            let bytes = state
+                .coordinator
+                .step(step, self.name, |group, _| growth(&group.members, &request));
+            self.grow_in(state, step, topic, bytes, |group, step| {
+                input(&mut group.members, step, ticket, request)
             })?;
             waiters(state).insert(ticket, sender);
             Ok(())
@@ -185,18 +267,20 @@ impl GroupHandle<'_> {
         loop {
             match self.groups.clock.timeout(TICK, &mut reply).await {
                 Some(reply) => return reply.map_err(no_coordinator)?,
-                None => self.step(|_, _| Ok(()))?,
+                None => self.step(|_, _| ()),
             }
         }
     }
 
     /// Answers JoinGroup, once all members have joined.
     pub async fn join(self, request: Join) -> Result<JoinOutcome> {
-        self.authorize(request.topics.clone()).await?;
+        let topics = self.authorize(request.topics.clone()).await?;
         self.wait(
             |state| &mut state.joins,
-            request.bytes(),
-            |members, step, ticket| members.join(step, ticket, request),
+            &topics,
+            request,
+            Members::growth_by_join,
+            Members::join,
         )
         .await
     }
@@ -204,44 +288,48 @@ impl GroupHandle<'_> {
     /// Answers SyncGroup with the member's assignment, once the leader has sent it.
     pub async fn sync(self, who: &Membership, assignments: Vec<(String, Bytes)>) -> Result<Bytes> {
         let topics = self.authorize(BTreeSet::new()).await?;
-        let growth = assignments.iter().map(|(_, assignment)| assignment.len()).sum();
-        let input = |members: &mut Members, step: &mut Step, ticket| {
-            members.sync(step, ticket, who, assignments)
-        };
-        let assignment = self.wait(|state| &mut state.syncs, growth, input).await?;
-        // A takeover at the first commit would overwrite what the members of a rival coordinator did in between.
-        for topic in topics {
-            self.take_over(&topic).await?;
+        let assignment = self
+            .wait(
+                |state| &mut state.syncs,
+                &topics,
+                assignments,
+                |members, assignments| members.growth_by_sync(assignments),
+                |members, step, ticket, assignments| members.sync(step, ticket, who, assignments),
+            )
+            .await?;
+        for (_, topic) in &topics {
+            self.set_baseline(topic).await?;
         }
         Ok(assignment)
     }
 
     /// Answers Heartbeat.
     pub async fn heartbeat(self, who: &Membership) -> Result<()> {
-        self.view(Selection::Nothing).await?;
-        self.step(|group, step| group.members.heartbeat(step, who))
+        let checked = self.step(|group, step| group.topics_to_check(step, who));
+        let topics = self.topics(including(&checked)).await?;
+        self.step(|group, step| {
+            for topic in &checked {
+                group.compare_logs(step, topic, &topics.logs(topic));
+            }
+            group.members.heartbeat(step, who)
+        })
     }
 
     /// Answers LeaveGroup, with a result for each member.
     pub async fn leave(self, members: &[MemberName]) -> Result<Vec<Result<()>>> {
         self.authorize(BTreeSet::new()).await?;
-        self.step(|group, step| {
-            Ok(members.iter().map(|name| group.members.leave(step, name)).collect())
-        })
+        Ok(self.step(|group, step| {
+            members.iter().map(|name| group.members.leave(step, name)).collect()
+        }))
     }
 
     /// Describes the group, if it has offsets or has had members recently.
     pub(crate) async fn existing(self) -> Result<Description> {
         self.authorize(BTreeSet::new()).await?;
         let (was_joined, group) =
-            self.step(|group, _| Ok((group.members.was_joined(), group.members.describe())))?;
-        let exists = was_joined
-            || self
-                .view(Selection::All)
-                .await?
-                .groups
-                .iter()
-                .any(|entry| !entry.offsets.is_empty());
+            self.step(|group, _| (group.members.was_joined(), group.members.describe()));
+        let exists =
+            was_joined || self.entries().await?.iter().any(|entry| !entry.offsets.is_empty());
         exists.then_some(group).ok_or(ErrorCode::GroupIdNotFound)
     }
 
@@ -250,7 +338,7 @@ impl GroupHandle<'_> {
         if !self.existing().await?.members.is_empty() {
             return Err(ErrorCode::NonEmptyGroup);
         }
-        for entry in self.view(Selection::All).await?.groups {
+        for entry in self.entries().await? {
             self.delete_offsets(&entry.topic, &Vec::from_iter(entry.offsets.into_keys())).await?;
         }
         self.unload();

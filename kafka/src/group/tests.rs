@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use waltz_client::{CreationId, Planted};
+use waltz_client::{CreationId, LogId, Planted};
+use waltz_core::cluster::kafka::{FencingToken, GroupAction};
 use waltz_core::time::{Random, Time};
 
-use super::coordinator::{Coordinator, Purpose};
+use super::coordinator::{Coordinator, Observed, Purpose};
 use super::rebalance::{Members, Step};
 use super::{Join, JoinOutcome, MemberName, Membership};
 use crate::ErrorCode;
+use crate::tenant::Tenant;
 
 fn request(member: MemberName, protocols: &[&str]) -> Join {
     Join {
@@ -51,32 +53,56 @@ fn a_restarted_static_member_keeps_its_assignment_and_fences_its_old_process() {
 #[test]
 fn members_are_expelled_when_a_partition_gets_another_log_but_not_when_one_is_added() {
     let step = &mut Step::new(Time::ZERO, 0, Planted::NONE);
-    let results = Coordinator::default().step(step, "g", 0, |group, step| {
+    let results = Coordinator::default().step(step, "g", |group, step| {
         let (who, _) = join_alone(&mut group.members, step, "a");
-        let (token, _) = group.begin_write(step, "t", &[CreationId(1)], Purpose::Read)?;
-        group.on_taken_over(token, "t", vec![CreationId(1)]);
-        Ok([[1, 2], [1, 3]].map(|logs| {
-            group.begin_write(step, "t", &logs.map(CreationId), Purpose::Commit(&who)).err()
-        }))
+        group.set_baseline(Observed { topic: "t", logs: &[CreationId(1)], token: None });
+        [&[1, 2][..], &[], &[1, 3]].map(|logs| {
+            group.compare_logs(step, "t", &Vec::from_iter(logs.iter().copied().map(CreationId)));
+            group.members.heartbeat(step, &who).err()
+        })
     });
-    assert_eq!(results, Ok([None, Some(ErrorCode::UnknownMemberId)]));
+    assert_eq!(results, [None, None, Some(ErrorCode::UnknownMemberId)]);
 }
 
 #[test]
-fn the_memory_of_groups_is_bounded_and_returns_when_they_expire() {
-    let (mut coordinator, metadata) = (Coordinator::default(), Bytes::from(vec![0; 1 << 20]));
-    let mut join = |seconds, name: usize| {
-        let join = Join {
-            protocols: vec![("range".to_owned(), metadata.clone())],
-            ..request(MemberName::default(), &[])
-        };
-        let step = &mut Step::new(Time::ZERO + Duration::from_secs(seconds), 0, Planted::NONE);
-        coordinator.step(step, &name.to_string(), join.bytes(), |group, step| {
-            group.members.join(step, 0, join)
+fn members_commit_only_if_no_other_coordinator_has_written_since_they_read() {
+    let [read, later] = [1, 2].map(|sequence| Some(FencingToken { term: 9, sequence }));
+    let results = [read, later].map(|token| {
+        let step = &mut Step::new(Time::ZERO, 0, Planted::NONE);
+        Coordinator::default().step(step, "g", |group, step| {
+            let (who, _) = join_alone(&mut group.members, step, "a");
+            let observed = Observed { topic: "t", logs: &[CreationId(1)], token: read };
+            group.set_baseline(observed);
+            let begun =
+                group.begin_write(step, Observed { token, ..observed }, Purpose::Commit(&who));
+            begun.map(|(_, takeover)| takeover)
         })
+    });
+    assert_eq!(results, [Ok(Some(GroupAction::TakeOver(read))), Err(ErrorCode::UnknownMemberId)]);
+}
+
+#[test]
+fn the_memory_of_groups_is_divided_among_tokens_and_logs_and_returns_when_they_expire() {
+    let (mut coordinator, metadata) = (Coordinator::default(), Bytes::from(vec![0; 1 << 20]));
+    let mut names = 0..;
+    let mut fill = |seconds, tenant, log| {
+        let step = &mut Step::new(Time::ZERO + Duration::from_secs(seconds), 0, Planted::NONE);
+        let joins = names.by_ref().map_while(|name: u32| {
+            let join = Join {
+                protocols: vec![("range".to_owned(), metadata.clone())],
+                ..request(MemberName::default(), &[])
+            };
+            let (account, growth) =
+                ((tenant, Some(LogId(log))), Members::default().growth_by_join(&join));
+            coordinator.grow(step, &name.to_string(), account, growth, |group, step| {
+                group.members.join(step, 0, join).unwrap();
+            })
+        });
+        joins.count()
     };
-    assert_eq!((0..100).filter(|name| join(0, *name).is_ok()).count(), 63);
-    assert_eq!(join(4, 100), Ok(()));
+    let (one, other) = (Tenant::default(), Tenant::LISTENER);
+    assert_eq!([fill(0, one, 1), fill(0, one, 2), fill(0, other, 1)], [35, 9, 11]);
+    assert_eq!(fill(4, other, 3), 35);
 }
 
 /// Clients send any request at any time, also while an earlier one waits.

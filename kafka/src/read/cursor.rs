@@ -2,10 +2,12 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::task::AtomicWaker;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use waltz_client::{Client, CreationId, FeedError, SharedFeed};
 use waltz_core::record::{RecordView, Run};
@@ -34,12 +36,31 @@ pub(super) enum Stop {
     Failed(ErrorCode),
 }
 
-type Item = Result<(RecordBatch, Option<OwnedSemaphorePermit>), Stop>;
+type Item = Result<RecordBatch, Stop>;
 
+/// What a cursor shares with its task.
 #[derive(Debug)]
-struct End {
-    offset: AtomicU64,
+struct Shared {
+    end: AtomicU64,
+    /// Asks the task to refresh `end`.
     refresh: Notify,
+    /// Whether the task waits for room in the window.
+    is_full: AtomicBool,
+    /// Wakes the waiting fetch when `end` becomes known or `is_full` is set.
+    fetch: AtomicWaker,
+}
+
+/// The bytes of a batch. They use a part of their cursor's window until they have been sent.
+struct Counted {
+    bytes: Bytes,
+    _permit: Option<OwnedSemaphorePermit>,
+    _allowance: Arc<Allowance>,
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 /// Dropping a cursor ends its task.
@@ -50,7 +71,7 @@ pub(super) struct Cursor {
     items: mpsc::UnboundedReceiver<Item>,
     /// A batch that did not fit the last response.
     next: Option<Item>,
-    end: Arc<End>,
+    shared: Arc<Shared>,
 }
 
 struct ReadAhead {
@@ -60,11 +81,11 @@ struct ReadAhead {
     filter: Filter,
     key_label: String,
     batch_bytes: usize,
-    allowance: Allowance,
-    /// Bounds the bytes in the channel.
+    allowance: Arc<Allowance>,
+    /// Bounds the bytes in the channel and in an unsent response.
     permits: Arc<Semaphore>,
     items: mpsc::UnboundedSender<Item>,
-    end: Arc<End>,
+    shared: Arc<Shared>,
 }
 
 impl Cursor {
@@ -77,10 +98,13 @@ impl Cursor {
         FetchPartition { max_bytes, filter, .. }: FetchPartition,
     ) -> Self {
         let (sender, items) = mpsc::unbounded_channel();
-        let (epoch, end) = (
-            epochs.current(),
-            Arc::new(End { offset: UNKNOWN_END.into(), refresh: Notify::new() }),
-        );
+        let epoch = epochs.current();
+        let shared = Arc::new(Shared {
+            end: UNKNOWN_END.into(),
+            refresh: Notify::new(),
+            is_full: false.into(),
+            fetch: AtomicWaker::new(),
+        });
         let task = ReadAhead {
             feed,
             log: epochs.lineage.log(),
@@ -89,9 +113,9 @@ impl Cursor {
             key_label: broker.config.key_label.clone(),
             batch_bytes: max_bytes.min(BATCH_BYTES).min(allowance.window()),
             permits: Arc::new(Semaphore::new(allowance.window())),
-            allowance,
+            allowance: Arc::new(allowance),
             items: sender.clone(),
-            end: end.clone(),
+            shared: shared.clone(),
         };
         (broker.spawn)(Box::pin(async move {
             tokio::select! {
@@ -100,12 +124,17 @@ impl Cursor {
                 Err(stop) = task.run(client) => drop(sender.send(Err(stop))),
             }
         }));
-        Self { epoch, filter, items, next: None, end }
+        Self { epoch, filter, items, next: None, shared }
     }
 
     /// The partition's high-water mark, once it is known. It is known before the first batch.
     pub(super) fn end(&self) -> Option<u64> {
-        Some(self.end.offset.load(Relaxed)).filter(|end| *end != UNKNOWN_END)
+        Some(self.shared.end.load(Relaxed)).filter(|end| *end != UNKNOWN_END)
+    }
+
+    /// Whether the next batch has to wait until earlier ones are sent.
+    pub(super) fn is_full(&self) -> bool {
+        self.shared.is_full.load(Relaxed)
     }
 
     /// Takes the next batch. Returns `None` if it is longer than `limit` bytes.
@@ -118,15 +147,16 @@ impl Cursor {
             self.next = self.items.try_recv().ok();
         }
         if self.next.is_none() {
+            self.shared.fetch.register(cx.waker());
             self.next = ready!(self.items.poll_recv(cx));
         }
         Poll::Ready(match &self.next {
             None => Err(Stop::Failed(ErrorCode::NotLeaderOrFollower)),
             Some(Err(stop)) => Err(*stop),
-            Some(Ok((batch, _))) if batch.bytes.len() > limit => Ok(None),
+            Some(Ok(batch)) if batch.bytes.len() > limit => Ok(None),
             Some(Ok(_)) => {
-                self.end.refresh.notify_one();
-                self.next.take().transpose().map(|item| item.map(|(batch, _)| batch))
+                self.shared.refresh.notify_one();
+                self.next.take().transpose()
             }
         })
     }
@@ -134,16 +164,17 @@ impl Cursor {
 
 impl ReadAhead {
     async fn run(mut self, client: Client) -> Result<Infallible, Stop> {
-        let (partition, end) = (self.feed.feed.partition(), self.end.clone());
+        let (partition, shared) = (self.feed.feed.partition(), self.shared.clone());
         let confirmed = client.end_of(partition).await;
-        end.offset
-            .store(confirmed.map_err(|error| Stop::Failed(unavailable(error)))?.count(), Relaxed);
+        let end = confirmed.map_err(|error| Stop::Failed(unavailable(error)))?;
+        shared.end.store(end.count(), Relaxed);
+        shared.fetch.wake();
         let refresh_end = async {
             loop {
                 client.clock().sleep(END_INTERVAL).await;
-                end.refresh.notified().await;
+                shared.refresh.notified().await;
                 if let Ok(confirmed) = client.end_of(partition).await {
-                    end.offset.fetch_max(confirmed.count(), Relaxed);
+                    shared.end.fetch_max(confirmed.count(), Relaxed);
                 }
             }
         };
@@ -170,7 +201,7 @@ impl ReadAhead {
     }
 
     async fn encode(&mut self, runs: &[Run]) {
-        self.end.offset.fetch_max(runs.last().map_or(0, |run| run.last().count()), Relaxed);
+        self.shared.end.fetch_max(runs.last().map_or(0, |run| run.last().count()), Relaxed);
         let expected = BATCH_HEADER_BYTES + runs.iter().map(|run| run.bytes.len()).sum::<usize>();
         let each: Vec<_> = runs.iter().map(Run::records).collect();
         let mut records = each.into_iter().flatten().peekable();
@@ -186,11 +217,22 @@ impl ReadAhead {
             };
             while records.next_if(&mut take).is_some() {}
             for batch in builder.finish(self.epoch) {
-                let cost = (batch.bytes.len() + BATCH_OVERHEAD).min(self.allowance.window());
-                let permit = self.permits.clone().acquire_many_owned(cost as u32).await.ok();
-                // If the cursor was dropped, this task is about to be cancelled.
-                let _ = self.items.send(Ok((batch, permit)));
+                self.hand_over(batch).await;
             }
         }
+    }
+
+    /// Passes a batch to the cursor, once the window has room for it.
+    async fn hand_over(&mut self, batch: RecordBatch) {
+        let cost = (batch.bytes.len() + BATCH_OVERHEAD).min(self.allowance.window());
+        if self.permits.available_permits() < cost {
+            self.shared.is_full.store(true, Relaxed);
+            self.shared.fetch.wake();
+        }
+        let _permit = self.permits.clone().acquire_many_owned(cost as u32).await.ok();
+        self.shared.is_full.store(false, Relaxed);
+        let counted = Counted { bytes: batch.bytes, _permit, _allowance: self.allowance.clone() };
+        // If the cursor was dropped, this task is about to be cancelled.
+        let _ = self.items.send(Ok(RecordBatch { bytes: Bytes::from_owner(counted), ..batch }));
     }
 }

@@ -1,16 +1,15 @@
-//! Answers one connection's fetches from its cursors, with long polling.
+//! Keeps one connection's positions, and opens the cursors that its fetches need.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::poll_fn;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::Bytes;
 use waltz_client::{ClientError, CreationId, FeedOptions, Mark, PartitionId, TransactionId};
 use waltz_core::cluster::MAX_PARTITIONS;
 use waltz_core::time::Time;
 
-use super::cursor::{Cursor, Stop};
+use super::Gaps;
+use super::cursor::Cursor;
+use super::response::{Fetched, Response};
 use crate::caller::{Topics, including};
 use crate::epoch::Epochs;
 use crate::error::{ErrorCode, Result};
@@ -24,26 +23,16 @@ const RESPONSE_BYTES: usize = 8 << 20;
 /// opened anew when a fetch would use more feeds than this.
 const FEEDS_PER_TOPIC: usize = 4;
 
-/// The response for one partition.
-#[derive(Debug)]
-pub(crate) struct Fetched {
-    wanted: FetchPartition,
-    bytes: usize,
-    pub(crate) error: Option<ErrorCode>,
-    pub(crate) end: Option<u64>,
-    pub(crate) batches: Vec<Bytes>,
-}
-
 /// How far a connection has read a partition. It outlives its cursor, to protect clients without leader epochs from
 /// continuing in another log.
 #[derive(Debug)]
-struct Position {
-    log: CreationId,
-    mark: Mark,
-    used: Time,
+pub(super) struct Position {
+    pub(super) log: CreationId,
+    pub(super) mark: Mark,
+    pub(super) used: Time,
     /// When the cursor was opened, which identifies its feed.
-    opened: Time,
-    cursor: Option<Cursor>,
+    pub(super) opened: Time,
+    pub(super) cursor: Option<Cursor>,
 }
 
 impl Position {
@@ -55,18 +44,26 @@ impl Position {
     }
 }
 
-/// The positions of one connection, by topic and partition.
-#[derive(Debug, Default)]
-pub(crate) struct Fetcher(BTreeMap<String, BTreeMap<u32, Position>>);
+/// What one connection has read.
+#[derive(Debug)]
+pub(crate) struct Fetcher {
+    /// By topic and partition.
+    pub(super) positions: BTreeMap<String, BTreeMap<u32, Position>>,
+    pub(crate) gaps: Gaps,
+}
 
 impl Fetcher {
     /// A cursor is closed when no fetch has named it for this long. No fetch waits longer, either.
     pub(crate) const IDLE: Duration = Duration::from_secs(30);
 
+    pub(crate) fn new(broker: &Broker) -> Self {
+        Self { positions: BTreeMap::new(), gaps: broker.shared_gaps.clone().unwrap_or_default() }
+    }
+
     pub(crate) fn close_idle(&mut self, now: Time) {
         let is_crowded =
-            self.0.values().map(BTreeMap::len).sum::<usize>() > 2 * MAX_PARTITIONS as usize;
-        self.0.retain(|_, positions| {
+            self.positions.values().map(BTreeMap::len).sum::<usize>() > 2 * MAX_PARTITIONS as usize;
+        self.positions.retain(|_, positions| {
             positions.retain(|_, position| {
                 position.cursor.take_if(|_| now.since(position.used) >= Self::IDLE);
                 position.cursor.is_some() || !is_crowded
@@ -94,10 +91,7 @@ impl Fetcher {
                     None => has_moved = true,
                 }
                 wanted.max_bytes = wanted.max_bytes.min(max_bytes);
-                entries.push((
-                    number,
-                    Fetched { wanted, bytes: 0, error: None, end: None, batches: Vec::new() },
-                ));
+                entries.push((number, Fetched::new(wanted)));
             }
             moved.extend(has_moved.then_some(response.len()));
             response.push((topic, entries));
@@ -111,27 +105,13 @@ impl Fetcher {
                 self.seek(broker, caller, &topics, topic, entries).await;
             }
         }
-        let mut bytes = 0;
-        let filled = poll_fn(|cx| {
-            let mut is_due = false;
-            for (topic, entries) in &mut response {
-                for (number, entry) in entries {
-                    match self.position(topic, *number).filter(|_| entry.error.is_none()) {
-                        Some(position) => {
-                            is_due |= entry.fill(cx, position, caller, &mut bytes, max_bytes)
-                        }
-                        None => is_due = true,
-                    }
-                }
-            }
-            if is_due || bytes >= fetch.min_bytes { Poll::Ready(()) } else { Poll::Pending }
-        });
-        broker.clock.timeout(fetch.max_wait.min(Self::IDLE), filled).await;
-        Ok(response)
+        let (response, max_wait) =
+            (Response::new(response, now, max_bytes), fetch.max_wait.min(Self::IDLE));
+        Ok(response.complete(self, &broker.clock, fetch.min_bytes, max_wait).await)
     }
 
     fn position(&mut self, topic: &str, partition: u32) -> Option<&mut Position> {
-        self.0.get_mut(topic)?.get_mut(&partition)
+        self.positions.get_mut(topic)?.get_mut(&partition)
     }
 
     /// Opens the missing cursors of one topic, or sets the errors of their entries.
@@ -144,7 +124,7 @@ impl Fetcher {
         entries: &mut [(u32, Fetched)],
     ) {
         let feeds = entries.iter().filter_map(|(number, entry)| {
-            let position = self.0.get(topic)?.get(number)?;
+            let position = self.positions.get(topic)?.get(number)?;
             position.continues_with(entry.wanted).then_some(position.opened)
         });
         let keeps_feeds = feeds.collect::<BTreeSet<_>>().len() < FEEDS_PER_TOPIC;
@@ -167,7 +147,10 @@ impl Fetcher {
             return;
         }
         let granted = async {
-            Ok((caller.log(topics.get(topic)?).await?, broker.budget.grant(starts.len())?))
+            Ok((
+                caller.log(topics.get(topic)?).await?,
+                broker.budget.grant(caller.tenant, starts.len())?,
+            ))
         };
         let (client, allowances) = match granted.await {
             Ok(granted) => granted,
@@ -178,8 +161,10 @@ impl Fetcher {
         let options =
             FeedOptions::new().needs_labels().credit_bytes(allowances[0].window() as u32 / 2);
         let feeds = client.shared_feeds(&starts, &options).into_iter().zip(allowances);
-        let (positions, used) = (self.0.entry(topic.to_owned()).or_default(), broker.clock.now());
+        let (positions, used) =
+            (self.positions.entry(topic.to_owned()).or_default(), broker.clock.now());
         for ((number, (entry, mark, epochs)), (feed, allowance)) in opening.into_iter().zip(feeds) {
+            self.gaps.forget(epochs.lineage.log());
             let cursor =
                 Cursor::open(broker, client.clone(), feed, epochs, allowance, entry.wanted);
             positions.insert(
@@ -224,52 +209,5 @@ impl Fetcher {
             return Err(ErrorCode::OffsetOutOfRange);
         }
         Ok((mark, epochs))
-    }
-}
-
-impl Fetched {
-    /// Takes the batches that are ready and fit. `total` counts the bytes of the whole response. Returns whether there
-    /// is no use in waiting for more.
-    fn fill(
-        &mut self,
-        cx: &mut Context<'_>,
-        position: &mut Position,
-        caller: &Caller,
-        total: &mut usize,
-        max_total: usize,
-    ) -> bool {
-        while let Some(cursor) = &mut position.cursor {
-            // The first batch of a response may exceed the limits, so that a long record never blocks a consumer.
-            let room = self
-                .wanted
-                .max_bytes
-                .saturating_sub(self.bytes)
-                .min(max_total.saturating_sub(*total));
-            let polled = cursor.poll(cx, if *total == 0 { usize::MAX } else { room });
-            self.end = cursor.end();
-            match polled {
-                Poll::Pending => return false,
-                Poll::Ready(Ok(Some(batch))) => {
-                    assert_eq!(batch.first_offset, position.mark.count(), "a cursor has no gaps");
-                    position.mark = Mark::before(TransactionId(batch.next_offset));
-                    self.bytes += batch.bytes.len();
-                    *total += batch.bytes.len();
-                    self.batches.push(batch.bytes);
-                }
-                // After records, the error waits for the next fetch.
-                Poll::Ready(Err(stop)) if self.batches.is_empty() => {
-                    (position.cursor, self.end) = (None, None);
-                    self.error = Some(match stop {
-                        Stop::Failed(code) => code,
-                        Stop::Trimmed => {
-                            caller.gaps.note(position.used, position.log, position.mark.next());
-                            ErrorCode::OffsetOutOfRange
-                        }
-                    });
-                }
-                Poll::Ready(_) => break,
-            }
-        }
-        true
     }
 }

@@ -12,6 +12,7 @@ mod cursor;
 mod fetcher;
 mod filter;
 mod offsets;
+mod response;
 
 pub(crate) use budget::ReadBudget;
 pub(crate) use fetcher::Fetcher;

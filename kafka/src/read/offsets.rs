@@ -1,7 +1,7 @@
 //! Finds a partition's earliest offset, its latest offset, and the offset of a time. The archive counts as part of it.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use waltz_client::{Client, CreationId, FetchError, Mark, PartitionId, TransactionId};
@@ -16,10 +16,11 @@ const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const NO_TIME: i64 = -1;
 
-/// Records that a fetch has just found missing. An archive can have a gap, and Kafka's logs can't. If the earliest
-/// offset stayed before the gap, a consumer that resets to it would read the same records for ever.
-#[derive(Debug, Default)]
-pub(crate) struct Gaps(Mutex<BTreeMap<CreationId, (Time, TransactionId)>>);
+/// The records that one connection's fetches have just found missing. An archive can have a gap, and Kafka's logs
+/// can't. If this connection's earliest offset stayed before the gap, a consumer that resets to it would read the same
+/// records for ever.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Gaps(Arc<Mutex<BTreeMap<CreationId, (Time, TransactionId)>>>);
 
 impl Gaps {
     const REMEMBERED: Duration = Duration::from_secs(10);
@@ -28,6 +29,11 @@ impl Gaps {
         let mut gaps = lock(&self.0);
         gaps.retain(|_, (noted, _)| now.since(*noted) < Self::REMEMBERED);
         gaps.insert(log, (now, missing));
+    }
+
+    /// The consumer has chosen where to read next.
+    pub(super) fn forget(&self, log: CreationId) {
+        lock(&self.0).remove(&log);
     }
 
     /// Returns the mark after which to look for the earliest record.
@@ -53,13 +59,19 @@ pub(crate) async fn find_offset(
         EARLIEST => Ok(Some((earliest(client, partition, after.min(end), end).await?, NO_TIME))),
         ..0 => Err(ErrorCode::InvalidRequest),
         millis => {
-            let start = earliest(client, partition, after.min(end), end).await?;
-            let mut search =
-                TimeSearch::new(WallTime((millis as u64).saturating_mul(1000)), start, end);
+            let start = earliest(client, partition, Mark::NONE, end).await?;
+            let wanted = WallTime((millis as u64).saturating_mul(1000));
+            let mut search = TimeSearch::new(wanted, start, end);
             while let Some(id) = search.next() {
                 match client.fetch(partition, id).await {
                     Ok(record) => search.saw(id, record.view().time()),
-                    Err(FetchError::Trimmed { .. }) => search.saw(id, None),
+                    // The records before a gap may be new enough.
+                    Err(FetchError::Trimmed { .. }) => {
+                        match last_before_gap(client, partition, search.found(), id).await? {
+                            Some((last, time)) if time >= Some(wanted) => search.saw(last, time),
+                            _ => search.saw(id, None),
+                        }
+                    }
                     Err(error) => return Err(unavailable(error)),
                 }
             }
@@ -71,6 +83,25 @@ pub(crate) async fn find_offset(
             Ok(Some((search.found(), timestamp(&first.view()))))
         }
     }
+}
+
+/// Searches for the last record between `low` and a missing record that can be read. Returns it with its time.
+async fn last_before_gap(
+    client: &Client,
+    partition: PartitionId,
+    mut low: Mark,
+    missing: TransactionId,
+) -> Result<Option<(TransactionId, Option<WallTime>)>> {
+    let (mut last, mut probe, mut high) = (None, low.next(), Mark::before(missing));
+    while low < high {
+        match client.fetch(partition, probe).await {
+            Ok(record) => (last, low) = (Some((probe, record.view().time())), probe.mark()),
+            Err(FetchError::Trimmed { .. }) => high = Mark::before(probe),
+            Err(error) => return Err(unavailable(error)),
+        }
+        probe = TransactionId(low.count().midpoint(high.count()));
+    }
+    Ok(last)
 }
 
 /// Searches for the first record that can be read. Only a read tells what the archive has.

@@ -80,7 +80,9 @@ pub(crate) enum Malformed {
         "it announced a request of {bytes} bytes, and the limit is {limit}; does it use Kafka's protocol, with TLS only if this node does?"
     )]
     TooLong { bytes: u32, limit: u32 },
-    #[error("it sent version {version} of API key {key}, which this listener does not advertise")]
+    #[error(
+        "it sent version {version} of API key {key}, which this listener does not advertise; let it negotiate versions, or configure it for Kafka 2.3"
+    )]
     Unsupported { key: i16, version: i16 },
     #[error("its request lists more than {} items", reader::MAX_ITEMS)]
     TooManyItems,

@@ -135,20 +135,25 @@ impl<'a> Reader<'a> {
         Ok(self.nullable_array(item)?.unwrap_or_default())
     }
 
-    /// Reads topics with their partitions. A repeated partition is dropped, so that it can't multiply the response.
-    /// A negative partition becomes a number that no topic has.
+    /// Reads topics with their partitions. A repeated topic is merged and a repeated partition is dropped, so that
+    /// neither can multiply the work. A negative partition becomes a number that no topic has.
     pub(super) fn nullable_by_topic<T>(
         &mut self,
         mut value: impl FnMut(&mut Self) -> Decoded<T>,
     ) -> Decoded<Option<ByTopic<T>>> {
-        let mut seen = BTreeMap::<String, BTreeSet<u32>>::new();
-        self.nullable_array(|r| {
-            let topic = r.string()?;
-            let mut partitions = r.array(|r| Ok((r.i32()? as u32, value(r)?)))?;
-            let seen = seen.entry(topic.clone()).or_default();
-            partitions.retain(|(partition, _)| seen.insert(*partition));
-            Ok((topic, partitions))
-        })
+        let (mut topics, mut seen) =
+            (ByTopic::new(), BTreeMap::<String, (usize, BTreeSet<u32>)>::new());
+        let listed = self.nullable_array(|r| {
+            let (index, numbers) = seen.entry(r.string()?).or_insert_with_key(|topic| {
+                topics.push((topic.clone(), Vec::new()));
+                (topics.len() - 1, BTreeSet::new())
+            });
+            let partitions = r.array(|r| Ok((r.i32()? as u32, value(r)?)))?;
+            let new = partitions.into_iter().filter(|(number, _)| numbers.insert(*number));
+            topics[*index].1.extend(new);
+            Ok(())
+        })?;
+        Ok(listed.map(|_| topics))
     }
 
     pub(super) fn by_topic<T>(

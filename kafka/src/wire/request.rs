@@ -33,6 +33,7 @@ pub(crate) enum Call {
     Metadata(Option<BTreeSet<String>>),
     DescribeConfigs(Vec<(Resource, Option<Vec<String>>)>),
     DescribeLogDirs,
+    CreateTopics(Vec<String>),
     Fetch(Fetch),
     /// The client's current leader epoch, and a timestamp.
     ListOffsets(ByTopic<(i32, i64)>),
@@ -67,7 +68,6 @@ pub(crate) enum Write {
     Produce { acks: i16, topics: ByTopic<()> },
     InitProducerId { is_transactional: bool },
     FindTransactionCoordinator,
-    CreateTopics(Vec<String>),
     DeleteTopics(Vec<String>),
     CreatePartitions(Vec<String>),
     DeleteRecords(ByTopic<i64>),
@@ -177,11 +177,11 @@ fn body(r: &mut Reader<'_>, api: Api, client: String) -> Decoded<Request> {
         Api::InitProducerId => {
             Call::Write(Write::InitProducerId { is_transactional: r.nullable_string()?.is_some() })
         }
-        Api::CreateTopics => Call::Write(Write::CreateTopics(r.array(|r| {
+        Api::CreateTopics => Call::CreateTopics(r.array(|r| {
             let (topic, _partitions, _replicas) = (r.string()?, r.i32()?, r.i16()?);
             let _assignments = r.array(|r| Ok((r.i32()?, r.array(Reader::i32)?)))?;
             skip_configs(r, api).map(|()| topic)
-        })?)),
+        })?),
         Api::DeleteTopics => Call::Write(Write::DeleteTopics(names(r)?)),
         Api::CreatePartitions => Call::Write(Write::CreatePartitions(r.array(|r| {
             let (topic, _count, _assignments) =

@@ -1,4 +1,4 @@
-//! Tests the decoder with hostile input. Real clients check the encodings, in `e2e-tests/tests/kafka/`.
+//! Tests the decoder with hostile input. Real clients check the encodings, in `testkit/kafka/`.
 
 use waltz_core::time::Random;
 
@@ -30,7 +30,7 @@ fn random_bodies_of_every_version_are_decoded_or_refused() {
 }
 
 #[test]
-fn counts_are_bounded_and_repeated_partitions_are_dropped() {
+fn counts_are_bounded_and_repeated_topics_and_partitions_are_dropped() {
     let huge = frame(Api::Metadata, 1, &i32::MAX.to_be_bytes());
     assert_eq!(decode(&huge).err(), Some(Malformed::TooManyItems));
     let topic = [&b"\0\x01t\0\0\0\x02"[..], &[0; 24]].concat();
@@ -39,5 +39,5 @@ fn counts_are_bounded_and_repeated_partitions_are_dropped() {
     let Ok((_, Request::Authenticated(Call::ListOffsets(topics)))) = decode(&repeated) else {
         panic!("it is a request for offsets")
     };
-    assert_eq!(topics.iter().map(|(_, partitions)| partitions.len()).sum::<usize>(), 1);
+    assert_eq!(Vec::from_iter(topics.iter().map(|(_, partitions)| partitions.len())), [1]);
 }

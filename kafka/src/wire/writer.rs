@@ -11,6 +11,8 @@ pub(crate) struct Writer {
     /// The finished chunks. The first is a placeholder for the length prefix.
     chunks: Vec<Bytes>,
     tail: BytesMut,
+    /// The bytes of the finished chunks that are not record batches.
+    written: usize,
     pub(crate) version: i16,
     is_flexible: bool,
 }
@@ -21,6 +23,7 @@ impl Writer {
         let mut w = Self {
             chunks: vec![Bytes::new()],
             tail: BytesMut::with_capacity(256),
+            written: 0,
             version,
             is_flexible,
         };
@@ -30,6 +33,11 @@ impl Writer {
             w.tags();
         }
         w
+    }
+
+    /// The size of the response without its record batches, whose cursors account for them.
+    pub(crate) fn own_bytes(&self) -> usize {
+        self.written + self.tail.len()
     }
 
     pub(crate) fn finish(mut self) -> Vec<Bytes> {
@@ -111,6 +119,7 @@ impl Writer {
     pub(crate) fn batches(&mut self, batches: Vec<Bytes>) -> &mut Self {
         self.length(batches.iter().map(Bytes::len).sum());
         if !batches.is_empty() {
+            self.written += self.tail.len();
             self.chunks.push(self.tail.split().freeze());
             self.chunks.extend(batches);
         }

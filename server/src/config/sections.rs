@@ -412,8 +412,12 @@ section! {
         advertise: Option<Address>, such as "db1.example.com:9092", flag "kafka-advertise" "ADDR";
         /// The label whose value becomes a record's key. Use the same value on all nodes.
         key_label: String = "key", flag "kafka-key-label" "NAME";
-        /// Memory for records that are read ahead of Kafka consumers. Each partition that a
-        /// consumer reads takes between 16K and 4M of it. Units: K, M, G.
+        /// Memory for records that are read ahead of Kafka consumers, and for responses that they
+        /// have not read. Each partition that a consumer reads takes between 16K and 4M of it. One
+        /// token gets up to three quarters. Units: K, M, G.
         read_memory: Bytes = "256M";
+        /// Deletes the offsets of a consumer group that has had no member, commit or hold for this
+        /// long. Use the same value on all nodes. If unset, offsets never expire.
+        offsets_retention: Option<Period>, such as "7d", flag "kafka-offsets-retention" "TIME";
     }
 }

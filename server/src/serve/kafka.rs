@@ -10,7 +10,7 @@ use waltz_kafka::{Broker, BrokerConfig};
 use waltz_runtime_tokio::{Tls, TokioRuntime};
 
 use super::{Conflict, own_client, security};
-use crate::config::{Listen, Settings, TlsClients};
+use crate::config::{Listen, Period, Settings, TlsClients};
 use crate::endpoint::Endpoint;
 use crate::listener::HttpListener;
 
@@ -18,6 +18,7 @@ use crate::listener::HttpListener;
 const IDLE: Duration = Duration::from_secs(600);
 /// The size of the steps in which a feed hands its records over. A few of them wait beyond the feed's credit.
 const FEED_BATCH_BYTES: u32 = 256 << 10;
+const SHORTEST_RETENTION: Duration = Duration::from_secs(1);
 
 /// Binds the listener's socket, if the listener is on.
 pub(super) fn listen(settings: &Settings) -> anyhow::Result<Option<Endpoint>> {
@@ -43,6 +44,18 @@ pub(super) fn check(settings: &Settings) -> Result<(), Conflict> {
             "with --kafka (kafka.listen), --node (node.id) must be below 2147483648",
         ));
     }
+    let Some(Period(retention)) = settings.kafka.offsets_retention else { return Ok(()) };
+    if retention < SHORTEST_RETENTION {
+        return Err(Conflict::new(
+            "--kafka-offsets-retention (kafka.offsets_retention) must be 1s at least",
+        ));
+    }
+    if security::has_rules(&settings.access) && settings.access.nodes.0.is_empty() {
+        return Err(Conflict::new(
+            "--kafka-offsets-retention (kafka.offsets_retention) requires nodes to authenticate, because there \
+             are access rules: turn TLS on, and name their certificates in access.nodes",
+        ));
+    }
     Ok(())
 }
 
@@ -60,14 +73,19 @@ pub(super) fn start(
         );
     }
     let client = own_client::config(settings, node).limits(Limits::WIDEST);
+    // Only the expiry of offsets presents the node's certificate.
+    let own =
+        security::tls_files(&settings.tls)?.into_iter().fold(client.clone(), ClientConfig::tls);
+    let retention = settings.kafka.offsets_retention;
+    // Feeds come from this node's own address, as do its archiver and its HTTP interface.
+    let feeds_of_token = connections.min(settings.limits.connections_per_address.get().div_ceil(2));
     let config = BrokerConfig {
         node: NodeId(settings.node.id),
         advertised,
         client: ClientConfig { batch_bytes: FEED_BATCH_BYTES, ..client },
         key_label: settings.kafka.key_label.clone(),
         read_memory: settings.kafka.read_memory.0,
-        // Feeds come from this node's own address, as do its archiver and its HTTP interface.
-        feeds: connections.min(settings.limits.connections_per_address.get().div_ceil(2)) as usize,
+        feeds: feeds_of_token as usize * 4 / 3,
     };
     endpoint.serve("kafka", move |listener| async move {
         // Consumers fetch from a partition's server, so most records come from this very process.
@@ -75,7 +93,11 @@ pub(super) fn start(
             Client::connect_on(TokioRuntime::current().in_process(), config, NoDatabase::newest())
         };
         let broker = Arc::new(Broker::new(config, TokioRuntime::current(), connect));
-        crate::metrics::kafka::export(broker.statistics.clone());
+        crate::metrics::kafka::export(&broker);
+        if let Some(Period(retention)) = retention {
+            let broker = broker.clone();
+            tokio::spawn(async move { broker.expire_offsets(own, retention).await });
+        }
         let mut listener = HttpListener::open(listener, connections, IDLE, tls)?;
         loop {
             let ((stream, from), broker) = (listener.accept().await, broker.clone());

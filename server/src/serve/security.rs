@@ -86,13 +86,16 @@ pub(super) fn has_rules(access: &AccessSettings) -> bool {
 }
 
 /// The rules. Where nodes write the archive, they are operators as well: they read all logs, and advance a consumer.
+/// Where they expire Kafka offsets, they are readers.
 ///
 /// # Errors
 /// When the file of tokens can't be read, or a line of it is none.
 pub(super) fn access(settings: &Settings) -> anyhow::Result<AccessConfig> {
     let archivers = settings.archive.keep.map(|_| (&settings.access.nodes.0[..], Role::Admin));
+    let expiry =
+        settings.kafka.offsets_retention.map(|_| (&settings.access.nodes.0[..], Role::Reader));
     let (settings, mut access) = (&settings.access, AccessConfig::default());
-    for (names, role) in names(settings).chain(archivers) {
+    for (names, role) in names(settings).chain(archivers).chain(expiry) {
         for name in names {
             access.allow(Bearer::Name(name.clone()), role);
         }
