@@ -64,6 +64,9 @@ impl Cluster {
         config.roles =
             Roles { storage: index < shape.storages, server: index >= shape.nodes - shape.servers };
         config.kafka = crate::kafka::listener(&self.plan, index);
+        if self.plan.kafka_readers {
+            config.access = crate::kafka::readers::access();
+        }
         if self.lock().old.contains(&index) {
             config.newest = match (self.plan.disasters, self.plan.past) {
                 (Some(_), Past::Released(version)) => version,

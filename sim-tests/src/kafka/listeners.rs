@@ -4,15 +4,17 @@
 //! rival with the same broker id, which reads another node's cache. Both believe that they coordinate the group.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use madsim::time::timeout;
+use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, oneshot};
 use waltz_client::{Client, ClientConfig, NoDatabase, NodeId, Partitions};
 use waltz_kafka::group::GroupHandle;
-use waltz_kafka::{Broker, BrokerConfig, ErrorCode};
+use waltz_kafka::{Broker, BrokerConfig, Caller, ErrorCode};
 use waltz_runtime_sim::SimRuntime;
 
 use crate::cluster::address;
@@ -20,9 +22,14 @@ use crate::workloads::{Stage, service_host};
 
 /// Short, so that many writes end in doubt.
 const CLUSTER_TIMEOUT: Duration = Duration::from_millis(700);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// So little that a few dozen readers use it up.
+const READ_MEMORY: u64 = 512 << 10;
+const FEEDS: usize = 32;
+/// The bytes that a connection buffers in each direction.
+const SOCKET_BYTES: usize = 4 << 10;
 
-type Job = Box<dyn for<'a> FnOnce(GroupHandle<'a>) -> BoxFuture<'a, ()> + Send>;
+type Job = Box<dyn for<'a> FnOnce(&'a Broker, &'a Caller) -> BoxFuture<'a, ()> + Send>;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ListenerId {
@@ -54,7 +61,8 @@ impl Listeners {
         let (node, (inbox, mut jobs)) = (NodeId(index + 1), mpsc::unbounded_channel::<Job>());
         self.inboxes.lock().expect("nothing panics").insert(ListenerId { node, is_rival }, inbox);
         let bootstrap = vec![address((index + u32::from(is_rival)) % self.stage.plan.services)];
-        let client = ClientConfig { bootstrap, ..self.stage.client_config() };
+        let mut client = ClientConfig { bootstrap, ..self.stage.client_config() };
+        let token = client.token.take().map(|_| super::readers::ADMIN.into());
         let client = client.partitions(Partitions::none()).request_timeout(CLUSTER_TIMEOUT);
         let advertised = service_host(index);
         let config = BrokerConfig {
@@ -62,21 +70,28 @@ impl Listeners {
             advertised,
             client,
             key_label: String::new(),
-            read_memory: 0,
-            feeds: 0,
+            read_memory: READ_MEMORY,
+            feeds: FEEDS,
         };
         Box::pin(async move {
             let broker = Arc::new(Broker::new(config, runtime.clone(), move |config| {
                 Client::connect_on(runtime.clone(), config, NoDatabase::newest())
             }));
-            let caller = broker.caller(None).await.expect("nobody gives up");
+            let caller = broker.caller(token).await.expect("nobody gives up");
             while let Some(job) = jobs.recv().await {
                 let (broker, caller) = (broker.clone(), caller.clone());
-                drop(madsim::task::spawn(async move {
-                    job(broker.groups.get(&caller, "reports")).await
-                }));
+                drop(madsim::task::spawn(async move { job(&broker, &caller).await }));
             }
         })
+    }
+
+    /// Opens a connection to a listener, on which it takes Kafka's requests. It is closed if the listener is killed.
+    pub(super) fn connect(&self, listener: ListenerId) -> DuplexStream {
+        let (near, far) = tokio::io::duplex(SOCKET_BYTES);
+        let job: Job =
+            Box::new(|broker, _| Box::pin(broker.serve(far, Ipv4Addr::LOCALHOST.into())));
+        drop(self.inboxes.lock().expect("nothing panics")[&listener].send(job));
+        near
     }
 
     /// Runs a request on a listener. Returns `None` if the listener was killed or did not answer.
@@ -88,8 +103,10 @@ impl Listeners {
         + 'static,
     ) -> Option<Result<T, ErrorCode>> {
         let (done, answer) = oneshot::channel();
-        let job: Job =
-            Box::new(|group| Box::pin(async move { drop(done.send(request(group).await)) }));
+        let job: Job = Box::new(|broker, caller| {
+            let group = broker.groups.get(caller, "reports");
+            Box::pin(async move { drop(done.send(request(group).await)) })
+        });
         self.inboxes.lock().expect("nothing panics")[&listener].send(job).ok()?;
         timeout(REQUEST_TIMEOUT, answer).await.ok()?.ok()
     }

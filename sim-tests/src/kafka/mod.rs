@@ -2,11 +2,12 @@
 //!
 //! The listeners are the real `waltz_kafka::Broker`, each on a host of its own. Besides the cluster's faults, listeners
 //! and consumers are killed, consumers stall, and their requests are delayed. After the faults, a log is replaced
-//! under its name. `oracle.rs` checks what the consumers are told.
+//! under its name. `oracle.rs` checks what the consumers are told. `readers/` is a second scenario, with fetches.
 
 mod consumer;
 mod listeners;
 mod oracle;
+pub(crate) mod readers;
 
 use std::time::Duration;
 
@@ -40,6 +41,9 @@ pub(crate) fn listener(plan: &Plan, node: u32) -> Option<Address> {
 
 /// Runs the group through the storm. Returns the number of acknowledged commits, and the violations.
 pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
+    if stage.plan.kafka_readers {
+        return readers::perform(stage).await;
+    }
     let (mut random, listeners, oracle) =
         (stage.world.random(), Listeners::new(stage), Oracle::default());
     let consumer = || Consumer::new(stage, &listeners, &oracle);

@@ -144,6 +144,8 @@ pub struct Plan {
     pub entities: bool,
     /// Kafka listeners and a consumer group take the place of the workload.
     pub kafka: bool,
+    /// Whether those consumers have tokens, and read records through Kafka's wire protocol.
+    pub kafka_readers: bool,
     /// Processes that share a worker take the place of the workload.
     pub jobs: bool,
     /// Whether the handlers of those jobs hang, crash and conflict, and deployments change the worker.
@@ -219,6 +221,7 @@ impl Plan {
             databases: false,
             entities: false,
             kafka: false,
+            kafka_readers: false,
             jobs: false,
             awkward_handlers: false,
             carriers: false,

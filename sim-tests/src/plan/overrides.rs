@@ -66,7 +66,7 @@ pub struct Overrides {
     /// Clusters are archived, followed, backed up and restored, in place of the workload: 1 or 0. With 2 the
     /// operator often moves the archive, and with 3 a standby takes over from the running cluster.
     pub restores: Option<u32>,
-    /// Kafka listeners and a consumer group take the place of the workload: 1 or 0.
+    /// Kafka listeners and a consumer group take the place of the workload: 1, or 2 for readers with tokens.
     pub kafka: Option<u32>,
     /// Whether servers trim the logs, in seeds in which they do: 1 or 0.
     pub retention: Option<u32>,
@@ -176,8 +176,10 @@ impl Overrides {
         if self.databases.is_some_and(|databases| databases != 0) {
             crate::databases::prepare(plan);
         }
-        if self.kafka.is_some_and(|kafka| kafka != 0) {
-            crate::kafka::prepare(plan);
+        match self.kafka {
+            None | Some(0) => {}
+            Some(2) => crate::kafka::readers::prepare(plan),
+            Some(_) => crate::kafka::prepare(plan),
         }
         if self.histories.is_some_and(|histories| histories != 0) {
             plan.workload = WorkloadKind::Histories;

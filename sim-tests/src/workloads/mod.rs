@@ -124,7 +124,10 @@ impl Stage {
             .connect_timeout(FOR_EVER)
             .mount_timeout(FOR_EVER)
             .request_timeout(FOR_EVER);
-        let config = ClientConfig { planted: self.plan.planted, ..config };
+        let mut config = ClientConfig { planted: self.plan.planted, ..config };
+        if self.plan.kafka_readers {
+            config = config.token(crate::kafka::readers::ADMIN);
+        }
         if self.plan.tight {
             let (credit_bytes, batch_bytes) = (16 << 10, 8 << 10);
             return ClientConfig { credit_bytes, batch_bytes, max_outstanding: 4, ..config };

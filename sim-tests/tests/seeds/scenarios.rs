@@ -125,6 +125,13 @@ fn kafka_groups_rebalance_and_never_resume_before_a_commit() {
 }
 
 #[test]
+fn kafka_readers_miss_no_record_and_tokens_do_not_disturb_each_other() {
+    let runs = assert_passes("kafka=2", 1, 0..25);
+    runs.assert_commit_more_than(500);
+    runs.assert_first_is_repeatable();
+}
+
+#[test]
 fn jobs_timers_and_messages_are_completed_exactly_once() {
     let runs = assert_passes("jobs=1", 1, 0..30);
     runs.assert_commit_more_than(1_000);
