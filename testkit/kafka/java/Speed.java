@@ -9,7 +9,7 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
-/** Speed WALTZ KAFKA HTTP_PORT RECORDS: reads both brokers in turns, then measures the delay of Waltz's appends. */
+/** Speed WALTZ RIVAL HTTP_PORT RECORDS: reads both brokers in turns, then measures the delay of Waltz's appends. */
 public final class Speed {
   private static final List<TopicPartition> PARTITION = List.of(new TopicPartition("default", 0));
   private static final int WARM_TURNS = 10;
@@ -80,7 +80,7 @@ public final class Speed {
       rates[2][index] = rates[0][index] / rates[1][index];
     }
     report("records a second from Waltz", rates[0]);
-    report("records a second from Kafka", rates[1]);
+    report("records a second from the rival", rates[1]);
     report("ratio", rates[2]);
     delays(args[0], Integer.parseInt(args[2]));
   }

@@ -6,9 +6,16 @@ from datetime import datetime
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
-from servers import QUICK_JAVA, TIMEOUT, Node, run, until
+from servers import BUILT, QUICK_JAVA, TIMEOUT, Node, run, until
 
 MOVED = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError._WAIT_COORD)
+GO_CLIENTS = BUILT / "go-clients"
+# Each takes BROKERS TOPIC GROUP COUNT, prints that many records as a member of the group, and commits them.
+READERS = {
+    "java": [*QUICK_JAVA, "Read"],
+    "kafkajs": ["node", BUILT / "node/read.js"],
+    **{name: [GO_CLIENTS, name, "read"] for name in ("franz-go", "sarama", "sarama-fixed", "kafka-go")},
+}
 
 
 def fill(node: Node) -> list[str]:

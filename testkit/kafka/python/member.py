@@ -1,4 +1,4 @@
-"""member.py BROKERS ASSIGNOR: a group member that reports each assignment, record, commit and lost offset."""
+"""member.py ASSIGNOR BROKERS: a group member that reports each assignment, record, commit and lost offset."""
 
 import os
 import select
@@ -20,8 +20,8 @@ def assigned(_: Consumer, partitions: list[TopicPartition]) -> None:
 
 member = Consumer(
     {
-        "bootstrap.servers": sys.argv[1],
-        "partition.assignment.strategy": sys.argv[2],
+        "bootstrap.servers": sys.argv[2],
+        "partition.assignment.strategy": sys.argv[1],
         "group.id": "storm",
         "auto.offset.reset": "error",
         "enable.auto.commit": False,

@@ -49,9 +49,9 @@ def kill(process: subprocess.Popen[bytes]) -> None:
 class Site(ExitStack):
     """A directory, and the ports and processes of one test."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, program: str = WALTZ) -> None:
         super().__init__()
-        self.path = path
+        self.path, self.program = path, program
 
     def port(self) -> int:
         """Reserves a port. A server can listen on it, but the system gives it to nobody else."""
@@ -78,6 +78,8 @@ class Site(ExitStack):
 class Node:
     def __init__(self, site: Site, number: int, *flags: str, is_broker: bool = True) -> None:
         self.site, self.name = site, f"node-{number}"
+        # The flags with which commands authenticate.
+        self.login = ""
         self.listen, self.kafka, self.http, self.health = (f"127.0.0.1:{site.port()}" for _ in range(4))
         ports = [
             f"--{flag}={getattr(self, flag)}"
@@ -89,7 +91,7 @@ class Node:
 
     def start(self) -> None:
         starts = len(self.site.lines(f"{self.name}.out"))
-        serve = ["env", "WALTZ_STORAGE__KEEP_FREE=0", WALTZ, "serve", "--while-stdin-open"]
+        serve = ["env", "WALTZ_STORAGE__KEEP_FREE=0", self.site.program, "serve", "--while-stdin-open"]
         self.process = self.site.spawn(self.name, *serve, *self.flags)
         until(lambda: len(self.site.lines(f"{self.name}.out")) > starts or self.process.poll() is not None)
         assert self.process.poll() is None, self.log()
@@ -98,7 +100,7 @@ class Node:
         return "\n".join(self.site.lines(f"{self.name}.err"))
 
     def waltz(self, words: str, stdin: str = "") -> str:
-        return run(WALTZ, *words.split(), f"--server={self.listen}", "--timeout=60s", stdin=stdin)
+        return run(WALTZ, *f"{words} {self.login}".split(), f"--server={self.listen}", "--timeout=60s", stdin=stdin)
 
     def json(self, words: str) -> list[Any]:
         return [json.loads(line) for line in self.waltz(f"{words} --json").splitlines()]

@@ -6,21 +6,30 @@ import sys
 from collections import Counter
 from subprocess import Popen
 
-from clients import commit, consumer, set_offset
+import pytest
+from clients import GO_CLIENTS, commit, consumer, set_offset
 from confluent_kafka import TopicPartition
 from servers import HERE, WALTZ, Node, Site, attempt, brokers, cluster, is_whole, kill, until
 
 PARTITIONS = 3
 KILLS = int(os.environ.get("WALTZ_TEST_KILLS", 50 if os.environ.get("WALTZ_TEST_LONG") == "1" else 6))
 ASSIGNOR = os.environ.get("WALTZ_TEST_ASSIGNOR", "range")
+MEMBERS = {
+    "confluent-kafka": [sys.executable, HERE / "member.py", ASSIGNOR],
+    "aiokafka": [sys.executable, HERE / "aio_member.py"],
+    "sarama": [GO_CLIENTS, "sarama", "member"],
+    "kafka-go": [GO_CLIENTS, "kafka-go", "member"],
+}
+FIRST, *OTHERS = MEMBERS
 
 
-def test_a_group_misses_nothing_and_repeats_only_what_it_had_not_committed(site: Site) -> None:
+@pytest.mark.parametrize("client", [FIRST, *(pytest.param(name, marks=pytest.mark.all_clients) for name in OTHERS)])
+def test_a_group_misses_nothing_and_repeats_only_what_it_had_not_committed(site: Site, client: str) -> None:
     nodes, chance = cluster(site, 3, PARTITIONS), random.Random(os.environ.get("WALTZ_TEST_SEED", "1"))
     servers = [f"--server={node.listen}" for node in nodes]
 
     def member() -> Popen[bytes]:
-        return site.spawn("members", sys.executable, HERE / "member.py", brokers(nodes), ASSIGNOR)
+        return site.spawn("members", *MEMBERS[client], brokers(nodes))
 
     def events(kind: str = "") -> list[tuple[str, str, int, int, str]]:
         rows = (row.split() for row in site.lines("members.out") if kind in row)

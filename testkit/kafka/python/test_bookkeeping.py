@@ -4,9 +4,9 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from clients import consumer, kcat, offset_of, poll
+from clients import READERS, consumer, kcat, offset_of, poll
 from confluent_kafka import TopicPartition
-from servers import BUILT, QUICK_JAVA, Node, Site, cluster, request, run, until
+from servers import Node, Site, cluster, request, run, until
 
 # The log begins and ends with bookkeeping.
 EVENTS = [
@@ -45,14 +45,9 @@ def test_a_read_may_begin_at_any_offset_and_with_one_record_per_fetch(node: Node
 
 
 @pytest.mark.all_clients
-@pytest.mark.parametrize("client", ["java", "kafkajs", "franz-go"])
+@pytest.mark.parametrize("client", READERS)
 def test_other_clients_read_past_the_gaps(node: Node, client: str) -> None:
-    programs = {
-        "java": [*QUICK_JAVA, "Read"],
-        "kafkajs": ["node", BUILT / "node/read.js"],
-        "franz-go": [BUILT / "read-go"],
-    }
-    lines = run(*programs[client], node.kafka, "default", client, len(SHOWN["reports"])).splitlines()
+    lines = run(*READERS[client], node.kafka, "default", client, len(SHOWN["reports"])).splitlines()
     assert [int(line.split("|")[1]) for line in lines] == SHOWN["reports"]
 
 

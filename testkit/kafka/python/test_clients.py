@@ -1,15 +1,18 @@
 """Unmodified clients and tools read a log from three nodes, and can't write it."""
 
+import asyncio
 import json
 from collections.abc import Iterator
 
 import pytest
-from clients import commit, consumer, consumer_groups, fill, kcat, line, offset_of, poll, set_offset
-from confluent_kafka import TopicPartition
-from servers import BUILT, QUICK_JAVA, TIMEOUT, Node, Site, attempt, brokers, cluster, request, run, until
+from aiokafka import AIOKafkaConsumer
+from clients import READERS, commit, consumer, consumer_groups, fill, kcat, line, offset_of, poll, set_offset
+from confluent_kafka import KafkaError, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+from servers import QUICK_JAVA, TIMEOUT, Node, Site, attempt, brokers, cluster, request, run, until
 
 Filled = tuple[list[Node], list[str]]
-OTHER_CLIENTS = [pytest.param(name, marks=pytest.mark.all_clients) for name in ("java", "kafkajs", "franz-go")]
+OTHER_CLIENTS = [pytest.param(name, marks=pytest.mark.all_clients) for name in READERS]
 
 
 @pytest.fixture(scope="module")
@@ -20,7 +23,18 @@ def filled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Filled]:
         assert not any("panicked" in node.log() or "malformed" in node.log() for node in nodes)
 
 
-@pytest.mark.parametrize("client", ["kcat", "confluent-kafka", *OTHER_CLIENTS])
+async def read_with_aiokafka(address: str, count: int) -> list[str]:
+    settings = {"bootstrap_servers": address, "group_id": "aiokafka", "auto_offset_reset": "earliest"}
+    async with AIOKafkaConsumer("default", **settings) as reader:
+        records = [await reader.getone() for _ in range(count)]
+    return [
+        f"{one.partition}|{one.offset}|{one.timestamp}|{(one.key or b'').decode()}|"
+        f"{','.join(f'{name}={value.decode()}' for name, value in one.headers)}|{one.value.decode()}"
+        for one in records
+    ]
+
+
+@pytest.mark.parametrize("client", ["kcat", "confluent-kafka", "aiokafka", *OTHER_CLIENTS])
 def test_a_client_reads_the_log_completely_and_in_order(filled: Filled, client: str) -> None:
     nodes, expected = filled
     address, count = nodes[1].kafka, len(expected)
@@ -31,13 +45,10 @@ def test_a_client_reads_the_log_completely_and_in_order(filled: Filled, client: 
         with consumer(address, client, {"enable.auto.commit": True}) as reader:
             reader.subscribe(["default"])
             lines = [line(poll(reader)) for _ in expected]
+    elif client == "aiokafka":
+        lines = asyncio.run(asyncio.wait_for(read_with_aiokafka(address, count), TIMEOUT))
     else:
-        programs = {
-            "java": [*QUICK_JAVA, "Read"],
-            "kafkajs": ["node", BUILT / "node/read.js"],
-            "franz-go": [BUILT / "read-go"],
-        }
-        lines = run(*programs[client], address, "default", client, count).splitlines()
+        lines = run(*READERS[client], address, "default", client, count).splitlines()
     for read, wanted in zip(sorted(lines, key=lambda one: one[0]), expected, strict=True):
         assert read == wanted
     assert offset_of(nodes[0], client, "default") == count // 4
@@ -79,6 +90,13 @@ def test_writes_are_refused_with_a_reason_and_not_retried(filled: Filled) -> Non
     assert "PolicyViolation" in trim
     assert "TransactionalIdAuthorization" in transaction
     assert "Policy violation" in attempt("kcat", "-b", brokers(nodes), "-P", "-t", "default", stdin="x\n").stderr
+
+
+def test_creating_a_topic_tells_whether_it_exists(filled: Filled) -> None:
+    admin = AdminClient({"bootstrap.servers": brokers(filled[0])})
+    created = admin.create_topics([NewTopic(name, 1, 1) for name in ("default", "new")])
+    codes = [created[name].exception(TIMEOUT).args[0].code() for name in ("default", "new")]
+    assert codes == [KafkaError.TOPIC_ALREADY_EXISTS, KafkaError.POLICY_VIOLATION]
 
 
 def test_fields_become_headers_and_the_listener_can_be_configured(site: Site) -> None:

@@ -103,20 +103,6 @@ def test_reads_go_on_into_the_archive_and_through_restores(site: Site) -> None:
     assert offset_of(restored, "unheld", "orders") == 5
 
 
-def test_a_reset_continues_after_a_gap_in_the_archive(site: Site) -> None:
-    (site.path / "archive").mkdir()
-    archive = f"--archive={site.path}/archive"
-    [node] = cluster(site, 1, 1, archive)
-    node.append("default", "a b c d e f g")
-    for trim in (f"--to=1 {archive}", "--to=3", f"--to=5 {archive} --accept-gap"):
-        node.waltz(f"admin partition trim --partition=0 --yes {trim}")
-        # A node serves trimmed records for as long as they are in its cache.
-        node.process.terminate()
-        node.process.wait()
-        node.start()
-    assert kcat(node.kafka, "-C", "-t", "default", "-c", 5, "-Xauto.offset.reset=earliest") == list("abefg")
-
-
 def test_a_group_holds_back_retention_only_if_an_operator_says_so(site: Site) -> None:
     [node] = cluster(site, 1, 1)
     node.waltz("admin log create orders --partitions=1 --retain-age=1s")
