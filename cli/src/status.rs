@@ -7,7 +7,9 @@ use waltz_admin::command::connect::{ServerArgs, connect};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::{Output, Table};
 pub use waltz_admin::status::nodes_of;
-use waltz_admin::status::{ClusterStatus, ConsumerLine, MemberLine, PartitionLine, date_consumers, obstacles};
+use waltz_admin::status::{
+    ClusterStatus, ConsumerLine, MemberLine, PartitionLine, date_consumers, obstacles,
+};
 use waltz_client::tools::survey::Survey;
 use waltz_client::{NoDatabase, PartitionId};
 use waltz_core::id::SetVersion;

@@ -195,7 +195,8 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     }
     remains.trace.get_or_init(|| world.trace().clone());
     let product = request.overrides.product.map(|_| restores::Focus::Product);
-    if let Some(focus) = product.or(request.overrides.restores.and_then(restores::Focus::numbered)) {
+    if let Some(focus) = product.or(request.overrides.restores.and_then(restores::Focus::numbered))
+    {
         return Box::pin(restores::perform(&world, &plan, focus)).await;
     }
     let history = JournalHistory::default();

@@ -98,7 +98,8 @@ pub async fn verify(
     if let Some(source) = client.lineages(Some(PartitionId(0))).await.unwrap_or_default().source
         && let Some(writable) = checks.iter_mut().find(|check| check.name == partitions::WRITABLE)
     {
-        writable.warn(format!("the cluster is a copy of archive {source}, and takes no appends yet"));
+        writable
+            .warn(format!("the cluster is a copy of archive {source}, and takes no appends yet"));
     }
     let (holds, lags) = (terms(client).await?, consumer_lags(client, &survey.view).await?);
     checks.push(archives_keep_up(&survey, &holds, &lags, tolerances.max_archive_lag));

@@ -36,7 +36,8 @@ pub async fn restore_holds(operator: &mut Operator) -> anyhow::Result<bool> {
         return Ok(true);
     }
     // A client of one log numbers its partitions as those of the log `default`.
-    let mut search = pin!(required_holds(&client, LogId::DEFAULT, survey.view.partitions.len() as u32));
+    let mut search =
+        pin!(required_holds(&client, LogId::DEFAULT, survey.view.partitions.len() as u32));
     let required = match client.clock().timeout(SILENCE, &mut search).await {
         Some(required) => required,
         None => {

@@ -41,14 +41,16 @@ pub async fn create_log(operator: &mut Operator, wanted: NewLog) -> anyhow::Resu
     let is_granted = operator.ask(OperatorRequest::CreateLog { log }).await?;
     if is_granted && !operator.dry_run {
         if named.is_none()
-            && require_nodes(operator, replicas).await.is_err_and(|error| error.is::<OperatorRefusal>())
+            && require_nodes(operator, replicas)
+                .await
+                .is_err_and(|error| error.is::<OperatorRefusal>())
         {
             operator.say(format_args!(
                 "there are too few nodes for {replicas} replicas; partitions get the rest when nodes join"
             ))?;
         }
         let made = operator.client.clock().timeout(operator.timeout, until_made(operator, &name));
-        if !made.await.is_some_and(|made| made.is_ok()) {
+        if made.await.is_none_or(|made| made.is_err()) {
             tracing::warn!("the log has no partitions yet; check with `waltz status`");
         }
     }
@@ -114,7 +116,11 @@ pub async fn confirm_log(
 ///
 /// # Errors
 /// When there is no such log.
-pub async fn exclude_log(operator: &mut Operator, name: &str, is_exempt: bool) -> anyhow::Result<Exit> {
+pub async fn exclude_log(
+    operator: &mut Operator,
+    name: &str,
+    is_exempt: bool,
+) -> anyhow::Result<Exit> {
     let change = HoldsChange::Exempt { log: number_of(operator, name).await?, is_exempt };
     Ok(Exit::granted(operator.ask(OperatorRequest::ChangeTerms { change }).await?))
 }

@@ -84,8 +84,11 @@ impl Trim {
         if !keeping.is_other {
             check(&client, keeping.archive, keeping.log).await.context("nothing was trimmed")?;
         }
-        let first =
-            format!("archive everything up to {} in {}, and then ", self.to.0, keeping.archive.url());
+        let first = format!(
+            "archive everything up to {} in {}, and then ",
+            self.to.0,
+            keeping.archive.url()
+        );
         let Some(partitions) = self.prepare(operator, &first).await? else {
             return Ok(Exit::Failure);
         };
@@ -139,33 +142,34 @@ impl Trim {
             false => {
                 let (client, start, timeout) = (&operator.client, status.start, operator.timeout);
                 let archive = &archive.clone().expecting(archive.identify().await?);
-                let upload = Upload { client, archive, format, log, start, to, accept_gap, timeout };
+                let upload =
+                    Upload { client, archive, format, log, start, to, accept_gap, timeout };
                 let archived = upload.run(progress).await;
                 Some(archived.context("nothing was trimmed; run the command again to continue")?)
             }
         };
-    let partition = log.partition.0;
-    match (operator.json, &archived) {
-        (true, archived) => operator.output.json(&ArchivedLine {
-            outcome: if archived.is_some() { "archived" } else { "planned" },
-            log: None,
-            partition,
-            archive: archive.url(),
-            to: to.0,
-            archived: archived.as_ref(),
-        })?,
-        (false, Some(archived)) => {
-            let text = format_args!("archived: partition {partition} up to {to}: {archived}");
-            operator.output.line(text)?;
+        let partition = log.partition.0;
+        match (operator.json, &archived) {
+            (true, archived) => operator.output.json(&ArchivedLine {
+                outcome: if archived.is_some() { "archived" } else { "planned" },
+                log: None,
+                partition,
+                archive: archive.url(),
+                to: to.0,
+                archived: archived.as_ref(),
+            })?,
+            (false, Some(archived)) => {
+                let text = format_args!("archived: partition {partition} up to {to}: {archived}");
+                operator.output.line(text)?;
+            }
+            (false, None) => operator.output.line(format_args!(
+                "planned: partition {partition} up to {to} into {}",
+                archive.url()
+            ))?,
         }
-        (false, None) => operator.output.line(format_args!(
-            "planned: partition {partition} up to {to} into {}",
-            archive.url()
-        ))?,
+        operator.output.flush()?;
+        Ok(())
     }
-    operator.output.flush()?;
-    Ok(())
-}
 }
 
 /// Advances the retention hold of a partition's entities, if it has one. Returns whether the trim can go ahead.

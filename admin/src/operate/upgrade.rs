@@ -30,7 +30,9 @@ pub async fn upgrade(
     connector: &Connector,
     restart_timeout: Duration,
 ) -> anyhow::Result<()> {
-    until_whole(operator, connector, None, operator.timeout).await.context("nothing was changed")?;
+    until_whole(operator, connector, None, operator.timeout)
+        .await
+        .context("nothing was changed")?;
     let mut behind = Vec::new();
     for node in describe(&operator.client)
         .await?

@@ -91,7 +91,8 @@ async fn progress(client: &Client, log: LogId) -> anyhow::Result<Option<BTreeMap
             let registered = progress_of(status, name).map(|(_, mark)| *mark);
             registered.or(hold.is_whole.then_some(Mark::NONE))
         });
-        let held = marks.chain(is_unclaimed.then_some(Mark::NONE)).min().unwrap_or(status.committed);
+        let held =
+            marks.chain(is_unclaimed.then_some(Mark::NONE)).min().unwrap_or(status.committed);
         let PartitionId(number) = id.within_log();
         (number, Progress { committed: status.committed, archived: held.max(status.start) })
     });

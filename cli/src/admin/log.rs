@@ -195,7 +195,8 @@ pub(super) async fn run(command: LogCommand) -> anyhow::Result<Exit> {
 async fn create(args: CreateArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
     let settings = args.settings.over(LogSettings::default());
-    let wanted = NewLog { name: args.name, partitions: args.partitions, replicas: args.replicas, settings };
+    let wanted =
+        NewLog { name: args.name, partitions: args.partitions, replicas: args.replicas, settings };
     let exit = create_log(&mut operator, wanted).await?;
     operator.leave(exit).await
 }

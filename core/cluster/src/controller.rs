@@ -405,7 +405,8 @@ fn create_partitions(
     let missing: BTreeMap<_, _> = partitions.filter(|(partition, _)| missing(partition)).collect();
     let mut storages = directory.placement();
     let counts: BTreeSet<_> = missing.values().copied().collect();
-    let at_first = |wanted| growth::at_first(wanted, growth::nodes_for(directory, processes, wanted));
+    let at_first =
+        |wanted| growth::at_first(wanted, growth::nodes_for(directory, processes, wanted));
     let at_first: BTreeMap<_, _> = counts.into_iter().map(|one| (one, at_first(one))).collect();
     let request = |(&partition, &replicas): (&PartitionId, &u32)| PlacementRequest {
         partition,

@@ -12,9 +12,14 @@ use super::support::{Node, assert_fails, json_lines, stdout};
 
 /// Three voters, with one transaction on all replicas of `default` and of `orders`.
 fn voters(directory: &Path) -> [Node; 3] {
-    let first = start(directory, 1, &["--partitions=1", "--replicas=3"]);
-    let [second, third] =
-        [2, 3].map(|node| start(directory, node, &["--coordinator", &first.address]));
+    voters_with(directory, &[])
+}
+
+/// The same, with further flags for all nodes.
+fn voters_with(directory: &Path, more: &[&str]) -> [Node; 3] {
+    let first = start(directory, 1, &[&["--partitions=1", "--replicas=3"], more].concat());
+    let joining = [&["--coordinator", &first.address], more].concat();
+    let [second, third] = [2, 3].map(|node| start(directory, node, &joining));
     wait_until(
         || said(directory, 1, "the metadata voters are now nodes 1, 2 and 3"),
         "all three vote",
@@ -70,6 +75,88 @@ fn the_diagnosis_names_the_step_and_only_named_nodes_are_given_up() {
     assert_eq!(json_lines(&first.run(["recover", "--json"]))[0]["problem"], "metadata_lost");
     run(&first, ["recover", "--apply", "--yes"]);
     assert_eq!(data_of(&first, "orders"), "old");
+}
+
+#[test]
+fn a_recovery_takes_from_the_archive_what_the_survivor_lacks() {
+    let (directory, site) = (tempfile::tempdir().unwrap(), Site::new());
+    let archive = format!("--archive={}", site.archive("all"));
+    let flags = [&archive, "--archive-keep=1G", "--archive-lag=200ms"];
+    let [first, second, third] = voters_with(directory.path(), &flags);
+    append(&first, 0, 9);
+    until_level(&first);
+    drop(third);
+    run_soon(&first, ["append", "--partition=0", "--data=after the failover"]);
+    append(&first, 0, 19);
+    let all = log(&first, 0);
+    site.until_whole("all", all.len() as u64 + 1);
+    drop((first, second));
+
+    let third = start(directory.path(), 3, &flags);
+    let said = run(&third, ["recover", "--apply", "--lost=1,2", "--yes"]);
+    assert_eq!(log(&third, 0), all);
+    assert!(said.contains("recovered from the archive"), "{said}");
+    append(&third, 0, 1);
+    assert_eq!(log(&third, 0).len(), all.len() + 1);
+}
+
+#[test]
+fn a_single_survivor_creates_and_restores_logs_with_fewer_replicas_at_first() {
+    let (directory, site) = (tempfile::tempdir().unwrap(), Site::new());
+    let ([first, second, third], backup) = (voters(directory.path()), site.archive("backup"));
+    run(&first, ["backup", "create", "--to", &backup]);
+    drop((second, third));
+    run(&first, ["recover", "--apply", "--lost=2,3", "--yes"]);
+    create(&first, "payments", "new");
+    run(&first, ["restore", &backup, "--log=orders", "--as=copy"]);
+    assert_eq!(["payments", "copy"].map(|name| data_of(&first, name)), ["new", "old"]);
+
+    let _new = [4, 5].map(|node| start(directory.path(), node, &["--coordinator", &first.address]));
+    let replicas = || {
+        let status = json_lines(&first.run(["status", "--log=payments", "--json"])).remove(0);
+        status["partitions"][0]["members"].as_array().unwrap().len()
+    };
+    wait_until(|| replicas() == 3, "the log has grown");
+}
+
+#[test]
+fn status_verify_and_recover_show_what_stops_appends() {
+    let site = Site::new();
+    let node = site.plain("node");
+    let assert_shown = |problem: &str, text: &str| {
+        wait_until(|| !node.run(["recover"]).status.success(), "`recover` fails");
+        assert_eq!(json_lines(&node.run(["recover", "--json"]))[0]["problem"], problem);
+        let verified = node.run(["admin", "cluster", "verify"]);
+        assert!(!verified.status.success() && stdout(&verified).contains(text), "{verified:?}");
+    };
+    run(&node, ["admin", "cluster", "seal", "--yes"]);
+    assert_shown("sealed", "the cluster is sealed");
+    assert_fails(&node.run(["status"]), 0, "the cluster is sealed");
+    run(&node, ["admin", "cluster", "seal", "--undo", "--yes"]);
+    run_soon(&node, ["admin", "cluster", "verify"]);
+
+    run(&node, ["admin", "log", "create", "small", "--partitions=1", "--quota=1K"]);
+    let data = format!("--data={}", "x".repeat(2000));
+    let fill = ["append", "--log=small", "--partition=0", "--timeout=1s", &data];
+    wait_until(|| !node.run(fill).status.success(), "the quota is reached");
+    assert_shown("no_room", "too few replicas have room");
+    assert_fails(&node.run(["status", "--log=small"]), 0, "too few replicas have room");
+}
+
+#[test]
+fn a_log_is_not_deleted_while_the_nodes_cannot_claim_their_archive() {
+    let site = Site::new();
+    std::fs::write(format!("{}/archive-owner", site.archive("node")), "another cluster").unwrap();
+    let node = site.archiving("node");
+    create(&node, "orders", "old");
+    let delete = |flag| node.run(["admin", "log", "delete", "orders", "--yes", flag]);
+    assert_fails(&delete("--archive-timeout=500ms"), 1, "the archive lacks 1 transactions");
+    let verified = node.run(["admin", "cluster", "verify"]);
+    assert!(
+        !verified.status.success() && stdout(&verified).contains("not claimed"),
+        "{verified:?}"
+    );
+    assert!(delete("--without-archive").status.success());
 }
 
 #[test]

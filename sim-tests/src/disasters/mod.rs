@@ -106,7 +106,8 @@ pub(crate) async fn happen(
         }
         operator.work(pace).await
     };
-    let mut violations: Vec<_> = worked.await.err().iter().map(|error| format!("{error:#}")).collect();
+    let mut violations: Vec<_> =
+        worked.await.err().iter().map(|error| format!("{error:#}")).collect();
     // Nobody listens any more if every service has failed.
     let _ = over.send(true);
     for service in services {

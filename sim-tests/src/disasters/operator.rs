@@ -124,7 +124,8 @@ impl Operator {
         }));
         let config = ClientConfig::new((0..plan.shape.nodes).map(|index| address(index).0));
         let config = ClientConfig { planted: plan.planted, ..config.token(ADMIN) };
-        let (runtime, timeout) = (runtime.expect("it has booted"), TIMEOUT * pace.slowness().isqrt());
+        let (runtime, timeout) =
+            (runtime.expect("it has booted"), TIMEOUT * pace.slowness().isqrt());
         let terminal = Terminal::new(&world, runtime, config, timeout);
         let random = world.random();
         let (nodes, replicas) = (plan.shape.nodes, plan.shape.replicas);
@@ -215,12 +216,13 @@ impl Operator {
     pub(super) async fn make_log(&self, name: &str) -> anyhow::Result<()> {
         let (replicas, settings) = (Some(self.replicas), LogSettings::default());
         let log = NewLog { name: name.to_owned(), partitions: 1, replicas, settings };
-        let create = self.terminal.repeat("admin log create", async |operator, _| {
-            match number_of(&operator.client, name).await? {
-                Some(id) if !self.retired.contains(&id) => Ok(Exit::Success),
-                _ => create_log(operator, log.clone()).await,
-            }
-        });
+        let create =
+            self.terminal.repeat("admin log create", async |operator, _| {
+                match number_of(&operator.client, name).await? {
+                    Some(id) if !self.retired.contains(&id) => Ok(Exit::Success),
+                    _ => create_log(operator, log.clone()).await,
+                }
+            });
         create.await
     }
 
@@ -265,8 +267,10 @@ impl Operator {
     /// A failure only leaves the transactions where they are.
     async fn trim(&self, log: &str, start: Mark) {
         let Some(to) = start.id() else { return };
-        let (trim, terminal) =
-            (Trim { partitions: PartitionRanges::All, to, force: false }, self.terminal.of_log(log));
+        let (trim, terminal) = (
+            Trim { partitions: PartitionRanges::All, to, force: false },
+            self.terminal.of_log(log),
+        );
         drop(terminal.run("admin partition trim", async |it, _| trim.run(it).await).await);
     }
 
@@ -286,7 +290,8 @@ impl Operator {
                     !served.get(&view.partition).is_some_and(|status| self.is_whole(status))
                 })
                 .collect();
-            let is_settled = survey.statuses().all(|node| node.coordinator) && self.is_record_safe();
+            let is_settled =
+                survey.statuses().all(|node| node.coordinator) && self.is_record_safe();
             if waits.is_empty() && !survey.view.partitions.is_empty() && is_settled {
                 return Ok(());
             }

@@ -155,7 +155,10 @@ impl Oracle {
         for (route, [sent, delivered]) in &self.routes {
             let mut delivered = delivered.clone();
             delivered.retain(|message| self.lost_at.is_none() || sent.contains(message));
-            ensure!(*sent == delivered, "on the route {route:?}, {sent:?} arrived as {delivered:?}");
+            ensure!(
+                *sent == delivered,
+                "on the route {route:?}, {sent:?} arrived as {delivered:?}"
+            );
         }
         Ok(())
     }

@@ -209,7 +209,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 30] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 31] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),

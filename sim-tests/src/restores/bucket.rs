@@ -128,7 +128,10 @@ impl ObjectStore for Bucket {
             return unsupported();
         } else if madsim::rand::random::<u8>() < CONFLICTS {
             // S3 answers 409 to a write that races with another request, and `object_store` reports that in this way.
-            return Err(Error::AlreadyExists { path: name.to_owned(), source: "a conflict".into() });
+            return Err(Error::AlreadyExists {
+                path: name.to_owned(),
+                source: "a conflict".into(),
+            });
         } else if !self.store.create(name, bytes.clone()).await.map_err(failed)? {
             return Err(Error::AlreadyExists { path: name.to_owned(), source: "it exists".into() });
         }

@@ -157,6 +157,11 @@ fn clients_never_confuse_logs_that_are_created_and_deleted() {
 }
 
 #[test]
+fn an_application_stays_whole_through_the_operators_procedures() {
+    assert_passes("product=1", 6, 0..60);
+}
+
+#[test]
 fn clients_never_mix_up_histories_after_forced_recoveries_and_restores() {
     assert_passes("disasters=1", 1, 0..40);
 }

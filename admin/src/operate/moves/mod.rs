@@ -44,7 +44,11 @@ pub struct Pace {
 ///
 /// # Errors
 /// When the cluster can't be reached any more, or another request changes a target meanwhile.
-pub async fn carry_out(operator: &mut Operator, moves: Vec<Move>, pace: Pace) -> anyhow::Result<Exit> {
+pub async fn carry_out(
+    operator: &mut Operator,
+    moves: Vec<Move>,
+    pace: Pace,
+) -> anyhow::Result<Exit> {
     let Some(parallel) = pace.parallel.filter(|_| !moves.is_empty() && !operator.dry_run) else {
         return request(operator, moves).await;
     };

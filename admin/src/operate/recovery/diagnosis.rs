@@ -89,7 +89,9 @@ impl Problem {
                 !survivors.is_empty() && missing.iter().copied().all(is_lost)
             }
             Self::MetadataLost => true,
-            Self::NoCoordinator | Self::NotOpen { .. } | Self::Sealed | Self::NoRoom { .. } => false,
+            Self::NoCoordinator | Self::NotOpen { .. } | Self::Sealed | Self::NoRoom { .. } => {
+                false
+            }
         }
     }
 

@@ -94,7 +94,8 @@ pub(super) fn tell(partition: &str, loss: &Loss, output: &mut Output) -> std::io
         ))?;
     }
     if loss.archived {
-        output.line("  later transactions are recovered from the archive; of those that it lacks:")?;
+        output
+            .line("  later transactions are recovered from the archive; of those that it lacks:")?;
     }
     output.line(format_args!("  {lost} transactions known to be committed will be lost"))?;
     if *uncertain > 0 {

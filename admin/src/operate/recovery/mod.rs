@@ -177,7 +177,8 @@ impl Diagnosis {
     }
 
     fn has_metadata(&self) -> bool {
-        self.outages().all(|one| matches!(one, Problem::NoPartitionQuorum { .. } | Problem::NotOpen { .. }))
+        self.outages()
+            .all(|one| matches!(one, Problem::NoPartitionQuorum { .. } | Problem::NotOpen { .. }))
     }
 
     /// All shards of a process are lost together.

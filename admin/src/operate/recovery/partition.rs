@@ -36,7 +36,11 @@ impl PartitionRecovery {
     ///
     /// # Errors
     /// When the partition is open or unknown, the cluster can't be reached, or the operator does not confirm.
-    pub async fn run(&self, operator: &mut Operator, connector: &Connector) -> anyhow::Result<Exit> {
+    pub async fn run(
+        &self,
+        operator: &mut Operator,
+        connector: &Connector,
+    ) -> anyhow::Result<Exit> {
         if operator.is_coordinated().await? {
             // The cluster metadata may have an outdated replica set for the partition.
             recall(operator, connector).await?;
@@ -83,43 +87,44 @@ impl PartitionRecovery {
                 partition.0
             );
         }
-        let id = PartitionId::of(operator.client.log_number().unwrap_or(LogId::DEFAULT), partition.0);
+        let id =
+            PartitionId::of(operator.client.log_number().unwrap_or(LogId::DEFAULT), partition.0);
         let requests = show_losses(operator, vec![(id, line, self.survivors.clone())]).await?;
         let was_coordinated = operator.is_coordinated().await?;
         let question = format!("recover partition {} from these survivors?", partition.0);
         Ok(request_all(operator, &question, requests).await?.then_some(was_coordinated))
     }
 
-/// A node that has started without a metadata quorum knows no partition. Returns the surviving voters if its disk shows
-/// that most voters are among the partition's replicas that the operator gives up.
-async fn voters_of_restarted(&self, client: &Client) -> anyhow::Result<Option<Vec<NodeId>>> {
-    let own = client.inspect(None).await?;
-    let (None, Ok(info)) = (own.cluster, client.standing(own.node).await) else {
-        return Ok(None);
-    };
-    let log = match self.log.as_str() {
-        DEFAULT_LOG => Some(LogId::DEFAULT),
-        name => client.recollection(own.node).await?.logs.find(name).map(|(id, _)| id),
-    };
-    let is_wanted = |id: PartitionId| Some(id.log()) == log && id.within_log() == self.partition;
-    let Some(replica) = own.replicas.iter().find(|replica| is_wanted(replica.partition)) else {
-        bail!(
-            "{} has no coordinator, and does not know that partition: run `waltz recover`",
-            own.node
-        )
-    };
-    // The first shard of a process is its voter.
-    let is_shard_of =
-        |node: u32, voter: &NodeId| node == voter.0 || node % SHARD_NUMBERS == voter.0;
-    let (left, gone): (Vec<_>, Vec<_>) = info
-        .keepers
-        .into_iter()
-        .partition(|voter| self.survivors.iter().any(|node| is_shard_of(node.0, voter)));
-    let are_given_up =
-        gone.iter().all(|voter| replica.members.nodes().any(|node| is_shard_of(node.0, voter)));
-    Ok((are_given_up && left.contains(&own.node) && left.len() <= gone.len()).then_some(left))
-}
-
+    /// A node that has started without a metadata quorum knows no partition. Returns the surviving voters if its disk shows
+    /// that most voters are among the partition's replicas that the operator gives up.
+    async fn voters_of_restarted(&self, client: &Client) -> anyhow::Result<Option<Vec<NodeId>>> {
+        let own = client.inspect(None).await?;
+        let (None, Ok(info)) = (own.cluster, client.standing(own.node).await) else {
+            return Ok(None);
+        };
+        let log = match self.log.as_str() {
+            DEFAULT_LOG => Some(LogId::DEFAULT),
+            name => client.recollection(own.node).await?.logs.find(name).map(|(id, _)| id),
+        };
+        let is_wanted =
+            |id: PartitionId| Some(id.log()) == log && id.within_log() == self.partition;
+        let Some(replica) = own.replicas.iter().find(|replica| is_wanted(replica.partition)) else {
+            bail!(
+                "{} has no coordinator, and does not know that partition: run `waltz recover`",
+                own.node
+            )
+        };
+        // The first shard of a process is its voter.
+        let is_shard_of =
+            |node: u32, voter: &NodeId| node == voter.0 || node % SHARD_NUMBERS == voter.0;
+        let (left, gone): (Vec<_>, Vec<_>) = info
+            .keepers
+            .into_iter()
+            .partition(|voter| self.survivors.iter().any(|node| is_shard_of(node.0, voter)));
+        let are_given_up =
+            gone.iter().all(|voter| replica.members.nodes().any(|node| is_shard_of(node.0, voter)));
+        Ok((are_given_up && left.contains(&own.node) && left.len() <= gone.len()).then_some(left))
+    }
 }
 
 /// Shows what is lost of several partitions, asks once, and recovers each from its survivors. The operator sees all

@@ -37,7 +37,8 @@ pub(super) async fn run(args: &CreateArgs) -> anyhow::Result<Exit> {
         return operator.leave(Exit::Failure).await;
     }
     if !args.detach && !operator.dry_run {
-        wait_until_open(&mut operator, &args.change.server.connector(), Some(partitions as usize)).await?;
+        wait_until_open(&mut operator, &args.change.server.connector(), Some(partitions as usize))
+            .await?;
     }
     operator.leave(Exit::Success).await
 }

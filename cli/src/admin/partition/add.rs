@@ -47,8 +47,12 @@ pub(super) async fn run(args: &AddArgs) -> anyhow::Result<Exit> {
         return operator.leave(Exit::Failure).await;
     }
     if !args.detach && !operator.dry_run {
-        wait_until_open(&mut operator, &args.change.server.of_one_log().connector(), Some(args.total as usize))
-            .await?;
+        wait_until_open(
+            &mut operator,
+            &args.change.server.of_one_log().connector(),
+            Some(args.total as usize),
+        )
+        .await?;
     }
     operator.leave(Exit::Success).await
 }

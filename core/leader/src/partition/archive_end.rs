@@ -151,7 +151,9 @@ impl PartitionServer {
     fn continue_search(&mut self, cx: &mut Context<'_>, outputs: &mut PartitionOutputs) {
         let Some(search) = &self.end_search else { return };
         match search.read() {
-            Some(read) => outputs.send(OutboundMessage::ReadArchive { ticket: search.ticket, read }),
+            Some(read) => {
+                outputs.send(OutboundMessage::ReadArchive { ticket: search.ticket, read })
+            }
             None => self.end_search(cx, search.bounds.found, outputs),
         }
     }
@@ -159,7 +161,9 @@ impl PartitionServer {
     fn end_search(&mut self, cx: &mut Context<'_>, end: Mark, outputs: &mut PartitionOutputs) {
         let now = cx.now;
         self.end_search = None;
-        self.with_sequencer(cx, outputs, |sequencer, said| sequencer.on_archive_end(now, end, said));
+        self.with_sequencer(cx, outputs, |sequencer, said| {
+            sequencer.on_archive_end(now, end, said)
+        });
     }
 }
 

@@ -47,8 +47,7 @@ impl Operator {
             grown.push("nobody answers at the end".to_owned());
             return grown;
         };
-        let is_known =
-            |partition| view.partitions.iter().any(|one| one.partition == partition);
+        let is_known = |partition| view.partitions.iter().any(|one| one.partition == partition);
         for node in inspections.values().flatten() {
             let replicas = node.replicas.iter().map(|replica| replica.partition);
             let kept = replicas.chain(node.generations.iter().map(|(partition, _)| *partition));

@@ -11,7 +11,9 @@ impl Operator {
         let (leaving, terminal) = (node(index), self.terminal.clone());
         self.note(format_args!("{leaving} leaves"));
         terminal
-            .repeat("admin server drain", async |it, _| drain_server(it, leaving, false, false).await)
+            .repeat("admin server drain", async |it, _| {
+                drain_server(it, leaving, false, false).await
+            })
             .await?;
         terminal
             .repeat("admin storage drain", async |it, _| {
@@ -22,7 +24,9 @@ impl Operator {
         if index == FOUNDER {
             self.cluster.replace_founder();
         }
-        terminal.repeat("admin storage remove", async |it, _| remove_node(it, leaving).await).await?;
+        terminal
+            .repeat("admin storage remove", async |it, _| remove_node(it, leaving).await)
+            .await?;
         // Nobody misses it.
         self.settle().await?;
         self.rest(pace).await;

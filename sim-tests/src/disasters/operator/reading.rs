@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Error, bail};
 use waltz_archive::{LogName, ObjectFormat, ObjectWriter};
-use waltz_client::{
-    CreationId, FeedOptions, LogId, Mark, PartitionId, TransactionId,
-};
+use waltz_client::{CreationId, FeedOptions, LogId, Mark, PartitionId, TransactionId};
 use waltz_core::cluster::DEFAULT_LOG;
 
 use super::{NAMED, Operator, number_of};
@@ -38,7 +36,12 @@ impl Operator {
         }
         let Some((log, writer)) = object else { return Ok(()) };
         let start = Mark::before(writer.next());
-        self.cluster.archive().expect("the plan has one").finish(log, writer).await.map_err(Error::msg)?;
+        self.cluster
+            .archive()
+            .expect("the plan has one")
+            .finish(log, writer)
+            .await
+            .map_err(Error::msg)?;
         self.trim(name, start).await;
         Ok(())
     }
@@ -62,7 +65,9 @@ impl Operator {
             while let Some(transaction) = feed.next().await {
                 let transaction = transaction?;
                 let data = transaction.bytes().await?;
-                let record = String::from_utf8_lossy(&data).parse().map_err(|error: String| Error::msg(error))?;
+                let record = String::from_utf8_lossy(&data)
+                    .parse()
+                    .map_err(|error: String| Error::msg(error))?;
                 read.records.insert(transaction.id(), record);
             }
             read.log = feed.log();

@@ -84,7 +84,9 @@ impl Operator {
     }
 
     pub(super) async fn restore(&mut self) -> anyhow::Result<()> {
-        self.terminal.repeat("admin cluster delete", async |it, _| delete_cluster(it).await).await?;
+        self.terminal
+            .repeat("admin cluster delete", async |it, _| delete_cluster(it).await)
+            .await?;
         // A script goes on before all nodes have heard of its last command.
         if self.below(2) == 0 {
             self.pause(LEASES).await;

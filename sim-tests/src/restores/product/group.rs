@@ -1,5 +1,6 @@
 //! The application's Kafka group: a listener, and a consumer that starts at the earliest offset if it has none.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -35,10 +36,8 @@ pub(super) struct Group {
 
 #[derive(Debug, Default)]
 struct Seen {
-    /// For each partition, the offset before which the group has got every record.
-    next: [i64; COUNT],
-    /// The first offset that it got although it lacked an earlier one.
-    skipped_to: Option<i64>,
+    /// The offsets that the group has got of each partition.
+    offsets: [BTreeSet<i64>; COUNT],
     error: Option<Code>,
 }
 
@@ -106,28 +105,25 @@ impl Group {
         let answers = listener.fetch(LOG, &positions, Wait { millis: 100, min_bytes: 1 }).await?;
         for (partition, answer) in answers.into_iter().enumerate() {
             for (offsets, _) in answer?.batches {
-                let seen = &mut *self.seen();
-                if offsets.start > seen.next[partition] {
-                    seen.skipped_to.get_or_insert(offsets.start);
-                }
-                seen.next[partition] = seen.next[partition].max(offsets.end);
                 positions[partition] = offsets.end;
+                self.seen().offsets[partition].extend(offsets);
             }
         }
         listener.commit(NAMES, &Member::NONE, &positions).await
     }
 
-    /// The group gets every transaction of the log.
+    /// The group gets every transaction of the log, apart from the bookkeeping of workers.
     pub(super) async fn judge(&self, log: &[Vec<Transaction>]) -> anyhow::Result<()> {
         retry(async || {
-            let seen = self.seen();
-            let has_all = log.iter().zip(seen.next).all(|(all, next)| all.len() as i64 <= next);
-            ensure!(has_all, "it stays behind: {seen:?}");
+            let Seen { offsets, error } = &*self.seen();
+            let is_missed = |one: &&Transaction| {
+                !matches!(one.event(), Some("waltz-jobs" | "waltz-checkpoint"))
+                    && !offsets[one.partition().0 as usize].contains(&(one.id().0 as i64))
+            };
+            let missed = log.iter().flatten().find(is_missed).map(|it| (it.partition(), it.id()));
+            ensure!(missed.is_none(), "it lacks {missed:?}; its last error was {error:?}");
             Ok(())
         })
-        .await?;
-        let skipped_to = self.seen().skipped_to;
-        ensure!(skipped_to.is_none(), "it has skipped to offset {skipped_to:?} without an error");
-        Ok(())
+        .await
     }
 }

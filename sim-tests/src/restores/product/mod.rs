@@ -131,7 +131,12 @@ impl Product {
         .await
     }
 
-    async fn create(&self, name: &str, partitions: u32, age: Option<Duration>) -> anyhow::Result<()> {
+    async fn create(
+        &self,
+        name: &str,
+        partitions: u32,
+        age: Option<Duration>,
+    ) -> anyhow::Result<()> {
         let settings = LogSettings { retain_age: age, ..LogSettings::default() };
         let log = NewLog { name: name.to_owned(), partitions, replicas: None, settings };
         self.terminal().run("admin log create", async |it, _| create_log(it, log).await).await

@@ -84,13 +84,17 @@ impl Product {
         let alter = OperatorRequest::AlterLog { name: LOG.to_owned(), change };
         let terminal = self.terminal();
         terminal
-            .repeat("admin log alter", async |it, _| Ok(Exit::granted(it.ask(alter.clone()).await?)))
+            .repeat("admin log alter", async |it, _| {
+                Ok(Exit::granted(it.ask(alter.clone()).await?))
+            })
             .await?;
         sleep(TRIMMING).await;
         self.expire().await?;
 
         let last = client.append(FIRST, AppendRequest::new("")).await?;
-        terminal.run("admin log delete", async |it, _| delete_log(it, LOG, Some(TIMEOUT)).await).await?;
+        terminal
+            .run("admin log delete", async |it, _| delete_log(it, LOG, Some(TIMEOUT)).await)
+            .await?;
         let wanted = LogRestore { name: LOG, new_name: LOG, moment: RestoreTime::Newest };
         terminal
             .repeat("restore --log", async |operator, _| {
@@ -102,7 +106,10 @@ impl Product {
             })
             .await?;
         let next = self.client(LOG).await?.append(FIRST, AppendRequest::new("")).await?;
-        ensure!(next > last, "the deleted log had transaction {last}, and the restored one lacks it");
+        ensure!(
+            next > last,
+            "the deleted log had transaction {last}, and the restored one lacks it"
+        );
         Ok(())
     }
 }

@@ -59,7 +59,8 @@ impl Product {
             world.disks().replace(&self.site.hosts[index]);
             self.site.boot(index);
         }
-        retry(async || terminal.assign(&PartitionRanges::All, &[1, 2, 3], parallel(4)).await).await?;
+        retry(async || terminal.assign(&PartitionRanges::All, &[1, 2, 3], parallel(4)).await)
+            .await?;
         self.confirm_logs().await
     }
 

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -90,10 +89,13 @@ impl Shop {
     }
 
     fn start_process(&self, site: &Site, is_busy: bool) {
-        let (process, config) = (self.process.clone(), site.config(LOG).partitions(Partitions::All));
-        drop(self.scene.world.start(&Address(HOST.to_owned()), |host| {
-            process.run(host, config, is_busy)
-        }));
+        let (process, config) =
+            (self.process.clone(), site.config(LOG).partitions(Partitions::All));
+        drop(
+            self.scene
+                .world
+                .start(&Address(HOST.to_owned()), |host| process.run(host, config, is_busy)),
+        );
     }
 
     pub(super) fn stop(&self) {
@@ -139,7 +141,11 @@ impl Shop {
         Ok(log.iter().map(|one| one.len() as u64).sum())
     }
 
-    async fn judge_entities(&self, client: &Client, log: &[Vec<Transaction>]) -> anyhow::Result<()> {
+    async fn judge_entities(
+        &self,
+        client: &Client,
+        log: &[Vec<Transaction>],
+    ) -> anyhow::Result<()> {
         let mut logged = BTreeMap::<_, Vec<_>>::new();
         for one in log.iter().flatten().filter(|one| one.event() == Some(Account::KIND)) {
             for (key, deposit) in Entities::<Account>::changes(one).await? {
@@ -172,13 +178,11 @@ impl Process {
             database.disconnect(0);
             let copy = databases::Service::new(database, 0, random.bits(), config.planted);
             if let Ok(client) = Client::connect_on(host.runtime(), config.clone(), copy).await {
-                let work = pin!(self.work(&client, is_busy, Random::new(random.bits())));
-                let problem = match select(work, pin!(until_ended(&client))).await {
+                let work = Box::pin(self.work(&client, is_busy, Random::new(random.bits())));
+                let problem = match select(work, Box::pin(until_ended(&client))).await {
                     Either::Left((never, _)) => match never {},
                     Either::Right((problem, _)) => problem,
                 };
-                let text = format_args!("stops: {problem}");
-                self.world.trace().record(self.world.now(), Event::on(host.address(), text));
                 self.note_end(problem);
                 client.close().await;
             }
@@ -187,7 +191,9 @@ impl Process {
     }
 
     fn note_end(&self, problem: String) {
-        let mut state = self.state();
+        let (host, mut state) = (Address(HOST.to_owned()), self.state());
+        let now = self.world.now();
+        self.world.trace().record(now, Event::on(&host, format_args!("stops: {problem}")));
         if state.lost_at.is_some() {
             state.database = empty_database(&self.world);
         }
@@ -227,7 +233,10 @@ impl Process {
             let applied = state.database.requests(partition);
             let differs = logged.iter().zip(&applied).find(|(one, row)| one.req_id() != **row);
             if let Some((one, _)) = differs {
-                anyhow::bail!("it has another transaction than the log as {partition}/{}", one.id());
+                anyhow::bail!(
+                    "it has another transaction than the log as {partition}/{}",
+                    one.id()
+                );
             }
             let (has, wanted, problem) = (applied.len(), logged.len(), &state.problem);
             ensure!(has >= wanted, "it has {has} of {wanted} transactions, after {problem:?}");

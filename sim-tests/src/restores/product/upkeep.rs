@@ -64,7 +64,8 @@ impl Product {
     pub(super) async fn move_replicas(&self) -> anyhow::Result<()> {
         let (terminal, left_out) = (self.terminal().of_log(shop::LOG), self.scene.below(3) as u32);
         for nodes in [Vec::from_iter((1..=3).filter(|node| *node != left_out + 1)), vec![1, 2, 3]] {
-            retry(async || terminal.assign(&PartitionRanges::All, &nodes, parallel(2)).await).await?;
+            retry(async || terminal.assign(&PartitionRanges::All, &nodes, parallel(2)).await)
+                .await?;
         }
         Ok(())
     }
@@ -131,8 +132,8 @@ impl Product {
         let client = self.client(people::LOG).await?;
         client.append(PartitionId(0), AppendRequest::new("")).await?;
         let (terminal, limit) = (self.terminal(), Some(TRIMMING / 4));
-        let deleted =
-            terminal.run("admin log delete", async |it, _| delete_log(it, people::LOG, limit).await);
+        let deleted = terminal
+            .run("admin log delete", async |it, _| delete_log(it, people::LOG, limit).await);
         ensure!(deleted.await.is_err(), "a log is deleted although nothing of it is archived");
         let failed = self.failed_checks(&terminal.connect().await?).await?;
         ensure!(failed.iter().any(|one| one.contains("not claimed")), "verify finds {failed:?}");

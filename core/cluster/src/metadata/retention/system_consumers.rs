@@ -87,7 +87,7 @@ impl Directory {
             }
             // Without this row, the ordinary consumer would be mistaken for the hold. Nor would anything show that
             // the node is configured with an archive that it has not been able to claim.
-            None if has_ordinary && is_claimed || archives && (has_ordinary || !is_claimed) => {
+            None if (if is_claimed { has_ordinary } else { archives }) => {
                 let (applied, consumed) = (Mark::NONE, Mark::NONE);
                 listed.push(ListedConsumer {
                     name: ARCHIVE_HOLD.into(),
