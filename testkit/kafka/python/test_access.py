@@ -77,6 +77,20 @@ def test_a_token_gives_its_role_over_tls_until_it_is_revoked(site: Site) -> None
     assert reader["token"] not in node.log()
 
 
+def test_offsets_expire_with_the_certificate_of_the_node(site: Site) -> None:
+    admin = json.loads(run(WALTZ, "token", "admin", "--json"))
+    (site.path / "tokens").write_text(admin["line"])
+    (site.path / "admin").write_text(admin["token"])
+    flags = ["--partitions=1", f"--tokens={site.path}/tokens", "--kafka-offsets-retention=1s"]
+    refused = attempt(WALTZ, "serve", f"--data={site.path}/data", "--listen=0", "--kafka=0", *flags)
+    assert "requires nodes to authenticate" in refused.stderr
+    node = Node(site, 1, *flags, *certificates(site), "--tls-clients=optional", "--allow-node=127.0.0.1")
+    node.login = f"--tls-ca={site.path}/ca.pem --token-file={site.path}/admin"
+    node.append("default", "a")
+    node.waltz("consumer set --partition=0 --name=__waltz.kafka.unused --applied=0")
+    until(lambda: 'deleted the offsets of Kafka group "unused"' in node.log())
+
+
 def test_the_listener_is_never_open_by_accident(site: Site) -> None:
     serve = [WALTZ, "serve", f"--data={site.path}/data", "--listen=0"]
     assert "is not on loopback" in attempt(*serve, "--kafka=0.0.0.0:0").stderr
