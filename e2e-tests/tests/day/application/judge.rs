@@ -7,7 +7,8 @@ use anyhow::{Context, ensure};
 use waltz_client::erasure::ERASED_EVENT;
 use waltz_client::workers::{JobState, Timer};
 use waltz_client::{
-    Client, ClientConfig, FeedError, HistoryOptions, Mark, NoDatabase, PartitionId, TransactionId,
+    Client, ClientConfig, CreationId, FeedError, History, HistoryOptions, Mark, NoDatabase,
+    PartitionId, TransactionId,
 };
 use waltz_core::cluster::ENTITY_HOLD;
 
@@ -57,15 +58,17 @@ impl Application {
         let rows = until(async || self.complete_rows(*count).await).await;
         let rows =
             rows.with_context(|| format!("{:?}, {:?}", client.health(), worker.problems()))?;
+        let mut logs = Vec::new();
         for partition in PARTITIONS {
-            until(async || compare_with_log(&client, partition, &rows).await).await?;
+            logs.push(until(async || compare_with_log(&client, partition, &rows).await).await?);
         }
-        drop(count);
+        // kcat ends only when it is at the end of all partitions at once, so no order is placed meanwhile.
         self.read_as_group(site, &rows).await?;
-        for row in &rows {
-            self.consumed[row.partition as usize] = TransactionId(row.id).mark();
-        }
-        for (partition, mark) in PARTITIONS.into_iter().zip(self.consumed) {
+        drop(count);
+        for (partition, log) in PARTITIONS.into_iter().zip(logs) {
+            let last = rows.iter().rfind(|row| row.partition == partition.0);
+            let mark = last.map_or(Mark::NONE, |row| TransactionId(row.id).mark());
+            self.consumed[partition.0 as usize] = format!("{mark}@{log}");
             until(async || Ok(client.advance_consumer(partition, COPY_CONSUMER, mark).await?))
                 .await?;
         }
@@ -208,7 +211,7 @@ impl Application {
     pub(crate) async fn until_trimmed(&self, site: &Site) -> anyhow::Result<()> {
         let reader = site.reader(LOG).await?;
         until(async || {
-            let (start, _) = retained_rows(&reader, ORDERS).await?;
+            let start = retained_history(&reader, ORDERS).await?.after;
             ensure!(start > Mark::NONE, "retention trims none of the application's orders");
             Ok(())
         })
@@ -218,37 +221,33 @@ impl Application {
     }
 }
 
-/// Returns where a partition starts on the nodes' disks, and the rows that follow from its transactions there.
-async fn retained_rows(
-    client: &Client,
-    partition: PartitionId,
-) -> anyhow::Result<(Mark, Vec<Row>)> {
+/// Returns the transactions on the nodes' disks that have a row in the SQL copy.
+async fn retained_history(client: &Client, partition: PartitionId) -> Result<History, FeedError> {
     let mut options = HistoryOptions::new().without_archive();
-    let history = loop {
+    loop {
         match client.history_with(partition, &Row::query(), options.clone()).await {
             Err(FeedError::Trimmed { start, .. }) => options = options.after(start),
-            history => break history?,
+            history => return history,
         }
-    };
-    let mut rows = Vec::new();
-    for transaction in &history.transactions {
-        rows.push(Row::of(transaction).await.map_err(anyhow::Error::from_boxed)?);
     }
-    Ok((history.after, rows))
 }
 
+/// Checks the rows whose transactions are not trimmed, and returns the id of the partition's log.
 async fn compare_with_log(
     client: &Client,
     partition: PartitionId,
     rows: &[Row],
-) -> anyhow::Result<()> {
-    let (start, in_log) = retained_rows(client, partition).await?;
+) -> anyhow::Result<CreationId> {
+    let (history, mut in_log) = (retained_history(client, partition).await?, Vec::new());
+    for transaction in &history.transactions {
+        in_log.push(Row::of(transaction).await.map_err(anyhow::Error::from_boxed)?);
+    }
     let is_retained =
-        |row: &&Row| row.partition == partition.0 && !start.includes(TransactionId(row.id));
+        |row: &&Row| row.partition == partition.0 && !history.after.includes(TransactionId(row.id));
     let in_copy: Vec<_> = rows.iter().filter(is_retained).collect();
     ensure!(
         in_log.iter().eq(in_copy.iter().copied()),
         "the log has {in_log:?}, and the SQL copy {in_copy:?}"
     );
-    Ok(())
+    Ok(history.log)
 }

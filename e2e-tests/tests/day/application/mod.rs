@@ -20,7 +20,7 @@ use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::sleep;
 use waltz_client::workers::{Job, Timer, Worker, WorkerOptions, message};
 use waltz_client::{
-    AppendRequest, CallbackError, Client, Entities, Entity, Mark, PartitionId, PartitionState,
+    AppendRequest, CallbackError, Client, Entities, Entity, PartitionId, PartitionState,
     RequestName,
 };
 
@@ -67,8 +67,8 @@ pub(crate) struct Application {
     tokens: Option<judge::Tokens>,
     /// The partition and id of each record that the Kafka group has read.
     read_by_group: BTreeSet<(u32, u64)>,
-    /// For each partition, a mark that both the SQL copy and the Kafka group have passed.
-    consumed: [Mark; 2],
+    /// For each partition, a mark that both the SQL copy and the Kafka group have passed, written as `MARK@LOG`.
+    consumed: [String; 2],
 }
 
 /// Places orders one at a time.
@@ -140,7 +140,8 @@ impl Application {
     pub(crate) async fn create(site: &Site) -> anyhow::Result<Self> {
         site.admin(&format!("log create {LOG} --partitions=2 --retain-age=1s")).await?;
         let copy = SqlCopy::create(&site.directory().join("shop.db")).await?;
-        let (keys, orders, read_by_group, consumed) = Default::default();
+        let (keys, orders, read_by_group) = Default::default();
+        let consumed = ["none"; 2].map(str::to_owned);
         let application =
             Self { copy, keys, orders, running: None, tokens: None, read_by_group, consumed };
         application.register_consumers(site).await?;
@@ -213,8 +214,10 @@ impl Application {
             client.close().await;
             for (partition, lineage) in lineages {
                 let Some(ended) = partitions.get(&partition) else { continue };
-                let names_fork =
-                    ended.problem.as_ref().is_some_and(|problem| problem.contains("forked"));
+                let names_fork = ended
+                    .problem
+                    .as_ref()
+                    .is_some_and(|problem| problem.contains("recovered by force"));
                 ensure!(may_have_forked && names_fork, "the SQL copy has stopped: {ended:?}");
                 let fork = self.copy.set_back(partition, &lineage).await?;
                 say(&format!("{:9}the SQL copy of {partition} is set back to {fork}", ""));
