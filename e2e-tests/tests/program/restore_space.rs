@@ -118,9 +118,8 @@ async fn a_log_that_is_larger_than_the_disk_leaves_room_for_other_logs() {
         return;
     }
     let backup = back_up(&site, 3600, "3590").await;
-    let storage = "slack = \"64M\"\ncheckpoint_every = \"16M\"";
     let (plain, archiving) =
-        (target(&site, "plain", storage, false), target(&site, "archiving", storage, true));
+        (target(&site, "plain", "", false), target(&site, "archiving", "", true));
 
     assert_fails(
         &plain.run(["restore", &backup, "--log=orders"]),
