@@ -232,7 +232,8 @@ impl State {
                     listed.filter(|it| it.after > Mark::NONE || has_past(&it.lineage))
                 else {
                     *name = listed.map(|empty| empty.lineage.log());
-                    return has_past(one.chain.lineage());
+                    // A restored log forgets its past when the cluster metadata is lost. A later manifest may have it.
+                    return listed.is_none() || has_past(one.chain.lineage());
                 };
                 // A restore adds earlier identities to a log's lineage. A fork also gives the log a new identity.
                 let is_renamed = name.is_some_and(|name| name != first.lineage.log());

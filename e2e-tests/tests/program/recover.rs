@@ -123,6 +123,7 @@ fn a_single_survivor_creates_and_restores_logs_with_fewer_replicas_at_first() {
 fn status_verify_and_recover_show_what_stops_appends() {
     let site = Site::new();
     let node = site.plain("node");
+    append(&node, 0, 1);
     let assert_shown = |problem: &str, text: &str| {
         wait_until(|| !node.run(["recover"]).status.success(), "`recover` fails");
         assert_eq!(json_lines(&node.run(["recover", "--json"]))[0]["problem"], problem);
