@@ -386,7 +386,7 @@ fn a_consumer_named_archive_makes_the_archiver_skip_nothing() {
 }
 
 #[test]
-fn after_a_fork_the_archiver_resumes_where_the_logs_diverge() {
+fn a_partition_without_a_replica_left_continues_after_its_archived_transactions() {
     let site = Site::new();
     let first = site.start("first", &[]);
     let second = site.start("second", &["--node=2", &format!("--coordinator={}", first.address)]);
@@ -396,8 +396,8 @@ fn after_a_fork_the_archiver_resumes_where_the_logs_diverge() {
     until_consumers(&first, &[("archive", 9)]);
     drop(second);
     let recover = ["admin", "partition", "recover", "--partition=0", "--survivors=1", "--yes"];
-    wait_until(|| first.run(recover).status.success(), "the log begins anew");
+    wait_until(|| first.run(recover).status.success(), "the partition is recovered");
     append(&first, 0, 5);
-    site.until_archived(&[5, 10]);
-    until_consumers(&first, &[("archive", 4)]);
+    assert_eq!(log(&first, 0).len(), 15);
+    until_consumers(&first, &[("archive", 14)]);
 }
