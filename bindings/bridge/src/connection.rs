@@ -169,6 +169,10 @@ impl Connection {
                 Value::Nothing
             }
             "worker" => crate::workers::open(client, given).await?,
+            "wait_for_jobs" => {
+                let timeout = given.optional(|it| it.duration("a timeout"))?;
+                client.wait_for_jobs(timeout.unwrap_or(request_timeout)).await?.into()
+            }
             "end_of" => client.end_of(given.partition()?).await?.into(),
             "fetch" => {
                 let (partition, id) = (given.partition()?, TransactionId(given.number("an id")?));

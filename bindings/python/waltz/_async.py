@@ -283,6 +283,11 @@ class AsyncClient(Connection):
         """Like `Client.worker`. The handler runs in this event loop, and is cancelled at its timeout."""
         return partial(AsyncWorker, self, name, options)
 
+    async def wait_for_jobs(self, *, timeout: float | None = None) -> None:
+        """Like `Client.wait_for_jobs`."""
+        self._deadlocks.before_flush()
+        await self._ask("wait_for_jobs", None if timeout is None else micros(timeout))
+
     async def set_partitions(self, partitions: Iterable[int] | None) -> None:
         """Mounts these partitions and unmounts all others. `None` mounts all partitions."""
         await self._ask("set_partitions", partitions)

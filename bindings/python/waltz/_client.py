@@ -319,6 +319,14 @@ class Client(Connection):
         """
         return partial(Worker, self, name, options)
 
+    def wait_for_jobs(self, *, timeout: float | None = None) -> None:
+        """Waits until the workers have finished all jobs that are due, and their results are applied. For tests.
+
+        Raises `Refused` if a job has failed, or is still due after `timeout`, which defaults to `request_timeout`.
+        """
+        self._deadlocks.before_flush()
+        self._native.ask("wait_for_jobs", None if timeout is None else micros(timeout))
+
     def set_partitions(self, partitions: Iterable[int] | None) -> None:
         """Mounts these partitions and unmounts all others. `None` mounts all partitions."""
         self._native.ask("set_partitions", partitions)

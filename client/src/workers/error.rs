@@ -60,6 +60,9 @@ pub enum WorkerError {
     /// The worker can't be removed, because one of its processes is alive or may be.
     #[error("{0}")]
     Running(String),
+    /// [`Client::wait_for_jobs`](crate::Client::wait_for_jobs) found a job that has failed or does not finish.
+    #[error("{0}")]
+    Unfinished(String),
     /// The log can't be read.
     #[error(transparent)]
     Read(#[from] FeedError),

@@ -37,6 +37,7 @@ pub(crate) mod format;
 mod gauges;
 mod handle;
 pub(crate) mod holds;
+mod idle;
 mod job;
 mod log_clock;
 mod member;

@@ -1,9 +1,11 @@
 //! Tests deployments that change a worker, and what operators see of its jobs and do to them.
 
 use tokio::time::{Instant, sleep};
-use waltz_client::workers::{JobError, JobState, Timer, Unpark, WorkerError, WorkerOptions};
+use waltz_client::workers::{
+    Job, JobError, JobState, Timer, Unpark, WorkerError, WorkerOptions, message,
+};
 use waltz_client::{
-    AppendRequest, Client, NoDatabase, OperatorRequest, PartitionLocalLock, Partitions,
+    AppendRequest, Client, NoDatabase, OperatorRequest, PartitionId, PartitionLocalLock, Partitions,
 };
 
 use crate::workers::{P, SECOND, done, expect, expect_none, options, order, results, start};
@@ -181,4 +183,37 @@ async fn a_worker_with_an_unreadable_record_can_be_removed() {
         .unwrap();
     assert!(matches!(client.worker_status("w").await, Err(WorkerError::Unreadable { .. })));
     client.remove_worker("w").await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_for_jobs_includes_the_jobs_that_they_cause_and_reports_a_failure() {
+    let (cluster, client, worker) = start(options()).await;
+    tokio::spawn(async move {
+        let handler = async |job: &Job| {
+            sleep(SECOND).await;
+            match job.data() {
+                b"first" => {
+                    Ok(Some(done().followed_by(message("w", PartitionId(1), "k", "second"))))
+                }
+                b"second" => Ok(Some(message("w", P, "k", "third"))),
+                b"third" => {
+                    Ok(Some(done().followed_by(Timer::new("w", "k").after(600 * SECOND, ""))))
+                }
+                _ => Err("declined".into()),
+            }
+        };
+        worker.run(1, handler).await;
+    });
+    order(&client, "a", "first").await;
+    let late = client.wait_for_jobs(SECOND / 2).await.unwrap_err();
+    assert_eq!(
+        late.to_string().split(" of ").nth(1),
+        Some("worker \"w\" is still ready after 500ms")
+    );
+    client.wait_for_jobs(60 * SECOND).await.unwrap();
+    assert_eq!(results(&client).await, 2);
+
+    cluster.advance_clock(600 * SECOND).await;
+    let failed = client.wait_for_jobs(60 * SECOND).await.unwrap_err();
+    assert!(failed.to_string().ends_with("has failed: declined"), "{failed}");
 }

@@ -332,6 +332,16 @@ public class WaltzClient implements AutoCloseable {
         return new Worker(worker, handler, source, workers).start(threads, options.name);
     }
 
+    /**
+     * Waits until the workers have finished all jobs that are due, and their results are applied. It is meant for tests.
+     *
+     * @throws RefusedException if a job has failed, or is still due after the timeout
+     */
+    public void waitForJobs(Duration timeout) {
+        deadlocks.checkFlush();
+        client.askChecking(Request.of("wait_for_jobs", timeout), deadlocks::checkFlush);
+    }
+
     /** Returns a vault that keeps its keys in a store, and its erasures in this client's log. */
     public Vault vault(VaultKeyStore keys) {
         return new Vault(client, deadlocks, Objects.requireNonNull(keys, "the key store"));
