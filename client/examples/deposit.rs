@@ -2,7 +2,7 @@
 //! `cargo run --release -p waltz-server -- serve`.
 #![expect(clippy::print_stdout, reason = "showing the log is what it is for")]
 
-use waltz_client::*;
+use waltz_client::prelude::*;
 
 /// Says whose transactions these are: others use the log, too.
 const DEPOSIT: u32 = u32::from_be_bytes(*b"dpst");

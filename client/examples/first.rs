@@ -1,7 +1,7 @@
 //! Appends one record under a lock and reads the log back. It needs a node: `waltz serve`.
 #![expect(clippy::print_stdout, reason = "showing the log is what it is for")]
 
-use waltz_client::*;
+use waltz_client::prelude::*;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {

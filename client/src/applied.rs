@@ -45,6 +45,7 @@ enum Wait {
     Pending(Option<Obstacle>),
 }
 
+/// # Reading your writes
 impl Client {
     /// Whether this client's application has applied a transaction. `false` if the partition is not mounted.
     ///

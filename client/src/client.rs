@@ -42,11 +42,19 @@ use crate::transaction::{Loader, Transaction};
 
 /// A client of a Waltz cluster. Clones share one client, which closes when the last clone is dropped.
 ///
+/// Most services need only these methods:
+///
+/// | to | call |
+/// |---|---|
+/// | start and stop | [`connect`](Self::connect), [`close`](Self::close) |
+/// | decide with a database | [`submit`](Self::submit), or [`submit_fn`](Self::submit_fn) with a closure |
+/// | decide without a database | [`entities`](Self::entities) |
+/// | run jobs and timers | [`worker`](Self::worker) |
+/// | wait until the database is current | [`flush`](Self::flush) |
+/// | answer a readiness probe | [`health`](Self::health) |
+///
 /// ```no_run
-/// use waltz_client::{
-///     CallbackError, Client, ClientConfig, NoDatabase, Outcome, PartitionId, PartitionLocalLock,
-///     TransactionBuilder, TransactionContext,
-/// };
+/// use waltz_client::prelude::*;
 ///
 /// struct Rename {
 ///     user: u64,
@@ -86,6 +94,7 @@ pub struct Client {
     pub(crate) connect_timeout: Duration,
 }
 
+/// # Connecting and closing
 impl Client {
     /// Connects on the current tokio runtime, and starts mounting the configured partitions.
     ///
@@ -107,18 +116,6 @@ impl Client {
     ) -> crate::erased::Boxed<'static, Result<Self, ConnectError>> {
         let runtime = waltz_runtime_tokio::TokioRuntime::current();
         Box::pin(Self::connect_with(runtime, config, callbacks, Telemetry::register(true)))
-    }
-
-    /// Connects on the given runtime, and starts mounting the configured partitions.
-    ///
-    /// # Errors
-    /// When no cluster is reached in time, or the cluster refuses this client.
-    pub async fn connect_on<R: Runtime>(
-        runtime: R,
-        config: ClientConfig,
-        callbacks: impl ClientCallbacks,
-    ) -> Result<Self, ConnectError> {
-        Self::connect_with(runtime, config, Arc::new(callbacks), Telemetry::register(false)).await
     }
 
     async fn connect_with<R: Runtime>(
@@ -185,23 +182,33 @@ impl Client {
         }
     }
 
-    /// Returns the clock of the client's runtime, for tools that also run in the simulator.
-    #[doc(hidden)]
-    pub fn clock(&self) -> &Clock {
-        &self.clock
+    /// Closes the client and all its clones. Pending calls end in doubt if they were sent, and fail otherwise. Call
+    /// [`Self::flush`] first to wait for their outcomes.
+    pub fn close(self) -> impl Future<Output = ()> + Send + 'static {
+        let (done, closed) = oneshot::channel();
+        let sent = self.calls.send(Call::Close { done });
+        async move {
+            if sent.is_ok() {
+                // A driver that is gone has closed already.
+                let _ = closed.await;
+            }
+        }
     }
 
-    /// Returns the bug that a simulation has planted in this client.
-    #[doc(hidden)]
-    pub fn planted(&self) -> Planted {
-        self.planted
+    /// Waits until the client has stopped, and returns the reason. The future does not keep the client open.
+    pub fn closed(&self) -> impl Future<Output = ClientEnd> + Send + 'static {
+        let mut end = self.shared.end.subscribe();
+        async move {
+            let end = end.wait_for(Option::is_some).await.ok().and_then(|end| *end);
+            end.unwrap_or(ClientEnd::Abandoned)
+        }
     }
+}
 
-    /// Returns the id that identifies this client in ReqIds. It is chosen at random whenever a client is created.
-    pub fn id(&self) -> ClientId {
-        self.id
-    }
-
+/// # Deciding with a database
+///
+/// [`Self::submit_fn`] takes a closure instead of a context. A service without a database uses [`Self::entities`].
+impl Client {
     /// Executes a context, repeatedly if necessary, until it commits, declines or fails. Dropping the [`Submission`]
     /// cancels the context; [`Submission::detach`] lets it continue.
     ///
@@ -209,38 +216,6 @@ impl Client {
     /// even if they fail to apply it; use [`Self::is_applied`] to check.
     pub fn submit<C: TransactionContext>(&self, context: C) -> Submission {
         self.submit_with(context, SubmitOptions::default())
-    }
-
-    /// Like [`Self::submit`], with options such as a timeout or a retry limit.
-    pub fn submit_with<C: TransactionContext>(
-        &self,
-        context: C,
-        options: SubmitOptions,
-    ) -> Submission {
-        self.submit_within(self.shared.permits.admit(0, &self.calls), context, options)
-    }
-
-    /// Like [`Self::submit_with`], but waits instead of failing while [`ClientConfig::max_pending`] calls are pending.
-    /// Waiting callers are woken in order.
-    ///
-    /// ```
-    /// # use waltz_client::{Client, SubmitOptions, TransactionContext};
-    /// # async fn example<C: TransactionContext>(client: Client, contexts: Vec<C>) {
-    /// for context in contexts {
-    ///     client.submit_when_ready(context, SubmitOptions::default()).await.detach();
-    /// }
-    /// # }
-    /// ```
-    pub async fn submit_when_ready<C: TransactionContext>(
-        &self,
-        context: C,
-        options: SubmitOptions,
-    ) -> Submission {
-        self.submit_within(
-            self.shared.permits.admit_when_ready(0, &self.calls).await,
-            context,
-            options,
-        )
     }
 
     fn submit_within<C: TransactionContext>(
@@ -271,63 +246,15 @@ impl Client {
         Submission::waiting(end)
     }
 
-    /// Appends one record, by default with a single attempt. Appends to one partition commit in call order, also
-    /// through failovers and retries, so you can start many before awaiting the first. One that fails does not stop
-    /// those after it.
+    /// Waits until all earlier submissions and appends are decided, and all transactions committed by then are applied,
+    /// in every mounted partition.
     ///
-    /// Dropping the [`Append`] cancels it, but a record that was already sent may still commit. [`Append::detach`] lets
-    /// it continue.
-    pub fn append(&self, partition: PartitionId, request: AppendRequest) -> Append {
-        if let Some(reserved) = request.reserved_label {
-            return Append::ended(AppendError::invalid(reserved));
-        }
-        let admitted = self.shared.permits.admit(request.draft.data_bytes(), &self.calls);
-        self.append_within(admitted, partition, request)
-    }
-
-    /// Like [`Self::append`], but waits instead of failing while [`ClientConfig::max_pending`] or
-    /// [`ClientConfig::max_pending_bytes`] is reached. Unless the request sets a mark, its locks are checked against
-    /// the client's high-water mark from before the wait.
-    pub async fn append_when_ready(
-        &self,
-        partition: PartitionId,
-        mut request: AppendRequest,
-    ) -> Append {
-        if let Some(reserved) = request.reserved_label {
-            return Append::ended(AppendError::invalid(reserved));
-        }
-        // What the caller has seen counts, not what is applied while it waits.
-        request.at = request.at.or_else(|| self.high_water_mark(partition));
-        let admitted =
-            self.shared.permits.admit_when_ready(request.draft.data_bytes(), &self.calls);
-        self.append_within(admitted.await, partition, request)
-    }
-
-    #[inline]
-    fn append_within(
-        &self,
-        admitted: Admitted,
-        partition: PartitionId,
-        request: AppendRequest,
-    ) -> Append {
-        let (waiter, end) = match admitted {
-            Ok(ends) => ends,
-            Err(pending) => {
-                self.shared.telemetry.turned_away(Count::Appends);
-                let refused = RefusedAppend::TooManyPending(pending);
-                return Append::ended(AppendError::Refused(refused));
-            }
-        };
-        // The mark is taken now: a later one could hide a change the caller has not seen.
-        let at = request.at.or_else(|| self.high_water_mark(partition));
-        let AppendRequest { draft, limits, .. } = request;
-        let span = append_span(partition, end.call());
-        let span = (!span.is_disabled()).then(|| Box::new(span));
-        let append = Appended { waiter, span };
-        match self.calls.send(Call::Append { partition, draft, at, limits, append }) {
-            Ok(()) => Append::waiting(end),
-            Err(_) => Append::ended(AppendError::Closed),
-        }
+    /// # Errors
+    /// When a partition's feed has ended, or when a partition stays unreachable or keeps failing to apply for
+    /// [`ClientConfig::mount_timeout`].
+    pub async fn flush(&self) -> Result<(), ClientError> {
+        ask(&self.calls, Question::Flush).await?;
+        Ok(())
     }
 
     /// Determines whether an attempt that ended in doubt was committed. The attempt may come from this client, another
@@ -363,6 +290,50 @@ impl Client {
         match answer? {
             Answer::Resolved(resolution) => Ok(resolution),
             other => unreachable!("what became of an attempt is not {other:?}"),
+        }
+    }
+}
+
+/// # Appending and reading records
+impl Client {
+    /// Appends one record, by default with a single attempt. Appends to one partition commit in call order, also
+    /// through failovers and retries, so you can start many before awaiting the first. One that fails does not stop
+    /// those after it.
+    ///
+    /// Dropping the [`Append`] cancels it, but a record that was already sent may still commit. [`Append::detach`] lets
+    /// it continue.
+    pub fn append(&self, partition: PartitionId, request: AppendRequest) -> Append {
+        if let Some(reserved) = request.reserved_label {
+            return Append::ended(AppendError::invalid(reserved));
+        }
+        let admitted = self.shared.permits.admit(request.draft.data_bytes(), &self.calls);
+        self.append_within(admitted, partition, request)
+    }
+
+    #[inline]
+    fn append_within(
+        &self,
+        admitted: Admitted,
+        partition: PartitionId,
+        request: AppendRequest,
+    ) -> Append {
+        let (waiter, end) = match admitted {
+            Ok(ends) => ends,
+            Err(pending) => {
+                self.shared.telemetry.turned_away(Count::Appends);
+                let refused = RefusedAppend::TooManyPending(pending);
+                return Append::ended(AppendError::Refused(refused));
+            }
+        };
+        // The mark is taken now: a later one could hide a change the caller has not seen.
+        let at = request.at.or_else(|| self.high_water_mark(partition));
+        let AppendRequest { draft, limits, .. } = request;
+        let span = append_span(partition, end.call());
+        let span = (!span.is_disabled()).then(|| Box::new(span));
+        let append = Appended { waiter, span };
+        match self.calls.send(Call::Append { partition, draft, at, limits, append }) {
+            Ok(()) => Append::waiting(end),
+            Err(_) => Append::ended(AppendError::Closed),
         }
     }
 
@@ -430,6 +401,18 @@ impl Client {
         }
     }
 
+    /// Fetches one committed transaction with its data.
+    ///
+    /// # Errors
+    /// When the transaction is not committed, was trimmed, or can't be fetched in time.
+    pub async fn fetch(
+        &self,
+        partition: PartitionId,
+        id: TransactionId,
+    ) -> Result<Transaction, FetchError> {
+        Transaction::of_record(call::fetch(&self.calls, partition, id).await?)
+    }
+
     /// A client of another log, over a machine of its own. It mounts nothing, and is there to ask and to
     /// read.
     pub(crate) fn beside(&self, log: &str) -> Self {
@@ -443,78 +426,32 @@ impl Client {
     pub(crate) fn loader(&self) -> Loader {
         Loader(Arc::new(self.calls.downgrade()))
     }
+}
 
-    /// Waits, by the clock of the client's runtime.
-    pub(crate) async fn pause(&self, time: Duration) -> Result<(), Unanswered> {
-        let (done, ended) = oneshot::channel();
-        self.calls.send(Call::Pause { time, done }).map_err(|_| Unanswered::Closed)?;
-        ended.await.map_err(|_| Unanswered::Closed)
+/// # The client's partitions and state
+impl Client {
+    /// Returns the last known number of partitions in this client's log.
+    pub fn partitions(&self) -> u32 {
+        self.shared.partitions.load(Ordering::Acquire)
     }
 
-    /// Returns the cluster's named logs with their ids, excluding the log `default`.
+    /// Returns the mounted partitions, which this client applies and can append to.
+    pub fn mounted(&self) -> Vec<PartitionId> {
+        self.shared.marks.partitions()
+    }
+
+    /// Changes which partitions are mounted. Pending calls for removed partitions end in doubt if they were sent, and
+    /// fail otherwise. Once this returns, calls for added partitions are accepted and wait for their mount.
     ///
     /// # Errors
-    /// When no node answers in time, or the node's version does not support the request.
-    pub async fn logs(&self) -> Result<Vec<(LogId, Log)>, ClientError> {
-        match self.ask_node(None, NodeQuestion::Logs).await? {
-            Answer::Logs(logs) => Ok(logs),
-            other => unreachable!("logs are told, not {other:?}"),
+    /// When a partition does not exist, the cluster has no partitions in time, or the client is closed. The mounted
+    /// partitions are then unchanged.
+    pub async fn set_partitions(&self, partitions: Partitions) -> Result<(), ClientError> {
+        // A client that mounted nothing may have connected before the cluster had partitions.
+        if self.partitions() == 0 && partitions != Partitions::none() {
+            ask(&self.calls, Question::Describe { formed: true }).await?;
         }
-    }
-
-    /// Returns the cluster's retention holds, which block trimming.
-    ///
-    /// # Errors
-    /// When no node answers in time, or the node's version does not support the request.
-    pub async fn terms(&self) -> Result<RetentionHolds, ClientError> {
-        match self.ask_node(None, NodeQuestion::Terms).await? {
-            Answer::Terms(holds) => Ok(holds),
-            other => unreachable!("expected retention holds, got {other:?}"),
-        }
-    }
-
-    /// Returns the lineage (the current and earlier log ids) of one partition or of all, and whether the cluster is
-    /// being copied from an archive.
-    ///
-    /// # Errors
-    /// When no node answers in time, or the node's version does not support the request.
-    pub async fn lineages(&self, only: Option<PartitionId>) -> Result<Lineages, ClientError> {
-        match self.ask_node(None, NodeQuestion::Lineages(only)).await? {
-            Answer::Lineages(lineages) => Ok(lineages),
-            other => unreachable!("lineages are told, not {other:?}"),
-        }
-    }
-
-    /// Returns a node's on-disk copy of the metadata about the cluster's logs, for admin tools.
-    ///
-    /// # Errors
-    /// When the node does not exist or does not answer in time, or its version does not support the request.
-    pub async fn recollection(&self, node: NodeId) -> Result<MetadataCopy, ClientError> {
-        match self.ask_node(Some(node), NodeQuestion::Recollection).await? {
-            Answer::Recollection(copy) => Ok(*copy),
-            other => unreachable!("expected a metadata copy, got {other:?}"),
-        }
-    }
-
-    /// Returns a node's software version, and the voters of the metadata quorum as that node knows them.
-    ///
-    /// # Errors
-    /// When the node does not exist or does not answer in time, or its version does not support the request.
-    pub async fn standing(&self, node: NodeId) -> Result<NodeInfo, ClientError> {
-        match self.ask_node(Some(node), NodeQuestion::Standing).await? {
-            Answer::Standing(info) => Ok(*info),
-            other => unreachable!("expected node info, got {other:?}"),
-        }
-    }
-
-    /// Waits until all earlier submissions and appends are decided, and all transactions committed by then are applied,
-    /// in every mounted partition.
-    ///
-    /// # Errors
-    /// When a partition's feed has ended, or when a partition stays unreachable or keeps failing to apply for
-    /// [`ClientConfig::mount_timeout`].
-    pub async fn flush(&self) -> Result<(), ClientError> {
-        ask(&self.calls, Question::Flush).await?;
+        ask(&self.calls, Question::Choose(partitions)).await?;
         Ok(())
     }
 
@@ -530,19 +467,14 @@ impl Client {
         self.shared.standstills.all()
     }
 
-    /// Returns the last known number of partitions in this client's log.
-    pub fn partitions(&self) -> u32 {
-        self.shared.partitions.load(Ordering::Acquire)
-    }
-
-    /// Returns the mounted partitions, which this client applies and can append to.
-    pub fn mounted(&self) -> Vec<PartitionId> {
-        self.shared.marks.partitions()
-    }
-
     /// Returns the number of pending submissions and appends, which [`ClientConfig::max_pending`] limits.
     pub fn pending(&self) -> usize {
         self.shared.permits.pending()
+    }
+
+    /// Returns the id that identifies this client in ReqIds. It is chosen at random whenever a client is created.
+    pub fn id(&self) -> ClientId {
+        self.id
     }
 
     /// Returns the hash of the cluster's name, or `None` until a node has answered. `waltz status` shows it, and
@@ -563,16 +495,114 @@ impl Client {
         self.shared.spent.load(Ordering::Acquire)
     }
 
-    /// Fetches one committed transaction with its data.
+    /// Returns the clock of the client's runtime, for tools that also run in the simulator.
+    #[doc(hidden)]
+    pub fn clock(&self) -> &Clock {
+        &self.clock
+    }
+
+    /// Returns the bug that a simulation has planted in this client.
+    #[doc(hidden)]
+    pub fn planted(&self) -> Planted {
+        self.planted
+    }
+
+    /// Waits, by the clock of the client's runtime.
+    pub(crate) async fn pause(&self, time: Duration) -> Result<(), Unanswered> {
+        let (done, ended) = oneshot::channel();
+        self.calls.send(Call::Pause { time, done }).map_err(|_| Unanswered::Closed)?;
+        ended.await.map_err(|_| Unanswered::Closed)
+    }
+}
+
+/// # Variants for deadlines, backpressure and other runtimes
+impl Client {
+    /// Like [`Self::submit`], with options such as a timeout or a retry limit.
+    pub fn submit_with<C: TransactionContext>(
+        &self,
+        context: C,
+        options: SubmitOptions,
+    ) -> Submission {
+        self.submit_within(self.shared.permits.admit(0, &self.calls), context, options)
+    }
+
+    /// Like [`Self::submit_with`], but waits instead of failing while [`ClientConfig::max_pending`] calls are pending.
+    /// Waiting callers are woken in order.
     ///
-    /// # Errors
-    /// When the transaction is not committed, was trimmed, or can't be fetched in time.
-    pub async fn fetch(
+    /// ```
+    /// # use waltz_client::{Client, SubmitOptions, TransactionContext};
+    /// # async fn example<C: TransactionContext>(client: Client, contexts: Vec<C>) {
+    /// for context in contexts {
+    ///     client.submit_when_ready(context, SubmitOptions::default()).await.detach();
+    /// }
+    /// # }
+    /// ```
+    pub async fn submit_when_ready<C: TransactionContext>(
+        &self,
+        context: C,
+        options: SubmitOptions,
+    ) -> Submission {
+        self.submit_within(
+            self.shared.permits.admit_when_ready(0, &self.calls).await,
+            context,
+            options,
+        )
+    }
+
+    /// Like [`Self::append`], but waits instead of failing while [`ClientConfig::max_pending`] or
+    /// [`ClientConfig::max_pending_bytes`] is reached. Unless the request sets a mark, its locks are checked against
+    /// the client's high-water mark from before the wait.
+    pub async fn append_when_ready(
         &self,
         partition: PartitionId,
-        id: TransactionId,
-    ) -> Result<Transaction, FetchError> {
-        Transaction::of_record(call::fetch(&self.calls, partition, id).await?)
+        mut request: AppendRequest,
+    ) -> Append {
+        if let Some(reserved) = request.reserved_label {
+            return Append::ended(AppendError::invalid(reserved));
+        }
+        // What the caller has seen counts, not what is applied while it waits.
+        request.at = request.at.or_else(|| self.high_water_mark(partition));
+        let admitted =
+            self.shared.permits.admit_when_ready(request.draft.data_bytes(), &self.calls);
+        self.append_within(admitted.await, partition, request)
+    }
+
+    /// Connects on the given runtime, and starts mounting the configured partitions.
+    ///
+    /// # Errors
+    /// When no cluster is reached in time, or the cluster refuses this client.
+    pub async fn connect_on<R: Runtime>(
+        runtime: R,
+        config: ClientConfig,
+        callbacks: impl ClientCallbacks,
+    ) -> Result<Self, ConnectError> {
+        Self::connect_with(runtime, config, Arc::new(callbacks), Telemetry::register(false)).await
+    }
+}
+
+/// # Operating a cluster
+///
+/// These calls are for admin tools. Their types are in [`operator`](crate::operator).
+impl Client {
+    /// Sends an admin request, for example to change replicas, trim, recover, drain a node or add partitions. Success
+    /// means that the request is recorded; [`Self::status`] and [`Self::inspect`] show its progress.
+    ///
+    /// # Errors
+    /// When the cluster refuses the request or does not answer in time, or the node's version does not support it.
+    pub async fn operate(&self, request: OperatorRequest) -> Result<(), OperateError> {
+        ask(&self.calls, Question::Operate(request)).await?;
+        Ok(())
+    }
+
+    /// Returns the cluster's named logs with their ids, excluding the log `default`.
+    ///
+    /// # Errors
+    /// When no node answers in time, or the node's version does not support the request.
+    pub async fn logs(&self) -> Result<Vec<(LogId, Log)>, ClientError> {
+        match self.ask_node(None, NodeQuestion::Logs).await? {
+            Answer::Logs(logs) => Ok(logs),
+            other => unreachable!("logs are told, not {other:?}"),
+        }
     }
 
     /// Returns the nodes and partitions of the cluster as this client knows them.
@@ -663,58 +693,56 @@ impl Client {
         }
     }
 
+    /// Returns the cluster's retention holds, which block trimming.
+    ///
+    /// # Errors
+    /// When no node answers in time, or the node's version does not support the request.
+    pub async fn terms(&self) -> Result<RetentionHolds, ClientError> {
+        match self.ask_node(None, NodeQuestion::Terms).await? {
+            Answer::Terms(holds) => Ok(holds),
+            other => unreachable!("expected retention holds, got {other:?}"),
+        }
+    }
+
+    /// Returns the lineage (the current and earlier log ids) of one partition or of all, and whether the cluster is
+    /// being copied from an archive.
+    ///
+    /// # Errors
+    /// When no node answers in time, or the node's version does not support the request.
+    pub async fn lineages(&self, only: Option<PartitionId>) -> Result<Lineages, ClientError> {
+        match self.ask_node(None, NodeQuestion::Lineages(only)).await? {
+            Answer::Lineages(lineages) => Ok(lineages),
+            other => unreachable!("lineages are told, not {other:?}"),
+        }
+    }
+
+    /// Returns a node's on-disk copy of the metadata about the cluster's logs, for admin tools.
+    ///
+    /// # Errors
+    /// When the node does not exist or does not answer in time, or its version does not support the request.
+    pub async fn recollection(&self, node: NodeId) -> Result<MetadataCopy, ClientError> {
+        match self.ask_node(Some(node), NodeQuestion::Recollection).await? {
+            Answer::Recollection(copy) => Ok(*copy),
+            other => unreachable!("expected a metadata copy, got {other:?}"),
+        }
+    }
+
+    /// Returns a node's software version, and the voters of the metadata quorum as that node knows them.
+    ///
+    /// # Errors
+    /// When the node does not exist or does not answer in time, or its version does not support the request.
+    pub async fn standing(&self, node: NodeId) -> Result<NodeInfo, ClientError> {
+        match self.ask_node(Some(node), NodeQuestion::Standing).await? {
+            Answer::Standing(info) => Ok(*info),
+            other => unreachable!("expected node info, got {other:?}"),
+        }
+    }
+
     async fn ask_node(
         &self,
         node: Option<NodeId>,
         question: NodeQuestion,
     ) -> Result<Answer, Unanswered> {
         ask(&self.calls, Question::AskNode { node, question }).await
-    }
-
-    /// Sends an admin request, for example to change replicas, trim, recover, drain a node or add partitions. Success
-    /// means that the request is recorded; [`Self::status`] and [`Self::inspect`] show its progress.
-    ///
-    /// # Errors
-    /// When the cluster refuses the request or does not answer in time, or the node's version does not support it.
-    pub async fn operate(&self, request: OperatorRequest) -> Result<(), OperateError> {
-        ask(&self.calls, Question::Operate(request)).await?;
-        Ok(())
-    }
-
-    /// Changes which partitions are mounted. Pending calls for removed partitions end in doubt if they were sent, and
-    /// fail otherwise. Once this returns, calls for added partitions are accepted and wait for their mount.
-    ///
-    /// # Errors
-    /// When a partition does not exist, the cluster has no partitions in time, or the client is closed. The mounted
-    /// partitions are then unchanged.
-    pub async fn set_partitions(&self, partitions: Partitions) -> Result<(), ClientError> {
-        // A client that mounted nothing may have connected before the cluster had partitions.
-        if self.partitions() == 0 && partitions != Partitions::none() {
-            ask(&self.calls, Question::Describe { formed: true }).await?;
-        }
-        ask(&self.calls, Question::Choose(partitions)).await?;
-        Ok(())
-    }
-
-    /// Waits until the client has stopped, and returns the reason. The future does not keep the client open.
-    pub fn closed(&self) -> impl Future<Output = ClientEnd> + Send + 'static {
-        let mut end = self.shared.end.subscribe();
-        async move {
-            let end = end.wait_for(Option::is_some).await.ok().and_then(|end| *end);
-            end.unwrap_or(ClientEnd::Abandoned)
-        }
-    }
-
-    /// Closes the client and all its clones. Pending calls end in doubt if they were sent, and fail otherwise. Call
-    /// [`Self::flush`] first to wait for their outcomes.
-    pub fn close(self) -> impl Future<Output = ()> + Send + 'static {
-        let (done, closed) = oneshot::channel();
-        let sent = self.calls.send(Call::Close { done });
-        async move {
-            if sent.is_ok() {
-                // A driver that is gone has closed already.
-                let _ = closed.await;
-            }
-        }
     }
 }

@@ -12,6 +12,7 @@ use crate::context::{SubmitOptions, TransactionBuilder, TransactionContext};
 use crate::error::{CallbackError, OutcomeError};
 use crate::submission::Submission;
 
+/// # Deciding with a closure
 impl Client {
     /// Submits a closure as a [`TransactionContext`]. The closure runs again after a conflict or a lost append, and the
     /// result has the value of its last execution. It is submitted immediately, in call order, not when the result is

@@ -10,6 +10,7 @@ use crate::client::Client;
 use crate::error::{ClientError, OperateError};
 use crate::marks::Marks;
 
+/// # Holding back retention
 impl Client {
     /// Returns the marks that the cluster stores for a registered consumer. Partitions in which the consumer is not
     /// registered have no mark.

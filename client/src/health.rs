@@ -130,6 +130,7 @@ impl fmt::Display for PartitionState {
     }
 }
 
+/// # Health checks
 impl Client {
     /// Returns the connection state and the lag of each partition, without waiting for the network or the
     /// application. A node that has died is noticed at once, and one that hangs after three seconds.

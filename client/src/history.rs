@@ -101,6 +101,7 @@ impl Default for HistoryOptions {
     }
 }
 
+/// # Querying histories
 impl Client {
     /// Reads all transactions of a partition that match a query, oldest first. The result includes every match that was
     /// committed before the call. The partition need not be mounted.

@@ -1,35 +1,82 @@
 //! The Rust client of Waltz, a replicated write-ahead log. Services append transactions to the log, and build their
-//! databases from it.
+//! state from it. The [`prelude`] has the names that most services need.
 //!
-#![cfg_attr(feature = "plain", doc = "```no_run")]
-#![cfg_attr(not(feature = "plain"), doc = "```ignore")]
-//! use waltz_client::*;
+//! Writes use optimistic concurrency control. A transaction names *locks*, the keys that it depends on or changes. It
+//! conflicts if a key that it depends on was changed after the state from which it was computed. The client then
+//! computes it again. There are two ways to decide.
 //!
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let client = Client::connect(ClientConfig::new(["127.0.0.1:7400"]), NoDatabase::newest()).await?;
-//! let account = PartitionLocalLock::new("account", 7);
-//! let deposit = AppendRequest::new("deposit 25").write_lock(account);
-//! let id = client.append(PartitionId(0), deposit).await?;
+//! # With a database: `submit`
 //!
-//! let mut feed = client.feed(PartitionId(0), Mark::NONE);
-//! while let Some(transaction) = feed.next().await {
-//!     println!("{:?}", transaction?.bytes().await?);
+//! A [`Client`] mounts (attaches to) partitions and passes every committed transaction to the application's
+//! [`ClientCallbacks`], in order. The position up to which they have applied a partition is its *high-water mark*.
+//! The crate `waltz-sql` has callbacks for SQL databases. A [`TransactionContext`] computes a transaction from the
+//! applied state, and [`Client::submit`] executes it again after each conflict.
+//!
+//! ```
+//! use waltz_client::prelude::*;
+//!
+//! struct Sell {
+//!     seat: u64,
 //! }
+//!
+//! impl TransactionContext for Sell {
+//!     fn partition(&self, _: u32) -> PartitionId {
+//!         PartitionId(0)
+//!     }
+//!
+//!     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
+//!         if is_sold_in_database(self.seat).await? {
+//!             return Ok(false);
+//!         }
+//!         builder.write_lock(PartitionLocalLock::new("seat", self.seat));
+//!         builder.event("sold").data_bytes(self.seat.to_string());
+//!         Ok(true)
+//!     }
+//! }
+//!
+//! # async fn is_sold_in_database(_: u64) -> Result<bool, CallbackError> { Ok(false) }
+//! # async fn example(client: Client) -> Result<(), OutcomeError> {
+//! client.submit(Sell { seat: 12 }).await.into_result()?;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! A [`Client`] mounts (attaches to) partitions and passes every committed transaction to the application's
-//! [`ClientCallbacks`], in order. The position up to which they have applied a partition is its *high-water mark*.
+//! # Without a database: entities
 //!
-//! Writes use optimistic concurrency control. A transaction names *locks*, the keys that it depends on or changes. It
-//! conflicts if a key that it depends on was changed after the mark at which it was computed. A [`TransactionContext`]
-//! computes a transaction from the applied state, and [`Client::submit`] executes it again after each conflict.
-//! [`Client::submit_fn`] does the same with a closure. [`Client::append`] makes a single attempt.
+//! An entity is an event-sourced aggregate. The client builds its state from the log, and runs decisions on it.
 //!
-//! A service can also work without a database: [`Client::history`] queries transactions by lock or event,
-//! [`Client::append_unless`] appends only if the query has no newer match, and `Entities` combines reading and
-//! appending into event-sourced aggregates.
+#![cfg_attr(all(feature = "plain", feature = "json"), doc = "```no_run")]
+#![cfg_attr(not(all(feature = "plain", feature = "json")), doc = "```ignore")]
+//! use waltz_client::prelude::*;
+//!
+//! #[derive(Default, Clone)]
+//! struct Seat {
+//!     guest: Option<String>,
+//! }
+//!
+//! impl Entity for Seat {
+//!     const KIND: &str = "seat";
+//!     type Change = String;
+//!
+//!     fn apply(&mut self, guest: &String) {
+//!         self.guest = Some(guest.clone());
+//!     }
+//! }
+//!
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let client = Client::connect(ClientConfig::new(["127.0.0.1:7400"]), NoDatabase::newest()).await?;
+//! let seats = client.entities::<Seat>(1);
+//! let sale = seats.decide("12", |seat: &Seat| match seat.guest {
+//!     Some(_) => Err("already sold"),
+//!     None => Ok((vec!["Ada".to_owned()], ())),
+//! });
+//! println!("{:?}", sale.await);
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! With either way, [`Client::worker`] runs what follows from a decision: jobs with retries, timers, and messages to
+//! other partitions.
 //!
 //! The protocol is implemented in `waltz_core_client`. This crate runs it, and the application's code, on an async
 //! runtime.
@@ -52,39 +99,47 @@
 // 3. `driver`, which runs the state machine, and `feed`.
 // 4. `client`: the `Client` handle.
 // 5. Features built on `Client` (`history`, `entities`, `carrier`, `health`, `blocking`, ...).
+//
+// rustdoc lists the `impl Client` blocks in the order of these declarations, so the everyday ones come first.
+mod client;
+mod closure;
+#[cfg(feature = "json")]
+mod entities;
+#[cfg(feature = "workers")]
+pub mod workers;
+
 mod applied;
 mod at_once;
 mod batch;
 #[cfg(feature = "blocking")]
 pub mod blocking;
 mod callbacks;
-mod carrier;
 mod channel;
 #[doc(hidden)]
 pub mod classify;
-mod client;
-mod closure;
 mod compat;
 mod conditional;
 mod consumers;
 mod context;
 mod driver;
-#[cfg(feature = "json")]
-mod entities;
 mod erased;
 #[cfg(feature = "erasure")]
 pub mod erasure;
 mod error;
+pub mod errors;
 mod event_kind;
 mod feed;
 mod health;
 mod history;
 mod kafka;
+pub mod legacy;
 mod marks;
 mod named;
 mod newest;
 mod notices;
+pub mod operator;
 mod partitioning;
+pub mod prelude;
 #[cfg(any(feature = "json", feature = "erasure"))]
 mod retained;
 mod search;
@@ -103,41 +158,30 @@ pub mod tools;
 mod trace;
 mod transaction;
 mod watches;
-#[cfg(feature = "workers")]
-pub mod workers;
+
+mod carrier;
 
 #[cfg(feature = "testing")]
 pub mod testing;
 #[cfg(test)]
 mod tests;
 
-pub use applied::WaitError;
 pub use at_once::AtOnce;
-pub use batch::{Batch, BatchError, BatchRecord, Batches};
 pub use callbacks::{ClientCallbacks, NoDatabase};
-pub use carrier::{
-    Carrier, CarrierError, CarrierProgress, Carriers, Delivery, Origin, OriginError, Recipient,
-    Stuck,
-};
 pub use client::Client;
 pub use closure::{Decided, Deciding, Decision};
 #[doc(hidden)]
 pub use compat::*;
 #[doc(hidden)]
 pub use conditional::ConditionalAppend;
-pub use conditional::{AppendedOnce, OnceError, RequestName};
-pub use context::{
-    AppendRequest, EmptyCondition, SubmitOptions, TransactionBuilder, TransactionContext,
-};
+pub use conditional::{AppendedOnce, RequestName};
+pub use context::{AppendRequest, SubmitOptions, TransactionBuilder, TransactionContext};
 #[cfg(feature = "json")]
 #[doc(hidden)]
 pub use entities::untyped_entities;
 #[cfg(feature = "json")]
-pub use entities::{DecideError, Entities, Entity, EntityError};
-pub use error::{
-    AppendError, CallbackError, ClientEnd, ClientError, ConnectError, DataError, FeedError,
-    FetchError, OperateError, Outcome, OutcomeError, RefusedAppend, SubmitError,
-};
+pub use entities::{Entities, Entity};
+pub use error::Outcome;
 pub use event_kind::{EventKind, SkipRecords};
 #[doc(hidden)]
 pub use feed::SharedFeed;
@@ -148,44 +192,32 @@ pub use marks::Marks;
 pub use named::NamedLog;
 #[doc(hidden)]
 pub use newest::BackwardSearch;
-pub use partitioning::{Layout, LayoutError, Layouts, partition_of};
+pub use partitioning::{Layout, Layouts, partition_of};
 pub use search::History;
-#[cfg(any(feature = "json", feature = "postcard"))]
-pub use serializer::FormatError;
 #[cfg(feature = "json")]
 pub use serializer::Json;
 #[cfg(feature = "postcard")]
 pub use serializer::Postcard;
 pub use serializer::{RawBytes, Serializer, Utf8};
-pub use settings::{FromSettings, SettingsError, read_settings};
-pub use stall::{DatabaseWentBack, NotYetKnown};
+pub use settings::{FromSettings, read_settings};
 pub use submission::{Append, Submission};
 pub use trace::TraceContext;
 pub use transaction::Transaction;
 pub use waltz_core_client::{
-    ClientConfig, Conflict, FeedStart, InDoubt, LogFork, Partitions, Resolution, Start, Token,
-};
-pub use waltz_protocol::access::{AccessRefusal, Role};
-pub use waltz_protocol::cluster::{
-    ArchiveHold, Cluster, CopyStep, HoldsChange, Locality, Log, LogChange, LogHolds, LogSettings,
-    Operations, PartitionMeta, PlacementStorage, RetentionHolds,
+    ClientConfig, FeedStart, InDoubt, LogFork, Partitions, Resolution, Start, Token,
 };
 pub use waltz_protocol::id::{
-    ArchiveId, ClientId, ClusterKey, CreationId, Epoch, Generation, LogId, Mark, Member, NodeId,
-    PartitionId, ReplicaSet, ReqId, SessionId, SetVersion, StorageId, TransactionId,
+    ClientId, ClusterKey, CreationId, Mark, PartitionId, ReqId, TransactionId,
 };
-pub use waltz_protocol::limits::Limits;
-pub use waltz_protocol::locks::{HotLock, LockId, LockKind, NotALock, PartitionLocalLock, Tag};
-pub use waltz_protocol::log::lineage::Lineage;
+pub use waltz_protocol::locks::{LockId, LockKind, PartitionLocalLock, Tag};
 pub use waltz_protocol::net::Address;
 pub use waltz_protocol::net::tls::{CertificateFiles, TlsFiles};
+#[doc(hidden)]
 pub use waltz_protocol::planted::Planted;
-pub use waltz_protocol::query::{Alternative, Query, QueryError};
-pub use waltz_protocol::record::{RecordError, ReservedLabel};
-pub use waltz_protocol::wire::{
-    AppendRefusal, ClusterView, ConsumerLag, ConsumerStatus, FeedMode, KnownPartition, Lineages,
-    NodeInfo, NodeInspection, NodeRegistration, NodeStatus, NodeTrend, NodeView, OperatorRefusal,
-    OperatorRequest, PartitionStatus, PartitionView, Refusal, ReplicaInspection, ReplicaStatus,
-    TooLong, TrendStep, Version,
-};
+pub use waltz_protocol::query::{Alternative, Query};
+pub use waltz_protocol::wire::FeedMode;
 pub use waltz_runtime::Runtime;
+
+// These items are documented in their modules, and keep their released paths at the root.
+#[doc(hidden)]
+pub use self::{errors::*, legacy::*, operator::*};

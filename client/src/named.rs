@@ -26,6 +26,7 @@ pub struct NamedLog {
     name: String,
 }
 
+/// # Reading other logs
 impl Client {
     /// Returns a handle for reading another log of the cluster. Appends still go to the client's own log,
     /// [`ClientConfig::log`](crate::ClientConfig::log).

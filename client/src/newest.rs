@@ -18,6 +18,7 @@ use crate::transaction::Transaction;
 const FIRST_WINDOW: u64 = 256;
 const MAX_WINDOW: u64 = 1 << 15;
 
+/// # Reading backwards
 impl Client {
     /// Returns the last `count` transactions that pass a filter, oldest first, up to a mark or up to the end of the
     /// partition ([`Start::Newest`]). Their data is fetched on demand.

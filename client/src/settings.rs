@@ -1,4 +1,4 @@
-//! Reads a client's configuration from the environment and from a file. `docs/client-settings.md` documents the keys.
+//! Reads a client's configuration from the environment and from a file. `docs/configuration.md` documents the keys.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -271,7 +271,7 @@ mod tests {
 
     use super::*;
 
-    const PAGE: &str = include_str!("../../docs/client-settings.md");
+    const PAGE: &str = include_str!("../../docs/configuration.md");
 
     fn of(variables: &[(&str, &str)]) -> Result<ClientConfig, SettingsError> {
         read_settings(variables.iter().map(|(name, value)| (name.into(), value.into())), &[])
@@ -288,7 +288,8 @@ mod tests {
 
     #[test]
     fn the_page_lists_every_key() {
-        let listed = PAGE.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
+        let (_, section) = PAGE.split_once("\n## Client settings\n").expect("the section exists");
+        let listed = section.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
         let listed: Vec<_> = listed.map(|(key, _)| key).collect();
         assert_eq!(listed, KEYS.map(|(key, _)| key));
     }

@@ -1,5 +1,5 @@
 //! The client's metrics and spans, reported through the `metrics` and `tracing` facades and documented in
-//! `docs/client-metrics.md`.
+//! `docs/metrics.md`.
 //!
 //! Each client registers its instruments once; without a recorder they do nothing. The client's background task
 //! updates each counter at most once per iteration of its loop. The metrics describe the application's own appends and

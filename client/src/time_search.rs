@@ -12,6 +12,7 @@ use crate::error::FetchError;
 use crate::marks::Marks;
 use crate::transaction::wall_time_of;
 
+/// # Finding marks
 impl Client {
     /// Returns the mark of the last transaction that was committed before a time. A feed after this mark starts with
     /// the first transaction at or after that time. The search fetches at most a few dozen transactions.

@@ -10,8 +10,8 @@ const GUIDE: &str = concat!(
     include_str!("../../docs/guide.md"),
     include_str!("../../docs/guide-entities.md"),
     include_str!("../../docs/guide-applying.md"),
-    include_str!("../../docs/guide-carriers.md"),
-    include_str!("../../docs/guide-failures.md"),
+    include_str!("../../docs/guide-advanced.md"),
+    include_str!("../../docs/guarantees.md"),
     include_str!("../../docs/guide-workers.md"),
     include_str!("../../docs/guide-recurring.md"),
     include_str!("../../docs/guide-erasure.md"),
@@ -46,7 +46,7 @@ fn excerpts_are_what_the_files_say() {
 
 #[test]
 fn the_first_example_takes_ten_commands_at_most() {
-    let (section, _) = GUIDE.split_once("## Reading the bank").expect("its section ends");
+    let (section, _) = GUIDE.split_once("## With a database").expect("its section ends");
     let commands = blocks("sh").into_iter().filter(|(_, block)| section.contains(block));
     let lines: usize = commands.map(|(_, block)| block.lines().count()).sum();
     // The clone is the first.

@@ -233,7 +233,8 @@ fn each_client_reports_its_own_metrics_under_the_documented_names() {
         "{durations}"
     );
 
-    let page = include_str!("../../../docs/client-metrics.md");
+    let page = include_str!("../../../docs/metrics.md");
+    let (_, page) = page.split_once("\n## Client metrics\n").expect("the section exists");
     let metrics = busy.ask("metrics", values![]);
     assert_eq!(items(&metrics).len(), page.matches("`waltz_client_").count());
     for metric in items(&metrics) {

@@ -27,6 +27,7 @@ pub struct Carriers<R> {
     made: Arc<Mutex<Vec<Carrier<R>>>>,
 }
 
+/// # Carrying from all partitions
 impl Client {
     /// Creates a [`Carrier`] for each partition of this client's log. Call [`Carriers::run`] to start them.
     pub fn carriers<R: Recipient>(&self, recipient: R) -> Carriers<R> {

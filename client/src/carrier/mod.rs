@@ -113,6 +113,9 @@ pub enum CarrierError {
     Closed,
 }
 
+/// # Carrying from one partition
+///
+/// See [`legacy`](crate::legacy) for what to use instead within one log.
 impl Client {
     /// Creates a [`Carrier`] from one partition of this client's log to its other partitions. Call [`Carrier::run`] to
     /// start it.

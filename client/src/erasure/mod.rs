@@ -141,6 +141,15 @@ fn entry_of(person: &str) -> Result<String, VaultError> {
     }
 }
 
+/// Says what to do if the erasures that a key store may lack were trimmed.
+fn unverifiable(cause: &str, error: FeedError) -> VaultError {
+    let FeedError::Trimmed { start, .. } = error else { return error.into() };
+    VaultError::Invalid(format!(
+        "{cause}, and partition 0 is trimmed up to {start}, so the store may have keys of erased persons; restore a \
+         newer backup of it, or set its entry `{REPLAYED}` to `{TRUSTED}` if you know that it has every erasure"
+    ))
+}
+
 impl<S: KeyStore> Vault<S> {
     /// Encrypts a value with a person's key, which is created on first use. The result is ASCII text for a JSON field.
     ///
@@ -238,7 +247,9 @@ impl<S: KeyStore> Vault<S> {
                     self.register().await?;
                     let lineage = self.lineage().await?;
                     let shared = lineage.forked_after(log).unwrap_or(Mark::NONE).min(mark);
-                    (true, erasures_after(lineage.log(), shared).await?)
+                    let cause = "the key store was last used with another log, or with an earlier identity of this one";
+                    let found = erasures_after(lineage.log(), shared).await;
+                    (true, found.map_err(|error| unverifiable(cause, error))?)
                 }
                 found => (false, found?),
             },
@@ -248,16 +259,9 @@ impl<S: KeyStore> Vault<S> {
             }
             Position::Lost => {
                 self.register().await?;
-                match client.history(FIRST, &query).await {
-                    Err(FeedError::Trimmed { start, .. }) => {
-                        return Err(VaultError::Invalid(format!(
-                            "the key store's entry `{REPLAYED}` is missing or unreadable, and partition 0 is trimmed up \
-                             to {start}, so the store may have keys of erased persons; restore a newer backup of it, or \
-                             set that entry to `{TRUSTED}` if you know that the store has every erasure"
-                        )));
-                    }
-                    found => (true, found?),
-                }
+                let cause = "the key store's position is missing or unreadable";
+                let found = client.history(FIRST, &query).await;
+                (true, found.map_err(|error| unverifiable(cause, error))?)
             }
         };
         if !client.planted.has(PlantedBug::SkipErasureReplay) {

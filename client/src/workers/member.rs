@@ -124,12 +124,13 @@ pub(super) struct Member {
 
 /// Whether a smaller record might be accepted.
 pub(super) fn is_unfit(error: &AppendError) -> bool {
-    matches!(
-        error,
-        AppendError::Refused(
-            RefusedAppend::Record(_) | RefusedAppend::Server(AppendRefusal::Limit(_))
-        )
-    )
+    match error {
+        AppendError::Refused(RefusedAppend::Record(_)) => true,
+        AppendError::Refused(RefusedAppend::Server(refusal @ AppendRefusal::Limit(_))) => {
+            !refusal.is_read_only()
+        }
+        _ => false,
+    }
 }
 
 impl Member {

@@ -18,7 +18,7 @@ use waltz_client::{
 };
 
 const P: PartitionId = PartitionId(2);
-const PAGE: &str = include_str!("../../../docs/client-metrics.md");
+const PAGE: &str = include_str!("../../../docs/metrics.md");
 
 /// Keeps what it is told.
 #[derive(Default)]
@@ -143,9 +143,10 @@ fn the_page_lists_what_there_is() {
         // Some are registered once a partition is mounted.
         client.flush().await.expect("all partitions answer");
         client.close().await;
+        let (_, section) = PAGE.split_once("\n## Client metrics\n").expect("the section exists");
         let listed: Vec<_> =
-            PAGE.lines().filter(|line| line.starts_with("| `waltz_client_")).collect();
-        assert_eq!(*lock(&recorder.described), listed, "the rows of docs/client-metrics.md");
+            section.lines().filter(|line| line.starts_with("| `waltz_client_")).collect();
+        assert_eq!(*lock(&recorder.described), listed, "the rows of docs/metrics.md");
         let registered = lock(&recorder.numbers).len() + lock(&recorder.measured).len();
         assert_eq!(registered, listed.len());
         for name in lock(&recorder.numbers).keys().chain(lock(&recorder.measured).keys()) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use waltz_client::workers::{JobError, JobState, Timer, Unpark, message};
-use waltz_client::{AppendRequest, LockId, NoDatabase, PartitionId};
+use waltz_client::{AppendRequest, LockId, NoDatabase, OperatorRequest, PartitionId};
 
 use crate::workers::{P, SECOND, done, expect, expect_none, options, order, results, start};
 
@@ -107,6 +107,20 @@ async fn a_message_that_is_too_large_is_parked_and_holds_up_only_its_key() {
         expect(&worker, data).await.complete(None).await.unwrap();
     }
     expect_none(&worker).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_seal_is_not_taken_for_a_result_that_is_too_large() {
+    let (_cluster, client, worker) = start(options().attempts(1)).await;
+    order(&client, "a", "a1").await;
+    let job = expect(&worker, "a1").await;
+    client.operate(OperatorRequest::Seal { sealed: true }).await.unwrap();
+    while client.append(P, AppendRequest::new("")).await.is_ok() {}
+    let completion = job.complete(Some(done()));
+    sleep(SECOND).await;
+    client.operate(OperatorRequest::Seal { sealed: false }).await.unwrap();
+    completion.await.unwrap();
+    assert_eq!(results(&client).await, 1);
 }
 
 #[tokio::test(start_paused = true)]

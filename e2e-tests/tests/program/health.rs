@@ -186,7 +186,8 @@ fn the_page_the_dashboard_and_the_alerts_name_what_a_node_exports() {
     let exported = names(&get(&node, "/metrics").1);
 
     let page = read("docs/metrics.md");
-    let rows = page.lines().filter_map(|line| line.strip_prefix("| `"));
+    let (of_nodes, _) = page.split_once("\n## Client metrics\n").unwrap();
+    let rows = of_nodes.lines().filter_map(|line| line.strip_prefix("| `"));
     let rows = rows.filter_map(|line| line.split_once('`')).map(|(name, _)| name.to_owned());
     let documented: BTreeSet<_> = rows.filter(|name| !name.starts_with('/')).collect();
     assert_eq!(documented, exported, "docs/metrics.md has every metric, and no other");
