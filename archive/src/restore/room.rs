@@ -11,7 +11,7 @@ use std::time::Duration;
 use thiserror::Error;
 use waltz_client::tools::survey::{Survey, terms};
 use waltz_client::{
-    HistoryOptions, Mark, OperateError, OperatorRefusal, OperatorRequest, PartitionId,
+    CopyStep, HistoryOptions, Mark, OperateError, OperatorRefusal, OperatorRequest, PartitionId,
     PartitionStatus, Query, ReplicaStatus, RetentionHolds,
 };
 use waltz_core::cluster::kafka::GROUP_PREFIX;
@@ -30,8 +30,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const STRIDE_BYTES: usize = 2 * PIECE_BYTES;
 /// How long the archiver may make no progress. With the default lag, each partition has a turn every 30 s.
 const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(120);
-/// The reason that servers give when they refuse copied records for lack of disk space or quota.
-const NO_ROOM: &str = "too few of the partition's disks have room";
 
 /// A restore can't continue, because a partition has no room and no more can be trimmed.
 #[derive(Debug, Error)]
@@ -116,7 +114,7 @@ impl<'a> Room<'a> {
             let shortages = self.shortages.get();
             match request().await {
                 Err(OperateError::Refused(OperatorRefusal::Refused { reason }))
-                    if reason == NO_ROOM =>
+                    if reason == CopyStep::NO_ROOM =>
                 {
                     self.refused.borrow_mut().insert(partition);
                 }

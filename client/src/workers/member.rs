@@ -298,8 +298,12 @@ impl Member {
                 } else {
                     OWNER_LEAD
                 };
-                let left =
-                    (deadline.since(log_time) + lead).saturating_sub(log_time.since(deadline));
+                let left = match self.clock.is_overdue(deadline, now) {
+                    true => Duration::ZERO,
+                    false => {
+                        (deadline.since(log_time) + lead).saturating_sub(log_time.since(deadline))
+                    }
+                };
                 match left.max(self.clock.pause(now.time)) {
                     Duration::ZERO => {
                         self.clock.ticked(deadline, now.time);

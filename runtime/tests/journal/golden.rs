@@ -7,7 +7,7 @@
 //! 2. Raise `NEWEST` here, and keep the previous number in `VERSIONS`.
 //! 3. Run `cargo test -p waltz-runtime --test journal rewrite -- --ignored`, which writes the new directory. Never
 //!    change the older directories.
-//! 4. Describe the difference in `segment.rs` and in `docs/formats.md`.
+//! 4. Describe the difference in `segment.rs` and in `docs/contributing/formats.md`.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};

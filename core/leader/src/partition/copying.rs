@@ -7,22 +7,17 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 use waltz_io::outputs::OutboundMessage;
+use waltz_protocol::cluster::CopyStep;
 use waltz_protocol::id::{Mark, ReqId, TransactionId};
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::record::RecordView;
-use waltz_protocol::wire::{OperatorRefusal, ServerReply, Version};
+use waltz_protocol::wire::{AppendRefusal, OperatorRefusal, ServerReply, Version};
 
 use super::instructions::Instructions;
 use super::server::PartitionOutputs;
 use super::serving::Serving;
 use crate::sequencer::SequencerOutputs;
-
-/// The reason given to clients that append to a cluster while it is being restored.
-const READ_ONLY: &str =
-    "the cluster is a copy of an archive, and takes no appends until `waltz restore` has ended";
-const SEALED: &str = "the cluster is sealed, because another cluster replaces it: append there, or run \
-    `waltz admin cluster seal --undo`";
 
 /// How many batches of a copy may be in flight.
 const MOST_WAITING: usize = 16;
@@ -64,7 +59,8 @@ impl Copying {
 
     /// Why appends are refused, if they are.
     pub(super) fn refusal(&self) -> Option<&'static str> {
-        self.is_on.then_some(READ_ONLY).or(self.is_sealed.then_some(SEALED))
+        let sealed = self.is_sealed.then_some(AppendRefusal::SEALED);
+        self.is_on.then_some(AppendRefusal::BEING_RESTORED).or(sealed)
     }
 
     /// Refuses all waiting requests when the session ends. Their clients retry with the next session.
@@ -145,7 +141,7 @@ impl Serving {
         } else if !self.sequencer.speaks(Version::QUERIES) {
             refused("a replica's node runs an older version; upgrade it first")
         } else if self.sequencer.is_full() {
-            refused("too few of the partition's disks have room")
+            refused(CopyStep::NO_ROOM)
         } else {
             Ok(())
         }
@@ -159,7 +155,7 @@ impl Serving {
     ) -> Result<Vec<RecordView<'a>>, OperatorRefusal> {
         let refused = |reason| OperatorRefusal::Refused { reason };
         if self.copying.is_sealed && !bytes.is_empty() {
-            return Err(refused(SEALED.to_owned()));
+            return Err(refused(AppendRefusal::SEALED.to_owned()));
         }
         let (mut records, mut rest, mut next) = (Vec::new(), bytes, after.next());
         while !rest.is_empty() {

@@ -1,5 +1,5 @@
 //! Chooses the log that a new session continues, as in a view change of Viewstamped Replication. This rule ensures that
-//! committed transactions survive a failover; `docs/protocol.md` gives the argument.
+//! committed transactions survive a failover; `docs/contributing/protocol.md` gives the argument.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,6 @@
 //! The leader's side of the replication protocol, for one session (term) of one partition. The sequencer first performs
 //! a view change: it fences older sessions, chooses a log and brings the replicas in line with it. Then it assigns ids
-//! to records, replicates them and advances the committed mark. See `docs/protocol.md`.
+//! to records, replicates them and advances the committed mark. See `docs/contributing/protocol.md`.
 //!
 //! ```text
 //!            Open to all           Adopt, Copy, Join to all        Append to the joined

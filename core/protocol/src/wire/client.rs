@@ -618,6 +618,22 @@ impl AppendRefusal {
     #[doc(hidden)]
     pub const BYTES_OVER_LIMIT: &str = " bytes; the server takes ";
 
+    /// The reason given while the cluster is being restored.
+    #[doc(hidden)]
+    pub const BEING_RESTORED: &str =
+        "the cluster is a copy of an archive, and takes no appends until `waltz restore` has ended";
+
+    /// The reason given while the cluster is sealed.
+    #[doc(hidden)]
+    pub const SEALED: &str = "the cluster is sealed, because another cluster replaces it: append there, or run \
+        `waltz admin cluster seal --undo`";
+
+    /// Whether the cluster refuses all appends for now, so that the refusal says nothing about the record.
+    #[doc(hidden)]
+    pub fn is_read_only(&self) -> bool {
+        matches!(self, Self::Limit(reason) if reason == Self::BEING_RESTORED || reason == Self::SEALED)
+    }
+
     /// The record's length and the server's limit, if the record was refused for its length.
     #[doc(hidden)]
     pub fn record_over_limit(&self) -> Option<(usize, u32)> {

@@ -1,5 +1,5 @@
 //! The storage node's state machine. It manages all replicas on this node, and is the follower's side of the
-//! replication protocol (`docs/protocol.md`).
+//! replication protocol (`docs/contributing/protocol.md`).
 //!
 //! A replica's state ([`Replica`]) is a fold over journal entries; replay and live requests apply entries with the same
 //! code. Memory runs ahead of the disk: an entry is applied when it is submitted to the journal, which writes in FIFO
