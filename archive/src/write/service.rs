@@ -1,11 +1,12 @@
 //! All work of a node for the archive: it claims the archive, writes and indexes its partitions, and publishes restore
 //! points.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use futures_util::future::{join, join5};
+use futures_util::future::{join, join4, select};
 use waltz_client::tools::explain;
 use waltz_client::tools::survey::terms;
 use waltz_client::{
@@ -61,9 +62,15 @@ impl ArchiveService {
         runtime: impl Runtime,
         report: impl Fn(Report, &LogNames) + Send + Sync,
     ) {
-        join(identity::keep(&self, &runtime), self.archive(runtime.clone(), report)).await;
+        let archiving = async {
+            loop {
+                self.archive(runtime.clone(), &report).await;
+            }
+        };
+        join(identity::keep(&self, &runtime), archiving).await;
     }
 
+    /// Claims the archive and writes to it. Returns if it has to be claimed again.
     async fn archive(
         &self,
         runtime: impl Runtime,
@@ -85,8 +92,7 @@ impl ArchiveService {
             packer,
             statistics,
         };
-        join5(
-            keep_claim(client.clone(), identity),
+        let work = join4(
             publisher::run(
                 (config.node, config.lag),
                 client.clone(),
@@ -96,8 +102,8 @@ impl ArchiveService {
             compaction::run((config, batch_for), &client, &store, &self.statistics),
             run_indexer(config, &client, &store, &self.statistics),
             archiver.run_with(batching, report),
-        )
-        .await;
+        );
+        select(pin!(keep_claim(&client, &store, identity)), pin!(work)).await;
     }
 
     /// Tries until the archive is this cluster's. Meanwhile the node trims nothing that the archive lacks.
@@ -162,12 +168,19 @@ impl ArchiveService {
 
 /// Keeps the archive claimed for all logs under [`ARCHIVE_HOLD`]. In a cluster that claimed it under the legacy name,
 /// this migrates the hold as soon as all servers are upgraded.
-async fn keep_claim(client: Client, archive: ArchiveId) {
+///
+/// Returns if the metadata and the store agree on another id. That happens if the metadata is lost during the first
+/// claim, on a store that ignores conditional writes.
+async fn keep_claim(client: &Client, store: &Archive, archive: ArchiveId) {
     loop {
-        let is_settled = client.terms().await.map_or(true, |holds| {
-            holds.new_logs().contains_key(ARCHIVE_HOLD) && !holds.is_moving_archive_hold()
-        });
-        if !is_settled {
+        let holds = client.terms().await.ok();
+        let claimed = holds.as_ref().and_then(|holds| holds.new_logs().get(ARCHIVE_HOLD).copied());
+        if claimed.is_some_and(|claimed| claimed != archive)
+            && store.identity().await.is_ok_and(|found| found == claimed)
+        {
+            return;
+        }
+        if holds.is_some_and(|holds| claimed.is_none() || holds.is_moving_archive_hold()) {
             let change = HoldsChange::ArchiveNewLogs { consumer: ARCHIVE_HOLD.to_owned(), archive };
             if let Err(error) = client.operate(OperatorRequest::ChangeTerms { change }).await {
                 tracing::debug!("the archive's retention hold keeps its legacy name: {error}");
