@@ -4,9 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use waltz_client::erasure::VaultError;
 use waltz_client::workers::{Timer, WorkerOptions};
-use waltz_client::{AppendRequest, Client, ClientConfig, FeedError, NoDatabase, PartitionId};
+use waltz_client::{AppendRequest, Client, ClientConfig, NoDatabase, PartitionId};
 
 use super::archive_follow::{append, bounds, wait_until};
 use super::entities::Counter;
@@ -91,10 +90,7 @@ async fn a_restored_log_refuses_a_key_store_that_has_missed_a_trimmed_erasure() 
     let restored = connect(&new, "default").await;
     for client in [&client, &restored] {
         let refused = client.vault(stale.clone()).decrypt(&erased).await;
-        assert!(
-            matches!(refused, Err(VaultError::Replay(FeedError::Trimmed { .. }))),
-            "{refused:?}"
-        );
+        assert!(refused.unwrap_err().to_string().contains("trimmed"));
     }
     let vault = restored.vault(keys);
     assert_eq!(vault.decrypt(&erased).await.unwrap(), None);

@@ -238,11 +238,15 @@ impl Connection {
             Purpose::Stop { partition, claim } => {
                 self.set_mark(partition, claim, |row| row.next_id >= Some(-1)).await?
             }
-            // Logs don't fork in these runs.
-            Purpose::Follow { partition, log, .. } => {
+            Purpose::Follow { partition, log, former } => {
                 let follow = |row: &mut Partition| {
-                    let matches = row.next_id.is_some() && row.log.is_none();
-                    row.log = row.log.or(matches.then_some(log));
+                    let matches = row.next_id.is_some_and(|next| match former {
+                        Some((former, shared)) => {
+                            row.log == Some(former) && (0..=shared).contains(&next)
+                        }
+                        None => row.log.is_none(),
+                    });
+                    row.log = matches.then_some(log).or(row.log);
                     matches
                 };
                 self.change(partition, follow).await?

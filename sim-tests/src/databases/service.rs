@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use madsim::time::{Instant, sleep};
 use waltz_client::{
-    CallbackError, ClientCallbacks, CreationId, DatabaseWentBack, FeedStart, LockKind, Mark,
-    PartitionId, Planted, Transaction, TransactionBuilder, TransactionContext, TransactionId,
+    CallbackError, ClientCallbacks, CreationId, DatabaseWentBack, FeedStart, LockKind, LogFork,
+    Mark, PartitionId, Planted, Transaction, TransactionBuilder, TransactionContext, TransactionId,
 };
 use waltz_core::time::Time;
 use waltz_marks::{
@@ -130,6 +130,14 @@ impl ClientCallbacks for Service {
 
     async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), CallbackError> {
         self.drive(self.marks.follow(partition, log), &[]).await.0.map_err(callback_error)
+    }
+
+    async fn follow_fork(
+        &self,
+        partition: PartitionId,
+        fork: &LogFork,
+    ) -> Result<(), CallbackError> {
+        self.drive(self.marks.follow_fork(partition, *fork), &[]).await.0.map_err(callback_error)
     }
 
     async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {

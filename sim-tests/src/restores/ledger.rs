@@ -249,7 +249,11 @@ impl Ledger {
             ensure!(is_same, "{partition} has {entry:?} for {append:?}");
             let is_lost =
                 append.given_up.as_ref().is_some_and(|at| at.end() < expected.metadata.start());
-            let is_later = append.span.start() > expected.transactions.end();
+            // A restored log has old transactions. If it reports a gap, they don't show when it was created.
+            let is_undated =
+                found.reports_gap && append.span == self.logs[&partition.log()].changes[0].0;
+            let latest = if is_undated { &expected.metadata } else { &expected.transactions };
+            let is_later = append.span.start() > latest.end();
             ensure!(!is_lost && !is_later, "it must not have {append:?}");
         }
         Ok(())

@@ -1,12 +1,13 @@
 //! The application's vault. It has a log of its own, because the hold of entities would keep its erasures for ever.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use anyhow::{Context, ensure};
 use madsim::time::sleep;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::logs::{delete_log, find};
 use waltz_archive::{LogRestore, RestoreTime};
+use waltz_client::erasure::KeyStore;
 use waltz_client::{AppendRequest, Client, LogChange, LogSettings, OperatorRequest, PartitionId};
 use waltz_core::cluster::ALL_LOGS;
 use waltz_core::time::Random;
@@ -27,12 +28,19 @@ pub(super) struct People {
     kept: RefCell<Vec<String>>,
     /// That of each erased person, with a backup of the key store from before the erasure.
     erased: RefCell<Vec<(String, Keys)>>,
+    /// Whether the log was replaced by a restored one. Only the cluster metadata knows its former identity.
+    is_restored: Cell<bool>,
 }
 
 impl People {
     pub(super) fn new(scene: &Scene) -> Self {
         let keys = Keys::new(Random::new(scene.runtime.random()));
-        Self { keys, kept: RefCell::default(), erased: RefCell::default() }
+        Self {
+            keys,
+            kept: RefCell::default(),
+            erased: RefCell::default(),
+            is_restored: Cell::new(false),
+        }
     }
 
     /// No erased address can be read with any key store, and all others can with the current one.
@@ -55,6 +63,23 @@ impl People {
 }
 
 impl Product {
+    /// Does what the vault's error advises if the metadata was lost with the identity that the key store knows.
+    pub(super) async fn vouch_for_key_store(&self) -> anyhow::Result<()> {
+        if !self.people.is_restored.get() {
+            return Ok(());
+        }
+        let (client, keys) = (self.client(LOG).await?, &self.people.keys);
+        retry(async || {
+            let replayed = client.vault(keys).replay().await;
+            if replayed.as_ref().is_err_and(|error| error.to_string().contains("`trusted`")) {
+                // An error of the store shows in the next attempt.
+                drop(keys.update("replayed", "trusted").await);
+            }
+            Ok(replayed.map(drop)?)
+        })
+        .await
+    }
+
     /// Encrypts the addresses of two people, backs the key store up, and erases one of them.
     pub(super) async fn erase(&self) -> anyhow::Result<()> {
         let (client, people) = (self.client(LOG).await?, &self.people);
@@ -105,6 +130,7 @@ impl Product {
                 Ok(Exit::Success)
             })
             .await?;
+        self.people.is_restored.set(true);
         let next = self.client(LOG).await?.append(FIRST, AppendRequest::new("")).await?;
         ensure!(
             next > last,

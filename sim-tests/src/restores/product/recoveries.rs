@@ -31,6 +31,7 @@ impl Product {
             self.expire().await?;
         }
         self.confirm_logs().await?;
+        self.vouch_for_key_store().await?;
         if self.scene.one_in(2) {
             sleep(TRIMMING).await;
             self.expire().await?;
