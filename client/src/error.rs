@@ -133,7 +133,7 @@ pub enum SubmitError {
         partition: PartitionId,
         /// The client's high-water mark.
         client: Mark,
-        /// The mark up to which the log is trimmed.
+        /// The last transaction that is missing: the log's start, or the end of a gap in its archive.
         start: Mark,
     },
     /// The client has reached its limit of pending calls or bytes. The value is the number of pending calls.
@@ -231,7 +231,7 @@ pub enum AppendError {
         partition: PartitionId,
         /// The client's high-water mark.
         client: Mark,
-        /// The mark up to which the log is trimmed.
+        /// The last transaction that is missing: the log's start, or the end of a gap in its archive.
         start: Mark,
     },
     /// The client was closed before the record was sent.
@@ -356,7 +356,7 @@ pub enum ClientError {
         partition: PartitionId,
         /// The mark after which the request needs the log.
         client: Mark,
-        /// The mark up to which the log is trimmed.
+        /// The last transaction that is missing: the log's start, or the end of a gap in its archive.
         start: Mark,
     },
     /// The request refers to a mark beyond the end of the log.
@@ -481,7 +481,7 @@ pub enum FeedError {
         partition: PartitionId,
         /// The mark that the feed or the application has reached.
         client: Mark,
-        /// The mark up to which the log is trimmed.
+        /// The last transaction that is missing: the log's start, or the end of a gap in its archive.
         start: Mark,
     },
     /// The feed's starting mark is beyond the end of the log.
@@ -584,7 +584,7 @@ pub enum FetchError {
         partition: PartitionId,
         /// The id.
         id: TransactionId,
-        /// The mark up to which the log is trimmed.
+        /// The last transaction that is missing: the log's start, or the end of a gap in its archive.
         start: Mark,
     },
     /// The cluster has no such partition.

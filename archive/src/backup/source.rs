@@ -77,14 +77,14 @@ pub struct Source<'a> {
 }
 
 impl Source<'_> {
-    /// The earliest mark from `after` on whose next transaction can be read. Where the archive has holes, it may be the
-    /// start of any stretch between them.
+    /// The earliest mark from `after` on whose next transaction can be read. With a server before 0.1.3 and several
+    /// gaps in the archive, it may be the end of any of them.
     ///
     /// # Errors
     /// When the partition can't be read in time.
     pub async fn first_readable(&self, after: Mark) -> anyhow::Result<Mark> {
         let Some(start) = self.trimmed(after).await? else { return Ok(after) };
-        // A feed tells only where the nodes' own disks begin. Without an archive, the first probe settles it.
+        // Servers before 0.1.3 tell only where the nodes' own disks begin. With others, the first probe settles it.
         let (mut gone, mut readable) = (after.count(), start.count());
         let mut probe = readable.saturating_sub(1);
         while probe > gone {
@@ -97,7 +97,7 @@ impl Source<'_> {
         Ok(Mark::before(TransactionId(readable)))
     }
 
-    /// The partition's start, if the transaction after a mark is trimmed and in no archive that the nodes read.
+    /// Where the gap ends, if the transaction after a mark is trimmed and in no archive that the nodes read.
     async fn trimmed(&self, after: Mark) -> anyhow::Result<Option<Mark>> {
         let mut feed = self.client.feed_with(self.partition, after, FeedOptions::new().until_now());
         let Some(batch) = self.client.clock().timeout(self.timeout, feed.next_batch()).await else {

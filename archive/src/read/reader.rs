@@ -82,10 +82,10 @@ impl<A: ObjectSource> ArchiveReader<A> {
         &self.statistics
     }
 
-    /// What a partition's machine asks for, answered as it wants to be.
+    /// Answers a read of a partition's server. If the archive lacks the first record, the answer begins after the gap.
     ///
     /// # Errors
-    /// When the archive does not have the first record, or can't be read.
+    /// When the archive has none of the records, or can't be read.
     pub async fn answer(
         &self,
         partition: PartitionId,
@@ -93,11 +93,19 @@ impl<A: ObjectSource> ArchiveReader<A> {
     ) -> Result<Bytes, ArchiveFailure> {
         // As whoever archives a log names its partitions; the creation tells them from those of other logs.
         let log = LogName { partition: partition.within_log(), creation };
-        match self.read(log, first, to, max_bytes).await {
-            Ok(Some(records)) => Ok(records),
-            Ok(None) => Err(ArchiveFailure::Lacks),
-            Err(error) => Err(ArchiveFailure::Failed { reason: error.to_string() }),
+        let failed = |error: A::Error| ArchiveFailure::Failed { reason: error.to_string() };
+        let mut next = Some(first);
+        while let Some(first) = next {
+            if let Some(records) = self.read(log, first, to, max_bytes).await.map_err(failed)? {
+                return Ok(records);
+            }
+            if first.mark() >= to {
+                break;
+            }
+            next = self.list(log, first).await.map_err(failed)?.first_from(first);
+            next = next.filter(|next| to.includes(*next));
         }
+        Err(ArchiveFailure::Lacks)
     }
 
     /// Loads what the next read will want, if this one is part of a scan. If that fails, so will the read.
@@ -243,18 +251,22 @@ impl<A: ObjectSource> ArchiveReader<A> {
         if !known.is_empty() {
             return Ok(known);
         }
+        Ok(self.list(log, id).await?.holding(id))
+    }
+
+    /// Lists a log's objects anew. If none has `id`, confirms that the archive has not moved or disappeared.
+    async fn list(&self, log: LogName, id: TransactionId) -> Result<Resolver, A::Error> {
         let objects = self.archive.list(log, TransactionId::FIRST).await?;
         let objects = Resolver::of(log, objects);
-        let holding = objects.holding(id);
-        if holding.is_empty() && !self.index.planted.has(PlantedBug::MovedArchiveIsGap) {
+        if !objects.has(id) && !self.index.planted.has(PlantedBug::MovedArchiveIsGap) {
             self.archive.confirm_gap().await?;
         }
         let mut memory = self.lock();
         if memory.listed.len() >= LISTED {
             memory.listed.clear();
         }
-        memory.listed.insert(log, objects);
-        Ok(holding)
+        memory.listed.insert(log, objects.clone());
+        Ok(objects)
     }
 
     fn lock(&self) -> MutexGuard<'_, Memory> {

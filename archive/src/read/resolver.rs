@@ -105,6 +105,12 @@ impl Resolver {
         self.link(id).is_some()
     }
 
+    /// The first transaction from `id` on.
+    pub(crate) fn first_from(&self, id: TransactionId) -> Option<TransactionId> {
+        let link = self.links.get(self.links.partition_point(|link| link.last < id))?;
+        Some(link.object.first.max(id))
+    }
+
     /// The mark before the first transaction, if there is one.
     pub(crate) fn start(&self) -> Option<Mark> {
         self.links.first().map(|link| Mark::before(link.object.first))

@@ -153,7 +153,8 @@ pub struct ArchiveTicket {
     pub request: u64,
 }
 
-/// A request to the archive.
+/// A request to the archive. If the archive lacks `first`, the answer begins with the next record up to `to` that it
+/// has, which tells where the gap ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveRead {
     /// The creation id, which identifies the partition's log.
@@ -169,7 +170,7 @@ pub struct ArchiveRead {
 /// Why an archive read returned no records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ArchiveFailure {
-    /// The archive does not have the first requested record.
+    /// The archive has none of the requested records.
     Lacks,
     /// The archive can't be read at the moment.
     Failed {

@@ -26,11 +26,19 @@ const BETWEEN_REPORTS: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Archive {
     /// The reads in flight, by request number. `Mounts` limits how many there are.
-    in_flight: BTreeMap<u64, ArchiveRead>,
+    in_flight: BTreeMap<u64, InFlight>,
     /// When to retry the feeds whose archive reads failed.
     pub(super) retry_at: Option<Time>,
     /// When a failure was last reported.
     reported: Option<Time>,
+}
+
+/// A read of one of the identities under which a log is archived.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct InFlight {
+    read: ArchiveRead,
+    /// Where the gap ends if no identity has `read.first`, as far as earlier reads have shown.
+    gap_end: Mark,
 }
 
 impl Archive {
@@ -39,7 +47,8 @@ impl Archive {
     }
 
     /// Starts a read of the archived log `creation`. If `shared` is set, that log is an ancestor that matches the
-    /// partition's log only up to this mark, and the read stops there.
+    /// partition's log only up to this mark, and the read stops there. The record after `to` must be readable, or
+    /// not committed yet.
     pub(super) fn begin(
         &mut self,
         request: u64,
@@ -48,9 +57,9 @@ impl Archive {
         to: Mark,
         max_bytes: u32,
     ) -> ArchiveRead {
-        let to = shared.map_or(to, |shared| to.min(shared));
+        let (gap_end, to) = (to, shared.map_or(to, |shared| to.min(shared)));
         let read = ArchiveRead { creation, first, to, max_bytes };
-        self.in_flight.insert(request, read);
+        self.in_flight.insert(request, InFlight { read, gap_end });
         read
     }
 
@@ -79,15 +88,20 @@ impl PartitionServer {
         if serving.sequencer.session() != ticket.session {
             return;
         }
-        let Some(read) = serving.archive.in_flight.remove(&ticket.request) else {
+        let Some(InFlight { read, gap_end }) = serving.archive.in_flight.remove(&ticket.request)
+        else {
             let mut next = SequencerOutputs::new();
             serving.on_archive_page(ticket.request, result, &mut next, outputs);
             return self.settle(cx, next, outputs);
         };
         let mut said = MountsOutputs::new();
-        let checked = result.map(|bytes| check(partition, ticket.session, &read, bytes));
+        let checked = result.map(|bytes| {
+            let first = parse(&bytes).next().and_then(Result::ok).map(|record| record.id());
+            let first = first.map_or(read.first, |first| first.max(read.first));
+            check(partition, ticket.session, &ArchiveRead { first, ..read }, bytes)
+        });
         let failure = match checked {
-            Ok(Ok(run)) => {
+            Ok(Ok(run)) if run.first == read.first => {
                 serving.mounts.records(ticket.request, &run, true, &mut said);
                 None
             }
@@ -99,16 +113,20 @@ impl PartitionServer {
                 None
             }
             Err(ArchiveFailure::Failed { reason }) => Some((Level::Warning, reason)),
-            Err(ArchiveFailure::Lacks) => {
+            later @ (Ok(Ok(_)) | Err(ArchiveFailure::Lacks)) => {
+                let gap_end = match later {
+                    Ok(Ok(run)) => Mark::before(run.first),
+                    _ => gap_end,
+                };
                 // The archive may have been started after a fork, and hold the records under the log's later identity.
                 match serving.mounts.lineage().next_with(read.creation, read.first) {
                     Some(name) => {
-                        let ArchiveRead { first, to, max_bytes, .. } = read;
+                        let ArchiveRead { first, max_bytes, .. } = read;
                         let read =
-                            serving.archive.begin(ticket.request, name, first, to, max_bytes);
+                            serving.archive.begin(ticket.request, name, first, gap_end, max_bytes);
                         outputs.send(serving.archive_message(ticket.request, read));
                     }
-                    None => serving.mounts.not_archived(ticket.request, &mut said),
+                    None => serving.mounts.gap_in_archive(ticket.request, gap_end, &mut said),
                 }
                 None
             }

@@ -537,7 +537,7 @@ pub enum MountRefusal {
     /// What the client has not applied yet was trimmed: it can't go on from where it is.
     #[error("everything up to {start} was trimmed, and the client has not applied that")]
     Trimmed {
-        /// The start mark.
+        /// The last missing transaction: the log's start mark, or the end of a gap in its archive.
         start: Mark,
     },
     /// The session ended; mount again.
@@ -648,7 +648,7 @@ pub enum FetchRefusal {
     /// It was trimmed.
     #[error("everything up to {start} was trimmed")]
     Trimmed {
-        /// The start mark.
+        /// The log's start mark. A fetch that meets a gap in the archive gets the end of that gap.
         start: Mark,
     },
     /// It could not be read.

@@ -1,7 +1,7 @@
 //! Serves feeds and fetches of trimmed records from the archive, if there is one. Clients can then read before the
 //! log's start, as far back as the archive reaches.
 
-use waltz_protocol::id::ClientId;
+use waltz_protocol::id::{ClientId, Mark};
 use waltz_protocol::wire::{FetchRefusal, MountRefusal};
 
 use super::reads::{Keeper, MountReadPurpose};
@@ -19,11 +19,21 @@ impl Mounts {
         self.reads.trimmed(self.start, |client| mounts.get(&client).map(|mount| mount.next));
     }
 
-    /// Handles an archive read whose first record is not in the archive. Its feed or fetch is refused as trimmed.
+    /// Handles an archive read that has found no record up to the log's start.
     pub fn not_archived(&mut self, request: u64, out: &mut MountsOutputs) {
-        let start = self.start;
+        self.gap_in_archive(request, self.start, out);
+    }
+
+    /// Handles an archive read whose records are missing up to `start`. Its feed or fetch is refused as trimmed up to
+    /// there, so that a reader which resumes at that mark passes over no record that exists.
+    pub(in crate::partition) fn gap_in_archive(
+        &mut self,
+        request: u64,
+        start: Mark,
+        out: &mut MountsOutputs,
+    ) {
         match self.reads.end(request) {
-            Some(MountReadPurpose::Feed(client)) => self.end_behind(client, request, out),
+            Some(MountReadPurpose::Feed(client)) => self.end_behind(client, request, start, out),
             Some(MountReadPurpose::Fetch(fetch)) => {
                 self.refuse_call(fetch.conn, fetch.call, FetchRefusal::Trimmed { start }, out);
             }
@@ -32,13 +42,13 @@ impl Mounts {
         self.begin_reads(out);
     }
 
-    fn end_behind(&mut self, client: ClientId, request: u64, out: &mut MountsOutputs) {
+    fn end_behind(&mut self, client: ClientId, request: u64, start: Mark, out: &mut MountsOutputs) {
         let awaiting = self.mounts.get(&client).filter(|mount| mount.awaits(request));
         let Some((conn, id)) = awaiting.map(|mount| (mount.conn, mount.id)) else {
             return;
         };
         self.remove(client);
-        self.refuse_mount(conn, id, MountRefusal::Trimmed { start: self.start }, out);
+        self.refuse_mount(conn, id, MountRefusal::Trimmed { start }, out);
     }
 
     /// Whether a feed waits for [`retry_archive`](Self::retry_archive).
