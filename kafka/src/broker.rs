@@ -11,6 +11,7 @@ use waltz_core::planted::PlantedBug;
 use waltz_core::text::secret::Secret;
 use waltz_runtime::{Clock, Runtime};
 
+use crate::admission::Admission;
 use crate::caller::{Caller, Connect};
 use crate::group::Groups;
 use crate::lock;
@@ -53,6 +54,7 @@ pub struct Broker {
     pub(crate) clock: Clock,
     pub(crate) spawn: Box<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>,
     pub(crate) budget: ReadBudget,
+    pub(crate) admission: Admission,
     /// The consumer groups that this listener coordinates.
     pub groups: Groups,
     /// What the listener has done so far.
@@ -74,6 +76,7 @@ impl Broker {
         Self {
             groups: Groups::new(config.node, runtime.clone(), planted),
             budget: ReadBudget::new(config.read_memory, config.feeds, planted),
+            admission: Admission::new(u32::MAX as usize, planted),
             shared_gaps: planted.has(PlantedBug::GapOfOtherReader).then(Gaps::default),
             spawn: Box::new(move |task| runtime.spawn(task)),
             statistics: Arc::default(),
@@ -82,6 +85,13 @@ impl Broker {
             config,
             clock,
         }
+    }
+
+    /// Tells the listener that its socket accepts `limit` connections at a time. One token then gets up to two thirds
+    /// of them, and connections that don't authenticate are closed early when they become many.
+    #[must_use]
+    pub fn with_connection_limit(self, limit: usize) -> Self {
+        Self { admission: Admission::new(limit, self.config.client.planted), ..self }
     }
 
     /// Returns the cluster clients of a token. Connections with the same token share them.

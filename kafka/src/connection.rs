@@ -10,6 +10,7 @@ use bytes::Bytes;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use waltz_core::text::secret::Secret;
 
+use crate::admission::Permit;
 use crate::error::{Disconnect, ErrorCode};
 use crate::read::Fetcher;
 use crate::wire::request::{Request, decode};
@@ -31,6 +32,7 @@ struct Connection<'a> {
     broker: &'a Broker,
     stream: BufReader<Box<dyn Stream>>,
     from: IpAddr,
+    permit: &'a Permit<'a>,
     caller: Option<Arc<Caller>>,
     /// The version of the SASL handshake, while the client's credentials are due.
     handshake: Option<i16>,
@@ -54,15 +56,28 @@ impl Broker {
         from: IpAddr,
     ) -> futures_util::future::BoxFuture<'_, ()> {
         let (stream, fetcher) = (BufReader::new(stream), Fetcher::new(self));
-        let mut connection =
-            Connection { broker: self, stream, from, caller: None, handshake: None, fetcher };
         Box::pin(async move {
+            let permit = &self.admission.admit();
+            let mut connection = Connection {
+                broker: self,
+                stream,
+                from,
+                permit,
+                caller: None,
+                handshake: None,
+                fetcher,
+            };
             self.statistics.connections.fetch_add(1, Relaxed);
-            match connection.run().await {
-                Err(Disconnect::Io(error)) => {
+            let reason = tokio::select! {
+                biased;
+                Err(reason) = connection.run() => reason,
+                reason = permit.evicted(&self.clock) => reason,
+            };
+            match reason {
+                Disconnect::Io(error) => {
                     tracing::debug!("Kafka client {from} has disconnected: {error}")
                 }
-                Err(reason) => {
+                reason => {
                     self.statistics.disconnects.fetch_add(1, Relaxed);
                     tracing::warn!("closed the connection of Kafka client {from}: {reason}");
                 }
@@ -113,16 +128,26 @@ impl Connection<'_> {
         match &self.caller {
             Some(caller) if caller.client.is_spent() => Err(Disconnect::Revoked),
             Some(caller) => Ok(caller.clone()),
-            None => Ok(self.caller.insert(self.broker.caller(None).await?).clone()),
+            None => self.log_in(None).await,
         }
+    }
+
+    async fn log_in(&mut self, token: Option<Secret>) -> Result<Arc<Caller>, Disconnect> {
+        let caller = self.broker.caller(token).await?;
+        self.permit.assign(caller.tenant)?;
+        Ok(self.caller.insert(caller).clone())
     }
 
     /// Checks a message of SASL PLAIN, whose password is the token.
     async fn authenticate(&mut self, message: &[u8]) -> Result<(), Disconnect> {
         let password = str::from_utf8(message).ok().and_then(|text| text.splitn(3, '\0').nth(2));
         let token = password.ok_or(Malformed::Invalid("it is no message of SASL PLAIN"))?;
-        self.caller = Some(self.broker.caller(Some(Secret::from(token.trim()))).await?);
-        Ok(())
+        if self.caller.is_some() {
+            return Err(
+                Malformed::Invalid("its credentials came too late, or were too long").into()
+            );
+        }
+        self.log_in(Some(Secret::from(token.trim()))).await.map(drop)
     }
 
     async fn answer(&mut self, frame: Vec<u8>) -> Result<(), Disconnect> {
@@ -155,7 +180,7 @@ impl Connection<'_> {
                 handshake.ok_or(Malformed::Invalid("credentials must follow a SASL handshake"))?;
                 outcome = self.authenticate(message.expose()).await;
                 // Clients give up after a failed authentication, but reconnect after a closed connection.
-                if let Err(Disconnect::Unreachable(_)) = outcome {
+                if let Err(Disconnect::Unreachable(_) | Disconnect::TooManyConnections) = outcome {
                     return outcome;
                 }
                 let reason = outcome.as_ref().err().map(ToString::to_string);

@@ -72,6 +72,12 @@ pub(crate) enum Disconnect {
         "the clients of its token have not read their responses, and have used their share of kafka.read_memory"
     )]
     UnreadResponses,
+    #[error(
+        "its token has used its share of the listener's connections; close clients that are not needed, or raise ulimit -n"
+    )]
+    TooManyConnections,
+    #[error("it has not authenticated, and other clients need its place")]
+    Unauthenticated,
 }
 
 impl From<ConnectError> for Disconnect {

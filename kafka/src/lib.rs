@@ -9,6 +9,7 @@
 //! nodes, which enforce access control. It reaches the network and the clock only through a
 //! [`Runtime`](waltz_runtime::Runtime), so the simulator runs all of it.
 
+mod admission;
 mod api;
 mod broker;
 mod caller;

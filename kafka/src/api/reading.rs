@@ -71,8 +71,7 @@ pub(super) async fn list_offsets(
     let topics = caller.topics(including(wanted.iter().map(|(name, _)| name))).await?;
     let found =
         for_each_partition(caller, &topics, wanted, |client, partition, epochs, time| async move {
-            let after = gaps.last(client.clock().now(), epochs.lineage.log());
-            let found = find_offset(&client, partition, after, time).await?;
+            let found = find_offset(&client, (partition, epochs.lineage.log()), gaps, time).await?;
             Ok(found.map(|(mark, time)| (mark.count() as i64, time, epochs.current())))
         });
     w.throttle(2).by_topic(found.await, |w, found| {

@@ -33,6 +33,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The token and the log whose share of the memory a group uses. The log is `None` if it reads no existing topic.
 pub(super) type Account = (Tenant, Option<LogId>);
 
+/// A group's name, and the token that has begun it. Members with other tokens can join it (`scope.rs`).
+pub(super) type GroupId<'a> = (&'a str, Tenant);
+
 /// The purpose of a write to a group's offsets.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Purpose<'a> {
@@ -93,6 +96,11 @@ impl Group {
             checked: step.now,
             is_active: false,
         }
+    }
+
+    /// Whether this group has made the write with this token.
+    pub(super) fn has_written(&self, token: FencingToken) -> bool {
+        token.term == self.token.term
     }
 
     fn bytes(&self) -> usize {
@@ -158,7 +166,7 @@ impl Group {
     pub(super) fn permit(&mut self, step: &Step, topic: &str, purpose: Purpose<'_>) -> Result<()> {
         match purpose {
             Purpose::Commit(who) => self.members.check_commit(step, who),
-            Purpose::Delete if self.members.topics().contains(topic) => {
+            Purpose::Delete if self.members.subscribes_to(topic) => {
                 Err(ErrorCode::GroupSubscribedToTopic)
             }
             Purpose::Expire(_) if self.is_active => Err(ErrorCode::NonEmptyGroup),
@@ -176,7 +184,7 @@ impl Group {
         let Observed { topic, logs, token: last } = observed;
         self.permit(step, topic, purpose)?;
         self.compare_logs(step, topic, logs);
-        let is_own = last.is_some_and(|last| last.term == self.token.term);
+        let is_own = last.is_some_and(|last| self.has_written(last));
         let is_fenced = !is_own && self.baselines.get(topic).is_some_and(|old| old.token != last);
         if is_fenced && !step.planted.has(PlantedBug::KeepMembersWhenFenced) {
             // The members of the other coordinator may have consumed what these members own.
@@ -232,7 +240,7 @@ impl Usage {
 
 #[derive(Debug, Default)]
 pub(super) struct Coordinator {
-    groups: BTreeMap<String, Group>,
+    groups: BTreeMap<(String, Tenant), Group>,
     usage: Usage,
     swept: Option<Time>,
 }
@@ -242,12 +250,13 @@ impl Coordinator {
     pub(super) fn step<T>(
         &mut self,
         step: &mut Step,
-        name: &str,
+        (name, founder): GroupId<'_>,
         input: impl FnOnce(&mut Group, &mut Step) -> T,
     ) -> T {
         self.sweep(step);
-        let known = self.groups.remove_entry(name).inspect(|(_, group)| self.usage.remove(group));
-        let (name, mut group) = known.unwrap_or_else(|| (name.to_owned(), Group::new(step)));
+        let key = (name.to_owned(), founder);
+        let known = self.groups.remove(&key).inspect(|group| self.usage.remove(group));
+        let mut group = known.unwrap_or_else(|| Group::new(step));
         group.expire(step);
         let result = input(&mut group, step);
         group.note_members();
@@ -255,7 +264,7 @@ impl Coordinator {
         // A question about an unknown group leaves nothing behind.
         if group.bytes() > GROUP_BYTES || group.token.sequence > 0 || group.members.was_joined() {
             self.usage.add(&group);
-            self.groups.insert(name, group);
+            self.groups.insert(key, group);
         }
         result
     }
@@ -265,13 +274,13 @@ impl Coordinator {
     pub(super) fn grow<T>(
         &mut self,
         step: &mut Step,
-        name: &str,
+        id @ (name, founder): GroupId<'_>,
         account: Account,
         growth: usize,
         input: impl FnOnce(&mut Group, &mut Step) -> T,
     ) -> Option<T> {
         self.sweep(step);
-        let (account, bytes) = match self.groups.get(name) {
+        let (account, bytes) = match self.groups.get(&(name.to_owned(), founder)) {
             Some(group) if !group.members.is_empty() || group.account == account => {
                 (group.account, growth)
             }
@@ -279,7 +288,7 @@ impl Coordinator {
             None => (account, GROUP_BYTES + growth),
         };
         (bytes <= self.usage.room(step, account)).then(|| {
-            self.step(step, name, |group, step| {
+            self.step(step, id, |group, step| {
                 group.account = account;
                 input(group, step)
             })
@@ -287,22 +296,32 @@ impl Coordinator {
     }
 
     /// Forgets a group. Its members have to join again.
-    pub(super) fn unload(&mut self, step: &mut Step, name: &str) {
-        if let Some(mut group) = self.groups.remove(name) {
+    pub(super) fn unload(&mut self, step: &mut Step, (name, founder): GroupId<'_>) {
+        if let Some(mut group) = self.groups.remove(&(name.to_owned(), founder)) {
             self.usage.remove(&group);
             group.expel_all(step);
         }
     }
 
-    pub(super) fn all(&mut self, step: &mut Step) -> impl Iterator<Item = (&String, &Members)> {
+    /// Returns the groups with this name, each with its founder.
+    pub(super) fn named(&mut self, step: &mut Step, name: &str) -> Vec<(Tenant, &Group)> {
         self.sweep(step);
-        self.groups.iter().map(|(name, group)| (name, &group.members))
+        let from_first = self.groups.range((name.to_owned(), Tenant::default())..);
+        let named = from_first.take_while(|((other, _), _)| other == name);
+        named.map(|((_, founder), group)| (*founder, group)).collect()
+    }
+
+    pub(super) fn all(&mut self, step: &mut Step) -> impl Iterator<Item = (GroupId<'_>, &Members)> {
+        self.sweep(step);
+        self.groups
+            .iter()
+            .map(|((name, founder), group)| ((name.as_str(), *founder), &group.members))
     }
 
     /// Returns the groups that have had members or commits since the last call, if that was less than [`IDLE`] ago.
     pub(super) fn take_active(&mut self, step: &mut Step) -> BTreeSet<String> {
         self.sweep(step);
-        let active = self.groups.iter_mut().filter_map(|(name, group)| {
+        let active = self.groups.iter_mut().filter_map(|((name, _), group)| {
             let has_members = !group.members.is_empty();
             std::mem::replace(&mut group.is_active, has_members).then(|| name.clone())
         });

@@ -80,6 +80,8 @@ impl Groups {
             let partitions = topics.get(topic).into_iter().flat_map(|topic| &topic.partitions);
             let is_held = partitions.flat_map(|one| &one.holds).any(|(name, _)| name == group);
             let (now, handle) = (self.clock.wall_time(), self.get(caller, group));
+            let handle =
+                handle.find(|group| group.has_written(*token)).unwrap_or(handle).reading(topic);
             // A write that fails is logged, and tried again at the next look.
             match judge(token.sequence, is_held || active.contains(group), now, retention) {
                 _ if offsets.is_empty() => {}

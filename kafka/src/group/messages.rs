@@ -90,6 +90,16 @@ pub(crate) struct Description {
     pub(crate) members: Vec<MemberDescription>,
 }
 
+impl Description {
+    /// Shows two groups with one name as one. A group without members adds nothing.
+    pub(super) fn merge(&mut self, other: Self) {
+        match self.members.is_empty() {
+            true => *self = other,
+            false => self.members.extend(other.members),
+        }
+    }
+}
+
 #[derive(Debug, Clone)]
 pub(crate) struct MemberDescription {
     pub(crate) name: MemberName,

@@ -140,6 +140,15 @@ impl<'a> GroupHandle<'a> {
         topic: &'a str,
         offsets: &[(u32, Offset)],
     ) -> Result<Vec<Result<()>>> {
+        self.reading(topic).of_member(&who.member).commit_here(who, topic, offsets).await
+    }
+
+    async fn commit_here(
+        self,
+        who: &Membership,
+        topic: &'a str,
+        offsets: &[(u32, Offset)],
+    ) -> Result<Vec<Result<()>>> {
         let (mut stored, mut changes, mut results) =
             (self.stored(topic).await?, Vec::new(), Vec::new());
         self.step(|group, step| group.compare_logs(step, topic, stored.observed().logs));
@@ -159,7 +168,7 @@ impl<'a> GroupHandle<'a> {
     }
 
     pub(crate) async fn delete_offsets(self, topic: &'a str, partitions: &[u32]) -> Result<()> {
-        self.remove(topic, partitions, Purpose::Delete).await
+        self.reading(topic).remove(topic, partitions, Purpose::Delete).await
     }
 
     pub(super) async fn remove(

@@ -144,6 +144,19 @@ impl Members {
         all.into_iter().cloned().collect()
     }
 
+    pub(super) fn subscribes_to(&self, topic: &str) -> bool {
+        self.members.values().any(|member| member.request.topics.contains(topic))
+    }
+
+    /// Whether this id was handed out here, and has not expired.
+    pub(super) fn has_id(&self, id: &str) -> bool {
+        self.members.contains_key(id) || self.invited.contains_key(id)
+    }
+
+    pub(super) fn has(&self, name: &MemberName) -> bool {
+        self.has_id(&name.id) || self.static_member(name).is_some()
+    }
+
     pub(super) fn join(
         &mut self,
         step: &mut Step,

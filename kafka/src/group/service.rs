@@ -13,13 +13,15 @@ use waltz_core::cluster::kafka::{GroupOffsets, KafkaView, MAX_GROUP_NAME, Select
 use waltz_core::time::Time;
 use waltz_runtime::{Clock, Runtime};
 
-use super::coordinator::{Coordinator, Group};
+use super::coordinator::{Coordinator, Group, GroupId};
 use super::messages::Description;
 use super::rebalance::{Members, Step, Ticket};
+use super::scope::{Visibility, visibility};
 use super::{Join, JoinOutcome, MemberName, Membership};
 use crate::broker::choose;
 use crate::caller::{Topics, including};
 use crate::error::{ErrorCode, Result};
+use crate::tenant::Tenant;
 use crate::{Caller, lock};
 
 /// How often a waiting request checks its group's timeouts.
@@ -56,6 +58,8 @@ pub struct GroupHandle<'a> {
     pub(super) groups: &'a Groups,
     pub(super) caller: &'a Caller,
     pub(super) name: &'a str,
+    /// Which of the groups with this name it is. It is the caller's own until `scope.rs` finds another.
+    pub(super) founder: Tenant,
 }
 
 impl Groups {
@@ -73,7 +77,7 @@ impl Groups {
 
     /// Returns a handle to the group with this name, which need not exist.
     pub fn get<'a>(&'a self, caller: &'a Caller, name: &'a str) -> GroupHandle<'a> {
-        GroupHandle { groups: self, caller, name }
+        GroupHandle { groups: self, caller, name, founder: caller.tenant }
     }
 
     /// Returns the counter of commits that the cluster metadata had no room for.
@@ -112,17 +116,21 @@ impl Groups {
         let stored = view.groups.iter().filter(|entry| !entry.offsets.is_empty());
         let mut all: BTreeMap<_, _> =
             stored.map(|entry| (entry.group.clone(), Members::default().describe())).collect();
+        let mut denied = BTreeSet::new();
         self.step(|state, step| {
-            for (name, members) in
+            for ((name, founder), members) in
                 state.coordinator.all(step).filter(|(_, members)| !members.is_empty())
             {
-                match members.topics().iter().any(|topic| topics.is_denied(topic)) {
-                    true => all.remove(name),
-                    false => all.insert(name.clone(), members.describe()),
-                };
+                match visibility(founder == caller.tenant, &members.topics(), &topics) {
+                    Visibility::Visible => {
+                        all.entry(name.to_owned()).or_default().merge(members.describe())
+                    }
+                    Visibility::Denied => _ = denied.insert(name.to_owned()),
+                    Visibility::Unrelated => {}
+                }
             }
         });
-        all.retain(|name, _| self.coordinates(&view, name));
+        all.retain(|name, _| self.coordinates(&view, name) && !denied.contains(name));
         Ok(all)
     }
 }
@@ -142,13 +150,25 @@ fn no_memory(topic: Option<(LogId, &str)>) -> ErrorCode {
     ErrorCode::GroupMaxSizeReached
 }
 
-impl GroupHandle<'_> {
+impl<'a> GroupHandle<'a> {
+    fn id(self) -> GroupId<'a> {
+        (self.name, self.founder)
+    }
+
+    /// Looks at each group with this name.
+    pub(super) fn each<T>(self, look: impl Fn(&Group) -> T) -> Vec<(Self, T)> {
+        self.groups.step(|state, step| {
+            let named = state.coordinator.named(step, self.name).into_iter();
+            named.map(|(founder, group)| (Self { founder, ..self }, look(group))).collect()
+        })
+    }
+
     pub(crate) fn planted(self) -> Planted {
         self.groups.planted
     }
 
     pub(super) fn step<T>(self, input: impl FnOnce(&mut Group, &mut Step) -> T) -> T {
-        self.groups.step(|state, step| state.coordinator.step(step, self.name, input))
+        self.groups.step(|state, step| state.coordinator.step(step, self.id(), input))
     }
 
     /// Like [`Self::step`], for an input that may add `growth` bytes. They count towards the caller's share for `topic`.
@@ -170,12 +190,16 @@ impl GroupHandle<'_> {
         input: impl FnOnce(&mut Group, &mut Step) -> Result<T>,
     ) -> Result<T> {
         let account = (self.caller.tenant, topic.map(|(log, _)| log));
-        let result = state.coordinator.grow(step, self.name, account, growth, input);
+        let result = state.coordinator.grow(step, self.id(), account, growth, input);
         result.unwrap_or_else(|| Err(no_memory(topic)))
     }
 
     fn unload(self) {
-        self.groups.step(|state, step| state.coordinator.unload(step, self.name));
+        self.groups.step(|state, step| state.coordinator.unload(step, self.id()));
+    }
+
+    fn unload_all(self) {
+        self.each(|_| ()).into_iter().for_each(|(group, ())| group.unload());
     }
 
     /// Gives the group up if the node has been cut off for long, because another listener may coordinate it by now.
@@ -184,7 +208,7 @@ impl GroupHandle<'_> {
         self.topics(Selection::Nothing).await?;
         let (since, now) = (lock(&self.groups.state).cut_off, self.groups.clock.now());
         if since.is_some_and(|since| now.since(since) >= CUT_OFF_TIMEOUT) {
-            self.unload();
+            self.unload_all();
             return Err(ErrorCode::NotCoordinator);
         }
         Ok(())
@@ -214,30 +238,20 @@ impl GroupHandle<'_> {
             state.cut_off = (!view.is_current).then(|| state.cut_off.unwrap_or(now));
         }
         if !self.groups.coordinates(&view, self.name) {
-            self.unload();
+            self.unload_all();
             return Err(ErrorCode::NotCoordinator);
         }
         view.groups.retain(|entry| entry.group == self.name);
         Ok(view)
     }
 
-    async fn topics(self, topics: Selection) -> Result<Topics> {
+    pub(super) async fn topics(self, topics: Selection) -> Result<Topics> {
         Ok(Topics::take_from(&mut self.view(topics, Selection::Nothing).await?))
     }
 
     /// Returns the group's entries in all topics that the caller may read, as the node's cache has them.
     async fn entries(self) -> Result<Vec<GroupOffsets>> {
         Ok(self.view(Selection::All, Selection::named(self.name)).await?.groups)
-    }
-
-    /// Checks that the caller may read `topics` and all topics of the group's members. Returns those that exist.
-    async fn authorize(self, mut topics: BTreeSet<String>) -> Result<Vec<(LogId, String)>> {
-        topics.extend(self.step(|group, _| group.members.topics()));
-        let known = self.topics(including(&topics)).await?;
-        if topics.iter().any(|topic| known.is_denied(topic)) {
-            return Err(ErrorCode::GroupAuthorizationFailed);
-        }
-        Ok(topics.into_iter().filter_map(|name| Some((known.get(&name).ok()?.log, name))).collect())
     }
 
     /// Gives the state machine a request with a ticket, and waits for the reply. The group's memory counts towards the
@@ -257,7 +271,7 @@ impl GroupHandle<'_> {
                 (state.last_ticket, topics.first().map(|(log, name)| (*log, name.as_str())));
             let bytes = state
                 .coordinator
-                .step(step, self.name, |group, _| growth(&group.members, &request));
+                .step(step, self.id(), |group, _| growth(&group.members, &request));
             self.grow_in(state, step, topic, bytes, |group, step| {
                 input(&mut group.members, step, ticket, request)
             })?;
@@ -273,22 +287,24 @@ impl GroupHandle<'_> {
     }
 
     /// Answers JoinGroup, once all members have joined.
-    pub async fn join(self, request: Join) -> Result<JoinOutcome> {
-        let topics = self.authorize(request.topics.clone()).await?;
-        self.wait(
-            |state| &mut state.joins,
-            &topics,
-            request,
-            Members::growth_by_join,
-            Members::join,
-        )
-        .await
+    pub async fn join(self, mut request: Join) -> Result<JoinOutcome> {
+        let (group, topics) = self.to_join(&mut request).await?;
+        group
+            .wait(
+                |state| &mut state.joins,
+                &topics,
+                request,
+                Members::growth_by_join,
+                Members::join,
+            )
+            .await
     }
 
     /// Answers SyncGroup with the member's assignment, once the leader has sent it.
     pub async fn sync(self, who: &Membership, assignments: Vec<(String, Bytes)>) -> Result<Bytes> {
-        let topics = self.authorize(BTreeSet::new()).await?;
-        let assignment = self
+        let group = self.of_member(&who.member);
+        let topics = group.authorize(BTreeSet::new()).await?;
+        let assignment = group
             .wait(
                 |state| &mut state.syncs,
                 &topics,
@@ -298,16 +314,17 @@ impl GroupHandle<'_> {
             )
             .await?;
         for (_, topic) in &topics {
-            self.set_baseline(topic).await?;
+            group.set_baseline(topic).await?;
         }
         Ok(assignment)
     }
 
     /// Answers Heartbeat.
     pub async fn heartbeat(self, who: &Membership) -> Result<()> {
-        let checked = self.step(|group, step| group.topics_to_check(step, who));
+        let handle = self.of_member(&who.member);
+        let checked = handle.step(|group, step| group.topics_to_check(step, who));
         let topics = self.topics(including(&checked)).await?;
-        self.step(|group, step| {
+        handle.step(|group, step| {
             for topic in &checked {
                 group.compare_logs(step, topic, &topics.logs(topic));
             }
@@ -317,20 +334,27 @@ impl GroupHandle<'_> {
 
     /// Answers LeaveGroup, with a result for each member.
     pub async fn leave(self, members: &[MemberName]) -> Result<Vec<Result<()>>> {
-        self.authorize(BTreeSet::new()).await?;
-        Ok(self.step(|group, step| {
-            members.iter().map(|name| group.members.leave(step, name)).collect()
-        }))
+        let visible = self.visible().await?;
+        let leave = |name: &MemberName| {
+            let found = visible.iter().find(|one| one.step(|group, _| group.members.has(name)));
+            let handle = found.copied().unwrap_or_else(|| self.of_member(name));
+            handle.step(|group, step| group.members.leave(step, name))
+        };
+        Ok(members.iter().map(leave).collect())
     }
 
     /// Describes the group, if it has offsets or has had members recently.
     pub(crate) async fn existing(self) -> Result<Description> {
-        self.authorize(BTreeSet::new()).await?;
-        let (was_joined, group) =
-            self.step(|group, _| (group.members.was_joined(), group.members.describe()));
+        let (mut all, mut was_joined) = (Members::default().describe(), false);
+        for handle in self.visible().await? {
+            handle.step(|group, _| {
+                was_joined |= group.members.was_joined();
+                all.merge(group.members.describe());
+            });
+        }
         let exists =
             was_joined || self.entries().await?.iter().any(|entry| !entry.offsets.is_empty());
-        exists.then_some(group).ok_or(ErrorCode::GroupIdNotFound)
+        exists.then_some(all).ok_or(ErrorCode::GroupIdNotFound)
     }
 
     /// Deletes the offsets of a group without members, in all topics that the caller may read.

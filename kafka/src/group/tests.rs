@@ -53,7 +53,7 @@ fn a_restarted_static_member_keeps_its_assignment_and_fences_its_old_process() {
 #[test]
 fn members_are_expelled_when_a_partition_gets_another_log_but_not_when_one_is_added() {
     let step = &mut Step::new(Time::ZERO, 0, Planted::NONE);
-    let results = Coordinator::default().step(step, "g", |group, step| {
+    let results = Coordinator::default().step(step, ("g", Tenant::default()), |group, step| {
         let (who, _) = join_alone(&mut group.members, step, "a");
         group.set_baseline(Observed { topic: "t", logs: &[CreationId(1)], token: None });
         [&[1, 2][..], &[], &[1, 3]].map(|logs| {
@@ -69,7 +69,7 @@ fn members_commit_only_if_no_other_coordinator_has_written_since_they_read() {
     let [read, later] = [1, 2].map(|sequence| Some(FencingToken { term: 9, sequence }));
     let results = [read, later].map(|token| {
         let step = &mut Step::new(Time::ZERO, 0, Planted::NONE);
-        Coordinator::default().step(step, "g", |group, step| {
+        Coordinator::default().step(step, ("g", Tenant::default()), |group, step| {
             let (who, _) = join_alone(&mut group.members, step, "a");
             let observed = Observed { topic: "t", logs: &[CreationId(1)], token: read };
             group.set_baseline(observed);
@@ -94,7 +94,7 @@ fn the_memory_of_groups_is_divided_among_tokens_and_logs_and_returns_when_they_e
             };
             let (account, growth) =
                 ((tenant, Some(LogId(log))), Members::default().growth_by_join(&join));
-            coordinator.grow(step, &name.to_string(), account, growth, |group, step| {
+            coordinator.grow(step, (&name.to_string(), tenant), account, growth, |group, step| {
                 group.members.join(step, 0, join).unwrap();
             })
         });

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
-use waltz_client::{Client, CreationId, FeedError, SharedFeed};
+use waltz_client::{Client, CreationId, FeedError, Mark, SharedFeed};
 use waltz_core::record::{RecordView, Run};
 
 use super::Filter;
@@ -31,8 +31,8 @@ const UNKNOWN_END: u64 = u64::MAX;
 /// Why a cursor has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stop {
-    /// Its next record is neither in the log nor in the archive.
-    Trimmed,
+    /// Its next records, up to this mark, are neither in the log nor in the archive.
+    Trimmed(Mark),
     Failed(ErrorCode),
 }
 
@@ -76,6 +76,8 @@ pub(super) struct Cursor {
 
 struct ReadAhead {
     feed: SharedFeed,
+    /// The last record that the feed has delivered.
+    mark: Mark,
     log: CreationId,
     epoch: i32,
     filter: Filter,
@@ -92,7 +94,7 @@ impl Cursor {
     pub(super) fn open(
         broker: &Broker,
         client: Client,
-        feed: SharedFeed,
+        (feed, mark): (SharedFeed, Mark),
         epochs: Epochs<'_>,
         allowance: Allowance,
         FetchPartition { max_bytes, filter, .. }: FetchPartition,
@@ -107,6 +109,7 @@ impl Cursor {
         });
         let task = ReadAhead {
             feed,
+            mark,
             log: epochs.lineage.log(),
             epoch,
             filter,
@@ -180,24 +183,32 @@ impl ReadAhead {
         };
         let read = async {
             loop {
-                let runs = self.next_runs().await?;
+                let runs = self.next_runs(&client).await?;
                 self.encode(&runs).await;
             }
         };
         tokio::select! { biased; stop = read => stop, never = refresh_end => never }
     }
 
-    async fn next_runs(&mut self) -> Result<Vec<Run>, Stop> {
+    async fn next_runs(&mut self, client: &Client) -> Result<Vec<Run>, Stop> {
         let runs = self.feed.feed.next_runs().await.unwrap_or(Err(FeedError::Closed));
         // A feed follows a fork by itself, but the new log's records must not get the old log's epoch.
         if self.feed.feed.log() != Some(self.log) {
             return Err(Stop::Failed(ErrorCode::NotLeaderOrFollower));
         }
-        runs.map_err(|error| match error {
-            FeedError::Trimmed { .. } => Stop::Trimmed,
-            FeedError::AheadOfLog { .. } => Stop::Failed(ErrorCode::OffsetOutOfRange),
-            other => Stop::Failed(unavailable(other)),
-        })
+        match runs {
+            Ok(runs) => {
+                self.mark = runs.last().map_or(self.mark, Run::last);
+                Ok(runs)
+            }
+            // In this error, a server before 0.1.3 does not name the end of the gap.
+            Err(FeedError::Trimmed { partition, .. }) => {
+                let end = client.skip_trimmed(partition, self.mark).await;
+                Err(end.map_or_else(|error| Stop::Failed(unavailable(error)), Stop::Trimmed))
+            }
+            Err(FeedError::AheadOfLog { .. }) => Err(Stop::Failed(ErrorCode::OffsetOutOfRange)),
+            Err(other) => Err(Stop::Failed(unavailable(other))),
+        }
     }
 
     async fn encode(&mut self, runs: &[Run]) {

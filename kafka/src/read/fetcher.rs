@@ -28,7 +28,10 @@ const FEEDS_PER_TOPIC: usize = 4;
 #[derive(Debug)]
 pub(super) struct Position {
     pub(super) log: CreationId,
+    /// The last record that the consumer has got.
     pub(super) mark: Mark,
+    /// The last record that the listener has read: `mark`, or the end of a gap that the consumer passes.
+    pub(super) read: Mark,
     pub(super) used: Time,
     /// When the cursor was opened, which identifies its feed.
     pub(super) opened: Time,
@@ -73,6 +76,30 @@ impl Fetcher {
     }
 
     pub(crate) async fn fetch(
+        &mut self,
+        broker: &Broker,
+        caller: &Caller,
+        mut fetch: Fetch,
+    ) -> Result<ByTopic<Fetched>, ClientError> {
+        loop {
+            let topics = std::mem::take(&mut fetch.topics);
+            let fetched = self.fetch_once(broker, caller, Fetch { topics, ..fetch }).await?;
+            let entries =
+                || fetched.iter().flat_map(|(_, entries)| entries).map(|(_, entry)| entry);
+            // A response that has only passed a gap would be empty, although records are stored.
+            if !entries().any(|entry| entry.has_passed_gap)
+                || entries().any(|entry| entry.error.is_some() || !entry.batches.is_empty())
+            {
+                return Ok(fetched);
+            }
+            let wanted = |(number, entry): (u32, Fetched)| (number, entry.wanted);
+            let each = fetched.into_iter();
+            fetch.topics =
+                each.map(|(topic, all)| (topic, all.into_iter().map(wanted).collect())).collect();
+        }
+    }
+
+    async fn fetch_once(
         &mut self,
         broker: &Broker,
         caller: &Caller,
@@ -137,8 +164,12 @@ impl Fetcher {
             }
             match self.check_start(topics, topic, *number, entry.wanted) {
                 Ok((mark, epochs)) => {
-                    starts.insert(PartitionId(*number), (mark, epochs.lineage.log()));
-                    opening.insert(*number, (entry, mark, epochs));
+                    let log = epochs.lineage.log();
+                    let last = self.position(topic, *number);
+                    let last = last.filter(|last| (last.log, last.mark) == (log, mark));
+                    let read = last.map_or(mark, |last| last.read);
+                    starts.insert(PartitionId(*number), (read, log));
+                    opening.insert(*number, (entry, mark, read, epochs));
                 }
                 Err(code) => entry.error = Some(code),
             }
@@ -163,15 +194,18 @@ impl Fetcher {
         let feeds = client.shared_feeds(&starts, &options).into_iter().zip(allowances);
         let (positions, used) =
             (self.positions.entry(topic.to_owned()).or_default(), broker.clock.now());
-        for ((number, (entry, mark, epochs)), (feed, allowance)) in opening.into_iter().zip(feeds) {
-            self.gaps.forget(epochs.lineage.log());
+        for ((number, (entry, mark, read, epochs)), (feed, allowance)) in
+            opening.into_iter().zip(feeds)
+        {
+            self.gaps.seek(used, epochs.lineage.log(), mark);
             let cursor =
-                Cursor::open(broker, client.clone(), feed, epochs, allowance, entry.wanted);
+                Cursor::open(broker, client.clone(), (feed, read), epochs, allowance, entry.wanted);
             positions.insert(
                 number,
                 Position {
                     log: epochs.lineage.log(),
                     mark,
+                    read,
                     used,
                     opened: used,
                     cursor: Some(cursor),
@@ -205,7 +239,7 @@ impl Fetcher {
                 "a Kafka client has read {topic}/{partition} up to offset {offset} in a log that was replaced since"
             );
             // The client is told once. Its reset may lead to this very offset.
-            last.log = epochs.lineage.log();
+            (last.log, last.read) = (epochs.lineage.log(), mark);
             return Err(ErrorCode::OffsetOutOfRange);
         }
         Ok((mark, epochs))

@@ -11,10 +11,12 @@ mod budget;
 mod cursor;
 mod fetcher;
 mod filter;
+mod gaps;
 mod offsets;
 mod response;
 
 pub(crate) use budget::ReadBudget;
 pub(crate) use fetcher::Fetcher;
 pub(crate) use filter::Filter;
-pub(crate) use offsets::{Gaps, find_offset};
+pub(crate) use gaps::Gaps;
+pub(crate) use offsets::find_offset;

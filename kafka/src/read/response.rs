@@ -15,6 +15,7 @@ use waltz_runtime::Clock;
 use super::Gaps;
 use super::cursor::Stop;
 use super::fetcher::{Fetcher, Position};
+use super::gaps::Gap;
 use crate::error::ErrorCode;
 use crate::wire::ByTopic;
 use crate::wire::request::FetchPartition;
@@ -29,6 +30,8 @@ const STORED_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Fetched {
     pub(super) wanted: FetchPartition,
     bytes: usize,
+    /// Its cursor has ended at a gap, after which the next cursor begins.
+    pub(super) has_passed_gap: bool,
     pub(crate) error: Option<ErrorCode>,
     pub(crate) end: Option<u64>,
     pub(crate) batches: Vec<Bytes>,
@@ -101,9 +104,10 @@ impl Response {
                     progress.is_due = true;
                     continue;
                 };
-                if entry.fill(cx, position, gaps, &mut self.bytes, self.max_bytes) {
+                if entry.fill(cx, (topic, *number), position, gaps, &mut self.bytes, self.max_bytes)
+                {
                     progress.is_due = true;
-                } else if entry.batches.is_empty() && entry.end != Some(position.mark.count()) {
+                } else if entry.batches.is_empty() && entry.end != Some(position.read.count()) {
                     progress.is_behind = true;
                     progress.is_opening |= position.opened >= self.began;
                 }
@@ -115,7 +119,14 @@ impl Response {
 
 impl Fetched {
     pub(super) fn new(wanted: FetchPartition) -> Self {
-        Self { wanted, bytes: 0, error: None, end: None, batches: Vec::new() }
+        Self {
+            wanted,
+            bytes: 0,
+            has_passed_gap: false,
+            error: None,
+            end: None,
+            batches: Vec::new(),
+        }
     }
 
     /// Takes the batches that are ready and fit. `total` counts the bytes of the whole response. Returns whether there
@@ -123,6 +134,7 @@ impl Fetched {
     fn fill(
         &mut self,
         cx: &mut Context<'_>,
+        (topic, partition): (&str, u32),
         position: &mut Position,
         gaps: &Gaps,
         total: &mut usize,
@@ -140,22 +152,35 @@ impl Fetched {
             match polled {
                 Poll::Pending => return !self.batches.is_empty() && cursor.is_full(),
                 Poll::Ready(Ok(Some(batch))) => {
-                    assert_eq!(batch.first_offset, position.mark.count(), "a cursor has no gaps");
+                    assert_eq!(batch.first_offset, position.read.count(), "a cursor has no gaps");
                     position.mark = Mark::before(TransactionId(batch.next_offset));
+                    position.read = position.mark;
                     self.bytes += batch.bytes.len();
                     *total += batch.bytes.len();
                     self.batches.push(batch.bytes);
                 }
                 // After records, the error waits for the next fetch.
                 Poll::Ready(Err(stop)) if self.batches.is_empty() => {
-                    (position.cursor, self.end) = (None, None);
-                    self.error = Some(match stop {
+                    (position.cursor, position.read) = (None, position.mark);
+                    let code = match stop {
                         Stop::Failed(code) => code,
-                        Stop::Trimmed => {
-                            gaps.note(position.used, position.log, position.mark.next());
+                        Stop::Trimmed(end) => {
+                            let gap = Gap { log: position.log, after: position.mark, end };
+                            if end > gap.after && gaps.meet(position.used, gap) {
+                                (position.read, self.has_passed_gap) = (end, true);
+                                break;
+                            }
+                            tracing::warn!(
+                                "a Kafka client gets OFFSET_OUT_OF_RANGE: neither the log nor its archive has offset {} of \
+                                 {topic}/{partition}, and the next record has offset {}; if that is unexpected, run \
+                                 `waltz archive verify`",
+                                gap.after.count(),
+                                end.count()
+                            );
                             ErrorCode::OffsetOutOfRange
                         }
-                    });
+                    };
+                    (self.error, self.end) = (Some(code), None);
                 }
                 Poll::Ready(_) => break,
             }

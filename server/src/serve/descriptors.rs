@@ -34,7 +34,7 @@ pub(super) struct Shares {
     pub(super) health: u32,
     /// Of those who use the HTTP interface.
     pub(super) http: u32,
-    /// Of Kafka clients.
+    /// Of the Kafka clients of one token. All tokens together get half as many more.
     pub(super) kafka: u32,
 }
 
@@ -72,7 +72,7 @@ impl Shares {
             + settings.archive.url.as_ref().map_or(0, |_| ARCHIVE)
             + settings.archive.keep.map_or(0, |_| ARCHIVER)
             + if is_outside { COORDINATOR } else { 0 };
-        let of_process = health + HTTP * (http + kafka) + arriving;
+        let of_process = health + HTTP * (http + kafka) + kafka / 2 + arriving;
         let left = limit.saturating_sub(shards * (own + 2 * nodes) + of_process);
         let clients = (left / shards).max(1).min(settings.limits.connections.get().into());
         let [clients, nodes, arriving, health, http, kafka] =

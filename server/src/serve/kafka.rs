@@ -59,7 +59,7 @@ pub(super) fn check(settings: &Settings) -> Result<(), Conflict> {
     Ok(())
 }
 
-/// Serves up to `connections` clients at a time from now on. `node` is where this node listens.
+/// Serves clients from now on, up to `connections` at a time for one token. `node` is where this node listens.
 pub(super) fn start(
     (endpoint, advertised): (Endpoint, Address),
     settings: &Settings,
@@ -79,6 +79,7 @@ pub(super) fn start(
     let retention = settings.kafka.offsets_retention;
     // Feeds come from this node's own address, as do its archiver and its HTTP interface.
     let feeds_of_token = connections.min(settings.limits.connections_per_address.get().div_ceil(2));
+    let limit = connections * 3 / 2;
     let config = BrokerConfig {
         node: NodeId(settings.node.id),
         advertised,
@@ -92,13 +93,14 @@ pub(super) fn start(
         let connect = |config| {
             Client::connect_on(TokioRuntime::current().in_process(), config, NoDatabase::newest())
         };
-        let broker = Arc::new(Broker::new(config, TokioRuntime::current(), connect));
+        let broker = Broker::new(config, TokioRuntime::current(), connect);
+        let broker = Arc::new(broker.with_connection_limit(limit as usize));
         crate::metrics::kafka::export(&broker);
         if let Some(Period(retention)) = retention {
             let broker = broker.clone();
             tokio::spawn(async move { broker.expire_offsets(own, retention).await });
         }
-        let mut listener = HttpListener::open(listener, connections, IDLE, tls)?;
+        let mut listener = HttpListener::open(listener, limit, IDLE, tls)?;
         loop {
             let ((stream, from), broker) = (listener.accept().await, broker.clone());
             tokio::spawn(async move { broker.serve(stream, from.ip()).await });

@@ -26,6 +26,7 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// So little that a few dozen readers use it up.
 const READ_MEMORY: u64 = 512 << 10;
 const FEEDS: usize = 32;
+pub(super) const CONNECTIONS: usize = 90;
 /// The bytes that a connection buffers in each direction.
 const SOCKET_BYTES: usize = 4 << 10;
 
@@ -74,9 +75,10 @@ impl Listeners {
             feeds: FEEDS,
         };
         Box::pin(async move {
-            let broker = Arc::new(Broker::new(config, runtime.clone(), move |config| {
+            let broker = Broker::new(config, runtime.clone(), move |config| {
                 Client::connect_on(runtime.clone(), config, NoDatabase::newest())
-            }));
+            });
+            let broker = Arc::new(broker.with_connection_limit(CONNECTIONS));
             let caller = broker.caller(token).await.expect("nobody gives up");
             while let Some(job) = jobs.recv().await {
                 let (broker, caller) = (broker.clone(), caller.clone());

@@ -9,9 +9,14 @@ from servers import TIMEOUT, Node
 def connect(node: Node, token: str | None = None) -> socket.socket:
     connection = socket.create_connection(("127.0.0.1", int(node.kafka.split(":")[1])), TIMEOUT)
     if token:
-        call(connection, framed(17, 1, string("PLAIN")))
-        assert call(connection, framed(36, 0, sized(f"\0user\0{token}".encode())))[:2] == bytes(2)
+        assert log_in(connection, token) == bytes(2)
     return connection
+
+
+def log_in(connection: socket.socket, token: str) -> bytes:
+    """Returns the error code, or nothing if the listener closes the connection."""
+    call(connection, framed(17, 1, string("PLAIN")))
+    return call(connection, framed(36, 0, sized(f"\0user\0{token}".encode())))[:2]
 
 
 def string(text: str) -> bytes:

@@ -76,8 +76,11 @@ class Site(ExitStack):
 
 
 class Node:
-    def __init__(self, site: Site, number: int, *flags: str, is_broker: bool = True) -> None:
+    def __init__(
+        self, site: Site, number: int, *flags: str, is_broker: bool = True, open_files: int | None = None
+    ) -> None:
         self.site, self.name = site, f"node-{number}"
+        self.limits = ["prlimit", f"--nofile={open_files}"] if open_files else []
         # The flags with which commands authenticate.
         self.login = ""
         self.listen, self.kafka, self.http, self.health = (f"127.0.0.1:{site.port()}" for _ in range(4))
@@ -92,7 +95,7 @@ class Node:
     def start(self) -> None:
         starts = len(self.site.lines(f"{self.name}.out"))
         serve = ["env", "WALTZ_STORAGE__KEEP_FREE=0", self.site.program, "serve", "--while-stdin-open"]
-        self.process = self.site.spawn(self.name, *serve, *self.flags)
+        self.process = self.site.spawn(self.name, *self.limits, *serve, *self.flags)
         until(lambda: len(self.site.lines(f"{self.name}.out")) > starts or self.process.poll() is not None)
         assert self.process.poll() is None, self.log()
 

@@ -52,8 +52,8 @@ def test_a_token_gives_its_role_over_tls_until_it_is_revoked(site: Site) -> None
     assert set_offset(node, "held", "orders", 1, limited) == "GROUP_AUTHORIZATION_FAILED"
     assert set_offset(node, "held", "orders", 1, full) == "OK"
     with consumer(node.kafka, "theirs", full) as theirs, consumer(node.kafka, "theirs", limited) as intruder:
-        theirs.subscribe(["default"])
-        assert poll(theirs).value() == b"secret"
+        theirs.subscribe(["default", "orders"])
+        assert {poll(theirs).value() for _ in range(2)} == {b"secret", b"first"}
         intruder.subscribe(["orders"])
         assert poll(intruder).error().name() == "GROUP_AUTHORIZATION_FAILED"
         tool = AdminClient({"bootstrap.servers": node.kafka} | limited)

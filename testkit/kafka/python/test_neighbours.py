@@ -7,24 +7,30 @@ from pathlib import Path
 
 from clients import commit, consumer, kcat, offset_of, poll, set_offset
 from confluent_kafka import TopicPartition
-from raw import array, committed, connect, fetch, fetch_request, framed, join, string, sync
+from confluent_kafka.admin import AdminClient
+from raw import array, committed, connect, fetch, fetch_request, framed, join, log_in, string, sync
 from servers import TIMEOUT, WALTZ, Node, Site, cluster, is_whole, request, run, until
 
 GROUP_MAX_SIZE_REACHED = 81
 
 
-def with_tokens(site: Site, *flags: str) -> tuple[Node, str, str]:
+def with_tokens(site: Site, *flags: str, open_files: int | None = None) -> tuple[Node, str, str]:
     """Starts a node with the logs `noisy` and `orders`. Returns it with a reader's token for each."""
     noisy, orders = (json.loads(run(WALTZ, "token", "reader", f"--log={log}", "--json")) for log in ("noisy", "orders"))
     admin = json.loads(run(WALTZ, "token", "admin", "--json"))
     (site.path / "tokens").write_text("\n".join(made["line"] for made in (noisy, orders, admin)))
     (site.path / "admin").write_text(admin["token"])
-    node = Node(site, 1, "--partitions=1", "--tokens=tokens", *flags)
+    node = Node(site, 1, "--partitions=1", "--tokens=tokens", *flags, open_files=open_files)
     node.login = f"--token-file={site.path}/admin"
     for log in ("noisy", "orders"):
         node.waltz(f"admin log create {log} --partitions=1")
     node.append("orders", "a b")
     return node, noisy["token"], orders["token"]
+
+
+def login(token: str) -> dict[str, str]:
+    sasl = {"sasl.mechanism": "PLAIN", "sasl.username": "waltz", "sasl.password": token}
+    return {"security.protocol": "SASL_PLAINTEXT"} | sasl
 
 
 def metric(node: Node, name: str) -> float:
@@ -48,6 +54,46 @@ def test_the_members_of_one_token_leave_memory_for_others(site: Site) -> None:
     with connect(node, orders) as connection:
         assert join(connection, "report", "orders", 1 << 20)[0] == 0
     assert "the groups that read noisy with its token have used their share" in node.log()
+
+
+def test_tokens_for_different_logs_have_separate_groups_of_one_name(site: Site) -> None:
+    node, noisy, orders = with_tokens(site)
+    admin = (site.path / "admin").read_text()
+
+    def members(token: str) -> int:
+        tool = AdminClient({"bootstrap.servers": node.kafka} | login(token))
+        return len(tool.describe_consumer_groups(["report"])["report"].result().members)
+
+    with connect(node, noisy) as first, consumer(node.kafka, "report", login(orders)) as reader:
+        error, member = join(first, "report", "noisy")
+        assert (error, sync(first, "report", member)) == (0, 0)
+        reader.subscribe(["orders"])
+        assert poll(reader).value() == b"a"
+        assert commit(reader, [TopicPartition("orders", 0, 1)]) == "OK"
+        assert sync(first, "report", member) == 0
+        assert [members(token) for token in (noisy, orders, admin)] == [1, 1, 2]
+        # Another token for the same log is in the same group, so it can't move the offsets under the member.
+        assert set_offset(node, "report", "orders", 0, login(admin)) == "UNKNOWN_MEMBER_ID"
+        with consumer(node.kafka, "report", login(admin)) as second:
+            assignments = []
+            second.subscribe(["orders"], on_assign=lambda _, partitions: assignments.append(partitions))
+            until(lambda: [one.consume(1, 0.1) for one in (reader, second)] and assignments)
+            until(lambda: [one.consume(1, 0.1) for one in (reader, second)] and members(orders) == 2)
+        assert sync(first, "report", member) == 0
+
+
+def test_neither_one_token_nor_silent_clients_use_up_the_connections(site: Site) -> None:
+    node, noisy, orders = with_tokens(site, open_files=1024)
+    for _ in range(1024 // 16):
+        site.enter_context(connect(node, noisy))
+    with connect(node) as refused:
+        assert log_in(refused, noisy) == b""
+    until(lambda: "its token has used its share of the listener's connections" in node.log())
+    silent = [site.enter_context(connect(node)) for _ in range(40)]
+    with connect(node, orders) as connection:
+        assert fetch(connection, "orders", [0])[::2] == (0, 2)
+    assert silent[0].recv(1) == b""
+    until(lambda: "it has not authenticated, and other clients need its place" in node.log())
 
 
 def test_unread_responses_count_towards_the_memory_of_their_token(site: Site) -> None:

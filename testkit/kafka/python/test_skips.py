@@ -1,14 +1,16 @@
 """A reader that gets no error has missed no record."""
 
 import asyncio
+from string import ascii_lowercase
 
 import pytest
 from aiokafka import AIOKafkaConsumer, TopicPartition
 from aiokafka.errors import KafkaError
-from clients import GO_CLIENTS, consumer, kcat, millis, poll, set_offset
+from clients import GO_CLIENTS, READERS, consumer, kcat, millis, poll, set_offset
 from raw import committed, connect, fetch
 from servers import TIMEOUT, Node, Site, cluster, is_whole, kill, run, until
 
+OFFSET_OUT_OF_RANGE = 1
 COORDINATOR_LOAD_IN_PROGRESS = 14
 
 
@@ -63,27 +65,54 @@ def test_a_member_is_expelled_when_its_log_is_replaced(site: Site) -> None:
         asyncio.run(asyncio.wait_for(read_both_logs(), TIMEOUT))
 
 
-def test_a_gap_in_the_archive_moves_only_the_reader_that_has_met_it(site: Site) -> None:
+def with_gaps(site: Site) -> tuple[Node, list[str]]:
+    """Starts a node that has only the records `bcef` in its archive and `yz` in its log. Returns all commit times."""
     (site.path / "archive").mkdir()
     archive = f"--archive={site.path}/archive"
     [node] = cluster(site, 1, 1, archive)
-    for values in ("a", "b c", "d e f g h i j k l"):
+    for values in ("a", "b", "c", "d", "e", "f", " ".join(ascii_lowercase[6:])):
         node.append("default", values)
-    time_of_b = millis(node.json("feed --partition=0")[1]["time"])
-    for trim in (f"--to=2 {archive}", "--to=8", f"--to=10 {archive} --accept-gap"):
+    times = [one["time"] for one in node.json("feed --partition=0")]
+    kept = f"{archive} --accept-gap"
+    for trim in ("--to=0", f"--to=2 {kept}", "--to=3", f"--to=5 {kept}", "--to=23"):
         node.waltz(f"admin partition trim --partition=0 --yes {trim}")
         # A node serves trimmed records for as long as they are in its cache.
         node.process.terminate()
         node.process.wait()
         node.start()
+    return node, times
+
+
+def test_gaps_in_the_archive_hide_no_record_and_move_only_the_reader_that_has_met_them(site: Site) -> None:
+    node, times = with_gaps(site)
 
     def read(start: str) -> str:
         return "".join(kcat(node.kafka, "-C", "-t", "default", "-o", start, "-e", "-Xauto.offset.reset=earliest"))
 
     with consumer(node.kafka, "other") as other:
         other.subscribe(["default"])
-        assert b"".join(poll(other).value() for _ in range(6)) == b"abcjkl"
-        assert [read("beginning"), read("beginning"), read(f"s@{time_of_b}")] == ["abcjkl", "abcjkl", "bcjkl"]
+        assert b"".join(poll(other).value() for _ in range(6)) == b"bcefyz"
+        assert [read("beginning"), read("beginning")] == ["bcefyz"] * 2
+        assert [read(f"s@{millis(time)}") for time in times[2:6]] == ["cefyz", "efyz", "efyz", "fyz"]
+    assert "has offset 3 of default/0, and the next record has offset 4" in node.log()
+    with connect(node) as connection:
+        assert [fetch(connection, "default", [3])[0] for _ in range(3)] == [OFFSET_OUT_OF_RANGE] * 3
+    firsts = [node.json(f"feed --partition=0 --since={time} --count=1")[0]["id"] for time in times[:6]]
+    assert firsts == [1, 1, 2, 4, 4, 5]
+
+
+@pytest.mark.all_clients
+def test_every_client_that_resets_to_the_earliest_offset_gets_past_gaps(site: Site) -> None:
+    node, _ = with_gaps(site)
+    for name, command in READERS.items():
+        reader = site.spawn(name, *command, node.kafka, "default", name, 100)
+
+        def values(name: str = name) -> list[str]:
+            return [line.split("|")[-1] for line in site.lines(f"{name}.out")]
+
+        until(lambda reader=reader: "z" in values() or reader.poll() is not None)
+        assert "".join(dict.fromkeys(values())) == "bcefyz", (name, site.lines(f"{name}.err"))
+        kill(reader)
 
 
 @pytest.mark.parametrize("limits", [{"min_bytes": 0}, {"max_wait": 0}])

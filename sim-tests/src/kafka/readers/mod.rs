@@ -1,7 +1,7 @@
 //! Runs in which consumers send real Kafka requests to the listeners (`--set kafka=2`). They have two checks:
 //!
 //! - A reader that gets no error has missed no record. `reader.rs` checks this through the storm, and `histories.rs`
-//!   afterwards for a replaced log and a gap in the archive.
+//!   afterwards for a replaced log and gaps in the archive.
 //! - One token's requests never make another token's fail (`neighbours.rs`).
 
 mod histories;
@@ -182,7 +182,7 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
         let Some(commits) = read_through_storm(&site).await else { return 0 };
         site.within_timeout("the work of two tokens", neighbours::check(&site)).await;
         site.within_timeout("reading a replaced log", histories::replace_log(&site)).await;
-        site.within_timeout("reading around a gap", histories::leave_gap(&site)).await;
+        site.within_timeout("reading around gaps", histories::leave_gaps(&site)).await;
         commits
     });
     (run.await.expect("nobody ends this process"), checked.finish().1)

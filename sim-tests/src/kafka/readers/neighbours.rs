@@ -11,6 +11,7 @@ use super::reader::Reader;
 use super::wire::{Code, Connection, Wait};
 use super::{NOISY, PARTITIONS, REPORTS, Site};
 use crate::kafka::PAUSE;
+use crate::kafka::listeners::CONNECTIONS;
 
 /// The listener that both tokens use.
 const NODE: NodeId = NodeId(1);
@@ -53,6 +54,10 @@ async fn share_listener(site: &Site) -> Result<(), Code> {
     let early = start(early).await;
     early.1.until_committed(&ends).await;
 
+    // One of the other token's groups has members, and the other one gets them later.
+    for group in [&early.1.group, &late] {
+        noisy.join((group, NOISY), LONG_SESSION, 0).await?;
+    }
     for padding in [1 << 20, 32 << 10, 0] {
         loop {
             let group = next_group(&mut noisy, &mut numbers).await?;
@@ -67,6 +72,11 @@ async fn share_listener(site: &Site) -> Result<(), Code> {
         connection.fetch_without_reading(NOISY).await?;
         stalled.push(connection);
         sleep(PAUSE / 10).await;
+    }
+    while stalled.len() < CONNECTIONS
+        && let Ok(idle) = site.connect(Some(NODE), NOISY).await
+    {
+        stalled.push(idle);
     }
     for group in [&early.1.group, &next_group(&mut noisy, &mut numbers).await?] {
         noisy.committed((group, NOISY), 1, 1000).await?.error?;

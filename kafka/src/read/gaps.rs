@@ -1,0 +1,131 @@
+//! Leads one connection's consumer past the records that neither a log nor its archive has.
+//!
+//! Kafka's logs lose only their oldest records, so its protocol has no answer for a gap. The consumer first gets
+//! `OFFSET_OUT_OF_RANGE`, and its `auto.offset.reset` decides. If it resets to the earliest offset, it must not read the
+//! records before the gap for ever. Clients do that in three ways:
+//!
+//! | the client | the listener |
+//! |---|---|
+//! | asks for the earliest offset on this connection, and goes there | answers with the end of the gap |
+//! | asks on this connection, but fetches the missing offset again | serves the records after the gap |
+//! | asks on another connection, and fetches an earlier offset | serves the records after the gap when it gets there again |
+//!
+//! A consumer that does none of these keeps getting the error. Other connections are never affected.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use waltz_client::{CreationId, Mark};
+use waltz_core::time::Time;
+
+use crate::lock;
+
+/// How long after the error a request counts as the consumer's reset.
+const RESET_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most accepted gaps of a connection. A gap that was dropped is reported again.
+const MAX_ACCEPTED: usize = 4096;
+
+/// The missing records of a partition, as one fetch has found them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Gap {
+    pub(super) log: CreationId,
+    pub(super) after: Mark,
+    pub(super) end: Mark,
+}
+
+/// A gap whose error the consumer has just got.
+#[derive(Debug)]
+struct Reported {
+    gap: Gap,
+    time: Time,
+    has_asked_for_earliest: bool,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    reported: BTreeMap<CreationId, Reported>,
+    /// The gaps after whose error the consumer has reset to the earliest offset.
+    accepted: BTreeSet<Gap>,
+}
+
+impl State {
+    fn expire(&mut self, now: Time) {
+        self.reported.retain(|_, reported| now.since(reported.time) < RESET_TIMEOUT);
+    }
+}
+
+/// The gaps that one connection has met.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Gaps(Arc<Mutex<State>>);
+
+impl Gaps {
+    /// Notes that a fetch has met a gap. Returns whether it continues after the gap, instead of getting the error.
+    pub(super) fn meet(&self, now: Time, gap: Gap) -> bool {
+        let mut state = lock(&self.0);
+        let is_accepted = state.accepted.contains(&gap);
+        if !is_accepted {
+            state.expire(now);
+            state
+                .reported
+                .insert(gap.log, Reported { gap, time: now, has_asked_for_earliest: false });
+        }
+        is_accepted
+    }
+
+    /// Notes that the consumer asks for the earliest offset. Returns the mark after which to look for it.
+    pub(crate) fn ask_for_earliest(&self, now: Time, log: CreationId) -> Mark {
+        let mut state = lock(&self.0);
+        state.expire(now);
+        state.reported.get_mut(&log).map_or(Mark::NONE, |reported| {
+            reported.has_asked_for_earliest = true;
+            reported.gap.after
+        })
+    }
+
+    /// Notes that the consumer has chosen to read after `mark`.
+    pub(super) fn seek(&self, now: Time, log: CreationId, mark: Mark) {
+        let mut state = lock(&self.0);
+        state.expire(now);
+        if let Some(Reported { gap, has_asked_for_earliest, .. }) = state.reported.remove(&log)
+            && (mark < gap.after || mark == gap.after && has_asked_for_earliest)
+        {
+            if state.accepted.len() >= MAX_ACCEPTED {
+                state.accepted.pop_first();
+            }
+            state.accepted.insert(gap);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use waltz_client::TransactionId;
+
+    use super::*;
+
+    const LOG: CreationId = CreationId(1);
+
+    fn mark(count: u64) -> Mark {
+        Mark::before(TransactionId(count))
+    }
+
+    #[test]
+    fn a_gap_is_passed_only_after_its_error_and_a_reset_to_the_earliest_offset() {
+        let gap = Gap { log: LOG, after: mark(10), end: mark(20) };
+        let passes = |asks: bool, seconds, offset, again| {
+            let (gaps, later) = (Gaps::default(), Time::ZERO + Duration::from_secs(seconds));
+            assert!(!gaps.meet(Time::ZERO, gap));
+            if asks {
+                assert_eq!(gaps.ask_for_earliest(later, LOG), gap.after);
+            }
+            gaps.seek(later, LOG, mark(offset));
+            gaps.meet(later, again)
+        };
+        assert!(passes(false, 1, 0, gap) && passes(true, 1, 10, gap));
+        assert!(!passes(false, 1, 10, gap), "it only retries");
+        assert!(!passes(true, 1, 20, gap), "it has moved past the gap, and returns later");
+        assert!(!passes(false, 10, 0, gap), "it seeks long after the error");
+        assert!(!passes(false, 1, 0, Gap { end: mark(21), ..gap }), "more is missing now");
+    }
+}
