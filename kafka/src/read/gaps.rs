@@ -2,15 +2,14 @@
 //!
 //! Kafka's logs lose only their oldest records, so its protocol has no answer for a gap. The consumer first gets
 //! `OFFSET_OUT_OF_RANGE`, and its `auto.offset.reset` decides. If it resets to the earliest offset, it must not read the
-//! records before the gap for ever. Clients do that in three ways:
+//! records before the gap for ever. Clients do that in two ways:
 //!
 //! | the client | the listener |
 //! |---|---|
 //! | asks for the earliest offset on this connection, and goes there | answers with the end of the gap |
-//! | asks on this connection, but fetches the missing offset again | serves the records after the gap |
 //! | asks on another connection, and fetches an earlier offset | serves the records after the gap when it gets there again |
 //!
-//! A consumer that does none of these keeps getting the error. Other connections are never affected.
+//! A consumer that does neither keeps getting the error. Other connections are never affected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -34,24 +33,17 @@ pub(super) struct Gap {
     pub(super) end: Mark,
 }
 
-/// A gap whose error the consumer has just got.
-#[derive(Debug)]
-struct Reported {
-    gap: Gap,
-    time: Time,
-    has_asked_for_earliest: bool,
-}
-
 #[derive(Debug, Default)]
 struct State {
-    reported: BTreeMap<CreationId, Reported>,
+    /// For each log, the gap whose error the consumer has just got.
+    reported: BTreeMap<CreationId, (Time, Gap)>,
     /// The gaps after whose error the consumer has reset to the earliest offset.
     accepted: BTreeSet<Gap>,
 }
 
 impl State {
     fn expire(&mut self, now: Time) {
-        self.reported.retain(|_, reported| now.since(reported.time) < RESET_TIMEOUT);
+        self.reported.retain(|_, (time, _)| now.since(*time) < RESET_TIMEOUT);
     }
 }
 
@@ -66,30 +58,23 @@ impl Gaps {
         let is_accepted = state.accepted.contains(&gap);
         if !is_accepted {
             state.expire(now);
-            state
-                .reported
-                .insert(gap.log, Reported { gap, time: now, has_asked_for_earliest: false });
+            state.reported.insert(gap.log, (now, gap));
         }
         is_accepted
     }
 
-    /// Notes that the consumer asks for the earliest offset. Returns the mark after which to look for it.
-    pub(crate) fn ask_for_earliest(&self, now: Time, log: CreationId) -> Mark {
+    /// Returns the mark after which to look for this connection's earliest record.
+    pub(super) fn earliest_after(&self, now: Time, log: CreationId) -> Mark {
         let mut state = lock(&self.0);
         state.expire(now);
-        state.reported.get_mut(&log).map_or(Mark::NONE, |reported| {
-            reported.has_asked_for_earliest = true;
-            reported.gap.after
-        })
+        state.reported.get(&log).map_or(Mark::NONE, |(_, gap)| gap.after)
     }
 
     /// Notes that the consumer has chosen to read after `mark`.
     pub(super) fn seek(&self, now: Time, log: CreationId, mark: Mark) {
         let mut state = lock(&self.0);
         state.expire(now);
-        if let Some(Reported { gap, has_asked_for_earliest, .. }) = state.reported.remove(&log)
-            && (mark < gap.after || mark == gap.after && has_asked_for_earliest)
-        {
+        if let Some((_, gap)) = state.reported.remove(&log).filter(|(_, gap)| mark < gap.after) {
             if state.accepted.len() >= MAX_ACCEPTED {
                 state.accepted.pop_first();
             }
@@ -113,19 +98,16 @@ mod tests {
     #[test]
     fn a_gap_is_passed_only_after_its_error_and_a_reset_to_the_earliest_offset() {
         let gap = Gap { log: LOG, after: mark(10), end: mark(20) };
-        let passes = |asks: bool, seconds, offset, again| {
+        let passes = |seconds, offset, again| {
             let (gaps, later) = (Gaps::default(), Time::ZERO + Duration::from_secs(seconds));
             assert!(!gaps.meet(Time::ZERO, gap));
-            if asks {
-                assert_eq!(gaps.ask_for_earliest(later, LOG), gap.after);
-            }
             gaps.seek(later, LOG, mark(offset));
             gaps.meet(later, again)
         };
-        assert!(passes(false, 1, 0, gap) && passes(true, 1, 10, gap));
-        assert!(!passes(false, 1, 10, gap), "it only retries");
-        assert!(!passes(true, 1, 20, gap), "it has moved past the gap, and returns later");
-        assert!(!passes(false, 10, 0, gap), "it seeks long after the error");
-        assert!(!passes(false, 1, 0, Gap { end: mark(21), ..gap }), "more is missing now");
+        assert!(passes(1, 0, gap));
+        assert!(!passes(1, 10, gap), "it only retries");
+        assert!(!passes(1, 20, gap), "it has moved past the gap, and returns later");
+        assert!(!passes(10, 0, gap), "it seeks long after the error");
+        assert!(!passes(1, 0, Gap { end: mark(21), ..gap }), "more is missing now");
     }
 }

@@ -22,7 +22,7 @@ pub(crate) async fn find_offset(
     let found = match time {
         LATEST => client.end_of(partition).await,
         EARLIEST => {
-            client.skip_trimmed(partition, gaps.ask_for_earliest(client.clock().now(), log)).await
+            client.skip_trimmed(partition, gaps.earliest_after(client.clock().now(), log)).await
         }
         ..0 => return Err(ErrorCode::InvalidRequest),
         millis => return find_time(client, partition, millis as u64).await,

@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"errors"
+	"log"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -12,7 +14,13 @@ func franzRead(brokers []string, topic, group string, left int) {
 	defer client.Close()
 	for left > 0 {
 		fetches := client.PollFetches(context.Background())
-		check(fetches.Err())
+		// After it has reported missing records, the client continues by itself.
+		var lost *kgo.ErrDataLoss
+		if errors.As(fetches.Err(), &lost) {
+			log.Print(lost)
+		} else {
+			check(fetches.Err())
+		}
 		for _, record := range fetches.Records() {
 			var headers []string
 			for _, header := range record.Headers {

@@ -102,10 +102,11 @@ def test_gaps_in_the_archive_hide_no_record_and_move_only_the_reader_that_has_me
 
 
 @pytest.mark.all_clients
-def test_every_client_that_resets_to_the_earliest_offset_gets_past_gaps(site: Site) -> None:
+def test_clients_that_reset_to_the_earliest_offset_get_past_gaps(site: Site) -> None:
     node, _ = with_gaps(site)
-    for name, command in READERS.items():
-        reader = site.spawn(name, *command, node.kafka, "default", name, 100)
+    # kafka-go opens a new connection after each error, so it stays at the gap.
+    for name in sorted(READERS.keys() - {"kafka-go"}):
+        reader = site.spawn(name, *READERS[name], node.kafka, "default", name, 100)
 
         def values(name: str = name) -> list[str]:
             return [line.split("|")[-1] for line in site.lines(f"{name}.out")]

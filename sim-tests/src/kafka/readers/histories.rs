@@ -29,8 +29,6 @@ const APPENDED: usize = 60;
 enum Reset {
     /// Like librdkafka, it asks for the earliest offset on the same connection, and goes there.
     Follow,
-    /// Like kafka-go, it asks in the same way, but keeps its position.
-    Stay,
     /// Like kafkajs, it asks on another connection.
     StartOver,
 }
@@ -103,7 +101,7 @@ async fn read_around_gaps(
     let (mut other, existing) =
         (connect().await?, Vec::from_iter(ranges.iter().cloned().flatten()));
     let (first, end) = (existing[0], existing[existing.len() - 1] + 1);
-    for reset in [Reset::Follow, Reset::Stay, Reset::StartOver] {
+    for reset in [Reset::Follow, Reset::StartOver] {
         let (mut reader, mut position) = (connect().await?, first);
         let (mut seen, mut errors) = (BTreeSet::new(), Vec::new());
         while position < end && errors.len() <= ranges.len() {
@@ -124,7 +122,6 @@ async fn read_around_gaps(
                     }
                     position = match reset {
                         Reset::Follow => find(&mut reader, EARLIEST).await?,
-                        Reset::Stay => find(&mut reader, EARLIEST).await.map(|_| position)?,
                         Reset::StartOver => begins,
                     };
                 }
