@@ -5,6 +5,7 @@ The state machine owns the SQL, the retries and every other rule. This module on
 """
 
 import contextlib
+import copy
 import sys
 import time
 from abc import ABC, abstractmethod
@@ -37,6 +38,11 @@ class Lease(ABC):
     @abstractmethod
     def begin(self, mode: Mode) -> None:
         """Takes a connection and, unless the mode is "autocommit", prepares it for a transaction."""
+
+    def start(self, statements: Sequence[str]) -> None:
+        """Follows `begin`, and runs the statements that open the transaction and set its isolation level."""
+        for sql in statements:
+            self.execute(sql)
 
     @abstractmethod
     def execute(self, sql: str) -> tuple[int, Sequence[Any] | None]:
@@ -97,6 +103,12 @@ class Marks(Generic[L]):
         self._machine: PerProcess[Object] = PerProcess(lambda: library.ask("marks", *settings))
         self._new_lease = new_lease
         self.has_one_writer = bool(self._machine.get().ask("has_one_writer"))
+
+    def with_leases(self, new_lease: Callable[[], L]) -> "Marks[L]":
+        """The same state machine, which knows the followed logs, on other connections."""
+        other = copy.copy(self)
+        other._new_lease = new_lease
+        return other
 
     def sleep(self, seconds: float) -> None:
         """Pauses before a failed database operation is retried."""
@@ -193,8 +205,7 @@ class _Operation(Generic[L]):
                 self.lease = self._marks._new_lease()
                 self.lease.guard, self._held = Guard(self._native), ProcessLocal(self.lease)
                 self.lease.begin(mode)
-                for sql in statements:
-                    self.lease.execute(sql)
+                self.lease.start(statements)
             case ["commit"]:
                 self.lease.commit()
             case ["release", discard]:
