@@ -114,6 +114,17 @@ public final class Draft {
         return this;
     }
 
+    /** Returns this draft if it has a mark, and otherwise a copy that has the given one. */
+    public Draft withDefaultMark(long mark) {
+        if (oldestMark() != null) {
+            return this;
+        }
+        Draft copy = new Draft(data).at(mark);
+        copy.addGuardsOf(this);
+        copy.copyContentOf(this);
+        return copy;
+    }
+
     void data(byte[] bytes) {
         data = Objects.requireNonNull(bytes, "the data of a transaction");
     }
@@ -189,7 +200,7 @@ public final class Draft {
     }
 
     /** The other members of its group, in order. */
-    private List<Draft> followers() {
+    List<Draft> followers() {
         if (following == null) {
             return List.of();
         }

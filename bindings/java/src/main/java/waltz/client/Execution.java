@@ -39,8 +39,12 @@ final class Execution implements TransactionBuilder {
         return hasDraft;
     }
 
+    Request answer(Map<String, String> trace) {
+        return draft().toAnswer(trace);
+    }
+
     /** The transaction of an execution that has ended. The application's drafts are left unchanged. */
-    synchronized Request answer(Map<String, String> trace) {
+    synchronized Draft draft() {
         lockLists.forEach(locks -> locks.add.accept(guards, locks.list));
         drafts.forEach(guards::addGuardsOf);
         if (!drafts.isEmpty()) {
@@ -52,7 +56,7 @@ final class Execution implements TransactionBuilder {
         if (data != null) {
             guards.data(data);
         }
-        return guards.toAnswer(trace);
+        return guards;
     }
 
     @Override

@@ -51,7 +51,7 @@ public record JobTimer(String worker, String key) {
         return draft.label(label, Long.toString(Request.micros(time))).appendLock(lock());
     }
 
-    private PartitionLocalLock lock() {
+    PartitionLocalLock lock() {
         return new PartitionLocalLock("waltz-timer", worker + "/" + key);
     }
 }

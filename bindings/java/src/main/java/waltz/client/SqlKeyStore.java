@@ -17,10 +17,22 @@ public final class SqlKeyStore implements VaultKeyStore {
 
     private final List<?> statements = (List<?>) Native.LIBRARY.ask("key_table");
     private final DataSource dataSource;
+    /** Null for an ordinary pool. */
+    private final SeparateConnections separate;
+
+    /**
+     * Implemented by a data source that may return the connection of a running transaction. Keys must be read and
+     * committed outside of that transaction, so the store asks for its connections here.
+     */
+    public interface SeparateConnections {
+        /** Returns a connection that takes part in no transaction of the current thread. */
+        Connection getSeparateConnection() throws SQLException;
+    }
 
     /** Uses a pool of connections to the primary database, and creates the table if it is missing. */
     public SqlKeyStore(DataSource dataSource) throws SQLException {
         this.dataSource = dataSource;
+        this.separate = separateConnectionsOf(dataSource);
         try {
             execute(Sql.CREATE);
         } catch (SQLException failure) {
@@ -49,9 +61,17 @@ public final class SqlKeyStore implements VaultKeyStore {
         execute(Sql.UPDATE, value, name);
     }
 
+    private static SeparateConnections separateConnectionsOf(DataSource source) {
+        try {
+            return source.isWrapperFor(SeparateConnections.class) ? source.unwrap(SeparateConnections.class) : null;
+        } catch (SQLException | UnsupportedOperationException noWrapper) {
+            return null;
+        }
+    }
+
     private String execute(Sql sql, String... parameters) throws SQLException {
         String text = ((String) statements.get(sql.ordinal())).replace("$1", "?").replace("$2", "?");
-        try (Connection connection = dataSource.getConnection();
+        try (Connection connection = separate == null ? dataSource.getConnection() : separate.getSeparateConnection();
             PreparedStatement statement = connection.prepareStatement(text)) {
             connection.setAutoCommit(true);
             for (int index = 0; index < parameters.length; index++) {

@@ -1,25 +1,25 @@
 package waltz.client;
 
 import java.util.List;
+import java.util.Objects;
 import java.util.Optional;
-import java.util.stream.IntStream;
+import java.util.function.Supplier;
 
 /**
  * Encrypts personal data with a key for each person, so that destroying the key erases it (crypto-shredding). Created
  * by {@link WaltzClient#vault}. A person's id stays readable in the log, so use a random one.
  */
-public final class Vault {
+public class Vault {
     /** The event that {@link #erase} appends to every partition. Its data is the person's id. */
     public static final String ERASED = "waltz-erased";
 
-    private final Handle client;
-    private final Deadlocks deadlocks;
+    private final Supplier<WaltzClient> client;
     private final VaultKeyStore keys;
 
-    Vault(Handle client, Deadlocks deadlocks, VaultKeyStore keys) {
-        this.deadlocks = deadlocks;
+    /** For a framework that creates the vault before its client, or replaces the client. Each call asks for it. */
+    protected Vault(Supplier<WaltzClient> client, VaultKeyStore keys) {
         this.client = client;
-        this.keys = keys;
+        this.keys = Objects.requireNonNull(keys, "the key store");
     }
 
     /**
@@ -51,7 +51,7 @@ public final class Vault {
      * @throws IllegalStateException in a callback, because the call waits until the events are applied
      */
     public void erase(String person) {
-        IntStream.range(0, (int) client.askNumber("partitions")).forEach(deadlocks::checkApplied);
+        client.get().checkWaitForAllPartitions();
         call("erase", person);
     }
 
@@ -61,7 +61,7 @@ public final class Vault {
     }
 
     private Object call(Object... arguments) {
-        Handle call = (Handle) client.ask("vault", arguments);
+        Handle call = client.get().beginVaultCall(arguments);
         try {
             while (true) {
                 List<?> step = (List<?>) call.ask("next");

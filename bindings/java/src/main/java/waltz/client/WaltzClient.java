@@ -285,7 +285,16 @@ public class WaltzClient implements AutoCloseable {
      * matched since, pass the query to {@link Draft#unless} and the result's mark to {@link Draft#at}.
      */
     public History history(int partitionId, long after, Match... query) {
-        List<?> found = (List<?>) client.ask("history", partitionId, List.of(query), after);
+        return historyOf(client.ask("history", partitionId, List.of(query), after));
+    }
+
+    /** Like {@link #history}, but returns only the newest match. */
+    History newest(int partitionId, long after, Match query) {
+        return historyOf(client.ask("history", partitionId, List.of(query), after, 1, true));
+    }
+
+    private History historyOf(Object reply) {
+        List<?> found = (List<?>) reply;
         return new History(Transaction.listOf(found.get(0), source), (Long) found.get(1));
     }
 
@@ -333,7 +342,8 @@ public class WaltzClient implements AutoCloseable {
     }
 
     /**
-     * Waits until the workers have finished all jobs that are due, and their results are applied. It is meant for tests.
+     * Waits until the workers have finished all jobs that are due, and their results are applied. It is meant for
+     * tests.
      *
      * @throws RefusedException if a job has failed, or is still due after the timeout
      */
@@ -344,7 +354,16 @@ public class WaltzClient implements AutoCloseable {
 
     /** Returns a vault that keeps its keys in a store, and its erasures in this client's log. */
     public Vault vault(VaultKeyStore keys) {
-        return new Vault(client, deadlocks, Objects.requireNonNull(keys, "the key store"));
+        return new Vault(() -> this, keys);
+    }
+
+    Handle beginVaultCall(Object... arguments) {
+        return (Handle) client.ask("vault", arguments);
+    }
+
+    /** Throws in a callback that would have to apply one of the partitions itself. */
+    void checkWaitForAllPartitions() {
+        IntStream.range(0, getNumPartitions()).forEach(deadlocks::checkApplied);
     }
 
     /** Returns the number of partitions in the log. */
@@ -434,7 +453,7 @@ public class WaltzClient implements AutoCloseable {
                 workers.forEach(Worker::stop);
                 closing = threads.beside("waltz-close", () -> {
                     long began = System.nanoTime();
-                    workers.forEach(worker -> worker.close(timeout.minusNanos(System.nanoTime() - began)));
+                    workers.forEach(worker -> worker.drain(timeout.minusNanos(System.nanoTime() - began)));
                     drain(inFlight, timeout.minusNanos(System.nanoTime() - began));
                     release();
                 });

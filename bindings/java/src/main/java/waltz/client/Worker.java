@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeMap;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.locks.LockSupport;
@@ -18,6 +19,7 @@ public final class Worker implements AutoCloseable {
     private final JobHandler handler;
     private final Transaction.Source source;
     private final Set<Worker> open;
+    private final List<Runnable> closeListeners = new CopyOnWriteArrayList<>();
 
     Worker(Handle worker, JobHandler handler, Transaction.Source source, Set<Worker> open) {
         this.worker = worker;
@@ -54,10 +56,20 @@ public final class Worker implements AutoCloseable {
      */
     @Override
     public void close() {
-        close(Threads.currentDuty() == this ? Duration.ZERO : null);
+        closeListeners.forEach(Runnable::run);
+        drain(Threads.currentDuty() == this ? Duration.ZERO : null);
     }
 
-    void close(Duration timeout) {
+    /** Adds a listener for calls of {@link #close}. A framework that restarts workers uses it to forget this one. */
+    public void onClose(Runnable listener) {
+        closeListeners.add(listener);
+    }
+
+    /**
+     * Ends this worker on behalf of its client or framework, without calling the listeners. Jobs that outlast the
+     * timeout are given up, and will run again. With null, only the timeouts of the jobs apply.
+     */
+    public void drain(Duration timeout) {
         try {
             worker.askWithin(timeout, Request.of("close"));
         } catch (TimeoutException late) {
@@ -68,7 +80,7 @@ public final class Worker implements AutoCloseable {
     }
 
     /** Starts no further jobs. The running ones go on. */
-    void stop() {
+    public void stop() {
         try {
             worker.ask("stop");
         } catch (ClientClosedException released) {

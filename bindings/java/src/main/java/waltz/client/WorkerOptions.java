@@ -30,6 +30,11 @@ public final class WorkerOptions {
         this.name = Objects.requireNonNull(name, "the worker's name");
     }
 
+    /** Returns the worker's name. */
+    public String name() {
+        return name;
+    }
+
     /** Makes every transaction with one of these event names a job. An event that is added counts from then on. */
     public WorkerOptions events(String... names) {
         events = List.of(names);

@@ -5,18 +5,16 @@ import static java.time.temporal.ChronoUnit.DAYS;
 import static java.time.temporal.ChronoUnit.HOURS;
 import static java.time.temporal.ChronoUnit.MICROS;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.YearMonth;
-import java.time.ZonedDateTime;
 import java.util.Collections;
 import java.util.List;
 import java.util.Set;
-import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.function.UnaryOperator;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
@@ -24,40 +22,18 @@ import org.junit.jupiter.api.io.TempDir;
 /** Recurring jobs. {@code docs/guide-recurring.md} shows parts of this file. */
 class RecurringTest extends OnCluster {
     static void declare(WaltzClient client, JobHandler sendReport) {
-        recur(client, "hourly", time -> time.truncatedTo(HOURS).plusHours(1));
-        recur(client, "monthly", time -> time.truncatedTo(DAYS).withDayOfMonth(1).plusMonths(1));
+        new Recurrence("hourly", time -> time.truncatedTo(HOURS).plus(1, HOURS)).start(client);
+        new Recurrence("monthly", RecurringTest::nextMonth).start(client);
         client.worker(new WorkerOptions("report").events("hourly").startAtEnd(), sendReport);
     }
 
-    static void recur(WaltzClient client, String name, UnaryOperator<ZonedDateTime> following) {
-        JobTimer timer = new JobTimer(name, "next");
-        client.worker(new WorkerOptions(name).concurrency(1), (job, result) -> {
-            Instant due = Instant.EPOCH.plus(Long.parseLong(job.transaction().getLabels().get("at")), MICROS);
-            Draft next = timer.at(following.apply(due.atZone(UTC)).toInstant(), new byte[0]);
-            result.set(next.followedBy(new Draft(due.toString()).event(name)));
-        });
-        startOnce(client, timer, following.apply(ZonedDateTime.now(UTC)).toInstant());
+    static Instant nextMonth(Instant time) {
+        return time.atZone(UTC).truncatedTo(DAYS).withDayOfMonth(1).plusMonths(1).toInstant();
     }
 
-    static void startOnce(WaltzClient client, JobTimer timer, Instant first) {
-        PartitionLocalLock lock = new PartitionLocalLock("waltz-timer", timer.worker() + "/" + timer.key());
-        Match query = Match.of(lock, "waltz-timer");
-        long after = -1;
-        while (true) {
-            try {
-                History found = client.history(0, after, query);
-                if (found.transactions().isEmpty()) {
-                    client.append(0, timer.at(first, new byte[0]).unless(query).at(found.mark())).join();
-                }
-                return;
-            } catch (TrimmedException trimmed) {
-                after = trimmed.start;
-            } catch (CompletionException failed) {
-                if (!(failed.getCause() instanceof ConflictException)) {
-                    throw failed;
-                }
-            }
-        }
+    @Test
+    void aScheduleThatDoesNotAdvanceIsRefused() {
+        assertThrows(IllegalArgumentException.class, () -> new Recurrence("stuck", time -> time).start(client));
     }
 
     @Test
@@ -99,16 +75,17 @@ class RecurringTest extends OnCluster {
     @Test
     void aChainStartsOnceInATrimmedLog(@TempDir Path folder) throws Exception {
         JobTimer timer = new JobTimer("hourly", "next");
-        Instant first = Instant.parse("2020-01-01T00:00:00Z");
+        Instant first = Instant.now().truncatedTo(DAYS).plus(2, DAYS);
         try (RealNode node = new RealNode(folder); WaltzClient service = RealNode.connect(node.address)) {
             node.trim(service.append(0, new Draft("old")).join());
-            startOnce(service, timer, first);
+            new Recurrence("hourly", time -> first).scheduleFirst(service);
             assertEquals(List.of(first), deadlines(service, "hourly", 0));
 
-            long overdue = service.append(0, timer.at(first.plus(1, HOURS), new byte[0])).join();
+            Instant past = Instant.parse("2020-01-01T00:00:00Z");
+            long overdue = service.append(0, timer.at(past, new byte[0])).join();
             node.trim(overdue - 1);
-            startOnce(service, timer, Instant.now());
-            assertEquals(List.of(first.plus(1, HOURS)), deadlines(service, "hourly", overdue - 1));
+            new Recurrence("hourly", time -> first).scheduleFirst(service);
+            assertEquals(List.of(past), deadlines(service, "hourly", overdue - 1));
         }
     }
 
