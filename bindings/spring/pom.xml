@@ -14,6 +14,7 @@
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <spring-boot.version>4.2.0</spring-boot.version>
+    <spring-boot-3.version>3.5.16</spring-boot-3.version>
   </properties>
 
   <dependencyManagement>
@@ -54,6 +55,18 @@
 
     <dependency>
       <groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.boot</groupId><artifactId>spring-boot-test</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId><artifactId>spring-test</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>com.h2database</groupId><artifactId>h2</artifactId>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -112,7 +125,31 @@
         <executions>
           <execution>
             <id>default-test</id>
-            <configuration><excludes><exclude>JdbcTest</exclude></excludes></configuration>
+            <configuration><excludes><exclude>JdbcTest</exclude><exclude>Boot3Test</exclude></excludes></configuration>
+          </execution>
+          <execution>
+            <id>with-spring-boot-3</id>
+            <goals><goal>test</goal></goals>
+            <configuration>
+              <includes><include>Boot3Test</include></includes>
+              <classpathDependencyExcludes>
+                <exclude>org.springframework*:*</exclude>
+                <exclude>io.micrometer:*</exclude>
+                <exclude>jakarta.persistence:*</exclude>
+                <exclude>org.hibernate.orm:*</exclude>
+                <exclude>org.flywaydb:*</exclude>
+              </classpathDependencyExcludes>
+              <additionalClasspathDependencies>
+                <dependency>
+                  <groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-jdbc</artifactId>
+                  <version>${spring-boot-3.version}</version>
+                </dependency>
+                <dependency>
+                  <groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-actuator</artifactId>
+                  <version>${spring-boot-3.version}</version>
+                </dependency>
+              </additionalClasspathDependencies>
+            </configuration>
           </execution>
           <execution>
             <id>without-optional-dependencies</id>

@@ -1,22 +1,35 @@
 package waltz.spring;
 
+import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.sql.Connection;
+import java.util.Arrays;
+import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import javax.sql.DataSource;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
+import org.springframework.aop.ProxyMethodInvocation;
 import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.beans.factory.DisposableBean;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.transaction.IllegalTransactionStateException;
+import waltz.client.SqlKeyStore;
 
 /**
- * Puts a proxy of the same class around every {@link DataSource} bean. Within a {@link JoinedTransaction} the proxy
- * hands out that transaction's connection, so no code on the thread can write through another one. Elsewhere it
- * returns the pool's connections unchanged.
+ * Puts a proxy of the same class around every {@link DataSource} bean. On a thread that has a {@link SharedConnection}
+ * the proxy hands that one out, so no code on the thread can write through another one. Elsewhere it returns the
+ * pool's connections unchanged.
  */
-final class GuardedDataSources implements BeanPostProcessor {
+final class GuardedDataSources implements BeanPostProcessor, DisposableBean {
+    /** These lead to connections too, but not to ones that a shared connection could stand in for. */
+    private static final Set<String> OTHER_CONNECTIONS = Set.of("createConnectionBuilder", "getPooledConnection",
+        "createPooledConnectionBuilder", "getXAConnection", "createXAConnectionBuilder");
+
     private final Set<String> unguarded;
+    /** By the name of their bean. */
+    private final Map<String, KeyStoreConnections> keyStoreConnections = new ConcurrentHashMap<>();
 
     GuardedDataSources(Set<String> unguarded) {
         this.unguarded = unguarded;
@@ -24,31 +37,66 @@ final class GuardedDataSources implements BeanPostProcessor {
 
     @Override
     public Object postProcessAfterInitialization(Object bean, String beanName) {
-        if (!(bean instanceof DataSource)) {
+        if (!(bean instanceof DataSource pool)) {
             return bean;
         }
         ProxyFactory factory = new ProxyFactory(bean);
         // The application may inject the pool by its class.
-        int modifiers = bean.getClass().getModifiers();
-        factory.setProxyTargetClass(Modifier.isPublic(modifiers) && !Modifier.isFinal(modifiers));
-        factory.addAdvice((MethodInterceptor) call -> intercept(call, beanName));
+        factory.setProxyTargetClass(canGuardSubclassOf(bean.getClass()));
+        factory.addAdvice((MethodInterceptor) call -> intercept(call, beanName, pool));
         return factory.getProxy();
     }
 
-    private Object intercept(MethodInvocation call, String beanName) throws Throwable {
-        if (!call.getMethod().getName().equals("getConnection")) {
-            return call.proceed();
+    @Override
+    public void destroy() {
+        keyStoreConnections.values().forEach(KeyStoreConnections::close);
+    }
+
+    private static boolean canGuardSubclassOf(Class<?> type) {
+        return Modifier.isPublic(type.getModifiers()) && !Modifier.isFinal(type.getModifiers())
+            && Arrays.stream(type.getMethods()).filter(method -> method.getName().equals("getConnection"))
+                .map(Method::getModifiers).noneMatch(Modifier::isFinal);
+    }
+
+    private Object intercept(MethodInvocation call, String beanName, DataSource pool) throws Throwable {
+        String name = call.getMethod().getName();
+        if (name.equals("getConnection") || OTHER_CONNECTIONS.contains(name)) {
+            return connect(call, beanName);
+        } else if ((name.equals("unwrap") || name.equals("isWrapperFor"))
+            && call.getArguments()[0] instanceof Class<?> type) {
+            Object proxy = ((ProxyMethodInvocation) call).getProxy();
+            Object wrapped = null;
+            if (type == SqlKeyStore.SeparateConnections.class) {
+                wrapped = keyStoreConnections.computeIfAbsent(beanName, key -> new KeyStoreConnections(key, pool));
+            } else if (type.isInstance(proxy)) {
+                wrapped = proxy;
+            } else if (type.isInstance(pool)) {
+                wrapped = pool;
+            }
+            if (wrapped != null) {
+                return name.equals("unwrap") ? wrapped : Boolean.TRUE;
+            }
         }
-        JoinedTransaction joined = JoinedTransaction.current();
-        if (joined == null) {
-            return BorrowedConnections.add(beanName, (Connection) call.proceed());
-        } else if (joined.dataSourceName().equals(beanName)) {
-            return joined.connection();
-        } else if (joined.isSnapshot() || unguarded.contains(beanName)) {
+        return call.proceed();
+    }
+
+    private Object connect(MethodInvocation call, String beanName) throws Throwable {
+        String name = call.getMethod().getName();
+        SharedConnection shared = SharedConnection.current();
+        if (shared == null) {
+            Object result = call.proceed();
+            return result instanceof Connection connection ? BorrowedConnections.add(beanName, connection) : result;
+        } else if (shared.dataSourceName().equals(beanName)) {
+            if (OTHER_CONNECTIONS.contains(name)) {
+                throw new IllegalTransactionStateException(shared.purpose() + " calls " + name + " of the DataSource '"
+                    + beanName + "', which would bypass its database transaction. Use getConnection");
+            }
+            return shared.newHandle();
+        } else if (shared.purpose() != SharedConnection.Purpose.APPLY || unguarded.contains(beanName)) {
             return call.proceed();
         }
         throw new IllegalTransactionStateException("apply uses the DataSource '" + beanName + "', but the mark moves "
-            + "in a transaction of '" + joined.dataSourceName() + "', so a retry would repeat its writes. If apply "
+            + "in a transaction of '" + shared.dataSourceName() + "', so a retry would repeat its writes. If apply "
             + "only reads there, add it to waltz.database.unguarded-data-sources");
     }
 }

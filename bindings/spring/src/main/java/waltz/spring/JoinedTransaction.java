@@ -1,11 +1,7 @@
 package waltz.spring;
 
-import java.lang.reflect.InvocationTargetException;
-import java.lang.reflect.Method;
-import java.lang.reflect.Proxy;
-import java.sql.Connection;
-import java.sql.SQLException;
-import java.util.Set;
+import java.util.List;
+import java.util.concurrent.Callable;
 import org.springframework.core.Ordered;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.PlatformTransactionManager;
@@ -14,140 +10,94 @@ import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.DefaultTransactionDefinition;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
-import waltz.client.TransactionFramework;
-import waltz.client.WaltzClientRuntimeException;
+import org.springframework.transaction.support.TransactionSynchronizationUtils;
+import waltz.spring.SharedConnection.Purpose;
 
 /**
- * A Spring transaction on top of a database transaction that Waltz has opened: a batch or a snapshot. While it lasts,
- * {@link GuardedDataSources} hands out its connection to everything on this thread, including the application's own
- * transaction manager. The manager's calls that control the transaction don't reach the connection.
+ * A Spring transaction on a {@link SharedConnection}: for one transaction of the log, or for one execution of a
+ * decision or handler.
+ *
+ * <p>The transaction manager runs its whole commit protocol for each transaction of the log, so every hook that can
+ * write runs at the same point whatever the size of the batch. Its commit does not reach the database. The hooks that
+ * follow a commit or rollback go to {@link DeferredHooks}, because the outcome is not known yet.
  */
-final class JoinedTransaction implements TransactionFramework.Participant {
-    private static final ThreadLocal<JoinedTransaction> CURRENT = new ThreadLocal<>();
-    private static final Set<String> CONTROL_CALLS =
-        Set.of("commit", "rollback", "setAutoCommit", "setReadOnly", "setTransactionIsolation");
-
+final class JoinedTransaction {
     private final PlatformTransactionManager manager;
-    private final String dataSourceName;
-    private final boolean isSnapshot;
-    private final Connection guarded;
-    private final Connection shared;
-    private final TransactionStatus status;
-    /** Whether the transaction manager is beginning or ending this transaction, so control calls come from it. */
-    private boolean isManagerInControl = true;
-    /** Null unless a commit has been asked for and has not been attempted yet. */
-    private TransactionFramework.Commit pendingCommit;
-    private boolean isCommitted;
+    private final SharedConnection connection;
+    private final DeferredHooks deferred;
+    private final TransactionSynchronization own = new OwnHooks();
+    private boolean isRolledBack;
 
-    /** Begins the Spring transaction on the current thread. */
-    JoinedTransaction(PlatformTransactionManager manager, String dataSourceName, Connection guarded,
-        boolean isSnapshot) {
+    JoinedTransaction(PlatformTransactionManager manager, SharedConnection connection, DeferredHooks deferred) {
         this.manager = manager;
-        this.dataSourceName = dataSourceName;
-        this.isSnapshot = isSnapshot;
-        this.guarded = guarded;
-        this.shared = (Connection) Proxy.newProxyInstance(
-            getClass().getClassLoader(), new Class<?>[] {Connection.class}, this::intercept);
+        this.connection = connection;
+        this.deferred = deferred;
+    }
+
+    /** Runs the application's code in the transaction, on the current thread. */
+    <T> T run(Callable<T> code) throws Exception {
+        boolean isSnapshot = connection.purpose() != Purpose.APPLY;
+        List<Object> earlierResources = List.copyOf(TransactionSynchronizationManager.getResourceMap().keySet());
         // A snapshot is not declared read-only: Hibernate would drop its changes silently, and the database refuses
         // them with an error.
         DefaultTransactionDefinition definition = new DefaultTransactionDefinition();
         definition.setName(isSnapshot ? "waltz.snapshot" : "waltz.apply");
-        CURRENT.set(this);
+        connection.divertControlCalls(call -> { });
+        TransactionStatus status = manager.getTransaction(definition);
         try {
-            status = manager.getTransaction(definition);
-        } catch (RuntimeException | Error error) {
-            CURRENT.remove();
-            throw error;
-        }
-        try {
-            TransactionSynchronizationManager.registerSynchronization(new Hooks());
+            connection.divertControlCalls(null);
+            TransactionSynchronizationManager.registerSynchronization(own);
             PersistenceContexts.bypassSharedCache();
-        } catch (RuntimeException | Error error) {
-            close();
-            throw error;
+            T value = code.call();
+            if (isSnapshot) {
+                checkSnapshot();
+            } else {
+                commit(status);
+            }
+            return value;
+        } finally {
+            try {
+                if (!status.isCompleted()) {
+                    manager.rollback(status);
+                }
+            } finally {
+                connection.divertControlCalls(null);
+                deferred.takeResourcesExcept(earlierResources);
+            }
         }
-        isManagerInControl = false;
     }
 
-    /** The transaction of this thread, or null. */
-    static JoinedTransaction current() {
-        return CURRENT.get();
+    /** Runs all that would write at a commit, so that the database can refuse it. */
+    private static void checkSnapshot() {
+        PersistenceContexts.flush();
+        TransactionSynchronizationUtils.triggerBeforeCommit(false);
+        PersistenceContexts.flush();
     }
 
-    /** The name of the bean that the connection is from. */
-    String dataSourceName() {
-        return dataSourceName;
-    }
-
-    boolean isSnapshot() {
-        return isSnapshot;
-    }
-
-    /** The connection for Spring and the application. Closing it has no effect. */
-    Connection connection() {
-        return shared;
-    }
-
-    /** Writes what JPA has pending and detaches its entities, so that errors belong to the code that just ran. */
-    void flush() {
-        if (!isSnapshot && status.isRollbackOnly()) {
+    private void commit(TransactionStatus status) {
+        if (!status.isRollbackOnly()) {
+            // Entity listeners may publish events, which would be too late for BEFORE_COMMIT in the manager's flush.
+            PersistenceContexts.flush();
+            manager.commit(status);
+        }
+        if (!status.isCompleted() || isRolledBack) {
             throw new UnexpectedRollbackException("apply returned normally, but its transaction is marked "
                 + "rollback-only: it caught an exception of JPA or of a @Transactional method, or called "
                 + "setRollbackOnly. Nothing was applied. Check for the condition first, or use noRollbackFor");
         }
-        PersistenceContexts.flushAndClear();
     }
 
-    @Override
-    public void commit(TransactionFramework.Commit commit) {
-        pendingCommit = commit;
-        manager.commit(status);
-    }
-
-    @Override
-    public void close() {
-        isManagerInControl = true;
-        try {
-            if (!status.isCompleted()) {
-                manager.rollback(status);
-            }
-        } finally {
-            CURRENT.remove();
+    private void onControlCall(String name) {
+        if (name.equals("commit")) {
+            // The manager's own flush may have registered more.
+            deferred.takeSynchronizationsExcept(own);
+            PersistenceContexts.deferCompletion(deferred);
         }
-    }
-
-    private void runPendingCommit() throws SQLException {
-        TransactionFramework.Commit commit = pendingCommit;
-        pendingCommit = null;
-        if (commit != null) {
-            commit.run();
-            isCommitted = true;
-            // Hooks after the commit run once, so they may use connections and transactions of their own.
-            CURRENT.remove();
-        }
-    }
-
-    private Object intercept(Object proxy, Method method, Object[] arguments) throws Throwable {
-        String name = method.getName();
-        if (name.equals("equals")) {
-            return proxy == arguments[0];
-        } else if (name.equals("close") || (name.equals("setAutoCommit") && Boolean.FALSE.equals(arguments[0]))) {
-            return null;
-        } else if (isManagerInControl && CONTROL_CALLS.contains(name)) {
-            if (name.equals("commit")) {
-                runPendingCommit();
-            }
-            return null;
-        }
-        try {
-            return method.invoke(guarded, arguments);
-        } catch (InvocationTargetException thrown) {
-            throw thrown.getCause();
-        }
+        isRolledBack |= name.equals("rollback");
     }
 
     /** Runs before the application's hooks. */
-    private final class Hooks implements TransactionSynchronization {
+    private final class OwnHooks implements TransactionSynchronization {
         @Override
         public int getOrder() {
             return Ordered.HIGHEST_PRECEDENCE;
@@ -155,28 +105,19 @@ final class JoinedTransaction implements TransactionFramework.Participant {
 
         @Override
         public void suspend() {
-            if (!isCommitted) {
-                throw new IllegalTransactionStateException("can't suspend the transaction of a Waltz "
-                    + (isSnapshot ? "decision: what is read outside of its snapshot is not checked for conflicts. "
-                        : "apply: what is written outside of it would be written again after a retry. ")
-                    + "Use the propagation REQUIRED instead of REQUIRES_NEW or NOT_SUPPORTED, and the primary "
-                    + "transaction manager");
-            }
+            throw new IllegalTransactionStateException("can't suspend the transaction of " + connection.purpose()
+                + (connection.purpose() == Purpose.APPLY
+                    ? ": what is written outside of it would be written again after a retry. "
+                    : ": what is read outside of its snapshot is not checked for conflicts. ")
+                + "Use the propagation REQUIRED instead of REQUIRES_NEW or NOT_SUPPORTED, and the primary "
+                + "transaction manager");
         }
 
+        /** Spring iterates over a copy, so the synchronizations that are taken here still get this call. */
         @Override
         public void beforeCompletion() {
-            isManagerInControl = true;
-        }
-
-        /** A lazy connection proxy that has run no statement does not pass the commit on. The mark still needs it. */
-        @Override
-        public void afterCommit() {
-            try {
-                runPendingCommit();
-            } catch (SQLException error) {
-                throw new WaltzClientRuntimeException("can't commit: " + error.getMessage(), error);
-            }
+            connection.divertControlCalls(JoinedTransaction.this::onControlCall);
+            deferred.takeSynchronizationsExcept(this);
         }
     }
 }

@@ -4,6 +4,7 @@ import jakarta.persistence.CacheRetrieveMode;
 import jakarta.persistence.EntityManager;
 import java.util.List;
 import org.hibernate.engine.spi.SessionImplementor;
+import org.hibernate.event.spi.EventSource;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
@@ -17,11 +18,10 @@ final class PersistenceContexts {
     private PersistenceContexts() {
     }
 
-    static void flushAndClear() {
+    static void flush() {
         if (HAS_JPA) {
             for (EntityManager manager : Jpa.bound()) {
                 manager.flush();
-                manager.clear();
             }
         }
     }
@@ -54,6 +54,18 @@ final class PersistenceContexts {
             for (EntityManager manager : Jpa.bound()) {
                 if (manager.getDelegate() instanceof SessionImplementor session) {
                     session.getJdbcCoordinator().getLogicalConnection().manualDisconnect();
+                }
+            }
+        }
+    }
+
+    /** Keeps Hibernate from updating its caches and calling its post-commit listeners before the real commit. */
+    static void deferCompletion(DeferredHooks deferred) {
+        if (HAS_HIBERNATE) {
+            for (EntityManager manager : Jpa.bound()) {
+                if (manager.getDelegate() instanceof EventSource session
+                    && session.getActionQueue().hasAfterTransactionActions()) {
+                    deferred.addFirst(HibernateCompletion.take(session.getActionQueue()));
                 }
             }
         }

@@ -3,24 +3,24 @@ package waltz.spring;
 import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.concurrent.Callable;
 import javax.sql.DataSource;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.beans.factory.config.NamedBeanHolder;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.transaction.CannotCreateTransactionException;
-import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
 import waltz.client.AbstractClientCallbacksForJDBC;
-import waltz.client.Decision;
 import waltz.client.JdbcOptions;
 import waltz.client.Transaction;
 import waltz.client.TransactionBuilder;
 import waltz.client.WaltzClientRuntimeException;
+import waltz.spring.SharedConnection.Purpose;
 
-/** Runs the application's {@link TransactionApplier} and its decisions in Spring transactions. */
+/** Runs the application's {@link TransactionApplier}, decisions and handlers in Spring transactions. */
 final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
     private final TransactionApplier applier;
     private final PlatformTransactionManager manager;
@@ -30,7 +30,7 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
         PlatformTransactionManager manager, WaltzProperties.Database properties) {
         super(dataSource.getBeanInstance(), new JdbcOptions().table(properties.table())
             .createTable(properties.createTable()).retryTimeout(properties.retryTimeout()).skip(properties.skip())
-            .framework(connection -> new JoinedTransaction(manager, dataSource.getBeanName(), connection, false)));
+            .framework(connection -> new Batch(manager, dataSource.getBeanName(), connection)));
         refuseAsync(AopUtils.getTargetClass(applier));
         this.applier = applier;
         this.manager = manager;
@@ -40,13 +40,15 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
     @Override
     protected void applyTransaction(Transaction transaction, Connection connection) throws SQLException {
         try {
-            applier.apply(transaction);
+            Batch.current().apply(() -> {
+                applier.apply(transaction);
+                return null;
+            });
         } catch (SQLException | RuntimeException error) {
             throw error;
         } catch (Exception error) {
             throw new WaltzClientRuntimeException("can't apply " + transaction + ": " + error, error);
         }
-        JoinedTransaction.current().flush();
     }
 
     @Override
@@ -54,16 +56,26 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
         applier.onFailure(partitionId, transactionId, exception);
     }
 
-    /** Gives each execution of the decision a snapshot and a persistence context of its own. */
-    <T> Decision<T> inSnapshot(Decision<T> decision) {
-        return builder -> {
-            try (Connection snapshot = openSnapshot(builder);
-                JoinedTransaction joined = new JoinedTransaction(manager, dataSourceName, snapshot, true)) {
-                T value = decision.decide(builder);
-                joined.flush();
-                return value;
+    /**
+     * Runs a decision or handler with a snapshot and a persistence context of its own. A handler's snapshot opens at
+     * its first statement, so one that only calls another system holds no connection.
+     */
+    <T> T inSnapshot(Purpose purpose, TransactionBuilder builder, DeferredHooks deferred, Callable<T> code)
+        throws Exception {
+        try (SharedConnection snapshot = new SharedConnection(dataSourceName, purpose, () -> openSnapshot(builder))) {
+            if (purpose == Purpose.DECISION) {
+                snapshot.open();
             }
-        };
+            return new JoinedTransaction(manager, snapshot, deferred).run(code);
+        }
+    }
+
+    /** Whether this thread runs a listener after a transaction has completed, and has not begun another one. */
+    boolean isAfterCompletion() {
+        boolean isInTransaction = SharedConnection.current() != null
+            || (TransactionSynchronizationManager.isActualTransactionActive()
+                && TransactionSynchronizationManager.isSynchronizationActive());
+        return !isInTransaction && (Batch.current() != null || CompletionWatcher.isCompleting());
     }
 
     /**
@@ -72,27 +84,34 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
      * finds the mistake.
      */
     void prepareToWait(String call) {
-        if (JoinedTransaction.current() != null) {
-            throw new IllegalTransactionStateException("WaltzTemplate." + call + " was called from apply or from a "
-                + "decision, which may run several times and would wait for itself. Call it after submit has returned");
-        }
-        if (!TransactionSynchronizationManager.isActualTransactionActive()) {
+        SharedConnection shared = SharedConnection.current();
+        if (shared != null && shared.purpose() != Purpose.JOB) {
+            throw CompletionWatcher.refusal(call + " was called from " + shared.purpose() + ", which may run several "
+                + "times and would wait for itself. Call it after submit has returned, or in a worker");
+        } else if (isAfterCompletion()) {
+            throw CompletionWatcher.refusal(call + " was called by a listener after a commit or rollback. It would "
+                + "wait for apply, which may need this thread or its connection. Use append or submitAsync there, or "
+                + "make the listener @Async");
+        } else if (shared != null) {
+            PersistenceContexts.flush();
+            shared.release();
+        } else if (!TransactionSynchronizationManager.isActualTransactionActive()) {
             PersistenceContexts.releaseConnections();
-            if (!BorrowedConnections.holdsAny(dataSourceName)) {
-                return;
-            }
         }
-        throw new IllegalTransactionStateException("WaltzTemplate." + call + " was called by a thread that has a "
-            + "database transaction or connection open. Decisions and apply need connections of their own, so such "
-            + "callers can exhaust the pool, and a rollback would not undo the append. Remove @Transactional from the "
-            + "calling methods; read inside the decision and write in apply");
+        if ((shared == null && TransactionSynchronizationManager.isActualTransactionActive())
+            || BorrowedConnections.holdsAny(dataSourceName)) {
+            throw CompletionWatcher.refusal(call + " was called by a thread that has a database transaction or "
+                + "connection open. Decisions and apply need connections of their own, so such callers can exhaust "
+                + "the pool, and a rollback would not undo the append. Remove @Transactional from the calling "
+                + "methods; read inside the decision and write in apply");
+        }
     }
 
     private Connection openSnapshot(TransactionBuilder builder) {
         try {
             return snapshot(builder);
         } catch (SQLException error) {
-            throw new CannotCreateTransactionException("can't open a snapshot for a decision in partition "
+            throw new CannotCreateTransactionException("can't open a snapshot of partition "
                 + builder.getPartitionId() + ": " + error.getMessage(), error);
         }
     }

@@ -3,30 +3,42 @@ package waltz.spring;
 import io.micrometer.core.instrument.binder.MeterBinder;
 import io.micrometer.tracing.Tracer;
 import io.micrometer.tracing.propagation.Propagator;
+import java.time.Duration;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.AutowireCapableBeanFactory;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.availability.ApplicationAvailabilityAutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBooleanProperty;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnExpression;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
+import org.springframework.boot.availability.ApplicationAvailability;
+import org.springframework.boot.availability.ApplicationAvailabilityBean;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.health.autoconfigure.contributor.ConditionalOnEnabledHealthIndicator;
 import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.Lazy;
 import org.springframework.core.env.Environment;
 import org.springframework.transaction.PlatformTransactionManager;
 import waltz.client.Tracing;
+import waltz.client.Vault;
+import waltz.client.VaultKeyStore;
 import waltz.client.WaltzClientConfig;
 
-/** Creates the {@link WaltzTemplate} and its client from the {@link WaltzProperties}. */
-@AutoConfiguration
+/** Creates the {@link WaltzTemplate}, its client, the workers and the vault from the {@link WaltzProperties}. */
+@AutoConfiguration(before = ApplicationAvailabilityAutoConfiguration.class)
 @ConditionalOnBooleanProperty(name = "waltz.enabled", matchIfMissing = true)
 @EnableConfigurationProperties(WaltzProperties.class)
 public final class WaltzAutoConfiguration {
+    private static final Duration DEFAULT_SHUTDOWN_TIMEOUT = Duration.ofSeconds(30);
+
     WaltzAutoConfiguration() {
     }
 
@@ -39,7 +51,13 @@ public final class WaltzAutoConfiguration {
     }
 
     @Bean
-    WaltzLifecycle waltzLifecycle(WaltzProperties properties, AutowireCapableBeanFactory beans) {
+    static CompletionWatcher waltzCompletionWatcher() {
+        return new CompletionWatcher();
+    }
+
+    @Bean
+    WaltzLifecycle waltzLifecycle(WaltzProperties properties, AutowireCapableBeanFactory beans,
+        Environment environment) {
         Supplier<WaltzClientConfig> config = () -> {
             WaltzClientConfig settings =
                 beans.getBeanProvider(WaltzClientConfig.class).getIfAvailable(properties::clientConfig);
@@ -51,12 +69,53 @@ public final class WaltzAutoConfiguration {
             return applier == null ? null : new SpringCallbacks(applier, beans.resolveNamedBean(DataSource.class),
                 beans.getBean(PlatformTransactionManager.class), properties.database());
         };
-        return new WaltzLifecycle(config, callbacks);
+        return new WaltzLifecycle(config, callbacks, Binder.get(environment)
+            .bind("spring.lifecycle.timeout-per-shutdown-phase", Duration.class).orElse(DEFAULT_SHUTDOWN_TIMEOUT));
+    }
+
+    @Bean
+    WorkersLifecycle waltzWorkersLifecycle(WaltzLifecycle lifecycle, ConfigurableListableBeanFactory beans) {
+        return new WorkersLifecycle(lifecycle, beans);
+    }
+
+    @Bean
+    @ConditionalOnMissingBean(ApplicationAvailability.class)
+    ApplicationAvailabilityBean applicationAvailability(WaltzLifecycle lifecycle) {
+        return new WaltzAvailability(lifecycle);
     }
 
     @Bean
     WaltzTemplate waltzTemplate(WaltzLifecycle lifecycle, WaltzProperties properties) {
         return new WaltzTemplate(lifecycle, properties);
+    }
+
+    @Bean
+    @ConditionalOnProperty("waltz.vault.url")
+    @ConditionalOnMissingBean(VaultKeyStore.class)
+    KeyDatabase waltzKeyStore(WaltzProperties properties) throws Exception {
+        return new KeyDatabase(properties.vault());
+    }
+
+    /** It is lazy, so only an application that uses it needs a key store. */
+    @Bean
+    @Lazy
+    @ConditionalOnMissingBean
+    Vault waltzVault(WaltzTemplate template, ObjectProvider<VaultKeyStore> keys) {
+        return new StarterVault(template, keys.getIfAvailable(() -> {
+            throw new IllegalStateException("the Vault needs a key store: set waltz.vault.url to the JDBC URL of a "
+                + "database that is never rebuilt from the log, or define a VaultKeyStore bean");
+        }));
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(name = Boot3HealthIndicator.TYPE)
+    static class Boot3HealthConfiguration {
+        @Bean
+        @ConditionalOnExpression("${management.health.waltz.enabled:${management.health.defaults.enabled:true}}")
+        @ConditionalOnMissingBean(name = "waltzHealthIndicator")
+        Boot3HealthIndicator waltzHealthIndicator(WaltzLifecycle lifecycle) {
+            return new Boot3HealthIndicator(lifecycle);
+        }
     }
 
     @Configuration(proxyBeanMethods = false)

@@ -54,12 +54,12 @@ final class WaltzMetrics implements MeterBinder, AutoCloseable {
         }
 
         void refresh() {
-            WaltzLifecycle.Running running = lifecycle.running();
-            if (running == null) {
+            StarterClient client = lifecycle.clientIfRunning();
+            if (client == null) {
                 return;
             }
             try {
-                for (Metric metric : running.client().getMetrics()) {
+                for (Metric metric : client.getMetrics()) {
                     for (Metric.Sample sample : metric.samples()) {
                         Series series = new Series(metric.name(), sample.labels());
                         latest.computeIfAbsent(series, absent -> register(metric, sample)).set(sample);

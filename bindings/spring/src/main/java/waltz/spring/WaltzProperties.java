@@ -20,15 +20,43 @@ import waltz.client.WaltzClientConfig;
  * @param partitions the number of partitions that keys are spread over; it must never change
  * @param timeout the deadline of the calls of WaltzTemplate
  * @param database the settings of the marks table
+ * @param vault the database that keeps the keys of the Vault bean
  */
 @ConfigurationProperties(prefix = "waltz", ignoreUnknownFields = false)
 public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultValue Map<String, String> client,
-    Integer partitions, @DefaultValue("30s") Duration timeout, @DefaultValue Database database) {
+    Integer partitions, @DefaultValue("30s") Duration timeout, @DefaultValue Database database,
+    @DefaultValue KeyStore vault) {
 
     /** The settings of the Java client are in camel case, and those of the native client in snake case. */
     private static final List<String> CAMEL_CASE = List.of(WaltzClientConfig.AUTO_MOUNT,
         WaltzClientConfig.NUM_TRANSACTION_RETRY_THREADS, WaltzClientConfig.NUM_CONSUMER_THREADS,
         WaltzClientConfig.MAX_CONCURRENT_TRANSACTIONS);
+
+    /** The constructor that Spring binds the properties to. */
+    @ConstructorBinding
+    public WaltzProperties {
+    }
+
+    /** Names no key store. */
+    public WaltzProperties(boolean enabled, Map<String, String> client, Integer partitions, Duration timeout,
+        Database database) {
+        this(enabled, client, partitions, timeout, database, new KeyStore(null, null, null));
+    }
+
+    /**
+     * The properties under {@code waltz.vault}.
+     *
+     * @param url the JDBC URL of the database for the keys; the log can't rebuild them
+     * @param username its user, unless the URL has one
+     * @param password that user's password
+     */
+    public record KeyStore(String url, String username, String password) {
+        /** Leaves out the URL too, which may contain a password. */
+        @Override
+        public String toString() {
+            return "KeyStore[username=" + username + "]";
+        }
+    }
 
     /**
      * The properties under {@code waltz.database}.

@@ -1,11 +1,13 @@
 package waltz.spring;
 
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import waltz.client.CallLimits;
 import waltz.client.Decided;
 import waltz.client.Decision;
 import waltz.client.Draft;
+import waltz.client.JobHandler;
 import waltz.client.Patience;
 import waltz.client.WaltzClient;
 import waltz.client.WaltzClientRuntimeException;
@@ -16,7 +18,8 @@ import waltz.client.WaltzClientRuntimeException;
  * <p>A decision runs on a thread of the client, where {@code JdbcTemplate} and JPA read a snapshot of the database.
  * In an application with a {@link TransactionApplier}, the calls that wait for the log throw
  * {@link org.springframework.transaction.IllegalTransactionStateException} if the caller has a database transaction
- * open. Afterwards the caller's open-in-view entities are detached, so that it reads what was applied.
+ * open. Afterwards the caller's open-in-view entities are detached, so that it reads what was applied. A job's
+ * handler may make these calls: it gives up its snapshot while it waits, and reads a new one afterwards.
  */
 public class WaltzTemplate {
     private final WaltzLifecycle lifecycle;
@@ -46,7 +49,18 @@ public class WaltzTemplate {
 
     /** Like {@link #submit(int, Decision)}, with the given limits instead of {@code waltz.timeout}. */
     public <T> Decided<T> submit(int partitionId, CallLimits limits, Decision<T> decision) {
-        return await(submitAsync(partitionId, limits, decision));
+        StarterClient client = prepareToWait("WaltzTemplate.submit");
+        if (client.callbacks() == null) {
+            return await(client.submit(partitionId, limits, decision));
+        }
+        SnapshotDecision<T> inSnapshot = new SnapshotDecision<>(client.callbacks(), decision);
+        CompletableFuture<Decided<T>> future = client.submit(partitionId, limits, inSnapshot);
+        try {
+            return await(future);
+        } finally {
+            // The future is done, so the listeners run on this thread, where they can call the template again.
+            future.whenComplete(inSnapshot::onOutcome);
+        }
     }
 
     /** Equivalent to {@link #submit(int, CallLimits, Decision)}. */
@@ -54,12 +68,19 @@ public class WaltzTemplate {
         return submit(partitionId, patience.toCallLimits(), decision);
     }
 
-    /** Submits a decision without waiting. The future completes on one of the client's threads. */
+    /**
+     * Submits a decision without waiting. The future completes on one of the client's threads. The listeners of the
+     * decision's events run like code that is chained to it.
+     */
     public <T> CompletableFuture<Decided<T>> submitAsync(int partitionId, CallLimits limits, Decision<T> decision) {
-        WaltzLifecycle.Running running = prepareToWait("submit");
-        SpringCallbacks callbacks = running.callbacks();
-        return running.client()
-            .submit(partitionId, limits, callbacks == null ? decision : callbacks.inSnapshot(decision));
+        StarterClient client = isAfterCompletion() ? lifecycle.client() : prepareToWait("WaltzTemplate.submitAsync");
+        if (client.callbacks() == null) {
+            return client.submit(partitionId, limits, decision);
+        }
+        SnapshotDecision<T> inSnapshot = new SnapshotDecision<>(client.callbacks(), decision);
+        CompletableFuture<Decided<T>> future = client.submit(partitionId, limits, inSnapshot);
+        future.whenComplete(inSnapshot::onOutcome);
+        return future;
     }
 
     /** Equivalent to {@link #submitAsync(int, CallLimits, Decision)}. */
@@ -67,14 +88,22 @@ public class WaltzTemplate {
         return submitAsync(partitionId, patience.toCallLimits(), decision);
     }
 
-    /** Appends one transaction without a decision, and returns its id. */
+    /**
+     * Appends one transaction without a decision, and returns its id. In a listener that runs after a database
+     * transaction, it waits only for the commit and not for {@code apply}.
+     */
     public long append(int partitionId, Draft draft) {
-        return await(prepareToWait("append").client().append(partitionId, defaultLimits, draft));
+        if (!isAfterCompletion()) {
+            return await(prepareToWait("WaltzTemplate.append").append(partitionId, defaultLimits, draft));
+        }
+        StarterClient client = lifecycle.client();
+        Draft marked = draft.withDefaultMark(client.getApplied(partitionId).orElse(-1));
+        return await(client.appenderTo(partitionId).append(partitionId, defaultLimits, marked));
     }
 
     /** Waits until a transaction is applied to this instance's database, for at most {@code waltz.timeout}. */
     public void awaitApplied(int partitionId, long transactionId) {
-        prepareToWait("awaitApplied").client().awaitApplied(partitionId, transactionId, defaultLimits.timeout());
+        prepareToWait("WaltzTemplate.awaitApplied").awaitApplied(partitionId, transactionId, defaultLimits.timeout());
         detachStaleEntities();
     }
 
@@ -93,34 +122,41 @@ public class WaltzTemplate {
         return WaltzClient.partitionOf(key, partitions);
     }
 
-    /** Returns the underlying client. Decisions submitted directly to it get no snapshot. Do not close it. */
+    /**
+     * Returns the underlying client. Its workers read snapshots, but decisions submitted directly to it do not. Do not
+     * close it, and do not keep it: a restart of the application context replaces it.
+     */
     public WaltzClient client() {
-        return running().client();
+        return lifecycle.client();
     }
 
-    private WaltzLifecycle.Running running() {
-        WaltzLifecycle.Running running = lifecycle.running();
-        if (running == null) {
-            throw new IllegalStateException("the Waltz client is not running: it starts after all beans are "
-                + "initialized and stops with the application. Use an ApplicationRunner for calls at startup");
-        }
-        return running;
+    /**
+     * Marks a handler for {@link WaltzClient#worker} that uses the database as a request does. It can write to tables
+     * that {@code apply} does not maintain, at least once. Its result must not depend on what it reads from a cache.
+     */
+    public static JobHandler withoutSnapshot(JobHandler handler) {
+        return new SnapshotHandler.Excluded(Objects.requireNonNull(handler, "the handler"));
     }
 
-    private WaltzLifecycle.Running prepareToWait(String call) {
-        WaltzLifecycle.Running running = running();
-        if (running.callbacks() != null) {
-            running.callbacks().prepareToWait(call);
+    /** Returns the client, or throws if this thread must not wait for it. */
+    StarterClient prepareToWait(String call) {
+        StarterClient client = lifecycle.client();
+        if (client.callbacks() != null) {
+            client.callbacks().prepareToWait(call);
         }
-        return running;
+        return client;
     }
 
     /** Without an applier nothing has changed, and the caller may be inside a transaction with pending changes. */
-    private void detachStaleEntities() {
-        WaltzLifecycle.Running running = lifecycle.running();
-        if (running != null && running.callbacks() != null) {
+    void detachStaleEntities() {
+        if (lifecycle.hasApplier()) {
             PersistenceContexts.clear();
         }
+    }
+
+    private boolean isAfterCompletion() {
+        SpringCallbacks callbacks = lifecycle.client().callbacks();
+        return callbacks != null && callbacks.isAfterCompletion();
     }
 
     private <T> T await(CompletableFuture<T> future) {

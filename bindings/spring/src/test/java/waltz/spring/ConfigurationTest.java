@@ -18,6 +18,7 @@ import org.springframework.core.env.MutablePropertySources;
 import org.springframework.core.env.StandardEnvironment;
 import org.springframework.core.env.SystemEnvironmentPropertySource;
 import org.springframework.core.io.ByteArrayResource;
+import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.scheduling.annotation.Async;
@@ -25,6 +26,7 @@ import waltz.client.Draft;
 import waltz.client.SkipRecords;
 import waltz.client.TestCluster;
 import waltz.client.Transaction;
+import waltz.client.Vault;
 import waltz.client.WaltzClientConfig;
 
 /** The auto-configuration alone, without a database. */
@@ -87,6 +89,22 @@ class ConfigurationTest {
                 context.refresh();
                 assertEquals(choices.get(yaml), context.getBean(WaltzProperties.class).database().skip());
             }
+        }
+    }
+
+    @Test
+    void theVaultKeepsItsKeysInTheDatabaseThatThePropertiesName() throws IOException {
+        String url = "jdbc:h2:mem:keys";
+        try (TestCluster cluster = new TestCluster(); AnnotationConfigApplicationContext context =
+            configured("waltz.vault: {url: '" + url + "', username: keeper, password: secret}", Map.of())) {
+            context.registerBean(WaltzClientConfig.class, () -> cluster.config());
+            context.refresh();
+            Vault vault = context.getBean(Vault.class);
+            String encrypted = vault.encrypt("p1", new byte[] {7});
+            context.restart();
+            assertEquals(7, vault.decrypt(encrypted).orElseThrow()[0]);
+            assertEquals(1, new JdbcTemplate(new DriverManagerDataSource(url, "keeper", "secret"))
+                .queryForObject("SELECT COUNT(*) FROM waltz_keys WHERE name LIKE 'person.%'", Integer.class));
         }
     }
 

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertNotNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.zaxxer.hikari.HikariDataSource;
 import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.tracing.ScopedSpan;
 import io.micrometer.tracing.Tracer;
@@ -17,8 +18,11 @@ import java.util.Map;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
+import org.hibernate.engine.spi.SessionImplementor;
+import org.hibernate.engine.spi.TransactionCompletionCallbacks.BeforeCompletionCallback;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
@@ -31,6 +35,7 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 import waltz.client.AbstractClientCallbacksForJDBC.ForbiddenJdbcCallException;
 import waltz.client.Draft;
 import waltz.client.WaltzClient;
+import waltz.spring.Listeners.BeforeCommit;
 
 /** {@code JpaTransactionManager} and Flyway on PostgreSQL, with health, metrics and traces. */
 class JpaTest extends OnApplication {
@@ -90,14 +95,13 @@ class JpaTest extends OnApplication {
             previous[0] = repository.save(new Note(-text.length(), text));
         };
         // A client that starts late gets the transactions as one batch.
-        WaltzLifecycle lifecycle = context.getBean(WaltzLifecycle.class);
-        lifecycle.stop();
+        context.stop();
         List<Long> ids;
         try (WaltzClient other = new WaltzClient(cluster.config())) {
             ids = Stream.of("aa", "b", "longer than the column allows", "ccc")
                 .map(text -> other.append(0, new Draft(text)).join()).toList();
         }
-        lifecycle.start();
+        context.start();
         assertEquals(ids.get(2), script.failures.take().transactionId());
         assertEquals(List.of("aa", "b"), notes());
         assertTrue(wasManaged.size() > 2 && !wasManaged.contains(true), wasManaged.toString());
@@ -124,6 +128,59 @@ class JpaTest extends OnApplication {
         script.step = text -> script.insert(read.get());
         waltz.submit(0, appending("copy"));
         assertEquals(List.of("newer", "newer"), notes());
+    }
+
+    @Test
+    void theSecondLevelCacheHidesNothingFromAHandler() throws Exception {
+        repository.save(new Note(-2, "free"));
+        Supplier<String> read = () -> entities.find(CachedNote.class, -2, Map.of()).text;
+        read.get();
+        jdbc.update("UPDATE note SET text = 'sold'");
+        assertEquals("free", read.get());
+        assertEquals("sold", inJob(result -> read.get()));
+    }
+
+    @Test
+    void theSecondLevelCacheGetsAChangeOnlyWhenItsBatchCommits() {
+        repository.save(new Note(-3, "old"));
+        Supplier<String> read = () -> entities.find(CachedNote.class, -3, Map.of()).text;
+        read.get();
+        List<String> seen = new CopyOnWriteArrayList<>();
+        script.step = text -> {
+            if (text.equals("look")) {
+                seen.add(onOtherThread(read));
+            } else {
+                entities.find(CachedNote.class, -3).text = text;
+            }
+        };
+        waltz.append(0, groupOf("new", "look"));
+        // Only the cache has the value now.
+        jdbc.update("DELETE FROM note");
+        seen.add(read.get());
+        assertEquals(List.of("old", "new"), seen);
+    }
+
+    @Test
+    void theHooksOfJpaAndSpringDataRunForEachTransactionOfABatch() {
+        List<String> rows = Stream.of("a", "b", "c")
+            .flatMap(text -> Stream.of(text + " domain 1", text + " updated 2", text + " completes 3")).toList();
+        assertRowsOfAnyBatchSize(rows, text -> {
+            Consumer<String> log = hook -> script.insert(text + " " + hook + " " + ((notes().size() - 1) % 3 + 1));
+            Note note = new Note(-4, text);
+            note.events = List.of(new BeforeCommit(() -> {
+                log.accept("domain");
+                Note managed = entities.find(Note.class, -4);
+                managed.text = "changed";
+                managed.onUpdate = () -> log.accept("updated");
+            }));
+            repository.save(note);
+            // Envers writes its audit rows in such a callback.
+            entities.unwrap(SessionImplementor.class).getTransactionCompletionCallbacks()
+                .registerCallback((BeforeCompletionCallback) session -> {
+                    log.accept("completes");
+                    jdbc.update("DELETE FROM note WHERE id = -4");
+                });
+        });
     }
 
     @Test
@@ -175,7 +232,8 @@ class JpaTest extends OnApplication {
             .anyMatch(timer -> timer.totalTime(TimeUnit.SECONDS) > 0));
         assertTrue(registry.get("waltz.client.commits").functionCounter().count() > 0);
         // The proxy around the pool does not hide it from Spring Boot's own metrics.
-        assertEquals(POOL_SIZE, registry.get("hikaricp.connections.max").gauge().value());
+        String pool = context.getBean(HikariDataSource.class).getPoolName();
+        assertEquals(POOL_SIZE, registry.get("hikaricp.connections.max").tag("pool", pool).gauge().value());
     }
 
     @Test

@@ -1,18 +1,23 @@
 package waltz.spring;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
+import com.zaxxer.hikari.HikariPoolMXBean;
 import java.net.URI;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.time.Duration;
 import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.Callable;
@@ -20,6 +25,8 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Supplier;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -29,22 +36,35 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestInstance;
 import org.junit.jupiter.api.Timeout;
 import org.springframework.boot.SpringApplication;
+import org.springframework.boot.availability.ApplicationAvailability;
+import org.springframework.boot.availability.ReadinessState;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.jdbc.support.JdbcUtils;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.interceptor.TransactionAspectSupport;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import waltz.client.AbstractClientCallbacksForJDBC.ForbiddenJdbcCallException;
+import waltz.client.CallLimits;
 import waltz.client.Decision;
 import waltz.client.Draft;
+import waltz.client.RefusedException;
+import waltz.client.SqlKeyStore;
 import waltz.client.TestCluster;
+import waltz.client.Vault;
 import waltz.client.WaltzClient;
 import waltz.client.WaltzClientConfig;
+import waltz.client.Worker;
+import waltz.client.WorkerOptions;
+import waltz.spring.Listeners.AfterCommit;
+import waltz.spring.Listeners.AfterRollback;
+import waltz.spring.Listeners.BeforeCommit;
 
 /** What must hold with every transaction manager. The tests of a subclass share one application. */
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
@@ -73,7 +93,7 @@ abstract class OnApplication {
             early.append(0, new Draft("early")).join();
         }
 
-        SpringApplication spring = new SpringApplication(application, Script.class, Boundaries.class);
+        SpringApplication spring = new SpringApplication(application, Script.class, Boundaries.class, Listeners.class);
         spring.addInitializers((GenericApplicationContext beans) -> {
             beans.registerBean(WaltzClientConfig.class, () -> cluster.config());
             beans.registerBean("other", DriverManagerDataSource.class, () -> new DriverManagerDataSource(url),
@@ -97,6 +117,7 @@ abstract class OnApplication {
             until(() -> pool.getHikariPoolMXBean().getActiveConnections() == 0);
             context.close();
             assertThrows(IllegalStateException.class, waltz::client);
+            assertTrue(pool.isClosed());
             cluster.close();
         }
     }
@@ -159,6 +180,272 @@ abstract class OnApplication {
         waltz.awaitApplied(0, appended.join());
         assertEquals(List.of("once"), notes());
         return failure.error();
+    }
+
+    /** An atomic group is always applied in one batch. */
+    static Draft groupOf(String... texts) {
+        return Stream.of(texts).map(Draft::new).reduce(Draft::followedBy).orElseThrow();
+    }
+
+    /** The rows must be the same whether the step applies "a", "b" and "c" one by one or in one batch. */
+    void assertRowsOfAnyBatchSize(List<String> expected, Script.Step step) {
+        for (List<Draft> appends : List.of(Stream.of("a", "b", "c").map(Draft::new).toList(),
+            List.of(groupOf("a", "b", "c")))) {
+            reset();
+            script.step = step;
+            appends.forEach(draft -> waltz.append(0, draft));
+            assertEquals(List.of(), List.copyOf(script.failures));
+            assertEquals(expected, notes());
+        }
+    }
+
+    /** Runs the handler for one job, and returns its value. The job's own transaction leaves no row. */
+    <T> T inJob(Decision<T> handler) throws Exception {
+        String name = UUID.randomUUID().toString();
+        Script.Step step = script.step;
+        script.step = text -> {
+            if (!text.equals(name)) {
+                step.apply(text);
+            }
+        };
+        CompletableFuture<T> value = new CompletableFuture<>();
+        try (Worker worker = waltz.client().worker(new WorkerOptions(name).events(name), (job, result) -> {
+            try {
+                value.complete(handler.decide(result));
+            } catch (Throwable error) {
+                value.completeExceptionally(error);
+            }
+        })) {
+            waltz.append(0, new Draft(name).event(name));
+            return value.get();
+        }
+    }
+
+    static <T> T onOtherThread(Supplier<T> work) {
+        return CompletableFuture.supplyAsync(work, task -> new Thread(task).start()).join();
+    }
+
+    @Test
+    void aBeforeCommitListenerRunsAfterItsOwnTransactionOfABatch() {
+        assertRowsOfAnyBatchSize(List.of("a", "a saw 1", "b", "b saw 3", "c", "c saw 5"), text -> {
+            context.publishEvent(new BeforeCommit(() -> script.insert(text + " saw " + notes().size())));
+            script.insert(text);
+        });
+    }
+
+    @Test
+    void eachTransactionOfABatchBindsItsOwnResources() {
+        assertRowsOfAnyBatchSize(List.of("a", "b", "c"), text -> {
+            if (!TransactionSynchronizationManager.hasResource("buffer")) {
+                TransactionSynchronizationManager.bindResource("buffer", new StringBuilder());
+                TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                    @Override
+                    public void beforeCompletion() {
+                        script.insert(TransactionSynchronizationManager.getResource("buffer").toString());
+                    }
+
+                    @Override
+                    public void afterCompletion(int status) {
+                        TransactionSynchronizationManager.unbindResource("buffer");
+                    }
+                });
+            }
+            ((StringBuilder) TransactionSynchronizationManager.getResource("buffer")).append(text);
+        });
+    }
+
+    @Test
+    void listenersLearnTheOutcomeOfTheWholeBatch() {
+        List<String> heard = new CopyOnWriteArrayList<>();
+        AtomicInteger attempts = new AtomicInteger();
+        script.step = text -> {
+            script.insert(text);
+            context.publishEvent(new AfterCommit(() -> heard.add(text + " in " + onOtherThread(this::notes))));
+            context.publishEvent(new AfterRollback(() -> heard.add(text + " undone")));
+            if (text.equals("b") && attempts.incrementAndGet() == 1) {
+                throw new ArithmeticException();
+            }
+        };
+        waltz.awaitApplied(0, waltz.append(0, groupOf("a", "b")));
+        assertEquals(List.of("a undone", "b undone", "a in [a, b]", "b in [a, b]"), heard);
+    }
+
+    @Test
+    void onlyTheCommittedExecutionOfADecisionFiresAfterCommit() throws Exception {
+        List<String> heard = new CopyOnWriteArrayList<>();
+        AtomicInteger executions = new AtomicInteger();
+        Decision<Void> declining = builder -> {
+            int number = executions.incrementAndGet();
+            context.publishEvent(new AfterCommit(() -> heard.add(number + " in " + notes())));
+            context.publishEvent(new AfterRollback(() -> heard.add(number + " undone")));
+            return null;
+        };
+        Decision<Void> deciding = builder -> {
+            builder.set(new Draft("decided"));
+            return declining.decide(builder);
+        };
+        cluster.failLocks(1);
+        waltz.submit(0, deciding);
+        waltz.submit(0, declining);
+        assertThrows(ArithmeticException.class, () -> waltz.submit(0, builder -> {
+            deciding.decide(builder);
+            throw new ArithmeticException();
+        }));
+        assertEquals(List.of("1 undone", "2 in [decided]", "3 undone", "4 undone"), heard);
+        waltz.submitAsync(0, CallLimits.DEFAULT, deciding).join();
+        until(() -> heard.size() == 5);
+        assertEquals("5 in [decided, decided]", heard.get(4));
+    }
+
+    @Test
+    void theListenerOfADecisionCanSubmit() {
+        waltz.submit(0, builder -> {
+            context.publishEvent(new AfterCommit(() -> waltz.submit(0, appending("second"))));
+            return appending("first").decide(builder);
+        });
+        assertEquals(List.of("first", "second"), notes());
+    }
+
+    @Test
+    void afterCommitListenersThatHoldTheWholePoolCanAppend() {
+        CountDownLatch poolIsEmpty = new CountDownLatch(POOL_SIZE);
+        CountDownLatch allHaveAppended = new CountDownLatch(POOL_SIZE);
+        concurrently(POOL_SIZE, () -> boundaries.required(() -> context.publishEvent(new AfterCommit(() -> {
+            meet(poolIsEmpty);
+            waltz.append(0, new Draft("later"));
+            meet(allHaveAppended);
+        }))));
+        waltz.client().flushTransactions();
+        assertEquals(POOL_SIZE, notes().size());
+    }
+
+    @Test
+    void theAfterCommitListenerOfApplyCanAppendToItsPartition() {
+        script.step = text -> {
+            script.insert(text);
+            if (text.equals("first")) {
+                context.publishEvent(new AfterCommit(() -> waltz.append(0, new Draft("second"))));
+            }
+        };
+        waltz.append(0, new Draft("first"));
+        waltz.client().flushTransactions();
+        assertEquals(List.of("first", "second"), notes());
+    }
+
+    @Test
+    void aCallThatIsRefusedInAnAfterCommitListenerFailsTheCaller() {
+        for (Runnable call : List.<Runnable>of(() -> waltz.submit(0, appending("never")),
+            () -> boundaries.requiresNew(() -> waltz.append(0, new Draft("never"))))) {
+            Exception refused = assertThrows(IllegalTransactionStateException.class,
+                () -> boundaries.required(() -> context.publishEvent(new AfterCommit(call))));
+            assertTrue(refused.getMessage().contains("is committed, but"), refused.getMessage());
+        }
+        boundaries.required(() -> script.insert("unaffected"));
+    }
+
+    @Test
+    void aHandlerReadsOneSnapshotAndCannotWrite() throws Exception {
+        HikariPoolMXBean pool = context.getBean(HikariDataSource.class).getHikariPoolMXBean();
+        assertEquals(List.of(List.of(), List.of(), List.of("meanwhile", "own")), inJob(result -> {
+            // The snapshot opens at the first statement.
+            until(() -> pool.getActiveConnections() == 0);
+            List<String> first = notes();
+            onOtherThread(() -> jdbc.update("INSERT INTO note (text) VALUES ('meanwhile')"));
+            List<String> second = notes();
+            waltz.submit(1, appending("own"));
+            List<String> afterSubmit = notes();
+            assertThrows(DataAccessException.class, () -> jdbc.update("DELETE FROM note"));
+            return List.of(first, second, afterSubmit);
+        }));
+    }
+
+    @Test
+    void aHandlerWithoutSnapshotCanWriteAndOneWithItCannotPublishTransactionalEvents() {
+        WaltzClient client = waltz.client();
+        try (Worker writing = client.worker(new WorkerOptions("writing").events("both"),
+                WaltzTemplate.withoutSnapshot((job, result) -> boundaries.required(() -> script.insert("written"))))) {
+            waltz.append(0, new Draft("cause").event("both"));
+            client.waitForJobs(Duration.ofMinutes(1));
+            assertEquals(List.of("cause", "written"), notes());
+        }
+        try (Worker publishing = client.worker(new WorkerOptions("publishing").events("both"), (job, result) -> {
+            context.publishEvent(new AfterCommit(() -> script.insert("never")));
+        })) {
+            String failure = assertThrows(RefusedException.class, () -> client.waitForJobs(Duration.ofMinutes(1)))
+                .getMessage();
+            assertTrue(failure.contains("@TransactionalEventListener"), failure);
+        }
+    }
+
+    @Test
+    void aKeyStoreOnThePrimaryPoolWorksInDecisionsAndInApply() throws Exception {
+        Vault vault = waltz.client().vault(new SqlKeyStore(context.getBean(DataSource.class)));
+        AtomicReference<String> encrypted = new AtomicReference<>();
+        script.step = text -> script.insert(new String(vault.decrypt(encrypted.get()).orElseThrow(), UTF_8));
+        // Only the one connection that the decision and then apply need is left.
+        HikariDataSource pool = context.getBean(HikariDataSource.class);
+        List<Connection> held = new ArrayList<>();
+        try {
+            while (held.size() < POOL_SIZE - 1) {
+                held.add(onOtherThread(() -> DataSourceUtils.getConnection(pool)));
+            }
+            waltz.submit(0, builder -> {
+                encrypted.set(vault.encrypt("p1", "secret".getBytes(UTF_8)));
+                return appending("").decide(builder);
+            });
+        } finally {
+            held.forEach(JdbcUtils::closeConnection);
+        }
+        assertEquals(List.of(List.of("secret"), List.of()), List.of(notes(), List.copyOf(script.failures)));
+    }
+
+    @Test
+    void theApplicationIsReadyOnlyOnceItsDatabaseHasCaughtUp() throws Exception {
+        ApplicationAvailability availability = context.getBean(ApplicationAvailability.class);
+        CountDownLatch applying = new CountDownLatch(2);
+        CountDownLatch checked = new CountDownLatch(2);
+        context.stop();
+        try (WaltzClient other = new WaltzClient(cluster.config())) {
+            other.append(0, new Draft("missed")).join();
+        }
+        script.step = text -> {
+            meet(applying);
+            meet(checked);
+            script.insert(text);
+        };
+        context.start();
+        meet(applying);
+        ReadinessState whileBehind = availability.getReadinessState();
+        meet(checked);
+        assertEquals(ReadinessState.REFUSING_TRAFFIC, whileBehind);
+        until(() -> availability.getReadinessState() == ReadinessState.ACCEPTING_TRAFFIC);
+        assertEquals(List.of("missed"), notes());
+    }
+
+    @Test
+    void thePoolAndTheSharedConnectionFollowTheJdbcContract() throws Exception {
+        DataSource pool = context.getBean(DataSource.class);
+        assertSame(pool, pool.unwrap(DataSource.class));
+        assertSame(pool, pool.unwrap(HikariDataSource.class));
+        assertFalse(pool.isWrapperFor(List.class));
+        assertThrows(SQLException.class, () -> pool.unwrap(List.class));
+        Connection kept = waltz.submit(0, builder -> {
+            Connection first = pool.getConnection();
+            Connection second = pool.getConnection();
+            assertEquals(2, new HashSet<>(List.of(first, second, first)).size());
+            assertTrue(first.isWrapperFor(Connection.class) && first.isValid(5));
+            assertSame(first, first.unwrap(Connection.class));
+            Statement statement = first.createStatement();
+            first.close();
+            first.close();
+            assertTrue(first.isClosed() && statement.isClosed() && !first.isValid(5));
+            assertThrows(SQLException.class, first::createStatement);
+            second.createStatement().execute("SELECT 1");
+            assertThrows(IllegalTransactionStateException.class, pool::createConnectionBuilder);
+            return second;
+        }).value();
+        assertTrue(kept.isClosed());
+        assertThrows(SQLException.class, kept::createStatement);
     }
 
     @Test

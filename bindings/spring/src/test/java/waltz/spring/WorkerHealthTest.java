@@ -26,9 +26,9 @@ class WorkerHealthTest {
         CountDownLatch release = new CountDownLatch(1);
         MeterRegistry registry = new SimpleMeterRegistry();
         try (TestCluster cluster = new TestCluster()) {
-            WaltzLifecycle lifecycle = new WaltzLifecycle(cluster::config, () -> null);
+            WaltzLifecycle lifecycle = new WaltzLifecycle(cluster::config, () -> null, Duration.ofSeconds(10));
             lifecycle.start();
-            try (WaltzClient client = lifecycle.running().client();
+            try (WaltzClient client = lifecycle.client();
                 WaltzMetrics metrics = new WaltzMetrics(lifecycle)) {
                 WaltzHealthIndicator indicator = new WaltzHealthIndicator(lifecycle);
                 metrics.bindTo(registry);

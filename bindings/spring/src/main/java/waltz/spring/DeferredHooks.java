@@ -1,0 +1,106 @@
+package waltz.spring;
+
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import org.apache.commons.logging.LogFactory;
+import org.springframework.core.OrderComparator;
+import org.springframework.transaction.event.TransactionPhase;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.transaction.support.TransactionSynchronizationUtils;
+
+/** The hooks of a {@link JoinedTransaction} that has ended, which wait for the outcome of its batch or decision. */
+final class DeferredHooks {
+    private final List<TransactionSynchronization> synchronizations = new ArrayList<>();
+    /** What the hooks have bound to the thread. They usually unbind it when they complete. */
+    private final Map<Object, Object> resources = new HashMap<>();
+
+    /** Adds a hook that runs before the others. */
+    void addFirst(TransactionSynchronization synchronization) {
+        synchronizations.add(0, synchronization);
+    }
+
+    /** Moves the synchronizations of the current Spring transaction here. */
+    void takeSynchronizationsExcept(TransactionSynchronization kept) {
+        TransactionSynchronizationManager.getSynchronizations().stream().filter(one -> one != kept)
+            .forEach(synchronizations::add);
+        OrderComparator.sort(synchronizations);
+        TransactionSynchronizationManager.clearSynchronization();
+        TransactionSynchronizationManager.initSynchronization();
+        TransactionSynchronizationManager.registerSynchronization(kept);
+    }
+
+    /** Moves the thread's resources here, so that the next transaction of a batch binds its own. */
+    void takeResourcesExcept(Collection<Object> kept) {
+        resources.putAll(unbindAllExcept(kept));
+    }
+
+    /** Whether an event was published for a {@code @TransactionalEventListener}. Its class is not public. */
+    boolean hasEventListeners() {
+        String events = TransactionPhase.class.getPackageName();
+        return synchronizations.stream().anyMatch(one -> one.getClass().getPackageName().equals(events));
+    }
+
+    /**
+     * Tells the hooks the outcome, a status of {@link TransactionSynchronization}. They run outside of any Spring
+     * transaction that this thread has. As in Spring, only an exception of {@code afterCommit} is thrown.
+     */
+    void complete(int status) {
+        if (synchronizations.isEmpty()) {
+            return;
+        }
+        Runnable resume = suspendThread();
+        try {
+            resources.forEach(TransactionSynchronizationManager::bindResource);
+            if (status == TransactionSynchronization.STATUS_COMMITTED) {
+                TransactionSynchronizationUtils.invokeAfterCommit(synchronizations);
+            }
+        } finally {
+            TransactionSynchronizationUtils.invokeAfterCompletion(synchronizations, status);
+            resume.run();
+        }
+    }
+
+    /** Like {@link #complete}, for an outcome that an exception must not hide. */
+    void completeAndLogFailure(int status) {
+        try {
+            complete(status);
+        } catch (RuntimeException error) {
+            LogFactory.getLog("waltz").error("a transaction is committed, but a hook after its commit failed", error);
+        }
+    }
+
+    /** Clears Spring's transaction state of this thread, and returns the action that restores it. */
+    private static Runnable suspendThread() {
+        Map<Object, Object> bound = unbindAllExcept(List.of());
+        List<TransactionSynchronization> registered = TransactionSynchronizationManager.isSynchronizationActive()
+            ? TransactionSynchronizationManager.getSynchronizations() : null;
+        boolean wasActive = TransactionSynchronizationManager.isActualTransactionActive();
+        boolean wasReadOnly = TransactionSynchronizationManager.isCurrentTransactionReadOnly();
+        Integer isolation = TransactionSynchronizationManager.getCurrentTransactionIsolationLevel();
+        String name = TransactionSynchronizationManager.getCurrentTransactionName();
+        TransactionSynchronizationManager.clear();
+        return () -> {
+            unbindAllExcept(List.of());
+            bound.forEach(TransactionSynchronizationManager::bindResource);
+            if (registered != null) {
+                TransactionSynchronizationManager.initSynchronization();
+                registered.forEach(TransactionSynchronizationManager::registerSynchronization);
+            }
+            TransactionSynchronizationManager.setActualTransactionActive(wasActive);
+            TransactionSynchronizationManager.setCurrentTransactionReadOnly(wasReadOnly);
+            TransactionSynchronizationManager.setCurrentTransactionIsolationLevel(isolation);
+            TransactionSynchronizationManager.setCurrentTransactionName(name);
+        };
+    }
+
+    private static Map<Object, Object> unbindAllExcept(Collection<Object> kept) {
+        Map<Object, Object> unbound = new HashMap<>(TransactionSynchronizationManager.getResourceMap());
+        kept.forEach(unbound::remove);
+        unbound.keySet().forEach(TransactionSynchronizationManager::unbindResourceIfPossible);
+        return unbound;
+    }
+}

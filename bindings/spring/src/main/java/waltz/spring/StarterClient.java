@@ -1,0 +1,80 @@
+package waltz.spring;
+
+import java.time.Duration;
+import java.util.HashSet;
+import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.ReentrantLock;
+import waltz.client.JobHandler;
+import waltz.client.WaltzClient;
+import waltz.client.WaltzClientConfig;
+import waltz.client.Worker;
+import waltz.client.WorkerOptions;
+
+/** The client of one run of the application context. Its workers read snapshots, and run again after a restart. */
+final class StarterClient extends WaltzClient {
+    private final SpringCallbacks callbacks;
+    private final WaltzClientConfig config;
+    private final WorkerRegistry workers;
+    private final Lock appenderLock = new ReentrantLock();
+    /** Null until it is needed. */
+    private WaltzClient appender;
+    private boolean isClosed;
+
+    StarterClient(SpringCallbacks callbacks, WaltzClientConfig config, WorkerRegistry workers) {
+        super(callbacks, config);
+        this.callbacks = callbacks;
+        this.config = config;
+        this.workers = workers;
+    }
+
+    /** Null if the application has no {@link TransactionApplier}. */
+    SpringCallbacks callbacks() {
+        return callbacks;
+    }
+
+    @Override
+    public Worker worker(WorkerOptions options, JobHandler handler) {
+        return workers.startAndRegister(this, options, Objects.requireNonNull(handler, "the handler"));
+    }
+
+    /** Starts a worker that the registry knows. */
+    Worker startWorker(WorkerOptions options, JobHandler handler) {
+        return super.worker(options, SnapshotHandler.around(handler, callbacks));
+    }
+
+    /** Returns a client without callbacks. Its appends to the partition do not wait for the database. */
+    WaltzClient appenderTo(int partition) {
+        appenderLock.lock();
+        try {
+            if (isClosed) {
+                throw new IllegalStateException("the Waltz client has stopped with the application");
+            }
+            if (appender == null) {
+                appender = new WaltzClient(config);
+            }
+            Set<Integer> mounted = new HashSet<>(appender.getPartitions());
+            if (mounted.add(partition)) {
+                appender.setPartitions(mounted);
+            }
+            return appender;
+        } finally {
+            appenderLock.unlock();
+        }
+    }
+
+    /** Closes the appender last, because the hooks of the last batches may use it. */
+    void closeWithAppender(Duration timeout) {
+        close(timeout);
+        appenderLock.lock();
+        try {
+            isClosed = true;
+            if (appender != null) {
+                appender.close(timeout);
+            }
+        } finally {
+            appenderLock.unlock();
+        }
+    }
+}
