@@ -5,7 +5,7 @@ import inspect
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
 
 from ._callbacks import Callbacks, in_callback, logger
 from ._closing import Deadline
@@ -17,6 +17,7 @@ from ._errors import ApplicationFailed, WaltzError
 from ._functions import refuse_generator, resolved
 from ._loop import Calls
 from ._native import Object, Transaction
+from ._recurring import Every, Schedule
 from ._tracing import label_pairs
 from ._values import (
     NOTHING,
@@ -282,6 +283,10 @@ class AsyncClient(Connection):
     def worker(self, name: str, **options: "Unpack[WorkerOptions]") -> Callable[[Handler], AsyncWorker]:
         """Like `Client.worker`. The handler runs in this event loop, and is cancelled at its timeout."""
         return partial(AsyncWorker, self, name, options)
+
+    async def recur(self, name: str, every: Every, *, partition: int = 0) -> AsyncWorker:
+        """Like `Client.recur`."""
+        return cast(AsyncWorker, await Schedule(name, every, partition).start(self))
 
     async def wait_for_jobs(self, *, timeout: float | None = None) -> None:
         """Like `Client.wait_for_jobs`."""

@@ -16,6 +16,7 @@ from ._errors import Closed, DatabaseWentBack, NotYetKnown, error_of, failure_of
 from ._functions import awaited, discard, finished, refuse_generator, require_function, require_synchronous
 from ._gevent import let_others_run, thread_or_greenlet
 from ._native import Object, Transaction
+from ._thread_hooks import end_thread, hooked_task
 from ._values import END, Position, _End, position_of
 
 logger = logging.getLogger("waltz")
@@ -121,13 +122,17 @@ class Worker:
             # Under gevent this is a greenlet, and so it is copied into a forked child.
             if not self._native.inherited:
                 raise
+        finally:
+            if not self._native.inherited:
+                end_thread()
 
     def _run_task(self, task: list[Any]) -> None:
         self._blocked_partition = None if task[0] in ("log", "feed_end") else task[1]
         caller = thread_or_greenlet()
         self._deadlocks.callbacks[caller] = self._blocked_partition
         try:
-            self._do(task)
+            with hooked_task():
+                self._do(task)
         # No exception may end the thread: partitions would wait for it.
         except BaseException:
             self._native.check_process()

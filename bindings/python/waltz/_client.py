@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, TypeVar, cast
 
 from ._callbacks import Callbacks
 from ._connection import Connection, Reading, Server, positions_of
@@ -10,8 +10,9 @@ from ._decision import Decided, Decision, Submission, decided, is_lazy_value
 from ._draft import AppendedOnce, Draft
 from ._entities import E, Entities
 from ._errors import ApplicationFailed
-from ._functions import finished
+from ._functions import finished, run_blocking
 from ._native import Pending, Transaction
+from ._recurring import Every, Schedule
 from ._tracing import label_pairs
 from ._values import (
     NOTHING,
@@ -318,6 +319,14 @@ class Client(Connection):
         on the worker's own threads. `WorkerOptions` describes the options.
         """
         return partial(Worker, self, name, options)
+
+    def recur(self, name: str, every: Every, *, partition: int = 0) -> Worker:
+        """Appends the event `name` at each deadline, once for all processes that call this. Returns the timers' worker.
+
+        `every` is a `timedelta`, counted from 1970 in UTC, or a function that returns the first deadline after a time.
+        The event's data is its deadline in ISO format. Missed deadlines are made up.
+        """
+        return cast(Worker, run_blocking(Schedule(name, every, partition).start(self)))
 
     def wait_for_jobs(self, *, timeout: float | None = None) -> None:
         """Waits until the workers have finished all jobs that are due, and their results are applied. For tests.

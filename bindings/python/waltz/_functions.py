@@ -5,6 +5,7 @@ would move a mark past a transaction that nobody has applied.
 """
 
 import inspect
+from collections.abc import Coroutine
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -50,6 +51,16 @@ async def resolved(result: object) -> Any:
         while inspect.iscoroutine(result):
             result = await result
     return result
+
+
+def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Runs code that serves both kinds of client, given a blocking client. It needs no loop, as it never suspends."""
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    raise AssertionError(f"{coroutine!r} has suspended without an event loop")
 
 
 def discard(result: object) -> None:

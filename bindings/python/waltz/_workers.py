@@ -16,6 +16,7 @@ from ._callbacks import logger
 from ._functions import awaited, finished, require_function, require_synchronous
 from ._jobs import Job
 from ._native import Object
+from ._thread_hooks import end_thread, hooked_task
 from ._tracing import applying, current_labels
 from ._values import micros, since_1970
 
@@ -133,11 +134,12 @@ class Worker:
             while task := runner.ask_in_background("next"):
                 self._attempt(Job(task))
         finally:
+            end_thread()
             self._threads.discard(threading.current_thread())
 
     def _attempt(self, job: Job) -> None:
         try:
-            with applying(job.transaction):
+            with hooked_task(), applying(job.transaction):
                 finished(self.handler(job), "handler")
                 trace = current_labels()
             job._complete(trace)

@@ -1,10 +1,14 @@
-"""Tools for testing applications: an in-process cluster, and a factory for transactions."""
+"""Tools for testing applications: an in-process cluster, a key store, and transactions, decisions and jobs."""
 
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timezone
+from typing import Any, cast
 
+from ._decision import Decision
+from ._draft import Draft
+from ._jobs import Job
 from ._native import Object, Transaction, library
-from ._values import Data, Lock, micros, since_1970
+from ._values import NOTHING, Data, Lock, micros, since_1970
 
 
 def transaction(
@@ -30,6 +34,60 @@ def transaction(
         data, header, event, labels.items() if labels else None, write_locks, read_locks, append_locks,
     )[0]  # fmt: skip
     return constructed
+
+
+def decision(*, partition: int = 0, mark: int = NOTHING) -> Decision:
+    """Constructs a `Decision`, to call a deciding function without a cluster. `appended` shows the result."""
+    return Decision(partition, mark, cast(Object, _Recorder()))
+
+
+def job(cause: Data | Transaction = b"", *, key: str | None = None, id: str = "test-job", attempt: int = 1) -> Job:
+    """Constructs a `Job`, to call a handler without a cluster. `cause` is the job's transaction, or just its data."""
+    cause = cause if isinstance(cause, Transaction) else transaction(cause)
+    return Job([[cause], cause.id, id, key, attempt, _Recorder()])
+
+
+def appended(decision: Decision) -> list[Draft]:
+    """Returns what a constructed decision or job would append: nothing, one transaction or a group.
+
+    Timers and messages are drafts too, so `Timer("expire", "a").after(60) in appended(job)` tests for one.
+    """
+    if not isinstance(recorder := cast(object, decision._asker), _Recorder):
+        raise TypeError("`appended` takes the result of `waltz.testing.decision` or `waltz.testing.job`")
+    decision._finish({})
+    return recorder.drafts
+
+
+class _Recorder:
+    """Receives a decision's answer in the form that the native library would get."""
+
+    drafts: list[Draft]
+
+    def ask(self, name: str, _mark: int = NOTHING, *fields: Any) -> None:
+        first, following = fields[:9], fields[9] if len(fields) > 9 else []
+        self.drafts = [] if name == "done" else [_draft_of(*one) for one in (first, *following)]
+
+
+def _draft_of(data: Data, header: int, event: str | None, labels: Iterable[tuple[str, str]], *lists: Any) -> Draft:
+    write, read, append, _condition, tags = (locks or () for locks in lists)
+    locks = {"write_locks": write, "read_locks": read, "append_locks": append, "tags": tags}
+    return Draft(data, event=event, header=header, labels=dict(labels) or None, **locks)
+
+
+class MemoryKeyStore:
+    """A `KeyStore` that lasts as long as a `TestCluster` does. Each log needs a new one."""
+
+    def __init__(self) -> None:
+        self._entries: dict[str, str] = {}
+
+    def get(self, name: str) -> str | None:
+        return self._entries.get(name)
+
+    def insert(self, name: str, value: str) -> None:
+        self._entries.setdefault(name, value)
+
+    def update(self, name: str, value: str) -> None:
+        self._entries[name] = value
 
 
 class TestCluster:
