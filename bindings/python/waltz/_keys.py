@@ -44,3 +44,22 @@ class SqlKeyStore:
             rows = cursor.fetchall() if cursor.description else None
             connection.commit()
         return rows[0][0] if rows else None
+
+
+class PooledKeyStore(SqlKeyStore):
+    """A key store on a pool of its own. `clear` closes that pool's connections, and leaves it usable."""
+
+    def __init__(self, borrow: Callable[[], Any], clear: Callable[[], None], *, dialect: str | None = None) -> None:
+        super().__init__(borrow, dialect=dialect)
+        self._clear = clear
+
+    def close(self) -> None:
+        self._clear()
+
+    def _execute(self, sql: str, *parameters: str) -> str | None:
+        try:
+            return super()._execute(sql, *parameters)
+        except Exception:
+            # The server may have restarted or become a replica. Each of the statements is safe to repeat.
+            self._clear()
+        return super()._execute(sql, *parameters)

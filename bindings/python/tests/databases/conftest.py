@@ -42,6 +42,15 @@ class Store:
             connection.commit()
         return rows
 
+    def sessions(self, column="pid"):
+        """Selects from the other PostgreSQL sessions that have this store's name as their `application_name`."""
+        others = f"application_name = '{self.name}' AND pid <> pg_backend_pid()"
+        return self.execute(f"SELECT {column} FROM pg_stat_activity WHERE {others}")
+
+    def end_sessions(self):
+        """Does to those sessions what a restart of PostgreSQL does."""
+        self.sessions("pg_terminate_backend(pid, 10000)")
+
 
 @pytest.fixture
 def new_store(tmp_path):

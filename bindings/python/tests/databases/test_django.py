@@ -4,6 +4,7 @@ import contextlib
 import functools
 import os
 import signal
+import threading
 
 import django
 import pymysql
@@ -14,6 +15,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError, call_command
 from django.db import IntegrityError, connection, connections, models
 from django.db import transaction as db_transaction
+from django.db.backends.signals import connection_created
 from django.test import override_settings
 
 import waltz
@@ -42,7 +44,7 @@ def orm(store):
         place["ENGINE"] = "django.db.backends.mysql"
     if store.kind == "postgres":
         place |= {"ENGINE": "django.db.backends.postgresql", "NAME": store.url.path[1:]}
-        place["OPTIONS"] = {"options": f"-c search_path={store.name}"}
+        place["OPTIONS"] = {"options": f"-c search_path={store.name}", "application_name": store.name}
     connections.settings["default"].update(place)
     connections["default"] = connections.create_connection("default")
     call_command("migrate", verbosity=0)
@@ -53,6 +55,7 @@ def orm(store):
 
 
 only_sqlite = pytest.mark.parametrize("store", ["sqlite"], indirect=True)
+only_postgres = pytest.mark.parametrize("store", ["postgres"], indirect=True)
 
 
 def then(action=None):
@@ -117,6 +120,47 @@ def test_on_commit_hooks_run_once_after_the_commit_and_cannot_fail_it(orm, trans
         apply_all(hooked, transactions)
     assert seen == [(0, ([0], 1))]
     assert "on_commit hook" in caplog.text
+
+
+def test_an_on_commit_hook_sees_no_later_transaction_of_its_batch(orm, transactions):
+    seen = []
+    apply_all(then(lambda: db_transaction.on_commit(lambda: seen.append(state(orm)))), transactions)
+    assert (seen, state(orm)) == ([([0, 1], 2)], ([0, 1, 2], 3))
+
+
+def test_receivers_of_connection_created_query_the_new_connection(orm, transactions):
+    def receive(connection, **_):
+        Entry.objects.count()
+        is_current.append(connections["default"] is connection)
+
+    is_current = []
+    connection_created.connect(receive)
+    try:
+        with contextlib.closing(waltz.django.Database(then())) as database:
+            assert database.apply_some(transactions) == 3
+            database.close()
+            with database.snapshot():
+                assert Entry.objects.count() == 3
+    finally:
+        connection_created.disconnect(receive)
+    assert is_current == [True, True]
+
+
+@pytest.mark.parametrize("store", ["mariadb"], indirect=True)
+def test_callproc_works_unless_the_procedure_commits(orm, transactions):
+    orm.execute(
+        "CREATE PROCEDURE note(id INTEGER) BEGIN IF id > 10 THEN ROLLBACK; END IF; INSERT INTO entries VALUES (id);"
+        " IF id > 10 THEN COMMIT; SIGNAL SQLSTATE '45000'; END IF; END"
+    )
+
+    def apply(transaction):
+        with connection.cursor() as cursor:
+            cursor.callproc("note", [10 + transaction.id])
+
+    apply_all(apply, transactions[:1])
+    with pytest.raises(waltz.DatabaseError, match="is stopped"):
+        apply_all(apply, transactions[1:])
+    assert state(orm) == ([10, 11], -3)
 
 
 def test_an_error_of_the_database_fails_only_its_transaction(orm, transactions):
@@ -241,3 +285,183 @@ def test_catching_up_fails_if_apply_does(orm, cluster, transactions):
 def test_wrong_settings_are_refused(setting):
     with override_settings(WALTZ=setting), pytest.raises(ImproperlyConfigured):
         waltz.django.client()
+
+
+@pytest.fixture
+def configure(orm, cluster, monkeypatch):
+    """`configure(apply, **setting)` sets `WALTZ` and returns the client. The test's declarations are forgotten."""
+    monkeypatch.setattr(waltz.django._service.declarations, "_declared", {})
+    with contextlib.ExitStack() as overrides:
+
+        def override(apply=None, **setting):
+            setting = {"APPLY": apply or then(), "CLIENT": {"server": cluster}, **setting}
+            overrides.enter_context(override_settings(WALTZ=setting))
+            return waltz.django.client()
+
+        yield override
+
+
+def point_other_alias_at_default(monkeypatch, **changes):
+    """Threads that start from now on have two aliases for the store."""
+    for key, value in changes.items():
+        monkeypatch.setitem(connections.settings["default"], key, value)
+    monkeypatch.setitem(connections.settings, "other", {**connections.settings["default"]})
+
+
+def count_in_both_aliases():
+    return [Entry.objects.using(alias).count() for alias in ("default", "other")]
+
+
+@only_postgres
+@pytest.mark.parametrize("lifetime", [{"CONN_MAX_AGE": 0}, {"CONN_MAX_AGE": None, "CONN_HEALTH_CHECKS": True}], ids=str)
+def test_handlers_get_new_connections_after_a_restart_and_close_them(orm, configure, monkeypatch, until, lifetime):
+    point_other_alias_at_default(monkeypatch, **lifetime)
+    client, kept_from_garbage_collection = configure(), []
+
+    @client.worker("count", events=["asked"], concurrency=1, attempts=1)
+    def handle(job):
+        kept_from_garbage_collection.extend(connections.all())
+        count_in_both_aliases()
+
+    for _ in range(2):
+        client.append(0, "", event="asked")
+        client.wait_for_jobs()
+        orm.end_sessions()
+    client.append(0, "", event="asked")
+    client.wait_for_jobs()
+    waltz.django.close()
+    until(lambda: not orm.sessions())
+
+
+@only_postgres
+def test_hooks_of_apply_and_decisions_work_after_a_restart(orm, configure, monkeypatch, cluster):
+    point_other_alias_at_default(monkeypatch)
+    seen = []
+
+    def apply(transaction):
+        Entry.objects.create(id=transaction.id)
+        db_transaction.on_commit(lambda: seen.append(count_in_both_aliases()))
+
+    configure(apply, CLIENT={"server": cluster, "threads": 1})
+    for number in range(2):
+        assert waltz.django.submit(0, count).value == number
+        orm.end_sessions()
+    assert seen == [[1, 1], [2, 2]]
+
+
+def apply_bookings(transaction):
+    if transaction.event == "booked":
+        Entry.objects.create(id=transaction.id)
+
+
+def test_a_declared_handler_reads_a_snapshot_and_runs_again_after_a_conflict(configure):
+    client, room, seen = configure(apply_bookings), waltz.Lock("room", 7), []
+
+    @waltz.django.worker("book", events=["asked"])
+    def book(job):
+        before = Entry.objects.count()
+        if not seen:
+            client.append(0, "rival", event="booked", write_locks=[room])
+        seen.append((before, Entry.objects.count()))
+        if not before:
+            job.append("job", event="booked", write_locks=[room])
+
+    waltz.django.start_workers()
+    client.append(0, "", event="asked")
+    client.wait_for_jobs()
+    assert seen == [(0, 0), (1, 1)]
+    assert Entry.objects.count() == 1
+
+
+@only_postgres
+def test_only_a_handler_without_a_snapshot_can_write(configure):
+    client = configure(apply_bookings)
+    waltz.django.worker("plain", events=["a"], snapshot=False)(lambda _: Entry.objects.create(id=1))
+    waltz.django.worker("snapshot", events=["b"])(lambda _: Entry.objects.create(id=2))
+    waltz.django.start_workers()
+    client.append(0, "", event="a")
+    client.wait_for_jobs()
+    client.append(0, "", event="b")
+    with pytest.raises(waltz.Refused, match="read-only"):
+        client.wait_for_jobs()
+    assert [entry.id for entry in Entry.objects.all()] == [1]
+
+
+@only_postgres
+def test_slow_handlers_leave_the_pool_to_decisions(configure):
+    client, all_running, may_end = configure(POOL_SIZE=2, PATIENCE=1), threading.Barrier(4), threading.Event()
+
+    @waltz.django.worker("slow", events=["asked"])
+    def slow(job):
+        all_running.wait(20)
+        may_end.wait(20)
+
+    waltz.django.start_workers()
+    client.append_group(0, [waltz.Draft("", event="asked")] * 3)
+    all_running.wait(20)
+    assert waltz.django.submit(0, count).value == 3
+    may_end.set()
+    client.wait_for_jobs()
+
+
+@only_sqlite
+def test_wrong_declarations_are_refused_before_any_job_fails(configure):
+    async def coroutine(job): ...
+
+    configure()
+    for handler, message in (coroutine, "asynchronous"), (lambda job, session: None, r"has to take \(job\)"):
+        with pytest.raises(TypeError, match=message):
+            waltz.django.worker("a")(handler)
+    with pytest.raises(TypeError, match="no option 'event'"):
+        waltz.django.worker("a", event="asked")
+    waltz.django.worker("a")(lambda job: None)
+    with pytest.raises(ValueError, match="declared twice"):
+        waltz.django.recur("a", lambda time: time)
+    with pytest.raises(ValueError, match=r"no worker 'b' is declared; there are \['a'\]"):
+        waltz.django.start_workers(["b"])
+    waltz.django.start_workers()
+    with pytest.raises(RuntimeError, match="would never run"):
+        waltz.django.worker("b")(lambda job: None)
+
+
+@pytest.mark.parametrize("store", ["postgres", "mariadb"], indirect=True)
+def test_apply_can_decrypt_with_keys_in_its_own_database(orm, configure):
+    seen = []
+    client = configure(
+        lambda one: one.event or seen.append(waltz.django.vault().decrypt(one.data.decode())), KEYS="default"
+    )
+    call_command("migrate", verbosity=0)
+    assert orm.execute("SELECT * FROM waltz_keys") == []
+
+    def register(decision):
+        decision.append(secret := waltz.django.vault().encrypt("p1", "ada"))
+        return secret
+
+    secret = waltz.django.submit(0, register).value
+    if orm.kind == "postgres":
+        orm.end_sessions()
+        connections.close_all()
+    client.append(0, secret)
+    waltz.django.vault().erase("p1")
+    client.append(0, secret)
+    assert seen == [b"ada", b"ada", None]
+
+    waltz.django.close()
+    keys = orm.execute("SELECT * FROM waltz_keys")
+    call_command("flush", interactive=False)
+    assert orm.execute("SELECT * FROM waltz_keys") == keys != []
+
+
+@only_sqlite
+@pytest.mark.parametrize(("keys", "message"), [(None, "alias"), ("missing", "alias"), ("default", "file of its own")])
+def test_unusable_keys_are_refused(configure, keys, message):
+    configure(KEYS=keys)
+    with pytest.raises(ImproperlyConfigured, match=message):
+        waltz.django.vault()
+
+
+@only_sqlite
+def test_catching_up_keeps_a_client_that_was_connected(configure):
+    client = configure()
+    call_command("waltz_run", until_now=True)
+    assert client.append(0, "") == 0

@@ -1,12 +1,13 @@
-"""Applies the log to a database through Django's ORM. Needs the extra `waltz[django]`.
+"""Applies the log to a database through Django's ORM, and runs workers. Needs the extra `waltz[django]`.
 
     INSTALLED_APPS = [..., "waltz.django"]
     WALTZ = {"APPLY": "wallet.ledger.apply"}
 
-`manage.py migrate` creates the marks table, `manage.py waltz_consume` applies the log, and views call `submit`.
+`manage.py migrate` creates the marks table, and views call `submit`. `manage.py waltz_run` applies the log, and runs
+what the apps' `workers` modules declare with `worker` and `recur`. `waltz.django.testing` gives each test its own log.
 """
 
 from ._database import Database
-from ._service import client, close, snapshot, submit
+from ._service import client, close, recur, snapshot, start_workers, submit, vault, worker
 
-__all__ = ["Database", "client", "close", "snapshot", "submit"]
+__all__ = ["Database", "client", "close", "recur", "snapshot", "start_workers", "submit", "vault", "worker"]

@@ -1,9 +1,14 @@
 """Callbacks for Django's ORM."""
 
 import contextlib
+import copy
+import dataclasses
+import sys
 from collections.abc import Callable, Iterator
+from functools import partial
 
 from django.db import DEFAULT_DB_ALIAS, connections
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from .._decision import Decision
 from .._errors import DatabaseError
@@ -42,13 +47,10 @@ class Database(MarksCallbacks[OrmLease]):
         require_synchronous(apply, "apply")
         if (vendor := connections[using].vendor) not in _VENDORS:
             raise DatabaseError(f"Waltz does not support {vendor}, only {', '.join(_VENDORS)}")
-        limits = Limits(pool_size, patience)
-        self._using = using
-        pools = self._pools = PerProcess(
-            lambda: Pool(lambda: open_connection(using), limits, has_one_writer=has_one_writer)
-        )
+        self._using, self._apply, self._limits = using, apply, Limits(pool_size, patience)
+        self._pools = PerProcess(self._new_pool)
         self._marks = Marks(
-            lambda: OrmLease(using, pools.get(), apply),
+            self._new_lease,
             dialect=vendor,
             table="waltz_marks",
             explicit_begin=False,
@@ -56,7 +58,6 @@ class Database(MarksCallbacks[OrmLease]):
             patience=patience,
             skip=skip,
         )
-        has_one_writer: bool = self._marks.has_one_writer
 
     @contextlib.contextmanager
     def snapshot(self, decision: Decision | None = None) -> Iterator[None]:
@@ -65,7 +66,8 @@ class Database(MarksCallbacks[OrmLease]):
         if connections[self._using].in_atomic_block:
             raise DatabaseError(
                 "a Waltz snapshot or decision can't run inside `atomic()`, `apply` or another snapshot: with "
-                "ATOMIC_REQUESTS, mark the view with `non_atomic_requests`; in tests, use `TransactionTestCase`"
+                "ATOMIC_REQUESTS, mark the view with `non_atomic_requests`; a declared worker's handler has a snapshot "
+                "unless you pass `snapshot=False`; in tests, use `waltz.django.testing.WaltzTestCase`"
             )
         with self._marks.snapshot(decision) as lease, lease.lend():
             yield
@@ -73,3 +75,17 @@ class Database(MarksCallbacks[OrmLease]):
     def close(self) -> None:
         """Closes the connections that Waltz has opened in this process. Close the client first."""
         self._pools.get().clear()
+
+    def _with_pool_for_handlers(self) -> "Database":
+        """A copy for snapshots. Its pool needs no limit, because each thread of a worker takes one connection."""
+        other = copy.copy(self)
+        other._limits = dataclasses.replace(self._limits, size=sys.maxsize)
+        other._pools = PerProcess(other._new_pool)
+        other._marks = self._marks.with_leases(other._new_lease)
+        return other
+
+    def _new_pool(self) -> Pool[BaseDatabaseWrapper]:
+        return Pool(partial(open_connection, self._using), self._limits, has_one_writer=self._marks.has_one_writer)
+
+    def _new_lease(self) -> OrmLease:
+        return OrmLease(self._using, self._pools.get(), self._apply)

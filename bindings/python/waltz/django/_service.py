@@ -1,35 +1,53 @@
-"""The client and the callbacks of this process, made from the setting `WALTZ` on first use."""
+"""The functions that an application calls. They share one client in each process."""
 
 import contextlib
-from collections.abc import Callable
-from typing import TypeVar
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, TypeVar
 
 from django.core.signals import setting_changed
+from django.db import connections
 from django.dispatch import receiver
+from django.utils.module_loading import autodiscover_modules
 
-from .._client import Client, connect
+from .._client import Client
 from .._decision import Decided, Decision
-from .._process import PerProcess
-from ._database import Database
-from ._settings import client_arguments, configured_database
+from .._declarations import Declarations, H
+from .._errors import DatabaseError
+from .._functions import finished, run_blocking
+from .._jobs import Job
+from .._recurring import Every
+from .._vault import Vault
+from .._workers import Handler, Worker, WorkerOptions
+from ._process import Process
+from ._settings import database_alias
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 T = TypeVar("T")
 
-_database = PerProcess(lambda: configured_database(Database))
-_client = PerProcess(lambda: connect(callbacks=_database.get(), **client_arguments()))
+process = Process()
+declarations = Declarations(["job"], can_await=False)
 
 
 def client() -> Client:
     """Returns this process's client, and connects it on first use.
 
-    The client also applies committed transactions to the database, as the command `manage.py waltz_consume` does.
+    The client also applies committed transactions to the database, as the command `manage.py waltz_run` does.
     """
-    return _client.get()
+    _refuse_test_transaction()
+    return process.client.get()
+
+
+def vault() -> Vault:
+    """Returns the vault whose keys are in `WALTZ["KEYS"]`. Views, decisions, handlers and `apply` may all use it."""
+    keys = process.keys.get()
+    return Vault(client(), keys)
 
 
 def snapshot(decision: Decision | None = None) -> contextlib.AbstractContextManager[None]:
     """Runs ORM queries in a read-only snapshot, and reports its mark to `decision` for the conflict check."""
-    return _database.get().snapshot(decision)
+    return process.database.get().snapshot(decision)
 
 
 def submit(
@@ -44,14 +62,60 @@ def submit(
     return client().submit(partition, decide_in_snapshot, timeout=timeout, retries=retries)
 
 
-def close() -> None:
-    """Closes this process's client and Waltz's database connections. The next use connects again."""
+def worker(name: str, *, snapshot: bool = True, **options: "Unpack[WorkerOptions]") -> Callable[[H], H]:
+    """Declares the decorated function as a worker's handler. Use it in the module `workers` of an installed app.
+
+    The handler runs inside a snapshot, as a decision does. With `snapshot=False` it uses Django's own connections, as
+    a view does. The function is returned unchanged, so tests can call it.
+    """
+    return declarations.worker(name, snapshot, options)
+
+
+def recur(name: str, every: Every, *, partition: int = 0) -> None:
+    """Declares a schedule, which starts with the workers. `Client.recur` describes the arguments."""
+    declarations.recur(name, every, partition)
+
+
+def start_workers(names: Iterable[str] | None = None) -> list[Worker]:
+    """Imports the module `workers` of each installed app, and starts the named workers and schedules, or all.
+
+    They run until `close` or the end of the process. `manage.py waltz_run` calls this.
+    """
+    autodiscover_modules("workers")
+    started: list[Worker] = []
     try:
-        if (connected := _client.take()) is not None:
-            connected.close()
+        run_blocking(declarations.start(client(), names, _in_snapshot, started.append))
+    except Exception:
+        for one in started:
+            one.close()
+        raise
+    return started
+
+
+def close() -> None:
+    """Waits for running jobs, and closes this process's client and Waltz's connections. The next use connects again."""
+    try:
+        process.close()
     finally:
-        if (database := _database.take()) is not None:
-            database.close()
+        declarations.are_running = False
+
+
+def _in_snapshot(handler: Callable[..., object]) -> Handler:
+    database = process.database_of_handlers.get()
+
+    def handle(job: Job) -> None:
+        with database.snapshot(job):
+            finished(handler(job), "handler")
+
+    return handle
+
+
+def _refuse_test_transaction() -> None:
+    if any(getattr(block, "_from_testcase", False) for block in connections[database_alias()].atomic_blocks):
+        raise DatabaseError(
+            "this test runs in a database transaction. Waltz's connections can't see its rows, and its rollback would "
+            "not undo `apply`: use `waltz.django.testing.WaltzTestCase`, or the pytest fixture `waltz_log`"
+        )
 
 
 @receiver(setting_changed)

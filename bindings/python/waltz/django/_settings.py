@@ -4,14 +4,16 @@ from typing import Any, TypeVar
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
+from django.db import DEFAULT_DB_ALIAS, connections
 from django.utils.module_loading import import_string
 
+from .._vault import KeyStore
 from ._database import Database
 
 D = TypeVar("D", bound=Database)
 
 _DATABASE_ARGUMENTS = {"DATABASE": "using", "PATIENCE": "patience", "POOL_SIZE": "pool_size", "SKIP": "skip"}
-_KEYS = ("APPLY", "CLIENT", *_DATABASE_ARGUMENTS)
+_KEYS = ("APPLY", "CLIENT", "KEYS", *_DATABASE_ARGUMENTS)
 
 
 def configured_database(kind: type[D]) -> D:
@@ -26,8 +28,38 @@ def client_arguments() -> dict[str, Any]:
     return dict(_setting().get("CLIENT", {}))
 
 
+def database_alias() -> str:
+    alias: str = _unchecked().get("DATABASE", DEFAULT_DB_ALIAS)
+    return alias
+
+
+def keys_alias() -> str | None:
+    keys = _unchecked().get("KEYS")
+    return keys if isinstance(keys, str) else None
+
+
+def configured_keys() -> str | KeyStore:
+    """The alias of the keys' database, or the application's own key store."""
+    keys: str | KeyStore | None = _setting().get("KEYS")
+    if keys is None or (isinstance(keys, str) and keys not in connections):
+        raise ImproperlyConfigured(f'the vault needs WALTZ["KEYS"] to be an alias of DATABASES, not {keys!r}')
+    if isinstance(keys, str) and (file := _sqlite_file(keys)) and file == _sqlite_file(database_alias()):
+        raise ImproperlyConfigured(
+            'WALTZ["KEYS"] needs an SQLite file of its own, because `apply` locks its file while it waits for a key'
+        )
+    return keys
+
+
+def _sqlite_file(alias: str) -> str | None:
+    return str(connections[alias].settings_dict["NAME"]) if connections[alias].vendor == "sqlite" else None
+
+
+def _unchecked() -> dict[str, Any]:
+    return getattr(settings, "WALTZ", {})
+
+
 def _setting() -> dict[str, Any]:
-    setting: dict[str, Any] = getattr(settings, "WALTZ", {})
+    setting = _unchecked()
     if unknown := sorted(set(setting) - set(_KEYS)):
         raise ImproperlyConfigured(f"WALTZ has the unknown keys {unknown}; it takes {', '.join(_KEYS)}")
     if "APPLY" not in setting:

@@ -1,0 +1,23 @@
+"""For pytest-django."""
+
+import pytest
+
+import waltz
+
+from . import rules
+from .models import Customer
+
+pytest_plugins = ["waltz.django.pytest_plugin"]
+
+
+@pytest.mark.parametrize("repetition", range(2))
+def test_each_test_has_an_empty_log(waltz_log, repetition):
+    assert rules.subscribe("p1", "ada@example.com").id is not None
+    waltz_log.run_jobs(after=3600)
+    assert not Customer.objects.get().is_on_trial
+    rules.erase("p1")
+
+
+def test_a_test_in_a_transaction_is_refused(db):
+    with pytest.raises(waltz.DatabaseError, match="waltz_log"):
+        rules.subscribe("p1", "")

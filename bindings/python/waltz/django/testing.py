@@ -1,0 +1,120 @@
+"""Gives each test of a Django project an empty log, marks table and key store, and runs jobs when the test asks."""
+
+import contextlib
+from collections.abc import Iterator
+from datetime import timedelta
+from typing import Any
+
+from django.apps import apps
+from django.core.exceptions import ImproperlyConfigured
+from django.db import connections
+from django.test import TransactionTestCase
+
+from .._errors import DatabaseError
+from .._vault import KeyStore
+from ..testing import MemoryKeyStore, TestCluster
+from . import _service
+from ._process import Process
+from ._settings import configured_keys, database_alias
+
+__all__ = ["TestLog", "WaltzTestCase", "empty_log"]
+
+# The other arguments describe the real cluster and log.
+_KEPT_ARGUMENTS = ("lazy", "threads", "close_timeout")
+
+
+class TestLog:
+    """The log of one test. Workers run only inside `run_jobs`, so a test can check the state before and after."""
+
+    # pytest would take it for a class of tests.
+    __test__ = False
+
+    def __init__(self, cluster: TestCluster) -> None:
+        self.cluster = cluster
+
+    def run_jobs(self, *, after: float | timedelta = 0, timeout: float = 30) -> None:
+        """Runs all jobs that are due, and the jobs that they cause. Returns once their results are applied.
+
+        `after` first advances the cluster's clock, but not Python's. Raises `waltz.Refused` if a job fails.
+        """
+        if seconds := after.total_seconds() if isinstance(after, timedelta) else after:
+            self.cluster.advance_clock(seconds)
+        with _workers():
+            _service.client().wait_for_jobs(timeout=timeout)
+
+
+@contextlib.contextmanager
+def empty_log(partitions: int = 4) -> Iterator[TestLog]:
+    """Points `waltz.django` at a new `TestCluster` and a key store in memory. The end closes all of its connections.
+
+    The test has to commit its database changes and flush the tables afterwards, as a `TransactionTestCase` does.
+    """
+    _service._refuse_test_transaction()
+    _service.close()
+    alias = database_alias()
+    _refuse_memory(alias)
+    marks = apps.get_model("waltz.Mark").objects.using(alias)
+    if marks.exists():
+        raise DatabaseError(
+            f"the database {alias!r} has applied another log: it is no test database, or a test has used Waltz "
+            "without `WaltzTestCase` or `waltz_log`"
+        )
+    with TestCluster(partitions) as cluster, contextlib.ExitStack() as at_end:
+        at_end.callback(lambda: marks.all().delete())
+        at_end.callback(setattr, _service, "process", _service.process)
+        at_end.callback(_service.close)
+        _service.process = _TestProcess(cluster)
+        # This starts the schedules, and registers the workers that start at the log's end.
+        with _workers():
+            pass
+        yield TestLog(cluster)
+
+
+class WaltzTestCase(TransactionTestCase):
+    """A `TransactionTestCase` whose tests each run in an `empty_log`, from before `setUp` to after their cleanups."""
+
+    partitions = 4
+    log: TestLog
+
+    def _callSetUp(self) -> None:
+        # Unlike `setUp`, this also runs if a subclass doesn't call `super()`, which would then use the real log.
+        stack = contextlib.ExitStack()
+        self.addCleanup(stack.close)
+        self.log = stack.enter_context(empty_log(self.partitions))
+        super()._callSetUp()  # type: ignore[misc]
+
+
+class _TestProcess(Process):
+    def __init__(self, cluster: TestCluster) -> None:
+        super().__init__()
+        self._cluster, self._keys = cluster, MemoryKeyStore()
+
+    def arguments(self) -> dict[str, Any]:
+        kept = {name: value for name, value in super().arguments().items() if name in _KEPT_ARGUMENTS}
+        return {**kept, "server": self._cluster}
+
+    def open_keys(self) -> KeyStore:
+        # A setting that would fail in production fails here too.
+        configured_keys()
+        return self._keys
+
+
+@contextlib.contextmanager
+def _workers() -> Iterator[None]:
+    workers = _service.start_workers()
+    try:
+        yield
+    finally:
+        for worker in workers:
+            worker._stop()
+        for worker in workers:
+            worker.close()
+
+
+def _refuse_memory(alias: str) -> None:
+    connection: Any = connections[alias]
+    if connection.vendor == "sqlite" and connection.is_in_memory_db():
+        raise ImproperlyConfigured(
+            "Waltz's connections can't share an SQLite database in memory: "
+            f'add "TEST": {{"NAME": "test.sqlite3"}} to DATABASES["{alias}"]'
+        )
