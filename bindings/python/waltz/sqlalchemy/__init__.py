@@ -7,11 +7,13 @@
     with waltz.connect(callbacks=database) as client:
         ...
 
-`AsyncDatabase` does the same for asyncio, and `marks_table` declares the marks table for Alembic.
+`AsyncDatabase` does the same for asyncio, and `marks_table` declares the marks table for Alembic. `Service` and
+`AsyncService` run a client, workers and a vault during an application's lifespan.
 """
 
 from ._async import AsyncDatabase
+from ._service import AsyncService, Service
 from ._sync import Database
 from ._table import marks_table
 
-__all__ = ["AsyncDatabase", "Database", "marks_table"]
+__all__ = ["AsyncDatabase", "AsyncService", "Database", "Service", "marks_table"]

@@ -6,6 +6,7 @@ The driver loop is synchronous. It runs in a greenlet that yields to the event l
 
 import asyncio
 import contextlib
+import copy
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 
@@ -52,7 +53,9 @@ class AsyncDatabase(DatabaseCallbacks):
             raise TypeError(f"`AsyncDatabase` needs an `AsyncEngine`, not {engine!r}; otherwise use `Database`")
         self._engine, self._apply, self._sessions = engine, apply, sessions or AsyncSession
         self._pools = pools_for(engine.sync_engine)
-        self._marks = new_marks(_GreenletMarks, engine.sync_engine, self._pools, self._apply_on, marks, patience, skip)
+        self._marks: Marks[SessionLease] = new_marks(
+            _GreenletMarks, engine.sync_engine, self._pools, self._apply_on, marks, patience, skip
+        )
 
     @contextlib.asynccontextmanager
     async def snapshot(self, decision: Decision | None = None) -> AsyncIterator[AsyncSession]:
@@ -85,6 +88,13 @@ class AsyncDatabase(DatabaseCallbacks):
 
     async def apply_some(self, ready: Sequence[Transaction]) -> int:
         return await greenlet_spawn(self._marks.apply_some, ready)
+
+    def _with_own_pool(self) -> "AsyncDatabase":
+        """A copy whose snapshots don't compete with these for connections."""
+        other, engine = copy.copy(self), self._engine.sync_engine
+        pools = other._pools = pools_for(engine)
+        other._marks = self._marks.with_leases(lambda: SessionLease(engine, pools.get(), self._apply_on))
+        return other
 
     def _apply_on(self, transaction: Transaction, lease: SessionLease) -> None:
         with self._session(lease) as session:

@@ -1,6 +1,7 @@
 """Callbacks for synchronous SQLAlchemy sessions."""
 
 import contextlib
+import copy
 from collections.abc import Callable, Iterator
 
 from sqlalchemy import Engine, Table
@@ -43,7 +44,7 @@ class Database(MarksCallbacks[SessionLease]):
         if not isinstance(engine, Engine) or engine.dialect.is_async:
             raise TypeError(f"`Database` needs a synchronous `Engine`, not {engine!r}; for asyncio use `AsyncDatabase`")
         require_synchronous(apply, "apply")
-        self._apply, self._sessions = apply, sessions or Session
+        self._engine, self._apply, self._sessions = engine, apply, sessions or Session
         self._pools = pools_for(engine)
         self._marks = new_marks(Marks, engine, self._pools, self._apply_on, marks, patience, skip)
 
@@ -56,6 +57,13 @@ class Database(MarksCallbacks[SessionLease]):
     def close(self) -> None:
         """Closes the connections that Waltz has opened in this process. Close the client first."""
         self._pools.get().clear()
+
+    def _with_own_pool(self) -> "Database":
+        """A copy whose snapshots don't compete with these for connections."""
+        other, engine = copy.copy(self), self._engine
+        pools = other._pools = pools_for(engine)
+        other._marks = self._marks.with_leases(lambda: SessionLease(engine, pools.get(), self._apply_on))
+        return other
 
     def _apply_on(self, transaction: Transaction, lease: SessionLease) -> None:
         with self._session(lease) as session:

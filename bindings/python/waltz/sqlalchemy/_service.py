@@ -1,0 +1,254 @@
+"""Runs a client, its workers and its vault during an application's lifespan."""
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+
+from sqlalchemy import Engine
+from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
+from sqlalchemy.orm import Session
+
+from .._async import AsyncClient, connect_async
+from .._client import Client, connect
+from .._decision import Decided, Decision
+from .._declarations import Declarations, H
+from .._errors import Closed
+from .._functions import awaited, finished, resolved, run_blocking
+from .._jobs import Job
+from .._keys import PooledKeyStore
+from .._recurring import Every
+from .._vault import AsyncVault, KeyStore, Vault
+from .._workers import Handler, WorkerOptions
+from ._async import AsyncDatabase
+from ._pools import pools_for
+from ._sync import Database
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+T = TypeVar("T")
+C = TypeVar("C", Client, AsyncClient)
+
+
+class _Service(Generic[C]):
+    def __init__(
+        self, engine: Engine | AsyncEngine, keys: Engine | KeyStore | None, workers: Iterable[str] | None, settings: Any
+    ) -> None:
+        self.settings: dict[str, Any] = settings
+        """The arguments of `waltz.connect`. A test can replace them with `{"server": cluster}` before the start."""
+        self.keys = _key_store(keys, engine)
+        """The vault's key store. A test can replace it with a `MemoryKeyStore` before the start."""
+        self._names = workers if workers is None or isinstance(workers, str) else list(workers)
+        self._declarations = Declarations(["job", "session"], can_await=isinstance(engine, AsyncEngine))
+        self._client: C | None = None
+
+    def worker(self, name: str, *, snapshot: bool = True, **options: "Unpack[WorkerOptions]") -> Callable[[H], H]:
+        """Declares the decorated function as a worker's handler, and returns it unchanged.
+
+        The handler gets the job and the session of a snapshot, or with `snapshot=False` only the job.
+        """
+        return self._declarations.worker(name, snapshot, options)
+
+    def recur(self, name: str, every: Every, *, partition: int = 0) -> None:
+        """Declares a schedule, which starts with the workers. `Client.recur` describes the arguments."""
+        self._declarations.recur(name, every, partition)
+
+    def _connected(self) -> C:
+        if self._client is None:
+            raise Closed("the Waltz service is not running: pass its `lifespan` to the application, or use `with`")
+        return self._client
+
+    def _required_keys(self) -> KeyStore:
+        if self.keys is None:
+            raise ValueError("the vault needs a key store: create the service with `keys`")
+        return self.keys
+
+    def _require_stopped(self) -> None:
+        if self._client is not None:
+            raise RuntimeError("the Waltz service is running already; start it once in each process, after the fork")
+
+    def _finish(self) -> None:
+        self._client, self._declarations.are_running = None, False
+        if isinstance(self.keys, PooledKeyStore):
+            self.keys.close()
+
+
+class Service(_Service[Client]):
+    """Starts and stops the client of a `Database`, with the declared workers and a vault. The constructor does no I/O.
+
+    `keys` is the `Engine` of the vault's database, or a `KeyStore`. `workers` names the workers and schedules that this
+    process runs, by default all. `settings` are the arguments of `waltz.connect`.
+
+    Pass `lifespan` to an ASGI application. Elsewhere use `with service:`, or `start` and `close`.
+    """
+
+    def __init__(
+        self,
+        database: Database,
+        *,
+        keys: Engine | KeyStore | None = None,
+        workers: Iterable[str] | None = None,
+        **settings: object,
+    ) -> None:
+        if not isinstance(database, Database):
+            raise TypeError(f"`Service` needs a `waltz.sqlalchemy.Database`, not {database!r}; see `AsyncService`")
+        super().__init__(database._engine, keys, workers, settings)
+        self.database = database
+        self._opened = contextlib.ExitStack()
+        # `apply` can ask for the client before `connect` has returned it.
+        self._connecting = threading.RLock()
+
+    @property
+    def client(self) -> Client:
+        """Raises `Closed` unless the service is running."""
+        with self._connecting:
+            return self._connected()
+
+    @property
+    def vault(self) -> Vault:
+        """Decisions, handlers and `apply` may all use it."""
+        return Vault(self.client, self._required_keys())
+
+    def submit(
+        self,
+        partition: int,
+        decide: Callable[[Decision, Session], T],
+        *,
+        timeout: float | None = None,
+        retries: int | None = None,
+    ) -> Decided[T]:
+        """Like `Client.submit`, but `decide` also gets the session of a snapshot."""
+
+        def decide_in_snapshot(decision: Decision) -> T:
+            with self.database.snapshot(decision) as session:
+                return decide(decision, session)
+
+        return self.client.submit(partition, decide_in_snapshot, timeout=timeout, retries=retries)
+
+    def start(self) -> None:
+        """Connects, and starts the workers. If that fails, nothing stays open."""
+        self._require_stopped()
+        with contextlib.ExitStack() as opened:
+            opened.callback(self._finish)
+            opened.callback(self.database.close)
+            pools = opened.enter_context(contextlib.ExitStack())
+            with self._connecting:
+                client = self._client = opened.enter_context(connect(callbacks=self.database, **self.settings))
+            run_blocking(self._declarations.start(client, self._names, lambda one: self._in_snapshot(one, pools)))
+            self._opened = opened.pop_all()
+
+    def close(self) -> None:
+        """Waits at most `close_timeout` for running jobs, then closes the client and Waltz's connections."""
+        self._opened.close()
+
+    def __enter__(self) -> "Service":
+        self.start()
+        return self
+
+    def __exit__(self, *exception: Any) -> None:
+        self._opened.__exit__(*exception)
+
+    @contextlib.asynccontextmanager
+    async def lifespan(self, _app: object = None) -> AsyncIterator[None]:
+        """Runs the service, as in `FastAPI(lifespan=service.lifespan)`. Starting and closing don't block the loop."""
+        await asyncio.to_thread(self.start)
+        try:
+            yield
+        finally:
+            await asyncio.to_thread(self.close)
+
+    def _in_snapshot(self, handler: Callable[..., object], pools: contextlib.ExitStack) -> Handler:
+        # Handlers keep their snapshots while they call other systems, and must not make decisions wait.
+        database = pools.enter_context(contextlib.closing(self.database._with_own_pool()))
+
+        def handle(job: Job) -> None:
+            with database.snapshot(job) as session:
+                finished(handler(job, session), "handler")
+
+        return handle
+
+
+class AsyncService(_Service[AsyncClient]):
+    """`Service` for an `AsyncDatabase`. Handlers and decisions run in the event loop. `keys` is still synchronous.
+
+    Pass `lifespan` to an ASGI application. Elsewhere use `async with service.lifespan():`.
+    """
+
+    def __init__(
+        self,
+        database: AsyncDatabase,
+        *,
+        keys: Engine | KeyStore | None = None,
+        workers: Iterable[str] | None = None,
+        **settings: object,
+    ) -> None:
+        if not isinstance(database, AsyncDatabase):
+            raise TypeError(f"`AsyncService` needs an `AsyncDatabase`, not {database!r}; see `Service`")
+        super().__init__(database._engine, keys, workers, settings)
+        self.database = database
+
+    @property
+    def client(self) -> AsyncClient:
+        """Raises `Closed` unless the service is running."""
+        return self._connected()
+
+    @property
+    def vault(self) -> AsyncVault:
+        """Decisions, handlers and `apply` may all use it."""
+        return AsyncVault(self.client, self._required_keys())
+
+    async def submit(
+        self,
+        partition: int,
+        decide: Callable[[Decision, AsyncSession], Awaitable[T]],
+        *,
+        timeout: float | None = None,
+        retries: int | None = None,
+    ) -> Decided[T]:
+        """Like `AsyncClient.submit`, but `decide` also gets the session of a snapshot."""
+
+        async def decide_in_snapshot(decision: Decision) -> T:
+            async with self.database.snapshot(decision) as session:
+                value: T = await resolved(decide(decision, session))
+                return value
+
+        return await self.client.submit(partition, decide_in_snapshot, timeout=timeout, retries=retries)
+
+    @contextlib.asynccontextmanager
+    async def lifespan(self, _app: object = None) -> AsyncIterator[None]:
+        """Runs the service. The end waits at most `close_timeout` for running jobs, and closes Waltz's connections."""
+        self._require_stopped()
+        async with contextlib.AsyncExitStack() as opened:
+            opened.callback(self._finish)
+            opened.push_async_callback(self.database.close)
+            pools = await opened.enter_async_context(contextlib.AsyncExitStack())
+            client = self._client = await connect_async(callbacks=self.database, **self.settings)
+            await opened.enter_async_context(client)
+            await self._declarations.start(client, self._names, lambda one: self._in_snapshot(one, pools))
+            yield
+
+    def _in_snapshot(self, handler: Callable[..., object], pools: contextlib.AsyncExitStack) -> Handler:
+        database = self.database._with_own_pool()
+        pools.push_async_callback(database.close)
+
+        async def handle(job: Job) -> None:
+            async with database.snapshot(job) as session:
+                await awaited(handler(job, session), "handler")
+
+        return handle
+
+
+def _key_store(keys: Engine | KeyStore | None, rows: Engine | AsyncEngine) -> KeyStore | None:
+    if isinstance(keys, AsyncEngine | str) or (isinstance(keys, Engine) and keys.dialect.is_async):
+        raise TypeError(f"`keys` has to be a synchronous `Engine` or a `KeyStore`, not {type(keys).__name__}")
+    if not isinstance(keys, Engine):
+        return keys
+    if keys.dialect.name == rows.dialect.name == "sqlite" and keys.url.database == rows.url.database:
+        raise ValueError(
+            "`keys` needs an SQLite file of its own, because `apply` locks its file while it waits for a key"
+        )
+    # Requests that wait for `apply` may hold all connections of the engine's own pool.
+    pools = pools_for(keys)
+    return PooledKeyStore(lambda: pools.get().get(for_snapshot=False).connect(), lambda: pools.get().clear())
