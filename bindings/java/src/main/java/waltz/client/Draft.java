@@ -116,10 +116,19 @@ public final class Draft {
 
     /** Returns this draft if it has a mark, and otherwise a copy that has the given one. */
     public Draft withDefaultMark(long mark) {
-        if (oldestMark() != null) {
-            return this;
-        }
-        Draft copy = new Draft(data).at(mark);
+        return oldestMark() == null ? copy().at(mark) : this;
+    }
+
+    /** Its own transaction and then the others of its group, each as a draft without followers. */
+    List<Draft> members() {
+        List<Draft> members = new ArrayList<>(List.of(copy()));
+        followers().forEach(member -> members.add(member.copy()));
+        members.forEach(member -> member.following = null);
+        return members;
+    }
+
+    private Draft copy() {
+        Draft copy = new Draft(data);
         copy.addGuardsOf(this);
         copy.copyContentOf(this);
         return copy;
@@ -200,7 +209,7 @@ public final class Draft {
     }
 
     /** The other members of its group, in order. */
-    List<Draft> followers() {
+    private List<Draft> followers() {
         if (following == null) {
             return List.of();
         }

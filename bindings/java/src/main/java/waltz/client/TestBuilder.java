@@ -27,10 +27,7 @@ public final class TestBuilder implements TransactionBuilder {
     public List<Transaction> appended() {
         List<Transaction> transactions = new ArrayList<>();
         if (execution.end()) {
-            Draft first = execution.draft();
-            List<Draft> members = new ArrayList<>(List.of(first));
-            members.addAll(first.followers());
-            for (Draft member : members) {
+            for (Draft member : execution.draft().members()) {
                 long id = getHighWaterMark() + 1 + transactions.size();
                 transactions.add(Transaction.of(getPartitionId(), id, member));
             }
