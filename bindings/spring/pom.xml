@@ -135,6 +135,12 @@
               <classpathDependencyExcludes>
                 <exclude>org.springframework*:*</exclude>
                 <exclude>io.micrometer:*</exclude>
+                <exclude>ch.qos.logback:*</exclude>
+                <exclude>com.zaxxer:*</exclude>
+                <exclude>jakarta.annotation:*</exclude>
+                <exclude>org.apache.logging.log4j:*</exclude>
+                <exclude>org.slf4j:*</exclude>
+                <exclude>org.yaml:*</exclude>
                 <exclude>jakarta.persistence:*</exclude>
                 <exclude>org.hibernate.orm:*</exclude>
                 <exclude>org.flywaydb:*</exclude>

@@ -79,7 +79,7 @@ async fn the_tests_of_java_pass() -> anyhow::Result<()> {
 #[tokio::test]
 #[ignore = "needs Maven"]
 async fn the_tests_of_spring_pass() -> anyhow::Result<()> {
-    let executions = ["default-test", "without-optional-dependencies"];
+    let executions = ["default-test", "without-optional-dependencies", "with-spring-boot-3"];
     run_suite(surefire("bindings/spring", &executions)).await
 }
 

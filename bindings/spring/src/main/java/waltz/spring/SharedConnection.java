@@ -5,10 +5,12 @@ import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
 import java.sql.Connection;
+import java.sql.SQLClientInfoException;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
@@ -142,7 +144,9 @@ final class SharedConnection implements AutoCloseable {
                 case "abort" -> isUsable ? forward(method, arguments) : null;
                 default -> {
                     if (!isUsable) {
-                        throw new SQLException(self + " is closed");
+                        String message = self + " is closed";
+                        throw name.equals("setClientInfo") ? new SQLClientInfoException(message, Map.of())
+                            : new SQLException(message);
                     }
                     yield use(self, method, arguments, isOpen);
                 }

@@ -22,6 +22,7 @@ import org.springframework.boot.context.properties.EnableConfigurationProperties
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.health.autoconfigure.contributor.ConditionalOnEnabledHealthIndicator;
 import org.springframework.boot.health.contributor.HealthIndicator;
+import org.springframework.boot.sql.init.dependency.DependsOnDatabaseInitialization;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Lazy;
@@ -89,7 +90,9 @@ public final class WaltzAutoConfiguration {
         return new WaltzTemplate(lifecycle, properties);
     }
 
+    /** If the keys share the application's database, Flyway would refuse a schema that has their table already. */
     @Bean
+    @DependsOnDatabaseInitialization
     @ConditionalOnProperty("waltz.vault.url")
     @ConditionalOnMissingBean(VaultKeyStore.class)
     KeyDatabase waltzKeyStore(WaltzProperties properties) throws Exception {

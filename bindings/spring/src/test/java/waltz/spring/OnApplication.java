@@ -13,6 +13,7 @@ import com.zaxxer.hikari.HikariDataSource;
 import com.zaxxer.hikari.HikariPoolMXBean;
 import java.net.URI;
 import java.sql.Connection;
+import java.sql.SQLClientInfoException;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
@@ -440,6 +441,7 @@ abstract class OnApplication {
             first.close();
             assertTrue(first.isClosed() && statement.isClosed() && !first.isValid(5));
             assertThrows(SQLException.class, first::createStatement);
+            assertThrows(SQLClientInfoException.class, () -> first.setClientInfo("name", "value"));
             second.createStatement().execute("SELECT 1");
             assertThrows(IllegalTransactionStateException.class, pool::createConnectionBuilder);
             return second;
