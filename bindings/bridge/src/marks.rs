@@ -187,6 +187,10 @@ impl Target for Running {
                 guard.statement_failed(&take_failure(&mut given)?);
                 Value::Nothing
             }
+            "request_commit" => {
+                guard.request_commit();
+                Value::Nothing
+            }
             "rolled_back_to_savepoint" => {
                 guard.rolled_back_to_savepoint();
                 Value::Nothing

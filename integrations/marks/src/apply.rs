@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::num::NonZeroUsize;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::planted::PlantedBug;
@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::failure::Severity;
 use crate::marks::Options;
 use crate::operation::{Loaded, Mode, Reply, Step};
-use crate::progress::Progress;
+use crate::progress::{Boundaries, Progress};
 use crate::session::{Session, Setback, bigint, retry};
 use crate::skipped::Selection;
 use crate::statement::{Layout, Purpose, claim_of};
@@ -39,19 +39,23 @@ struct Batch<'a> {
     /// Their distances from the operation's first transaction.
     offsets: Range<usize>,
     selection: &'a Selection,
+    boundaries: Boundaries<'a>,
     first: TransactionId,
     last: TransactionId,
 }
 
 /// The outcome of one database transaction.
 enum Attempt<E> {
-    Committed,
+    /// The transactions before this offset are committed.
+    Committed(usize),
     /// Another instance has applied this many transactions of the batch.
     AppliedElsewhere(usize),
-    /// The application failed at this offset in the batch.
+    /// The application failed at this offset.
     Rejected(usize, Error<E>),
     /// The batch can't be committed, and it is not known which transaction is the cause.
     NotCommitted(Error<E>),
+    /// The size of the batch may be why it failed. At most `most` transactions are tried next.
+    Split { most: usize, warning: Option<String> },
     /// Applying the batch together did not work; the text is a warning, if it failed.
     NotTogether(Option<String>),
     /// A commit or rollback got past the guard.
@@ -70,39 +74,56 @@ impl<E> Session<E> {
             Ok(boundaries) => boundaries,
             Err(error) => return Applied { count: 0, error: Some(error) },
         };
-        let Some(&length) = boundaries.last() else {
+        if boundaries.is_empty() {
             return Applied { count: 0, error: Some(Error::IncompleteGroup { partition, first }) };
-        };
+        }
+        let boundaries = Boundaries(&boundaries);
         let (mut progress, mut together) =
             (Progress::new(boundaries), self.options().apply_together);
-        while let Some(offsets) = progress.next() {
+        while let Some(offsets) = progress.next(self.batch_limit(partition)) {
             let id = |offset: usize| TransactionId(first.0.saturating_add(offset as u64));
             let (start, first, last) = (offsets.start, id(offsets.start), id(offsets.end - 1));
-            let batch = Batch { partition, offsets, selection, first, last };
-            let attempt = retry!(self, self.attempt(&batch, together));
+            let batch = Batch { partition, offsets, selection, boundaries, first, last };
+            let attempt = match self.attempt(&batch, together).await {
+                Ok(attempt) => attempt,
+                Err(setback) => match self.recover(setback).await {
+                    Ok(()) => continue,
+                    Err(error) => return Applied { count: start, error: Some(error) },
+                },
+            };
             self.release().await;
             self.backoff = Backoff::default();
             match attempt {
-                Ok(Attempt::Committed) => progress.applied(),
-                Ok(Attempt::AppliedElsewhere(count)) => {
-                    progress.applied_elsewhere(length.min(start.saturating_add(count)));
+                Attempt::Committed(end) => {
+                    self.marks.known().batch_limit(partition).committed();
+                    progress.applied(end);
                 }
-                Ok(Attempt::Rejected(offset, error)) => progress.rejected(offset, error),
-                Ok(Attempt::NotCommitted(error)) => progress.not_committed(error),
-                Ok(Attempt::NotTogether(warning)) => {
+                Attempt::AppliedElsewhere(count) => progress.applied(start.saturating_add(count)),
+                Attempt::Rejected(offset, error) => progress.rejected(offset, error),
+                Attempt::NotCommitted(error) => progress.rejected(start, error),
+                Attempt::Split { most, warning } => {
+                    self.marks.known().batch_limit(partition).lower_to(most);
+                    if let Some(warning) = warning {
+                        self.warn(warning).await;
+                    }
+                }
+                Attempt::NotTogether(warning) => {
                     together = false;
                     if let Some(warning) = warning {
                         self.warn(warning).await;
                     }
                 }
-                Ok(Attempt::Ended) => {
+                Attempt::Ended => {
                     return Applied { count: start, error: Some(self.stop(&batch).await) };
                 }
-                Err(error) => return Applied { count: start, error: Some(error) },
             }
         }
         let (count, error) = progress.ended();
         Applied { count, error }
+    }
+
+    fn batch_limit(&self, partition: PartitionId) -> usize {
+        self.marks.known().batch_limit(partition).most()
     }
 
     /// Loads data before any lock is taken in the database. Returns the lengths at which the batch may be cut without
@@ -158,9 +179,8 @@ impl<E> Session<E> {
             (batch.partition, self.options().dialect, self.options().planted);
         let layout = self.layout().await?;
         let (first, last) = (bigint(partition, batch.first)?, bigint(partition, batch.last)?);
-        let finished = layout.encode(last + 1);
         let claim = match planted.has(PlantedBug::MarkBeforeApply) {
-            true => finished,
+            true => layout.encode(last + 1),
             false => claim_of(first),
         };
         self.begin(Mode::Write).await?;
@@ -177,27 +197,75 @@ impl<E> Session<E> {
         if self.execute(MOVE_MARK, layout, claiming).await?.count != 1 {
             return self.claim_failed(layout, batch).await;
         }
+        let outcome = self.apply_claimed(layout, batch, claim, together).await;
+        self.split_after_failure(batch, outcome)
+    }
+
+    /// Has the application apply the batch, replaces the `claim` by the new mark, and commits.
+    async fn apply_claimed(
+        &mut self,
+        layout: Layout,
+        batch: &Batch<'_>,
+        claim: i64,
+        together: bool,
+    ) -> Result<Attempt<E>, Setback<E>> {
+        let &Options { dialect, planted, .. } = self.options();
         if matches!(dialect, Dialect::MySql | Dialect::Sqlite) {
             self.execute(MOVE_MARK, layout, Purpose::Savepoint).await?;
         }
-        let failed = self.run_application(batch, together).await?;
-        let checked = self.check_transaction(layout, failed.is_some()).await?;
-        if matches!(checked, Some(Attempt::Ended)) {
-            return Ok(Attempt::Ended);
-        }
-        if let Some(failed) = failed.or(checked) {
+        let end = match self.run_application(layout, batch, together).await? {
+            ControlFlow::Continue(end) => end,
+            ControlFlow::Break(failed) => return Ok(failed),
+        };
+        if let Some(failed) = self.check_transaction(layout, false).await? {
             return Ok(failed);
         }
-        let finish = Purpose::Finish { partition, from: claim, to: finished };
+        let (partition, length) = (batch.partition, end - batch.offsets.start);
+        let last = bigint(partition, TransactionId(batch.first.0 + (length as u64 - 1)))?;
+        let finish = Purpose::Finish { partition, from: claim, to: layout.encode(last + 1) };
         if self.execute(MOVE_MARK, layout, finish).await?.count != 1 {
             return Ok(Attempt::Ended);
         }
         match self.commit().await {
-            Ok(()) => Ok(Attempt::Committed),
+            Ok(()) => Ok(Attempt::Committed(end)),
             // A deferred constraint, for example.
             Err(Setback::Final(error)) => Ok(Attempt::NotCommitted(error)),
-            Err(_) if planted.has(PlantedBug::TrustLostCommit) => Ok(Attempt::Committed),
+            Err(_) if planted.has(PlantedBug::TrustLostCommit) => Ok(Attempt::Committed(end)),
             Err(transient) => Err(transient),
+        }
+    }
+
+    /// Turns a failure that a smaller batch might avoid into [`Attempt::Split`].
+    fn split_after_failure(
+        &self,
+        batch: &Batch<'_>,
+        outcome: Result<Attempt<E>, Setback<E>>,
+    ) -> Result<Attempt<E>, Setback<E>> {
+        let &Batch { partition, offsets: Range { start, end }, boundaries, first, last, .. } =
+            batch;
+        if boundaries.group_end(start) >= end {
+            return outcome;
+        }
+        let half = |warning| Ok(Attempt::Split { most: (end - start) / 2, warning });
+        match &outcome {
+            Err(Setback::Transient { severity: Severity::Contention, .. }) => {
+                self.marks.known().batch_limit(partition).conflicted(end - start);
+                outcome
+            }
+            Err(Setback::Transient { severity: Severity::Exhausted, reason, .. }) => {
+                half(Some(format!(
+                    "partition {partition}: transactions {first} to {last} are too much for one database \
+                     transaction, and are applied in smaller batches: {reason}"
+                )))
+            }
+            Err(_) | Ok(Attempt::NotCommitted(_)) => half(None),
+            // The statement may succeed at the beginning of a database transaction.
+            Ok(Attempt::Rejected(offset, _))
+                if self.guard.failure().is_some() && boundaries.group_start(*offset) > start =>
+            {
+                Ok(Attempt::Split { most: boundaries.group_start(*offset) - start, warning: None })
+            }
+            Ok(_) => outcome,
         }
     }
 
@@ -230,37 +298,62 @@ impl<E> Session<E> {
         Ok(Some(usize::try_from(position.mark.count() - batch.first.0).unwrap_or(usize::MAX)))
     }
 
-    /// Has the application apply the batch. Returns the outcome if that did not succeed.
+    /// Has the application apply the batch. Continues with the offset at which it has stopped, or breaks
+    /// with the outcome of a failure.
     async fn run_application(
         &mut self,
+        layout: Layout,
         batch: &Batch<'_>,
         together: bool,
-    ) -> Result<Option<Attempt<E>>, Setback<E>> {
+    ) -> Result<ControlFlow<Attempt<E>, usize>, Setback<E>> {
         let indexes = batch.selection.indexes(batch.offsets.clone());
         if together && indexes.len() > 1 {
             let reply = self.port.ask(Step::ApplyTogether(indexes)).await;
             let is_declined = matches!(reply, Reply::Declined);
-            match self.judge(reply)? {
-                Some(error) => {
-                    return Ok(Some(Attempt::NotTogether(Some(format!(
-                        "partition {}: the transactions from {} on can't be applied together, and go one by \
-                         one: {error}",
-                        batch.partition, batch.first
-                    )))));
-                }
-                None if !is_declined => return Ok(None),
-                None if self.guard.is_used() => return Ok(Some(Attempt::NotTogether(None))),
-                None => {}
+            let warning = self.judge(reply)?.map(|error| {
+                format!(
+                    "partition {}: the transactions from {} on can't be applied together, and go one by one: {error}",
+                    batch.partition, batch.first
+                )
+            });
+            if warning.is_some() || (is_declined && self.guard.is_used()) {
+                return self.give_up(layout, Attempt::NotTogether(warning)).await;
+            }
+            if !is_declined {
+                return Ok(ControlFlow::Continue(batch.offsets.end));
             }
         }
-        for offset in batch.offsets.clone().filter(|it| batch.selection.skipped(*it).is_none()) {
-            self.guard.forget_savepoints();
+        for offset in batch.offsets.clone() {
+            if self.guard.is_commit_requested() && batch.boundaries.group_start(offset) == offset {
+                return Ok(ControlFlow::Continue(offset));
+            }
+            if batch.selection.skipped(offset).is_some() {
+                continue;
+            }
+            // If a procedure has rolled back the claim, nothing would record a later procedure's commit.
+            if self.guard.has_called_procedure() {
+                if let Some(failed) = self.check_transaction(layout, false).await? {
+                    return Ok(ControlFlow::Break(failed));
+                }
+                self.execute(MOVE_MARK, layout, Purpose::Savepoint).await?;
+            }
+            self.guard.next_transaction();
             let reply = self.port.ask(Step::Apply(batch.selection.index(offset))).await;
             if let Some(error) = self.judge(reply)? {
-                return Ok(Some(Attempt::Rejected(offset - batch.offsets.start, error)));
+                return self.give_up(layout, Attempt::Rejected(offset, error)).await;
             }
         }
-        Ok(None)
+        Ok(ControlFlow::Continue(batch.offsets.end))
+    }
+
+    /// Breaks with the application's failure, unless it has also ended the database transaction.
+    async fn give_up(
+        &mut self,
+        layout: Layout,
+        failed: Attempt<E>,
+    ) -> Result<ControlFlow<Attempt<E>, usize>, Setback<E>> {
+        let checked = self.check_transaction(layout, true).await?;
+        Ok(ControlFlow::Break(checked.filter(|it| matches!(it, Attempt::Ended)).unwrap_or(failed)))
     }
 
     /// Combines the application's result with the errors that the guard has seen, which the
@@ -298,16 +391,27 @@ impl<E> Session<E> {
             return Ok(None);
         }
         // ORMs and SQLite roll back by themselves after some errors. That is an ordinary failure if
-        // no later statement can have committed. An earlier commit has left its claim in any case.
-        let may_autocommit = explicit_begin || dialect == Dialect::Sqlite;
-        if has_failed && (!may_autocommit || self.guard.stopped_at_first_failure()) {
+        // no later statement can have committed, in autocommit mode or in a procedure of MySQL. An
+        // earlier commit has left its claim in any case.
+        let may_commit = explicit_begin || dialect != Dialect::Postgres;
+        if has_failed && (!may_commit || self.guard.stopped_at_first_failure()) {
             return Ok(None);
         }
         let error = match self.execute(MOVE_MARK, layout, Purpose::CheckTransaction).await {
             Ok(rows) if dialect != Dialect::Postgres || rows.count > 0 => return Ok(None),
             Ok(_) => None,
             // PostgreSQL refuses statements after an error.
-            Err(Setback::Final(error)) => (dialect == Dialect::Postgres).then_some(error),
+            Err(Setback::Final(error)) if dialect == Dialect::Postgres => Some(error),
+            // If a procedure fails after it has returned rows that nobody read, drivers raise its
+            // error for the next statement. The savepoint is then still there.
+            Err(Setback::Final(error)) => {
+                if self.execute(MOVE_MARK, layout, Purpose::CheckTransaction).await.is_ok() {
+                    return Ok(Some(Attempt::NotCommitted(error)));
+                }
+                None
+            }
+            // The application's own error says more.
+            Err(_) if has_failed => return Ok(None),
             Err(transient) => return Err(transient),
         };
         let is_aborted = error.is_some() || self.guard.stopped_at_first_failure();

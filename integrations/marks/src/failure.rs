@@ -38,6 +38,10 @@ pub(crate) enum Severity {
     /// The server is gone, overloaded or read-only. It is retried on a new connection, which may
     /// reach a new primary.
     Unavailable,
+    /// The database transaction has used up locks, memory or space. It is retried as after
+    /// [`Self::Unavailable`]. The application can't recover from this error, because its rows would
+    /// then depend on the size of the batch.
+    Exhausted,
 }
 
 /// Record changed since it was read, lock wait timeout, deadlock, group replication conflict, and
@@ -51,6 +55,10 @@ const MYSQL_UNAVAILABLE: [i64; 25] = [
     1040, 1047, 1053, 1077, 1079, 1152, 1158, 1159, 1160, 1161, 1184, 1203, 1226, 1290, 1317, 1836,
     1927, 1969, 2002, 2003, 2006, 2013, 2055, 3024, 4031,
 ];
+
+/// Out of memory (two codes); a write set that is too large for Galera; a full binary log cache
+/// (three codes); and a full lock table, after which InnoDB rolls back the whole transaction.
+const MYSQL_EXHAUSTED: [i64; 7] = [1037, 1041, 1180, 1197, 1534, 1705, 1206];
 
 /// PostgreSQL's "feature not supported". A standby answers it to a serializable transaction.
 const NOT_SUPPORTED: &str = "0A000";
@@ -76,6 +84,7 @@ impl Failure {
             (_, Dialect::MySql) => match (code, state) {
                 (Some(code), _) if MYSQL_CONTENTION.contains(&code) => Severity::Contention,
                 (Some(code), _) if MYSQL_UNAVAILABLE.contains(&code) => Severity::Unavailable,
+                (Some(code), _) if MYSQL_EXHAUSTED.contains(&code) => Severity::Exhausted,
                 (_, Some(state)) => of_sqlstate_class(state),
                 (None, None) if is_operational => Severity::Unavailable,
                 (_, None) => Severity::Permanent,
@@ -110,9 +119,11 @@ fn of_postgres(state: &str, message: &str) -> Severity {
     match state {
         // Lock not available.
         "55P03" => Severity::Contention,
-        // The primary became a standby; a prepared statement is gone; the server ended an idle
-        // transaction.
-        "25006" | "26000" | "25P03" => Severity::Unavailable,
+        // The primary became a standby; a prepared statement is gone; the server ended a
+        // transaction that was idle or took too long.
+        "25006" | "26000" | "25P03" | "25P04" => Severity::Unavailable,
+        // Insufficient resources; disk full; out of memory, which includes the lock tables.
+        "53000" | "53100" | "53200" => Severity::Exhausted,
         // A prepared statement is stale after its table was altered.
         NOT_SUPPORTED if message.contains("cached plan") => Severity::Unavailable,
         _ => of_sqlstate_class(state),
@@ -124,8 +135,10 @@ fn of_sqlite(code: Option<i64>, is_operational: bool, message: &str) -> Severity
     match code.map(|code| code & 0xff) {
         // Busy, locked.
         Some(5 | 6) => Severity::Contention,
-        // I/O error, disk full, can't open, locking protocol.
-        Some(10 | 13 | 14 | 15) => Severity::Unavailable,
+        // I/O error, can't open, locking protocol.
+        Some(10 | 14 | 15) => Severity::Unavailable,
+        // Out of memory, disk full.
+        Some(7 | 13) => Severity::Exhausted,
         // Python 3.10 does not expose the result code.
         None if is_operational && message.contains("is locked") => Severity::Contention,
         _ => Severity::Permanent,

@@ -39,9 +39,13 @@
 //!
 //! If the connection is lost during the commit, the batch is claimed again, which reveals whether
 //! the commit succeeded.
+//!
+//! A batch that fails after its claim is split, because its size may be the cause. It also ends
+//! early if the driver [asks for a commit](Guard::request_commit).
 
 mod apply;
 mod backoff;
+mod batch_limit;
 mod dialect;
 mod error;
 mod failure;
@@ -55,6 +59,8 @@ mod session;
 mod skipped;
 mod statement;
 mod table;
+#[cfg(test)]
+mod tests;
 
 pub use apply::Applied;
 pub use dialect::{Dialect, UnknownDialect};

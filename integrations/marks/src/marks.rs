@@ -11,6 +11,7 @@ use waltz_protocol::planted::Planted;
 use waltz_protocol::time::Random;
 
 use crate::apply::Applied;
+use crate::batch_limit::BatchLimit;
 use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::guard::Guard;
@@ -74,20 +75,28 @@ impl Options {
 #[derive(Debug, Clone)]
 pub struct Marks(Arc<(Options, Mutex<Known>)>);
 
-/// What earlier operations have read.
+/// What earlier operations have found out.
 #[derive(Debug)]
 pub(crate) struct Known {
     pub(crate) layout: Option<Layout>,
     /// The log that the client follows in each partition, if the table stores it.
     pub(crate) logs: BTreeMap<PartitionId, CreationId>,
+    batch_limits: BTreeMap<PartitionId, BatchLimit>,
     pub(crate) random: Random,
+}
+
+impl Known {
+    pub(crate) fn batch_limit(&mut self, partition: PartitionId) -> &mut BatchLimit {
+        self.batch_limits.entry(partition).or_default()
+    }
 }
 
 impl Marks {
     /// Describes a table. The database is not contacted.
     pub fn new(options: Options) -> Self {
-        let random = Random::new(options.seed);
-        Self(Arc::new((options, Mutex::new(Known { layout: None, logs: BTreeMap::new(), random }))))
+        let (logs, batch_limits) = (BTreeMap::new(), BTreeMap::new());
+        let known = Known { layout: None, logs, batch_limits, random: Random::new(options.seed) };
+        Self(Arc::new((options, Mutex::new(known))))
     }
 
     /// The options.

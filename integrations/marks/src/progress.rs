@@ -7,63 +7,59 @@
 
 use std::ops::Range;
 
+/// The offsets at which a database transaction may end without splitting an atomic group, ascending.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Boundaries<'a>(pub(crate) &'a [usize]);
+
+impl Boundaries<'_> {
+    /// Where the atomic group of the transaction at `offset` begins.
+    pub(crate) fn group_start(self, offset: usize) -> usize {
+        self.0.iter().rfind(|boundary| **boundary <= offset).copied().unwrap_or(0)
+    }
+
+    /// Where the atomic group of the transaction at `offset` ends.
+    pub(crate) fn group_end(self, offset: usize) -> usize {
+        self.0.iter().find(|boundary| **boundary > offset).copied().unwrap_or(self.length())
+    }
+
+    fn length(self) -> usize {
+        self.0.last().copied().unwrap_or(0)
+    }
+}
+
 #[derive(Debug)]
-pub(crate) struct Progress<E> {
-    /// The indexes at which a database transaction may end, ascending.
-    boundaries: Vec<usize>,
-    length: usize,
+pub(crate) struct Progress<'a, E> {
+    boundaries: Boundaries<'a>,
     applied: usize,
     end: usize,
     /// Why the transaction at `end` can't be applied.
     failure: Option<E>,
-    one_by_one: bool,
 }
 
-impl<E> Progress<E> {
-    pub(crate) fn new(boundaries: Vec<usize>) -> Self {
-        let length = boundaries.last().copied().unwrap_or(0);
-        Self { boundaries, length, applied: 0, end: length, failure: None, one_by_one: false }
+impl<'a, E> Progress<'a, E> {
+    pub(crate) fn new(boundaries: Boundaries<'a>) -> Self {
+        Self { boundaries, applied: 0, end: boundaries.length(), failure: None }
     }
 
-    /// What to apply in the next database transaction.
-    pub(crate) fn next(&self) -> Option<Range<usize>> {
-        let end = if self.one_by_one { self.end.min(self.next_boundary()) } else { self.end };
+    /// What to apply in the next database transaction: at most `most` transactions, or one atomic group.
+    pub(crate) fn next(&self, most: usize) -> Option<Range<usize>> {
+        let within_limit = self.boundaries.group_start(self.applied.saturating_add(most));
+        let end = self.end.min(within_limit.max(self.boundaries.group_end(self.applied)));
         (self.applied < end).then_some(self.applied..end)
     }
 
-    fn next_boundary(&self) -> usize {
-        let next = self.boundaries.partition_point(|boundary| *boundary <= self.applied);
-        self.boundaries.get(next).copied().unwrap_or(self.length)
-    }
-
-    /// All of it is applied.
-    pub(crate) fn applied(&mut self) {
-        self.applied = self.next().map_or(self.applied, |range| range.end);
-    }
-
-    /// Another instance has applied everything before `next`, perhaps what failed here, too.
-    pub(crate) fn applied_elsewhere(&mut self, next: usize) {
-        self.applied = next;
-        if next > self.end {
-            self.end = self.length;
-            self.failure = None;
+    /// Everything before `next` is applied. If another instance did that, it may include what failed here.
+    pub(crate) fn applied(&mut self, next: usize) {
+        self.applied = next.min(self.boundaries.length());
+        if self.applied > self.end {
+            (self.end, self.failure) = (self.boundaries.length(), None);
         }
     }
 
-    /// The application refused the transaction at an index of what was tried: what comes before
-    /// its atomic group is applied without it.
-    pub(crate) fn rejected(&mut self, index: usize, error: E) {
-        let before = self.boundaries.iter().rfind(|boundary| **boundary <= self.applied + index);
-        self.end = self.applied.max(before.copied().unwrap_or(0));
+    /// The transaction at `offset` failed. What comes before its atomic group is applied without it.
+    pub(crate) fn rejected(&mut self, offset: usize, error: E) {
+        self.end = self.applied.max(self.boundaries.group_start(offset));
         self.failure = Some(error);
-    }
-
-    /// The database refused them together without saying which it was.
-    pub(crate) fn not_committed(&mut self, error: E) {
-        if self.next().is_some_and(|range| range.end == self.next_boundary()) {
-            self.rejected(0, error);
-        }
-        self.one_by_one = true;
     }
 
     /// Returns how many transactions are applied, and why the next one failed if one did.
@@ -76,40 +72,39 @@ impl<E> Progress<E> {
 mod tests {
     use super::*;
 
+    const FIVE: Boundaries<'_> = Boundaries(&[1, 2, 3, 4, 5]);
+    const ALL: usize = usize::MAX;
+
     #[test]
     fn what_precedes_a_refused_transaction_is_applied_alone() {
-        let mut progress = Progress::new((1..=5).collect());
-        assert_eq!(progress.next(), Some(0..5));
+        let mut progress = Progress::new(FIVE);
+        assert_eq!(progress.next(ALL), Some(0..5));
         progress.rejected(3, "no");
-        assert_eq!(progress.next(), Some(0..3));
+        assert_eq!(progress.next(ALL), Some(0..3));
         progress.rejected(1, "no");
-        assert_eq!(progress.next(), Some(0..1));
-        progress.applied();
-        assert_eq!(progress.next(), None);
+        assert_eq!(progress.next(ALL), Some(0..1));
+        progress.applied(1);
+        assert_eq!(progress.next(ALL), None);
         assert_eq!(progress.ended(), (1, Some("no")));
     }
 
     #[test]
     fn what_another_instance_applied_has_not_failed() {
-        let mut progress = Progress::new((1..=5).collect());
+        let mut progress = Progress::new(FIVE);
         progress.rejected(3, "no");
-        progress.applied_elsewhere(2);
-        assert_eq!(progress.next(), Some(2..3));
-        progress.applied_elsewhere(4);
-        assert_eq!(progress.next(), Some(4..5));
-        progress.applied();
+        progress.applied(2);
+        assert_eq!(progress.next(ALL), Some(2..3));
+        progress.applied(4);
+        assert_eq!(progress.next(ALL), Some(4..5));
+        progress.applied(9);
         assert_eq!(progress.ended(), (5, None));
     }
 
     #[test]
-    fn a_refused_commit_is_tracked_down_to_one_transaction() {
-        let mut progress = Progress::new((1..=3).collect());
-        progress.not_committed("deferred");
-        assert_eq!(progress.next(), Some(0..1));
-        progress.applied();
-        assert_eq!(progress.next(), Some(1..2));
-        progress.not_committed("deferred");
-        assert_eq!(progress.next(), None);
-        assert_eq!(progress.ended(), (1, Some("deferred")));
+    fn a_limit_never_splits_an_atomic_group() {
+        let mut progress = Progress::<()>::new(Boundaries(&[1, 4, 5]));
+        assert_eq!(progress.next(3), Some(0..1));
+        progress.applied(1);
+        assert_eq!((progress.next(1), progress.next(4)), (Some(1..4), Some(1..5)));
     }
 }

@@ -23,14 +23,14 @@ pub(crate) struct Session<E> {
 /// Why one try of an operation did not succeed.
 pub(crate) enum Setback<E> {
     /// Another try may succeed.
-    Transient { reason: String, cause: Option<E> },
+    Transient { severity: Severity, reason: String, cause: Option<E> },
     /// The operation ends with this error.
     Final(Error<E>),
 }
 
 impl<E> Setback<E> {
     pub(crate) fn transient(reason: &str) -> Self {
-        Self::Transient { reason: reason.to_owned(), cause: None }
+        Self::Transient { severity: Severity::Contention, reason: reason.to_owned(), cause: None }
     }
 }
 
@@ -142,8 +142,8 @@ impl<E> Session<E> {
         reason: String,
         cause: Option<E>,
     ) -> Setback<E> {
-        self.discard = self.discard.map(|discard| discard || severity == Severity::Unavailable);
-        Setback::Transient { reason, cause }
+        self.discard = self.discard.map(|discard| discard || severity != Severity::Contention);
+        Setback::Transient { severity, reason, cause }
     }
 
     /// Gives the connection back, if the driver holds one.
@@ -165,7 +165,7 @@ impl<E> Session<E> {
         }
         self.release().await;
         let (reason, cause) = match setback {
-            Setback::Transient { reason, cause } => (reason, cause),
+            Setback::Transient { reason, cause, .. } => (reason, cause),
             Setback::Final(error) => return Err(error),
         };
         let (now, options) = (self.port.now(), self.marks.options());

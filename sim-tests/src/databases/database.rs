@@ -34,6 +34,7 @@ struct Session {
     /// The partition that the transaction has locked, with its changes.
     locked: Option<(PartitionId, Partition)>,
     has_savepoint: bool,
+    row_locks: usize,
     /// What a read transaction sees.
     snapshot: Option<Tables>,
 }
@@ -45,6 +46,8 @@ struct State {
     failovers: u64,
     sessions: BTreeMap<u64, Session>,
     connections: u64,
+    /// How many rows one database transaction can insert. The limit stays when the faults end.
+    lock_capacity: usize,
     has_faults: bool,
     /// Whether the application of this run ever commits or rolls back behind the guard.
     tampers: bool,
@@ -79,6 +82,7 @@ impl Database {
             failovers: 0,
             sessions: BTreeMap::new(),
             connections: 0,
+            lock_capacity: usize::MAX,
             has_faults: true,
             tampers: random.bits().is_multiple_of(2),
             tampered: BTreeSet::new(),
@@ -93,7 +97,7 @@ impl Database {
         state.connections += 1;
         let (number, snapshot) =
             (state.connections, (mode == Mode::Read).then(|| state.tables.clone()));
-        let session = Session { instance, mode, locked: None, has_savepoint: false, snapshot };
+        let session = Session { instance, mode, locked: None, has_savepoint: false, row_locks: 0, snapshot };
         state.sessions.insert(number, session);
         Connection { database: self.clone(), number }
     }
@@ -101,6 +105,10 @@ impl Database {
     /// Ends the connections of an instance that is killed.
     pub(crate) fn disconnect(&self, instance: u32) {
         self.lock().sessions.retain(|_, session| session.instance != instance);
+    }
+
+    pub(super) fn limit_locks(&self, capacity: usize) {
+        self.lock().lock_capacity = capacity;
     }
 
     /// Brings the standby up to date.
@@ -175,10 +183,22 @@ impl State {
         self.sessions.get_mut(&number).ok_or_else(lost)
     }
 
+    /// Like InnoDB, it rolls the transaction back if there is no room for the lock.
+    fn take_row_lock(&mut self, number: u64) -> Result<(), Failure> {
+        let capacity = self.lock_capacity;
+        let session = self.session(number)?;
+        session.row_locks += 1;
+        if session.row_locks > capacity {
+            self.end(number, false)?;
+            return Err(error(1206, "the lock table is full"));
+        }
+        Ok(())
+    }
+
     /// Ends a session's transaction.
     fn end(&mut self, number: u64, commits: bool) -> Result<(), Failure> {
         let session = self.session(number)?;
-        session.has_savepoint = false;
+        (session.has_savepoint, session.row_locks) = (false, 0);
         let Some((partition, changed)) = session.locked.take().filter(|_| commits) else {
             return Ok(());
         };
@@ -251,13 +271,14 @@ impl Connection {
         Ok(Rows { count: changed.into(), first: Vec::new() })
     }
 
-    /// Inserts a row of the application. Now and then that deadlocks.
+    /// Inserts a row of the application. Now and then that deadlocks, or exceeds the capacity for locks.
     pub(super) async fn insert(&self, transaction: &Transaction) -> Result<(), Failure> {
         self.round_trip().await?;
         if self.database.strikes(40) {
             self.database.lock().end(self.number, false)?;
             return Err(error(1213, "deadlock"));
         }
+        self.database.lock().take_row_lock(self.number)?;
         self.change(transaction.partition(), |stored| {
             stored.rows.push(transaction.id());
             stored.requests.push(transaction.req_id());

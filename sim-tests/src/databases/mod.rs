@@ -3,7 +3,8 @@
 //!
 //! Besides the cluster's faults, instances are killed, connections are lost before and after a
 //! commit, statements deadlock, the application fails or catches errors, and the database fails over
-//! to an older copy. In some runs the application also commits or rolls back behind the guard.
+//! to an older copy. In some runs the application also commits or rolls back behind the guard. In
+//! half of them, the database has too few locks for a batch of more than a few transactions.
 //!
 //! Every commit is checked: the rows are exactly the transactions before the mark, or the partition
 //! is stopped because of the application's own commit or rollback. At the end, every other partition
@@ -42,6 +43,9 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     let mut random = stage.world.random();
     let database = Database::new(Random::new(random.bits()));
     let members = if stage.plan.groups { 3 } else { 1 };
+    if random.bits().is_multiple_of(2) {
+        database.limit_locks(members + (random.bits() % 6) as usize);
+    }
     let work = move |client, service, random| work(client, service, random, members);
     for instance in 0..stage.plan.services {
         drop(start(stage, &database, instance, work));

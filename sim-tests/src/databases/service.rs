@@ -87,7 +87,7 @@ impl Service {
         }
     }
 
-    /// The application: it inserts one row, and has some bad habits.
+    /// The application: it inserts one row, now and then has a hook for the commit, and has some bad habits.
     async fn apply(
         &self,
         connection: &Connection,
@@ -109,6 +109,9 @@ impl Service {
             return if is_caught { Ok(()) } else { Err(error) };
         }
         connection.tamper(partition)?;
+        if id.0 % 23 == 22 {
+            guard.request_commit();
+        }
         if self.database.strikes(40) { Err(failure(&"the application fails")) } else { Ok(()) }
     }
 }

@@ -41,6 +41,9 @@ struct State {
     is_used: bool,
     has_failed: bool,
     went_on_after_failure: bool,
+    /// Whether the transaction that is being applied has called a procedure that may commit.
+    has_called_procedure: bool,
+    is_commit_requested: bool,
 }
 
 /// SQL text that the guard has accepted.
@@ -107,7 +110,7 @@ impl Guard {
                 |name: &String| Refusal::Savepoint { word: word.to_owned(), name: name.clone() };
             let find = |name: &String| savepoints.iter().rposition(|known| known == name);
             match verdict {
-                Verdict::Harmless => {}
+                Verdict::Harmless | Verdict::Call => {}
                 Verdict::Savepoint(name) => savepoints.push(name.clone()),
                 Verdict::Release(name) => savepoints.truncate(find(name).unwrap_or(usize::MAX)),
                 Verdict::RollbackTo(name) => {
@@ -121,7 +124,9 @@ impl Guard {
         (state.failure, state.savepoints) = (failure.cloned(), savepoints);
         state.is_used = true;
         state.went_on_after_failure = state.has_failed;
-        let is_about_savepoint = statements.iter().any(|(_, it)| *it != Verdict::Harmless);
+        state.has_called_procedure |= statements.iter().any(|(_, it)| *it == Verdict::Call);
+        let is_about_savepoint =
+            statements.iter().any(|(_, it)| !matches!(it, Verdict::Harmless | Verdict::Call));
         Ok(Accepted { count: statements.len(), is_about_savepoint })
     }
 
@@ -164,10 +169,22 @@ impl Guard {
         self.lock().failure.take_if(|(severity, _)| !self.ends_transaction(*severity));
     }
 
-    /// Whether an error may have rolled back the whole transaction, savepoints included. PostgreSQL
-    /// never does that: it refuses statements until the application rolls back.
+    /// Ends the batch after the transaction that is being applied, or after its atomic group. A driver
+    /// calls this when the application has registered a hook that runs after the commit, so that the
+    /// hook does not see later transactions.
+    pub fn request_commit(&self) {
+        self.lock().is_commit_requested = true;
+    }
+
+    /// Whether a rollback to a savepoint can't undo an error. MySQL and SQLite may have rolled back
+    /// the whole transaction. PostgreSQL never does that: it refuses statements until the application
+    /// rolls back.
     fn ends_transaction(&self, severity: Severity) -> bool {
-        severity != Severity::Permanent && self.dialect != Dialect::Postgres
+        match severity {
+            Severity::Permanent => false,
+            Severity::Contention | Severity::Unavailable => self.dialect != Dialect::Postgres,
+            Severity::Exhausted => true,
+        }
     }
 
     /// Starts a new database transaction.
@@ -176,8 +193,18 @@ impl Guard {
     }
 
     /// Starts the next transaction of a batch, which must not undo an earlier one.
-    pub(crate) fn forget_savepoints(&self) {
-        self.lock().savepoints.clear();
+    pub(crate) fn next_transaction(&self) {
+        let mut state = self.lock();
+        state.savepoints.clear();
+        state.has_called_procedure = false;
+    }
+
+    pub(crate) fn has_called_procedure(&self) -> bool {
+        self.lock().has_called_procedure
+    }
+
+    pub(crate) fn is_commit_requested(&self) -> bool {
+        self.lock().is_commit_requested
     }
 
     pub(crate) fn failure(&self) -> Option<(Severity, String)> {
@@ -189,10 +216,10 @@ impl Guard {
         self.lock().is_used
     }
 
-    /// Whether a statement failed, and none was accepted after it.
+    /// Whether a statement failed, and none ran after it. A procedure may have run further ones itself.
     pub(crate) fn stopped_at_first_failure(&self) -> bool {
         let state = self.lock();
-        state.has_failed && !state.went_on_after_failure
+        state.has_failed && !state.went_on_after_failure && !state.has_called_procedure
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -11,6 +11,8 @@ use crate::statement::SAVEPOINT;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Harmless,
+    /// It calls a stored procedure of MySQL, which may commit or roll back.
+    Call,
     Savepoint(String),
     Release(String),
     RollbackTo(String),
@@ -68,10 +70,10 @@ const POSTGRES: &[&str] = &[
     "DEALLOCATE",
 ];
 
-/// `CALL` and `EXECUTE` are missing, because the code that they run may commit.
+/// `EXECUTE` is missing, because it would hide any other statement from the guard.
 const MYSQL: &[&str] = &[
     "SELECT", "INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "VALUES", "TABLE", "DO", "SET",
-    "SHOW", "EXPLAIN", "DESCRIBE", "DESC", "CHECKSUM", "HANDLER", "USE", "GET", "SIGNAL",
+    "SHOW", "EXPLAIN", "DESCRIBE", "DESC", "CHECKSUM", "HANDLER", "USE", "GET", "SIGNAL", "CALL",
 ];
 
 const SQLITE: &[&str] = &[
@@ -142,10 +144,14 @@ fn verdict(dialect: Dialect, tokens: &[Token<'_>]) -> Verdict {
     if is(&["SAVEPOINT|RELEASE|ROLLBACK"]) {
         return of_savepoint(tokens);
     }
+    // JDBC's escape for stored procedures and functions.
+    let is_escape = tokens[0] == Token::Symbol("{");
+    if dialect == Dialect::MySql && (is_escape || is(&["CALL"])) {
+        return Verdict::Call;
+    }
     let is_harmless = match dialect {
         _ if is(&["SET|PREPARE", "TRANSACTION"]) => false,
-        // JDBC's escape for stored procedures and functions.
-        _ if tokens[0] == Token::Symbol("{") => true,
+        _ if is_escape => true,
         // This would remove the settings that identify the transaction.
         Dialect::Postgres if is(&["RESET", "ALL"]) => false,
         Dialect::MySql if is(&["SET"]) => is_harmless_mysql_set(tokens),

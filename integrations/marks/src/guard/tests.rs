@@ -69,7 +69,6 @@ fn implicit_commits_of_mysql_are_refused() {
         "TRUNCATE a",
         "LOCK TABLES a WRITE",
         "LOAD INDEX INTO CACHE a",
-        "CALL a()",
         "EXECUTE IMMEDIATE 'COMMIT'",
         "XA START 'a'",
         "SET autocommit=1",
@@ -118,6 +117,8 @@ fn harmless_statements_are_allowed() {
     let mysql = [
         "SET @autocommit = @@autocommit",
         "SET foreign_key_checks = 0",
+        "CALL a()",
+        "{? = call a(?)}",
         "SET STATEMENT max_statement_time = 1 FOR SELECT 1",
         "CREATE TEMPORARY TABLE a (b INT)",
         "SELECT /*! STRAIGHT_JOIN */ 'it\\'s; COMMIT' # ; COMMIT",
@@ -133,7 +134,7 @@ fn harmless_statements_are_allowed() {
 fn a_transaction_can_not_roll_back_an_earlier_one_of_the_batch() {
     let guard = guard(Postgres);
     guard.check("SAVEPOINT a").unwrap();
-    guard.forget_savepoints();
+    guard.next_transaction();
     assert!(matches!(guard.check("ROLLBACK TO a"), Err(Refusal::Savepoint { .. })));
     assert_eq!(
         guard.check("SAVEPOINT a; ROLLBACK TO a; ROLLBACK TO a; RELEASE a").unwrap().count,
