@@ -41,6 +41,10 @@ class Guard:
             self.last_error = error
             self._operation.ask("statement_failed", *failure)
 
+    def request_commit(self) -> None:
+        """Ends the batch after the transaction that is being applied, or after its atomic group."""
+        self._operation.ask("request_commit")
+
 
 def refused_call(call: str) -> DatabaseError:
     """The error for a method of a driver or framework that would end Waltz's transaction."""

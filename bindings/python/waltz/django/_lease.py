@@ -26,7 +26,12 @@ def open_connection(alias: str) -> BaseDatabaseWrapper:
     for option in ("pool", "transaction_mode"):
         connection.settings_dict["OPTIONS"].pop(option, None)
     connection.inc_thread_sharing()
-    connection.ensure_connection()
+    # Receivers of `connection_created` expect their queries to reach the new connection, also through the ORM.
+    former, connections[alias] = connections[alias], connection
+    try:
+        connection.ensure_connection()
+    finally:
+        connections[alias] = former
     return connection
 
 
@@ -63,6 +68,9 @@ class OrmLease(Lease):
     def apply(self, transaction: Transaction) -> None:
         with self.lend():
             finished(self._apply(transaction), "apply")
+        if self._connection.run_on_commit:
+            # Otherwise the hooks would see the rows of later transactions, depending on the size of the batch.
+            self.guard.request_commit()
 
     def commit(self) -> None:
         # Django would run the hooks as part of the commit, and a hook's exception would look like a failed commit.

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from sqlalchemy import Connection, Engine, Pool, PoolProxiedConnection, Table, event, exc
 from sqlalchemy.engine import ExceptionContext
-from sqlalchemy.orm import Session
+from sqlalchemy.orm import Session, SessionTransaction
 
 from .._drivers import NoConnection, disable_autocommit, is_autocommit, sqlite_access
 from .._errors import DatabaseError
@@ -26,6 +26,8 @@ Apply = Callable[[Transaction, "SessionLease"], None]
 
 SESSION_OPTIONS: dict[str, Any] = {"join_transaction_mode": "rollback_only"}
 _DIALECTS = {"postgresql": "postgresql", "mysql": "mysql", "mariadb": "mysql", "sqlite": "sqlite"}
+# The limit of `Session.commit`.
+_MOST_FLUSHES = 100
 _applying: contextvars.ContextVar["SessionLease | None"] = contextvars.ContextVar("waltz_applying", default=None)
 
 
@@ -45,6 +47,8 @@ class _LeasedConnection(Connection):
         A session rolls back whenever a flush fails. If that reached the database, the state machine could not tell it
         from a statement that got past the guard, and would stop the partition. SQLAlchemy has no public hook for this.
         """
+        if self.lease is None:
+            super()._rollback_impl()
 
 
 class SessionLease(Lease):
@@ -71,16 +75,32 @@ class SessionLease(Lease):
             pooled.invalidate()
             raise
         self._pool, self._driver = pool, pooled.driver_connection
+        # Listeners for "connect", "checkout" or "engine_connect" may have run statements that set up the connection.
+        # The isolation level can't change in the transaction that those have opened.
+        if self.connection.in_transaction():
+            self.connection.commit()
+        elif self._engine.dialect.name == "postgresql":
+            pooled.commit()
         if isinstance(self._driver, sqlite3.Connection):
             disable_autocommit(self._driver, "sqlite")
         elif is_autocommit(self._driver) or is_autocommit(pooled.dbapi_connection):
             # Any level switches autocommit off. The state machine sets the level of the transaction.
             self.connection.execution_options(isolation_level="SERIALIZABLE")
-        self._transaction = self.connection.begin()
+
+    def start(self, statements: Sequence[str]) -> None:
+        """Runs the application's listeners for "begin" first, so that they can't override the isolation level."""
+        if self._engine.dialect.name == "postgresql":
+            # Their `SET LOCAL` has to last, so they run in Waltz's transaction. PostgreSQL accepts a level after a
+            # query only if the transaction has that level already, so the first statement runs twice.
+            super().start(statements[:1])
+            self._transaction = self.connection.begin()
+        else:
+            self._transaction = self.connection.begin()
+            # A listener may have opened a transaction, as many do on SQLite. The state machine has to open its own.
+            self._dbapi().commit()
         if self._engine.dialect.name == "sqlite":
-            # Many applications send BEGIN from a listener, but the state machine has to send its own.
-            pooled.rollback()
-            execute_on(pooled, sqlite_access(read_only=mode == "read"))
+            execute_on(self._dbapi(), sqlite_access(read_only=self._mode == "read"))
+        super().start(statements)
         self.connection.lease = self
         event.listen(self.connection, "commit", self._before_commit)
 
@@ -117,7 +137,7 @@ class SessionLease(Lease):
 
     @contextlib.contextmanager
     def lend(self, session: Session) -> Iterator[None]:
-        """Lets the application use a new session of this connection, then flushes and closes the session."""
+        """Lets the application use a new session of this connection, then finishes and closes the session."""
         self._is_lent = True
         try:
             session.connection(bind_arguments={"bind": self.connection})
@@ -125,18 +145,29 @@ class SessionLease(Lease):
             event.listen(session, "before_commit", self._before_session_commit)
             event.listen(session, "after_begin", self._after_session_begin)
             yield
-            self._require_intact()
-            if session.get_transaction() is not joined:
-                raise refused_call("closing or rolling back the session")
-            session.flush()
-            while (savepoint := session.get_nested_transaction()) is not None:
-                savepoint.commit()
+            self._require_joined(session, joined)
+            self._finish(session)
+            self._require_joined(session, joined)
         finally:
             self._is_lent = False
             if not self.guard.is_inherited:
                 # After a failure, rolling back to open savepoints may fail too, which must not hide the cause.
                 with contextlib.suppress(Exception):
                     session.close()
+
+    def _finish(self, session: Session) -> None:
+        """Does what `Session.commit` does before the database commits, so hooks run once for each log transaction."""
+        while (savepoint := session.get_nested_transaction()) is not None:
+            savepoint.commit()
+        if self._mode == "write":
+            event.remove(session, "before_commit", self._before_session_commit)
+            session.dispatch.before_commit(session)
+        # Listeners of a flush may change further objects.
+        for _ in range(_MOST_FLUSHES):
+            session.flush()
+            if not (session.new or session.dirty or session.deleted):
+                return
+        raise DatabaseError(f"the session still has changes after {_MOST_FLUSHES} flushes: check its flush listeners")
 
     def _dbapi(self) -> PoolProxiedConnection:
         """The DB-API connection, which is not affected by what SQLAlchemy believes about the transaction."""
@@ -152,6 +183,11 @@ class SessionLease(Lease):
                 "the database transaction was rolled back, by `rollback()` or by a failed flush: "
                 "use `begin_nested()` around changes that may fail"
             ) from self.guard.last_error
+
+    def _require_joined(self, session: Session, joined: SessionTransaction | None) -> None:
+        self._require_intact()
+        if session.get_transaction() is not joined:
+            raise refused_call("committing, closing or rolling back the session")
 
     def _violate(self, error: DatabaseError) -> None:
         """Raises the error, now and at the end: catching it must not let the transaction commit."""
