@@ -1,19 +1,27 @@
 """Wrappers of DB-API connections and cursors, which refuse statements that would end Waltz's transaction."""
 
+import contextlib
 import functools
-from collections.abc import Callable, Iterable, Iterator
-from typing import Any
+import inspect
+from collections.abc import Callable, Generator, Iterable, Iterator
+from typing import Any, NoReturn
 
 from ._guard import Guard, refused_call
 
 # The cursor methods that run SQL, and the names that drivers give to the argument that holds it.
 _RUN_SQL = frozenset({"execute", "executemany", "copy", "copy_expert", "stream"})
 _SQL_ARGUMENTS = ("query", "sql", "statement", "operation")
-# Errors of a statement can appear as late as in these methods.
-_READ_RESULTS = frozenset({"fetchone", "fetchmany", "fetchall", "nextset"})
-# `executescript` of `sqlite3` commits first.
-_END_TRANSACTION = frozenset({"begin", "close", "commit", "executescript", "rollback", "set_autocommit"})
+# Errors of a statement can appear as late as in these methods. They also work after the transaction has ended.
+_READ_RESULTS = frozenset({"close", "fetchall", "fetchmany", "fetchone", "nextset", "scroll"})
+# `executescript` of `sqlite3` commits first, and `set_isolation_level` of `psycopg2` rolls back.
+_END_TRANSACTION = frozenset(
+    {"autocommit", "begin", "close", "commit", "executescript", "reset", "rollback"}
+    | {"set_autocommit", "set_isolation_level"}
+)
 _TRANSACTION_SETTINGS = frozenset({"autocommit", "isolation_level"})
+# These are guarded even if the object only passes them on to another one, as the wrappers of pools and tracers do.
+_BY_NAME = _RUN_SQL | _READ_RESULTS | _END_TRANSACTION | {"callproc", "cursor", "query"}
+_END = object()
 
 
 class Statements:
@@ -40,9 +48,9 @@ class Statements:
 
 
 class _Proxy:
-    """Behaves as the driver's object, also for `isinstance`."""
+    """Behaves as the driver's object, also for `isinstance`, `dir` and comparisons."""
 
-    __slots__ = ("_guard", "_target")
+    __slots__ = ("__weakref__", "_guard", "_target")
     _target: Any
     _guard: Guard
 
@@ -54,10 +62,46 @@ class _Proxy:
     def __class__(self) -> type:
         return type(self._target)
 
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, _Proxy) and other._target is self._target and other._guard is self._guard
+
+    def __hash__(self) -> int:
+        return id(self._target)
+
+    def __repr__(self) -> str:
+        return f"<guarded {self._target!r}>"
+
+    def __dir__(self) -> Iterable[str]:
+        return dir(self._target)
+
+    def __getattr__(self, name: str) -> Any:
+        value = getattr(self._target, name)
+        # Exception classes and row factories are callable too, but are not bound to the object.
+        is_method = getattr(value, "__self__", None) is self._target or (name in _BY_NAME and callable(value))
+        return self._method(name, value) if is_method else value
+
     def __setattr__(self, name: str, value: object) -> None:
+        self._require_settable(name)
+        setattr(self._target, name, value)
+
+    def __delattr__(self, name: str) -> None:
+        self._require_settable(name)
+        delattr(self._target, name)
+
+    def _require_settable(self, name: str) -> None:
         if name in _TRANSACTION_SETTINGS:
             raise refused_call(f"setting `{name}`")
-        setattr(self._target, name, value)
+
+    def _method(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
+        """Returns what the application gets instead of a method of the driver's object."""
+        if name in _END_TRANSACTION:
+            return functools.partial(_refuse, name)
+        return functools.partial(self._while_open, method)
+
+    def _while_open(self, method: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
+        """Once the transaction has ended, the connection may belong to another one."""
+        self._guard.require_open()
+        return self._watch(method, *arguments, **named)
 
     def _run(self, method: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
         sql = arguments[0] if arguments else next((named[name] for name in _SQL_ARGUMENTS if name in named), None)
@@ -70,40 +114,76 @@ class _Proxy:
         except Exception as error:
             self._guard.failed(error)
             raise
+        if inspect.isgenerator(result):
+            return self._stream(result)
         return self if result is self._target else result
+
+    def _stream(self, rows: Generator[Any, Any, Any]) -> Iterator[Any]:
+        """Guards a generator of the driver, which uses the connection only when it is advanced."""
+        with contextlib.closing(rows):
+            while (row := self._while_open(next, rows, _END)) is not _END:
+                yield row
 
 
 class _Cursor(_Proxy):
-    __slots__ = ()
+    __slots__ = ("_connection",)
+    _connection: "_Connection | None"
 
-    def __getattr__(self, name: str) -> Any:
-        value = getattr(self._target, name)
+    def __init__(self, target: Any, guard: Guard, connection: "_Connection | None" = None) -> None:
+        super().__init__(target, guard)
+        object.__setattr__(self, "_connection", connection)
+
+    @property
+    def connection(self) -> "_Connection | None":
+        inner = self._target.connection
+        if inner is None:
+            return None
+        if self._connection is None:
+            object.__setattr__(self, "_connection", _Connection(inner, self._guard))
+        return self._connection
+
+    def _method(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
+        if name == "executemany":
+            return functools.partial(self._run_many, method)
         if name in _RUN_SQL:
-            return functools.partial(self._run, value)
+            return functools.partial(self._run, method)
         if name in _READ_RESULTS:
-            return functools.partial(self._watch, value)
+            return functools.partial(self._watch, method)
         if name == "callproc":
-            return functools.partial(self._call, value)
-        if name == "executescript":
-            raise refused_call("`executescript`")
-        return _Connection(value, self._guard) if name == "connection" else value
+            return functools.partial(self._call, method)
+        return super()._method(name, method)
 
-    def _call(self, callproc: Callable[..., Any], procname: str, *arguments: Any, **named: Any) -> Any:
+    def _run_many(self, executemany: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
+        """Exhausts generators first. They are the application's code, whose errors are not those of the database."""
+        named = {name: _exhausted(value) for name, value in named.items()}
+        return self._run(executemany, *map(_exhausted, arguments), **named)
+
+    def _call(self, callproc: Callable[..., Any], /, procname: str, *arguments: Any, **named: Any) -> Any:
         self._guard.check(f"CALL {procname}", self._target)
         return self._watch(callproc, procname, *arguments, **named)
 
     def __iter__(self) -> Iterator[Any]:
-        return iter(self.fetchone, None)
+        if isinstance(self._target, Iterator):
+            return self
+        # Older versions of psycopg and mysqlclient have cursors that are iterable, but are not iterators.
+        return self._rows()
+
+    def _rows(self) -> Iterator[Any]:
+        rows = iter(self._target)
+        while (row := self._watch(next, rows, _END)) is not _END:
+            yield row
 
     def __next__(self) -> Any:
         return self._watch(next, self._target)
 
     def __enter__(self) -> "_Cursor":
+        if not hasattr(self._target, "__enter__"):
+            raise TypeError(f"{self._target!r} does not support the context manager protocol")
         self._target.__enter__()
         return self
 
     def __exit__(self, *exception: object) -> Any:
-        return self._target.__exit__(*exception)
+        return self._watch(self._target.__exit__, *exception)
 
 
 class _Connection(_Proxy):
@@ -111,14 +191,32 @@ class _Connection(_Proxy):
 
     __slots__ = ()
 
-    def __getattr__(self, name: str) -> Any:
-        value = getattr(self._target, name)
-        if name in _END_TRANSACTION or (name == "autocommit" and callable(value)):
-            raise refused_call(f"`{name}`")
+    def _require_settable(self, name: str) -> None:
+        self._guard.require_open()
+        super()._require_settable(name)
+
+    def _method(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
         if name == "query":
-            return functools.partial(self._run, value)
+            return functools.partial(self._run, method)
         if name == "cursor":
-            return lambda *arguments, **named: _Cursor(value(*arguments, **named), self._guard)
+            return functools.partial(self._cursor, method)
         if name in _RUN_SQL:
-            return getattr(self.cursor(), name)
-        return value
+            return lambda *arguments, **named: getattr(self.cursor(), name)(*arguments, **named)
+        return super()._method(name, method)
+
+    def _cursor(self, cursor: Callable[..., Any], /, *arguments: Any, **named: Any) -> _Cursor:
+        return _Cursor(self._while_open(cursor, *arguments, **named), self._guard, self)
+
+    def __enter__(self) -> NoReturn:
+        raise refused_call("`with` on the connection")
+
+    def __exit__(self, *exception: object) -> None:
+        """Python looks this method up before it calls `__enter__`."""
+
+
+def _refuse(name: str, /, *_arguments: object, **_named: object) -> NoReturn:
+    raise refused_call(f"`{name}`")
+
+
+def _exhausted(value: object) -> object:
+    return list(value) if isinstance(value, Iterator) else value

@@ -56,8 +56,8 @@ class Actions:
         self._raw_connection().rollback()
 
     def _raw_connection(self) -> Any:
-        """The cursor is guarded too, but its unguarded methods are bound to the driver's own cursor."""
-        return self.rows.execute("SELECT 1").close.__self__.connection
+        """Everything public is guarded, so this uses a private attribute."""
+        return self.rows.execute("SELECT 1")._target.connection
 
 
 class Application:

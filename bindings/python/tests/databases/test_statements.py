@@ -2,10 +2,12 @@
 
 import contextlib
 import sqlite3
+import weakref
 
 import psycopg
 import psycopg2
 import psycopg2.sql
+import pymysql
 import pytest
 
 import waltz
@@ -54,8 +56,9 @@ def test_statements_that_commit_on_mysql_are_refused(mariadb, transactions, sql)
         lambda cursor: cursor.connection.commit(),
         lambda cursor: cursor.connection.cursor().execute("COMMIT"),
         lambda cursor: setattr(cursor.connection, "autocommit", True),
+        lambda cursor: contextlib.ExitStack().enter_context(cursor.connection),
     ],
-    ids=["execute", "executemany", "commit", "new cursor", "autocommit"],
+    ids=["execute", "executemany", "commit", "new cursor", "autocommit", "with"],
 )
 def test_the_returned_cursor_is_guarded(store, transactions, action):
     with pytest.raises(waltz.DatabaseError):
@@ -97,6 +100,123 @@ def test_the_returned_cursor_behaves_as_that_of_the_driver(store):
         assert list(cursor.fetchall()) == [(3,)]
     with pytest.raises(waltz.DatabaseError, match="is over"):
         cursor.execute("SELECT 4")
+
+
+@pytest.fixture(params=["sqlite3", "psycopg", "psycopg2", "pymysql"])
+def driver_database(request, new_store):
+    """The module of each driver, and a `Database` that uses it."""
+    module = {"sqlite3": sqlite3, "psycopg": psycopg, "psycopg2": psycopg2, "pymysql": pymysql}[request.param]
+    store = new_store({sqlite3: "sqlite", pymysql: "mariadb"}.get(module, "postgres"))
+    connect = (lambda: psycopg2.connect(store.conninfo)) if module is psycopg2 else store.connect
+    with contextlib.closing(waltz.Database(connect, then(None))) as database:
+        yield module, database
+
+
+def test_guarded_objects_keep_their_identity_and_attributes(driver_database):
+    module, database = driver_database
+    with database.snapshot() as rows:
+        cursor = rows.execute("SELECT 1 UNION SELECT 2 UNION SELECT 3")
+        connection = cursor.connection
+        assert connection is cursor.connection is connection.cursor().connection
+        assert len({connection, rows.execute("SELECT 1").connection}) == 1
+        assert iter(cursor) is cursor is weakref.ref(cursor)()
+        assert hasattr(connection, "commit") and "fetchone" in dir(cursor)
+        assert connection.IntegrityError is module.IntegrityError
+        cursor.arraysize = 2
+        assert len(cursor.fetchmany()) == 2
+        with pytest.raises(module.DatabaseError):
+            cursor.execute("SELECT * FROM missing")
+
+
+def test_a_cursor_is_a_context_manager_if_that_of_the_driver_is(driver_database):
+    module, database = driver_database
+    expected = pytest.raises(TypeError) if module is sqlite3 else contextlib.nullcontext()
+    with database.snapshot() as rows, expected, rows.execute("SELECT 1") as cursor:
+        assert list(cursor) == [(1,)]
+        with pytest.raises(waltz.DatabaseError, match="COMMIT"):
+            cursor.execute("COMMIT")
+
+
+def test_a_connection_cannot_be_used_or_changed_after_its_transaction(driver_database):
+    _, database = driver_database
+    with database.snapshot() as rows:
+        connection = rows.execute("SELECT 1").connection
+    with pytest.raises(waltz.DatabaseError, match="is over"):
+        connection.cursor()
+    with pytest.raises(waltz.DatabaseError, match="is over"):
+        connection.row_factory = None
+
+
+def test_iteration_does_not_end_at_a_row_that_is_none(postgres):
+    database = waltz.Database(postgres.connect, then(None))
+    with contextlib.closing(database), database.snapshot() as rows:
+        cursor = rows.execute("SELECT 1").connection.cursor(row_factory=psycopg.rows.scalar_row)
+        assert list(cursor.execute("VALUES (1), (NULL), (3)")) == [1, None, 3]
+
+
+def test_a_stream_cannot_start_after_its_transaction(postgres):
+    with contextlib.closing(waltz.Database(postgres.connect, then(None))) as database:
+        with database.snapshot() as rows:
+            assert list(rows.execute("SELECT 1").stream("VALUES (1), (2)")) == [(1,), (2,)]
+            late = rows.execute("SELECT 1").stream("SELECT 2")
+        with pytest.raises(waltz.DatabaseError, match="is over"):
+            next(late)
+
+
+def test_changing_the_isolation_level_is_refused_because_psycopg2_rolls_back(postgres, transactions):
+    change = then(lambda statements: statements.execute("SELECT 1").connection.set_isolation_level(1))
+    with pytest.raises(waltz.DatabaseError, match="set_isolation_level"):
+        apply_all(lambda: psycopg2.connect(postgres.conninfo), change, transactions)
+    assert state(postgres) == ([0], 1)
+
+
+def test_the_error_of_a_generator_of_parameters_is_the_applications(store, transactions):
+    def parameters(id):
+        yield (id,)
+        if id == 1:
+            raise FileNotFoundError
+
+    def apply(transaction, statements):
+        sql = f"INSERT INTO applied VALUES ({'?' if store.kind == 'sqlite' else '%s'})"
+        statements.execute("SELECT 1").executemany(sql, parameters(transaction.id))
+
+    with pytest.raises(FileNotFoundError):
+        apply_all(store.connect, apply, transactions, patience=0.05)
+    assert state(store) == ([0], 1)
+
+
+def test_an_application_cannot_recover_from_exhausted_locks(postgres, transactions):
+    """Otherwise its rows would depend on the size of the batch."""
+
+    def apply(transaction, statements):
+        statements.execute("SAVEPOINT own")
+        try:
+            statements.execute("SELECT pg_advisory_xact_lock(%s)", (transaction.id,))
+            statements.execute(
+                "DO $$ BEGIN IF (SELECT count(*) > 1 FROM pg_locks WHERE pid = pg_backend_pid() AND"
+                " locktype = 'advisory') THEN RAISE out_of_memory; END IF; END $$"
+            )
+            statements.execute(f"INSERT INTO applied VALUES ({transaction.id})")
+        except psycopg.Error:
+            statements.execute("ROLLBACK TO SAVEPOINT own")
+
+    apply_all(postgres.connect, apply, transactions)
+    assert state(postgres) == ([0, 1, 2], 3)
+
+
+@pytest.mark.parametrize(
+    ("body", "error", "expected"),
+    [
+        pytest.param("", None, ([0, 1, 2, 9], 3), id="works"),
+        pytest.param("COMMIT;", "is stopped", ([0, 1, 9], -2), id="commits"),
+        pytest.param("SELECT 1; SIGNAL SQLSTATE '45000';", "1644", ([0], 1), id="fails_after_unread_rows"),
+    ],
+)
+def test_callproc_on_mysql(mariadb, transactions, body, error, expected):
+    mariadb.execute(f"CREATE PROCEDURE note() BEGIN INSERT INTO applied VALUES (9); {body} END")
+    with pytest.raises(Exception, match=error) if error else contextlib.nullcontext():
+        apply_all(mariadb.connect, then(lambda rows: rows.execute("SELECT 1").callproc("note")), transactions)
+    assert state(mariadb) == expected
 
 
 def test_rows_may_be_mappings_and_connections_may_autocommit(postgres, transactions):

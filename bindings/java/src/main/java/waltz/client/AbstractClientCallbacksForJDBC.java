@@ -158,7 +158,7 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
         }
 
         ForbiddenJdbcCallException(String methodName, String message) {
-            super(message);
+            super(message, GuardedConnection.INVALID_TRANSACTION_STATE);
             this.methodName = methodName;
         }
     }

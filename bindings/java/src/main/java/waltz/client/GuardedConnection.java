@@ -7,11 +7,13 @@ import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.DatabaseMetaData;
 import java.sql.ResultSet;
+import java.sql.SQLClientInfoException;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.Collections;
 import java.util.IdentityHashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import waltz.client.AbstractClientCallbacksForJDBC.ForbiddenJdbcCallException;
 
@@ -20,8 +22,12 @@ import waltz.client.AbstractClientCallbacksForJDBC.ForbiddenJdbcCallException;
  * state machine's guard check every statement, and tells the guard about statements that fail.
  */
 final class GuardedConnection {
+    /** The SQLSTATE of the guard's own exceptions. */
+    static final String INVALID_TRANSACTION_STATE = "25000";
+
+    private static final String OVER = "the database transaction of this connection is over";
     private static final Set<String> FORBIDDEN =
-        Set.of("commit", "abort", "setAutoCommit", "setReadOnly", "setCatalog", "setTransactionIsolation", "unwrap");
+        Set.of("commit", "abort", "setAutoCommit", "setReadOnly", "setCatalog", "setTransactionIsolation");
     private static final Set<String> PREPARE = Set.of("prepareStatement", "prepareCall");
     private static final Set<String> EXECUTE = Set.of("execute", "executeQuery", "executeUpdate", "executeLargeUpdate");
     /** Further calls that run SQL on the server. Errors of other calls, such as a getter's, stay in the driver. */
@@ -111,20 +117,68 @@ final class GuardedConnection {
         public Object invoke(Object self, Method method, Object[] arguments) throws Throwable {
             String name = method.getName();
             if (name.equals("equals")) {
-                return self == arguments[0];
+                return isSameAs(arguments[0]);
+            } else if (name.equals("hashCode")) {
+                return System.identityHashCode(target);
             } else if (name.equals("getConnection")) {
                 return lent;
+            } else if (name.equals("isWrapperFor")) {
+                return ((Class<?>) arguments[0]).isInstance(self);
+            } else if (name.equals("unwrap")) {
+                return unwrap((Class<?>) arguments[0]);
             } else if (name.equals("close") && parent == null) {
                 onClose.run();
                 return null;
-            } else if (isOver && name.equals("isClosed")) {
-                return true;
-            } else if (isOver && !name.equals("close") && method.getDeclaringClass() != Object.class) {
-                throw new SQLException("the database transaction of this connection is over");
+            } else if (isOver) {
+                return invokeWhenOver(method, arguments);
+            } else if (name.equals("setAutoCommit") && Boolean.FALSE.equals(arguments[0])) {
+                // JDBC defines a call that does not change the mode as a no-op.
+                return null;
             }
             String sql = arguments != null && arguments[0] instanceof String text ? text : prepared;
             admit(name, arguments, sql);
-            return guard(call(method, arguments), method.getReturnType(), PREPARE.contains(name) ? sql : null);
+            Object result = call(method, arguments);
+            return guard(result, typeOf(result, method, arguments), PREPARE.contains(name) ? sql : null);
+        }
+
+        /** Drivers return the same object from repeated calls, such as {@code getResultSet}, but each gets a proxy. */
+        private boolean isSameAs(Object other) {
+            return other != null && Proxy.isProxyClass(other.getClass())
+                && Proxy.getInvocationHandler(other) instanceof Guarded guarded
+                && guarded.target == target && guarded.owner() == owner();
+        }
+
+        private GuardedConnection owner() {
+            return GuardedConnection.this;
+        }
+
+        /** Answers as a closed object does. By now the physical connection may belong to another transaction. */
+        private Object invokeWhenOver(Method method, Object[] arguments) throws Throwable {
+            List<Class<?>> declared = List.of(method.getExceptionTypes());
+            return switch (method.getName()) {
+                case "isClosed" -> true;
+                case "isValid" -> false;
+                case "abort" -> null;
+                case "close" -> call(method, arguments);
+                default -> {
+                    if (declared.contains(SQLException.class)) {
+                        throw new SQLException(OVER, INVALID_TRANSACTION_STATE);
+                    } else if (declared.contains(SQLClientInfoException.class)) {
+                        throw new SQLClientInfoException(OVER, INVALID_TRANSACTION_STATE, Map.of());
+                    }
+                    // The method can't fail, like getDriverMajorVersion, so it does not use the connection.
+                    yield call(method, arguments);
+                }
+            };
+        }
+
+        /** The driver's own interfaces are not available, because they lead past the guard. */
+        private Object unwrap(Class<?> type) throws ForbiddenJdbcCallException {
+            if (!type.isInstance(proxy)) {
+                throw new ForbiddenJdbcCallException("unwrap", "unwrap to " + type.getName() + " is refused, because "
+                    + "Waltz could not keep that object from ending the database transaction. Use JDBC's interfaces");
+            }
+            return proxy;
         }
 
         private void admit(String name, Object[] arguments, String sql) throws SQLException {
@@ -161,6 +215,13 @@ final class GuardedConnection {
                 }
                 throw thrown.getCause();
             }
+        }
+
+        /** The type by which the caller uses a result. {@code getObject} returns a cursor as a result set. */
+        private Class<?> typeOf(Object result, Method method, Object[] arguments) {
+            Class<?> type = arguments != null && arguments[arguments.length - 1] instanceof Class<?> requested
+                ? requested : method.getReturnType();
+            return result instanceof ResultSet && type.isAssignableFrom(ResultSet.class) ? ResultSet.class : type;
         }
 
         private Object guard(Object result, Class<?> type, String sql) {

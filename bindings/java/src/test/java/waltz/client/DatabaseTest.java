@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assumptions.assumeTrue;
@@ -11,14 +12,19 @@ import static org.junit.jupiter.api.Assumptions.assumeTrue;
 import com.zaxxer.hikari.HikariDataSource;
 import java.net.URI;
 import java.nio.file.Path;
+import java.sql.CallableStatement;
 import java.sql.Connection;
+import java.sql.DatabaseMetaData;
 import java.sql.DriverManager;
+import java.sql.PreparedStatement;
 import java.sql.ResultSet;
+import java.sql.SQLClientInfoException;
 import java.sql.SQLException;
 import java.sql.Savepoint;
 import java.sql.Statement;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
@@ -208,7 +214,7 @@ class DatabaseTest extends OnCluster {
     void whatWouldEndTheTransactionIsRefusedAndAllBeforeItIsApplied() throws Exception {
         List.of("0", "1", "2", "3").forEach(text -> append(0, text));
         List<Use> wrong = List.of(Connection::commit, Connection::rollback, it -> it.setAutoCommit(true),
-            it -> it.unwrap(Connection.class), it -> it.createStatement().getConnection().commit(),
+            it -> it.unwrap(Connection.class).commit(), it -> it.createStatement().getConnection().commit(),
             it -> it.getMetaData().getConnection().commit(),
             it -> it.prepareStatement("/* now */ COMMIT"), it -> it.createStatement().addBatch("COMMIT"),
             it -> it.createStatement().executeQuery("SELECT 1").getStatement().execute("SELECT 1; COMMIT"),
@@ -223,6 +229,114 @@ class DatabaseTest extends OnCluster {
         }
         catchUp(new Noting());
         assertEquals("0123", applied(0));
+    }
+
+    /** Applies three transactions, and lets the third use the connection. */
+    private void applyThree(Use use) {
+        Noting noting = new Noting(use);
+        assertEquals(3, noting.applySome(firstThree(noting)));
+    }
+
+    @Test
+    void theGuardIsAWrapperForJdbcInterfacesOnly() throws SQLException {
+        Class<?> driverClass;
+        try (Connection connection = pool.getConnection()) {
+            driverClass = connection.unwrap(Connection.class).getClass();
+        }
+        applyThree(it -> {
+            PreparedStatement statement = it.prepareStatement("SELECT 1");
+            assertTrue(it.isWrapperFor(Connection.class) && statement.isWrapperFor(Statement.class));
+            assertSame(it, it.unwrap(Connection.class));
+            assertSame(statement, statement.unwrap(Statement.class));
+            assertFalse(it.isWrapperFor(driverClass));
+            assertEquals("25000", assertThrows(SQLException.class, () -> it.unwrap(driverClass)).getSQLState());
+        });
+    }
+
+    @Test
+    void objectsOfAGuardedConnectionLeadBackToIt() {
+        applyThree(it -> {
+            Statement statement = it.createStatement();
+            statement.execute("SELECT 1");
+            ResultSet rows = statement.getResultSet();
+            assertSame(statement, rows.getStatement());
+            assertSame(it, statement.getConnection());
+            assertSame(it, it.getMetaData().getConnection());
+            Statement ofMetadata = it.getMetaData().getTableTypes().getStatement();
+            assertTrue(ofMetadata == null || ofMetadata.getConnection() == it);
+            assertEquals(2, new HashSet<>(List.of(it, statement, rows.getStatement(), it)).size());
+            assertNotEquals(statement, it.createStatement());
+            if (kind.equals("POSTGRES")) {
+                assertEquals(rows, statement.getResultSet());
+                statement.execute("DECLARE numbers CURSOR FOR SELECT 1");
+                ResultSet cursors = statement.executeQuery("SELECT 'numbers'::refcursor");
+                cursors.next();
+                assertSame(it, ((ResultSet) cursors.getObject(1)).getStatement().getConnection());
+            }
+        });
+    }
+
+    @Test
+    void callsThatChangeNothingAreAccepted() throws SQLException {
+        applyThree(it -> {
+            it.setAutoCommit(false);
+            it.close();
+            column(it, "INSERT INTO applied VALUES (0, 9)");
+        });
+        assertEquals("0129", applied(0));
+    }
+
+    @Test
+    void aConnectionThatIsKeptBeyondItsBatchBehavesAsAClosedOne() throws SQLException {
+        AtomicReference<DatabaseMetaData> metadata = new AtomicReference<>();
+        applyThree(it -> metadata.set(it.getMetaData()));
+        Connection kept = metadata.get().getConnection();
+        assertTrue(kept.isClosed());
+        assertFalse(kept.isValid(1));
+        assertEquals("25000", assertThrows(SQLException.class, kept::createStatement).getSQLState());
+        assertThrows(SQLClientInfoException.class, () -> kept.setClientInfo("ApplicationName", "late"));
+        assertDoesNotThrow(() -> {
+            kept.abort(Runnable::run);
+            kept.close();
+            return kept + " " + kept.hashCode() + " " + metadata.get().getDriverMajorVersion();
+        });
+    }
+
+    /** Callbacks whose third transaction calls a procedure of MariaDB with this body. */
+    private Noting calling(String body) throws SQLException {
+        assumeTrue(kind.equals("MARIADB"), "only MySQL lets a procedure end its caller's transaction");
+        execute("CREATE PROCEDURE note() BEGIN " + body + " END");
+        return new Noting(it -> {
+            try (CallableStatement call = it.prepareCall("{call note()}")) {
+                call.execute();
+            }
+        });
+    }
+
+    private void assertStopsThePartition(Noting noting, String left) throws SQLException {
+        List<Transaction> batch = firstThree(noting);
+        for (int attempt = 0; attempt < 2; attempt++) {
+            String error = assertThrows(WaltzClientRuntimeException.class, () -> noting.applySome(batch)).getMessage();
+            assertTrue(error.contains("The partition is stopped"), error);
+        }
+        assertEquals(List.of(left, List.of("-2")), List.of(applied(0), execute("SELECT next_id FROM marks")));
+    }
+
+    @Test
+    void aProcedureIsPartOfTheTransaction() throws SQLException {
+        Noting noting = calling("INSERT INTO applied VALUES (0, 9);");
+        assertEquals(List.of(3, "0129"), List.of(noting.applySome(firstThree(noting)), applied(0)));
+    }
+
+    @Test
+    void aProcedureThatCommitsStopsThePartition() throws SQLException {
+        assertStopsThePartition(calling("INSERT INTO applied VALUES (0, 9); COMMIT;"), "0129");
+    }
+
+    @Test
+    void aProcedureThatRollsBackAndCommitsBeforeItFailsStopsThePartition() throws SQLException {
+        String body = "ROLLBACK; INSERT INTO applied VALUES (0, 9); COMMIT; SIGNAL SQLSTATE '45000';";
+        assertStopsThePartition(calling(body), "9");
     }
 
     @Test
