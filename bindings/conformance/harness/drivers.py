@@ -8,6 +8,8 @@ from pathlib import Path
 _CONSUMERS = Path(__file__).parent.parent / "consumers"
 _SERVERS = ("postgresql", "mysql")
 _ALL = (*_SERVERS, "sqlite")
+_SQLALCHEMY_HOOKS = ("before_commit", "before_flush", "after_flush_postexec", "after_insert")
+_SPRING_HOOKS = ("event_listener", "synchronization")
 
 
 @dataclass(frozen=True)
@@ -21,17 +23,20 @@ class Driver:
     """Whether an application can reach the connection behind the guard."""
     aborts_on_error: bool = False
     """Whether a failed statement fails the transaction even where the database would go on."""
+    hooks: tuple[str, ...] = ()
+    """The framework's hooks that can write, as arguments of the verb `hook`."""
 
 
-def _python(name: str, dialects: tuple[str, ...], program: str, *arguments: str) -> Driver:
-    return Driver(name, (sys.executable, str(_CONSUMERS / "python" / program), *arguments), dialects)
+def _python(name: str, dialects: tuple[str, ...], program: str, *arguments: str, hooks: tuple[str, ...] = ()) -> Driver:
+    return Driver(name, (sys.executable, str(_CONSUMERS / "python" / program), *arguments), dialects, hooks=hooks)
 
 
-def _java(name: str, dialects: tuple[str, ...], main_class: str, *arguments: str) -> Driver:
+def _java(name: str, dialects: tuple[str, ...], main: str, *arguments: str, hooks: tuple[str, ...] = ()) -> Driver:
     built = _CONSUMERS / "java" / "target"
     classpath = os.environ.get("WALTZ_TEST_CLASSPATH", f"{built}/classes:{built}/dependency/*")
     options = "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-cp", classpath
-    return Driver(name, ("java", *options, f"conformance.{main_class}", *arguments), dialects, reuses_process=True)
+    command = "java", *options, f"conformance.{main}", *arguments
+    return Driver(name, command, dialects, reuses_process=True, hooks=hooks)
 
 
 DRIVERS = [
@@ -46,11 +51,13 @@ DRIVERS = [
     _python("psycopg", ("postgresql",), "dbapi_consumer.py", "psycopg"),
     _python("psycopg2", ("postgresql",), "dbapi_consumer.py", "psycopg2"),
     _python("pymysql", ("mysql",), "dbapi_consumer.py", "pymysql"),
-    _python("sqlalchemy_sync", _ALL, "sqlalchemy_consumer.py"),
-    _python("sqlalchemy_async", _ALL, "sqlalchemy_async_consumer.py", "asyncpg"),
-    _python("sqlalchemy_async_psycopg", ("postgresql",), "sqlalchemy_async_consumer.py", "psycopg"),
-    _python("django", _ALL, "django_consumer.py"),
+    _python("sqlalchemy_sync", _ALL, "sqlalchemy_consumer.py", hooks=_SQLALCHEMY_HOOKS),
+    _python("sqlalchemy_async", _ALL, "sqlalchemy_async_consumer.py", "asyncpg", hooks=_SQLALCHEMY_HOOKS),
+    _python(
+        "sqlalchemy_async_psycopg", ("postgresql",), "sqlalchemy_async_consumer.py", "psycopg", hooks=_SQLALCHEMY_HOOKS
+    ),
+    _python("django", _ALL, "django_consumer.py", hooks=("on_commit", "post_save")),
     _java("jdbc", _ALL, "JdbcConsumer"),
-    _java("spring_template", _ALL, "SpringConsumer", "template"),
-    _java("spring_jpa", _SERVERS, "SpringConsumer", "jpa"),
+    _java("spring_template", _ALL, "SpringConsumer", "template", hooks=_SPRING_HOOKS),
+    _java("spring_jpa", _SERVERS, "SpringConsumer", "jpa", hooks=_SPRING_HOOKS),
 ]

@@ -11,7 +11,8 @@ from django.apps import apps
 from django.conf import settings
 from django.core.management import call_command
 from django.db import connection
-from django.db.transaction import atomic, commit
+from django.db.models.signals import post_save
+from django.db.transaction import atomic, commit, on_commit
 from protocol import append_count, run_script, serve, wait_at
 
 import waltz
@@ -23,12 +24,28 @@ def rows() -> Any:
     return apps.get_model("django_app", "Applied").objects
 
 
+def insert_count(row: Any) -> None:
+    """What a hook does for the row that the verb `hook` has inserted."""
+    others = rows().filter(partition_id=row.partition_id).exclude(transaction_id=row.transaction_id)
+    rows().create(partition_id=row.partition_id, transaction_id=row.transaction_id, note=str(others.count()))
+
+
+def after_save(instance: Any, **_: object) -> None:
+    match getattr(instance, "note", None):
+        case "post_save":
+            insert_count(instance)
+        case "on_commit":
+            on_commit(lambda: insert_count(instance))
+
+
 @dataclass
 class Actions:
     transaction: waltz.Transaction
 
     def insert(self, note: str | None) -> None:
         rows().create(partition_id=self.transaction.partition, transaction_id=self.transaction.id, note=note)
+
+    hook = insert
 
     def sql(self, statement: str) -> None:
         with connection.cursor() as cursor:
@@ -72,6 +89,7 @@ class Application:
         )
         django.setup()
         call_command("migrate", verbosity=0)
+        post_save.connect(after_save)
         self.client = waltz.django.client()
 
     def decide(self, partition: int, gate: str) -> int | None:

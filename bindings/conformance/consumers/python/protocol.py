@@ -16,7 +16,10 @@ POLL_INTERVAL = 0.005
 
 
 class Actions(Protocol):
-    """The verbs of a script, in the idiom of one driver. An instance belongs to one call of `apply`."""
+    """The verbs of a script, in the idiom of one driver. An instance belongs to one call of `apply`.
+
+    Frameworks also have `hook`, which takes a name.
+    """
 
     def insert(self, note: str | None) -> None: ...
     def sql(self, statement: str) -> None: ...
@@ -74,7 +77,7 @@ def run_script(transaction: waltz.Transaction, actions: Actions) -> None:
                     wait_at(step.argument)
                 case "insert_null":
                     actions.insert(None)
-                case "insert" | "sql":
+                case "insert" | "sql" | "hook":
                     getattr(actions, step.verb)(step.argument)
                 case _:
                     getattr(actions, step.verb)()

@@ -9,7 +9,7 @@ from protocol import POLL_INTERVAL, Step, append_count, emit, read_command, step
 from sqlalchemy import text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
-from sqlalchemy_model import count_of, row_of, url_with_driver
+from sqlalchemy_model import add_with_hook, count_of, row_of, url_with_driver
 
 import waltz
 from waltz.sqlalchemy import AsyncDatabase
@@ -34,6 +34,8 @@ async def perform(step: Step, transaction: waltz.Transaction, session: AsyncSess
             session.add(row_of(transaction, step.argument))
         case "insert_null":
             session.add(row_of(transaction, None))
+        case "hook":
+            add_with_hook(session.sync_session, transaction, step.argument)
         case "sql":
             await session.flush()
             await session.execute(text(step.argument))

@@ -6,7 +6,7 @@ from typing import Any
 from protocol import append_count, run_script, serve, wait_at
 from sqlalchemy import create_engine, text
 from sqlalchemy.orm import Session
-from sqlalchemy_model import count_of, row_of, url_with_driver
+from sqlalchemy_model import add_with_hook, count_of, row_of, url_with_driver
 
 import waltz
 from waltz.sqlalchemy import Database
@@ -21,6 +21,9 @@ class Actions:
 
     def insert(self, note: str | None) -> None:
         self.session.add(row_of(self.transaction, note))
+
+    def hook(self, name: str) -> None:
+        add_with_hook(self.session, self.transaction, name)
 
     def sql(self, statement: str) -> None:
         self.session.flush()

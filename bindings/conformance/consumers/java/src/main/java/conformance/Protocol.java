@@ -81,6 +81,7 @@ final class Protocol {
         switch (verb) {
             case "insert" -> actions.insert(argument);
             case "insert_null" -> actions.insert(null);
+            case "hook" -> actions.hook(argument);
             case "sql" -> actions.sql(argument);
             case "savepoints" -> actions.savepoints();
             case "commit" -> actions.commit();

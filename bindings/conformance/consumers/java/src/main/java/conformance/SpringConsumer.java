@@ -51,7 +51,7 @@ public final class SpringConsumer implements Application {
 
     @Configuration(proxyBeanMethods = false)
     @EnableAutoConfiguration
-    @Import({JpaRows.class, TemplateRows.class})
+    @Import({Hooks.class, JpaRows.class, TemplateRows.class})
     static class Beans {
         @Bean
         DataSource dataSource(Environment environment) {
@@ -59,15 +59,22 @@ public final class SpringConsumer implements Application {
         }
 
         @Bean
-        TransactionApplier applier(Rows rows, JdbcTemplate jdbc) {
-            return transaction -> Protocol.runScript(transaction, new SpringActions(transaction, rows, jdbc));
+        TransactionApplier applier(Rows rows, Hooks hooks, JdbcTemplate jdbc) {
+            return transaction -> Protocol.runScript(transaction, new SpringActions(transaction, rows, hooks, jdbc));
         }
     }
 
-    private record SpringActions(Transaction transaction, Rows rows, JdbcTemplate jdbc) implements Actions {
+    private record SpringActions(Transaction transaction, Rows rows, Hooks hooks, JdbcTemplate jdbc)
+        implements Actions {
         @Override
         public void insert(String note) {
             rows.insert(transaction, note);
+        }
+
+        @Override
+        public void hook(String name) {
+            rows.insert(transaction, name);
+            hooks.register(name, transaction);
         }
 
         @Override

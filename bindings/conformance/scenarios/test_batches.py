@@ -1,0 +1,58 @@
+"""Scenarios that check that the size of a batch changes neither the rows nor whether they can be applied."""
+
+import itertools
+
+import pytest
+from harness.scenario import Scenario
+from harness.steps import Step, sql
+
+
+@pytest.mark.parametrize("batch_size", [1, 3, 12])
+def test_hooks_write_the_same_rows_in_batches_of_any_size(scenario: Scenario, batch_size: int) -> None:
+    """A hook that runs at the end of a batch, and not after its own transaction, counts the rows of later ones."""
+    if not scenario.driver.hooks:
+        pytest.skip("this driver has no hooks")
+    hooks = itertools.cycle(scenario.driver.hooks)
+    for first in range(0, 12, batch_size):
+        for id, hook in zip(range(first, first + batch_size), hooks, strict=False):
+            scenario.append_script(Step("hook", hook), notes=[hook, str(2 * id)])
+        consumer = scenario.mount()
+        consumer.ask("flush")
+        consumer.ask("unmount")
+
+    scenario.await_all_applied_once()
+    assert not consumer.events("raised")
+
+
+@pytest.mark.only_on("postgresql")
+def test_a_batch_that_exhausts_the_locks_is_split(scenario: Scenario) -> None:
+    setting = "current_setting('max_{}')::integer".format
+    [(capacity,)] = scenario.database.execute(f"SELECT {setting('locks_per_transaction')} * {setting('connections')}")
+    for id in range(16):
+        lock = sql(f"SELECT count(pg_advisory_xact_lock({id}, n)) FROM generate_series(1, {capacity // 2}) AS n")
+        scenario.append_between_inserts(lock)
+    consumer = scenario.mount()
+
+    scenario.await_all_applied_once()
+    assert "out of shared memory" in consumer.events("raised")[0]
+    scenario.await_logged(consumer, "smaller batches")
+
+
+@pytest.mark.only_on("mysql")
+def test_a_swallowed_error_of_a_large_batch_loses_no_row(scenario: Scenario) -> None:
+    """A real limit would need other settings of the server, so a procedure reports a full binary log cache."""
+    scenario.database.execute(
+        "CREATE OR REPLACE PROCEDURE insert_unless_full(part INTEGER, id BIGINT) BEGIN"
+        # While a batch is applied, `next_id` is -2 minus its first id.
+        " IF id + 2 + (SELECT next_id FROM waltz_marks WHERE partition_id = part) >= 3 THEN"
+        " SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1197, MESSAGE_TEXT = 'the cache is full'; END IF;"
+        " INSERT INTO applied (partition_id, transaction_id, note) VALUES (part, id, 'called'); END"
+    )
+    for id in range(12):
+        scenario.append_script(
+            sql(f"CALL insert_unless_full({scenario.partition}, {id})").swallowed(), notes=["called"]
+        )
+    consumer = scenario.mount()
+
+    scenario.await_all_applied_once()
+    assert "the cache is full" in consumer.events("raised")[0]
