@@ -97,7 +97,8 @@ impl Database {
         state.connections += 1;
         let (number, snapshot) =
             (state.connections, (mode == Mode::Read).then(|| state.tables.clone()));
-        let session = Session { instance, mode, locked: None, has_savepoint: false, row_locks: 0, snapshot };
+        let session =
+            Session { instance, mode, locked: None, has_savepoint: false, row_locks: 0, snapshot };
         state.sessions.insert(number, session);
         Connection { database: self.clone(), number }
     }
