@@ -331,11 +331,13 @@ pub enum PlantedBug {
     GapOfOtherReader,
     /// One token can use all the memory of a Kafka listener.
     OneTokenTakesAll,
+    /// A consumer retries a batch at its full size, although its database has too few locks for it.
+    NeverSplitBatch,
 }
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 156] = [
+    pub const ALL: [Self; 157] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -492,6 +494,7 @@ impl PlantedBug {
         Self::KeepMembersOfReplacedLog,
         Self::GapOfOtherReader,
         Self::OneTokenTakesAll,
+        Self::NeverSplitBatch,
     ];
 }
 

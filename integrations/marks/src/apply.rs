@@ -243,7 +243,8 @@ impl<E> Session<E> {
     ) -> Result<Attempt<E>, Setback<E>> {
         let &Batch { partition, offsets: Range { start, end }, boundaries, first, last, .. } =
             batch;
-        if boundaries.group_end(start) >= end {
+        let is_one_group = boundaries.group_end(start) >= end;
+        if is_one_group || self.options().planted.has(PlantedBug::NeverSplitBatch) {
             return outcome;
         }
         let half = |warning| Ok(Attempt::Split { most: (end - start) / 2, warning });
