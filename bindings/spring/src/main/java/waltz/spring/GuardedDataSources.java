@@ -68,7 +68,9 @@ final class GuardedDataSources implements BeanPostProcessor, DisposableBean {
             Object wrapped = null;
             if (type == SqlKeyStore.SeparateConnections.class) {
                 wrapped = keyStoreConnections.computeIfAbsent(beanName, key -> new KeyStoreConnections(key, pool));
-            } else if (type.isInstance(proxy)) {
+            } else if (type.isInstance(proxy)
+                // Spring Boot casts what it unwraps through a pool's own interface to the pool's class.
+                && (pool.getClass().isInstance(proxy) || type.isAssignableFrom(DataSource.class))) {
                 wrapped = proxy;
             } else if (type.isInstance(pool)) {
                 wrapped = pool;
