@@ -12,9 +12,11 @@ FAIL = "SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'the procedure fails';"
 
 def call(scenario: Scenario, id: int, body: str) -> Step:
     """Defines a procedure, and returns its call for the transaction with this id."""
+    if scenario.driver.command[0] != "java":
+        pytest.skip("the guard refuses CALL, and only JDBC has an escape for it")
     name = f"procedure_{scenario.partition}_{id}"
     scenario.database.execute(f"CREATE OR REPLACE PROCEDURE {name}(part INTEGER, id BIGINT) BEGIN {body} END")
-    return sql(f"CALL {name}({scenario.partition}, {id})")
+    return sql(f"{{call {name}({scenario.partition}, {id})}}")
 
 
 def test_a_procedure_is_part_of_its_transaction(scenario: Scenario) -> None:

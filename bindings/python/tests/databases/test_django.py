@@ -146,23 +146,6 @@ def test_receivers_of_connection_created_query_the_new_connection(orm, transacti
     assert is_current == [True, True]
 
 
-@pytest.mark.parametrize("store", ["mariadb"], indirect=True)
-def test_callproc_works_unless_the_procedure_commits(orm, transactions):
-    orm.execute(
-        "CREATE PROCEDURE note(id INTEGER) BEGIN IF id > 10 THEN ROLLBACK; END IF; INSERT INTO entries VALUES (id);"
-        " IF id > 10 THEN COMMIT; SIGNAL SQLSTATE '45000'; END IF; END"
-    )
-
-    def apply(transaction):
-        with connection.cursor() as cursor:
-            cursor.callproc("note", [10 + transaction.id])
-
-    apply_all(apply, transactions[:1])
-    with pytest.raises(waltz.DatabaseError, match="is stopped"):
-        apply_all(apply, transactions[1:])
-    assert state(orm) == ([10, 11], -3)
-
-
 def test_an_error_of_the_database_fails_only_its_transaction(orm, transactions):
     with pytest.raises(IntegrityError):
         apply_all(then(lambda: Entry.objects.create(id=0)), transactions)

@@ -204,19 +204,11 @@ def test_an_application_cannot_recover_from_exhausted_locks(postgres, transactio
     assert state(postgres) == ([0, 1, 2], 3)
 
 
-@pytest.mark.parametrize(
-    ("body", "error", "expected"),
-    [
-        pytest.param("", None, ([0, 1, 2, 9], 3), id="works"),
-        pytest.param("COMMIT;", "is stopped", ([0, 1, 9], -2), id="commits"),
-        pytest.param("SELECT 1; SIGNAL SQLSTATE '45000';", "1644", ([0], 1), id="fails_after_unread_rows"),
-    ],
-)
-def test_callproc_on_mysql(mariadb, transactions, body, error, expected):
-    mariadb.execute(f"CREATE PROCEDURE note() BEGIN INSERT INTO applied VALUES (9); {body} END")
-    with pytest.raises(Exception, match=error) if error else contextlib.nullcontext():
+def test_callproc_is_refused_on_mysql(mariadb, transactions):
+    mariadb.execute("CREATE PROCEDURE note() COMMIT")
+    with pytest.raises(waltz.DatabaseError, match="CALL"):
         apply_all(mariadb.connect, then(lambda rows: rows.execute("SELECT 1").callproc("note")), transactions)
-    assert state(mariadb) == expected
+    assert state(mariadb) == ([0], 1)
 
 
 def test_rows_may_be_mappings_and_connections_may_autocommit(postgres, transactions):

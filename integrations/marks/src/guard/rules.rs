@@ -70,10 +70,10 @@ const POSTGRES: &[&str] = &[
     "DEALLOCATE",
 ];
 
-/// `EXECUTE` is missing, because it would hide any other statement from the guard.
+/// `CALL` and `EXECUTE` are missing, because the code that they run may commit.
 const MYSQL: &[&str] = &[
     "SELECT", "INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "VALUES", "TABLE", "DO", "SET",
-    "SHOW", "EXPLAIN", "DESCRIBE", "DESC", "CHECKSUM", "HANDLER", "USE", "GET", "SIGNAL", "CALL",
+    "SHOW", "EXPLAIN", "DESCRIBE", "DESC", "CHECKSUM", "HANDLER", "USE", "GET", "SIGNAL",
 ];
 
 const SQLITE: &[&str] = &[
@@ -144,14 +144,12 @@ fn verdict(dialect: Dialect, tokens: &[Token<'_>]) -> Verdict {
     if is(&["SAVEPOINT|RELEASE|ROLLBACK"]) {
         return of_savepoint(tokens);
     }
-    // JDBC's escape for stored procedures and functions.
-    let is_escape = tokens[0] == Token::Symbol("{");
-    if dialect == Dialect::MySql && (is_escape || is(&["CALL"])) {
-        return Verdict::Call;
+    // JDBC's escape for stored procedures and functions. Unlike `CALL`, it has always passed on MySQL.
+    if tokens[0] == Token::Symbol("{") {
+        return if dialect == Dialect::MySql { Verdict::Call } else { Verdict::Harmless };
     }
     let is_harmless = match dialect {
         _ if is(&["SET|PREPARE", "TRANSACTION"]) => false,
-        _ if is_escape => true,
         // This would remove the settings that identify the transaction.
         Dialect::Postgres if is(&["RESET", "ALL"]) => false,
         Dialect::MySql if is(&["SET"]) => is_harmless_mysql_set(tokens),

@@ -69,6 +69,7 @@ fn implicit_commits_of_mysql_are_refused() {
         "TRUNCATE a",
         "LOCK TABLES a WRITE",
         "LOAD INDEX INTO CACHE a",
+        "CALL a()",
         "EXECUTE IMMEDIATE 'COMMIT'",
         "XA START 'a'",
         "SET autocommit=1",
@@ -117,7 +118,6 @@ fn harmless_statements_are_allowed() {
     let mysql = [
         "SET @autocommit = @@autocommit",
         "SET foreign_key_checks = 0",
-        "CALL a()",
         "{? = call a(?)}",
         "SET STATEMENT max_statement_time = 1 FOR SELECT 1",
         "CREATE TEMPORARY TABLE a (b INT)",
