@@ -11,6 +11,8 @@ use crate::statement::SAVEPOINT;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Harmless,
+    /// It calls a stored procedure of MySQL, which may commit or roll back.
+    Call,
     Savepoint(String),
     Release(String),
     RollbackTo(String),
@@ -142,10 +144,12 @@ fn verdict(dialect: Dialect, tokens: &[Token<'_>]) -> Verdict {
     if is(&["SAVEPOINT|RELEASE|ROLLBACK"]) {
         return of_savepoint(tokens);
     }
+    // JDBC's escape for stored procedures and functions. Unlike `CALL`, it has always passed on MySQL.
+    if tokens[0] == Token::Symbol("{") {
+        return if dialect == Dialect::MySql { Verdict::Call } else { Verdict::Harmless };
+    }
     let is_harmless = match dialect {
         _ if is(&["SET|PREPARE", "TRANSACTION"]) => false,
-        // JDBC's escape for stored procedures and functions.
-        _ if tokens[0] == Token::Symbol("{") => true,
         // This would remove the settings that identify the transaction.
         Dialect::Postgres if is(&["RESET", "ALL"]) => false,
         Dialect::MySql if is(&["SET"]) => is_harmless_mysql_set(tokens),

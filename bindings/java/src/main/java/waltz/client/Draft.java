@@ -114,6 +114,26 @@ public final class Draft {
         return this;
     }
 
+    /** Returns this draft if it has a mark, and otherwise a copy that has the given one. */
+    public Draft withDefaultMark(long mark) {
+        return oldestMark() == null ? copy().at(mark) : this;
+    }
+
+    /** Its own transaction and then the others of its group, each as a draft without followers. */
+    List<Draft> members() {
+        List<Draft> members = new ArrayList<>(List.of(copy()));
+        followers().forEach(member -> members.add(member.copy()));
+        members.forEach(member -> member.following = null);
+        return members;
+    }
+
+    private Draft copy() {
+        Draft copy = new Draft(data);
+        copy.addGuardsOf(this);
+        copy.copyContentOf(this);
+        return copy;
+    }
+
     void data(byte[] bytes) {
         data = Objects.requireNonNull(bytes, "the data of a transaction");
     }
