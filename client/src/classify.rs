@@ -108,7 +108,9 @@ impl Classify for OnceError {
 impl Classify for SubmitError {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Context(_) => ErrorKind::Application,
+            Self::Context(cause) => {
+                cause.downcast_ref().map_or(ErrorKind::Application, OnceError::kind)
+            }
             Self::Conflict(conflict) => ErrorKind::Conflict(*conflict),
             Self::Lost => ErrorKind::Unavailable,
             Self::TooManyPending(_) => ErrorKind::Busy,

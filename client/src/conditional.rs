@@ -25,7 +25,6 @@ use std::task::Poll;
 use thiserror::Error;
 use waltz_core_client::Conflict;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
-use waltz_protocol::locks::PartitionLocalLock;
 use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 use waltz_protocol::time::Time;
@@ -36,32 +35,10 @@ use crate::client::Client;
 use crate::context::{AppendRequest, EmptyCondition};
 use crate::error::{AppendError, FeedError, RefusedAppend};
 use crate::newest::unread;
+use crate::request_name::RequestName;
 
 /// How often an append is sent again with a newer mark, if the log grows faster than it is searched.
 const NEWER_MARKS: usize = 8;
-
-/// An idempotency key for [`Client::append_once`].
-#[derive(Debug, Clone, Copy)]
-pub struct RequestName {
-    lock: PartitionLocalLock,
-    since: Mark,
-}
-
-impl RequestName {
-    /// A name that no other request to the partition has, such as a payment's id. The same text is the same request in
-    /// all languages and over HTTP. The log stores only hashes of it.
-    pub fn new(name: &str) -> Self {
-        Self { lock: PartitionLocalLock::keyed("waltz-request", name), since: Mark::NONE }
-    }
-
-    /// Looks for earlier attempts only after this mark, and not in the whole log. It must have been read before the
-    /// **first** attempt, so store it with the name. A mark beyond the end of the log is refused with
-    /// [`AppendRefusal::Ahead`].
-    #[must_use]
-    pub fn since(self, since: Mark) -> Self {
-        Self { since, ..self }
-    }
-}
 
 /// The result of [`Client::append_once`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -136,6 +113,35 @@ impl Client {
         append.look_back().await?;
         append.settle(append.send().await).await
     }
+
+    /// Searches for an earlier attempt of a decision, up to the end of the log. That includes the mark of any decision
+    /// that has already run, and the write locks of the names cover the log after that mark.
+    pub(crate) async fn earlier_attempt(
+        &self,
+        partition: PartitionId,
+        names: &[RequestName],
+    ) -> Result<Option<TransactionId>, OnceError> {
+        for &RequestName { lock, since } in names {
+            let end = self.end_of(partition).await.map_err(|it| OnceError::Search(unread(it)))?;
+            require_mark(since, end)?;
+            let name = Some(Query::new().lock(lock));
+            let lookup = Lookup { client: self, partition, name, conflicts: Vec::new() };
+            let found = Box::pin(lookup.search(since, end, false)).await;
+            if let Some(id) = found.map_err(OnceError::Search)?.request {
+                return Ok(Some(id));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Refuses a name's mark that is beyond the end of the log.
+fn require_mark(mark: Mark, log: Mark) -> Result<(), OnceError> {
+    if log < mark {
+        let refusal = AppendRefusal::Ahead { computed_at: mark, log };
+        return Err(AppendError::Refused(RefusedAppend::Server(refusal)).into());
+    }
+    Ok(())
 }
 
 /// The steps of one append. They are separate so that several appends can be sent together, in order.
@@ -216,12 +222,7 @@ impl<'a> ConditionalAppend<'a> {
     async fn check_that_log_reaches(&self, mark: Mark) -> Result<(), OnceError> {
         let Lookup { client, partition, .. } = self.lookup;
         let end = Box::pin(async { client.end_of(partition).await.map_err(unread) });
-        let log = self.in_time(end).await.map_err(OnceError::Search)?;
-        if log < mark {
-            let refusal = AppendRefusal::Ahead { computed_at: mark, log };
-            return Err(AppendError::Refused(RefusedAppend::Server(refusal)).into());
-        }
-        Ok(())
+        require_mark(mark, self.in_time(end).await.map_err(OnceError::Search)?)
     }
 
     /// Sends the record when the future is first polled, unless an earlier attempt was found.

@@ -13,6 +13,7 @@ use waltz_protocol::query::Query;
 use waltz_protocol::record::ReservedLabel;
 
 use crate::error::{CallbackError, SubmitError};
+use crate::request_name::RequestName;
 use crate::serializer::Serializer;
 
 /// A command handler: code that computes a transaction from the application's current state.
@@ -137,7 +138,18 @@ pub struct TransactionBuilder {
     computed_at: Option<Mark>,
     has_empty_condition: bool,
     reserved_label: Option<ReservedLabel>,
-    draft: Draft,
+    /// The draft stores its conditions only as hashes, which can't be searched for.
+    unless: Option<Query>,
+    pub(crate) names: Vec<RequestName>,
+    pub(crate) draft: Draft,
+}
+
+/// What a [`TransactionBuilder`] has collected, without its request names.
+pub(crate) struct Built {
+    pub(crate) draft: Draft,
+    pub(crate) computed_at: Option<Mark>,
+    #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "only entities read it"))]
+    pub(crate) unless: Option<Query>,
 }
 
 impl TransactionBuilder {
@@ -149,7 +161,19 @@ impl TransactionBuilder {
             computed_at: None,
             has_empty_condition: false,
             reserved_label: None,
+            unless: None,
+            names: Vec::new(),
             draft,
+        }
+    }
+
+    /// Fails if a call was invalid.
+    pub(crate) fn finish(self) -> Result<Built, CallbackError> {
+        let Self { draft, computed_at, unless, .. } = self;
+        match (self.has_empty_condition, self.reserved_label) {
+            (true, _) => Err(EmptyCondition.into()),
+            (_, Some(reserved)) => Err(reserved.into()),
+            _ => Ok(Built { draft, computed_at, unless }),
         }
     }
 
@@ -246,6 +270,17 @@ impl TransactionBuilder {
     pub fn unless(&mut self, query: &Query) -> &mut Self {
         self.has_empty_condition |= EmptyCondition::check(query).is_err();
         self.draft.labels.add_condition(query);
+        self.unless = self.unless.take().into_iter().chain([query.clone()]).reduce(Query::or);
+        self
+    }
+
+    /// Names the request, so that it is committed at most once, whichever clients repeat it.
+    ///
+    /// After the execution, the client searches the log for the name. If it is there, the execution is discarded even
+    /// if it has declined, and the caller gets an error with the earlier transaction: see [`SubmitError::repeated`].
+    /// So call this first, before any reason to decline. A decision that appends nothing does not use up its name.
+    pub fn once(&mut self, name: RequestName) -> &mut Self {
+        self.names.push(name);
         self
     }
 
@@ -269,22 +304,18 @@ impl TransactionBuilder {
     }
 }
 
-/// Executes a context once, on what was applied up to a mark: what is to be appended, if anything, and the
-/// mark of what the context has read, if it names one.
+/// Executes a context once, on what was applied up to a mark. Returns what is to be appended, if anything, and the
+/// request names that the caller has to search the log for.
 pub(crate) async fn compute<C: TransactionContext>(
     context: &mut C,
     partition: PartitionId,
     at: Mark,
-) -> Result<Option<(Draft, Option<Mark>)>, CallbackError> {
+) -> (Result<Option<Built>, CallbackError>, Vec<RequestName>) {
     let mut builder = TransactionBuilder::new(partition, at);
-    let wanted = context.execute(&mut builder).await?;
-    if wanted && builder.has_empty_condition {
-        return Err(EmptyCondition.into());
-    }
-    if wanted && let Some(reserved) = builder.reserved_label {
-        return Err(reserved.into());
-    }
-    Ok(wanted.then_some((builder.draft, builder.computed_at)))
+    let wanted = context.execute(&mut builder).await;
+    let names = std::mem::take(&mut builder.names);
+    names.iter().for_each(|name| _ = builder.write_lock(name.lock));
+    (wanted.and_then(|wanted| wanted.then(|| builder.finish()).transpose()), names)
 }
 
 /// A record for [`Client::append`](crate::Client::append). Unlike a context, it is not recomputed after a conflict.

@@ -145,6 +145,13 @@ pub enum SubmitError {
 }
 
 impl SubmitError {
+    /// If the context was discarded because its [request name](crate::TransactionBuilder::once) is already in the log,
+    /// returns the transaction that has the name.
+    pub fn repeated(&self) -> Option<TransactionId> {
+        let Self::Context(cause) = self else { return None };
+        cause.downcast_ref().map(|crate::request_name::Repeated(id)| *id)
+    }
+
     pub(crate) fn new(partition: PartitionId, failure: Failure) -> Self {
         match failure {
             Failure::Conflict(conflict) => Self::Conflict(conflict),

@@ -85,6 +85,7 @@ mod named;
 mod newest;
 mod notices;
 mod partitioning;
+mod request_name;
 #[cfg(any(feature = "json", feature = "erasure"))]
 mod retained;
 mod search;
@@ -125,7 +126,7 @@ pub use closure::{Decided, Deciding, Decision};
 pub use compat::*;
 #[doc(hidden)]
 pub use conditional::ConditionalAppend;
-pub use conditional::{AppendedOnce, OnceError, RequestName};
+pub use conditional::{AppendedOnce, OnceError};
 pub use context::{
     AppendRequest, EmptyCondition, SubmitOptions, TransactionBuilder, TransactionContext,
 };
@@ -149,6 +150,7 @@ pub use named::NamedLog;
 #[doc(hidden)]
 pub use newest::BackwardSearch;
 pub use partitioning::{Layout, LayoutError, Layouts, partition_of};
+pub use request_name::RequestName;
 pub use search::History;
 #[cfg(any(feature = "json", feature = "postcard"))]
 pub use serializer::FormatError;

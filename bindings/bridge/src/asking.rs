@@ -5,10 +5,12 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::{Either, select};
 use tokio::sync::{mpsc, oneshot};
-use waltz_client::{CallbackError, DatabaseWentBack, FeedStart, Mark, NotYetKnown, Start};
+use waltz_client::{
+    CallbackError, DatabaseWentBack, FeedStart, Mark, NotYetKnown, RequestName, Start,
+};
 
 use crate::call::Call;
-use crate::draft::Draft;
+use crate::draft::{Draft, take_request_name};
 use crate::engine::{Listener, locked};
 use crate::fault::Fault;
 use crate::value::{Arguments, Target, Value};
@@ -23,6 +25,8 @@ pub(crate) enum Answer {
     Append(Draft, Option<Mark>),
     /// After so many transactions of a batch were applied.
     Failed(usize, CallbackError),
+    /// The answer of a decision that has named its request.
+    Named(Vec<RequestName>, Box<Answer>),
 }
 
 impl Answer {
@@ -43,11 +47,17 @@ impl Answer {
 }
 
 /// Takes the answer to one task. Without one, the task fails when this is dropped.
-pub(crate) struct Asker(Mutex<Option<oneshot::Sender<Answer>>>);
+pub(crate) struct Asker(Mutex<Option<(oneshot::Sender<Answer>, Vec<RequestName>)>>);
 
 impl Target for Asker {
     fn call(self: Arc<Self>, name: &str, mut arguments: Arguments) -> Result<Call, Fault> {
         let answer = match name {
+            // This precedes the answer.
+            "once" => {
+                let name = take_request_name(&mut arguments)?;
+                locked(&self.0).iter_mut().for_each(|(_, names)| names.push(name));
+                return Ok(Call::answer(()));
+            }
             "done" => Answer::Done,
             "position" => {
                 let start =
@@ -70,7 +80,9 @@ impl Target for Asker {
             }
             _ => return Err(Fault::unknown(name)),
         };
-        if let Some(asked) = locked(&self.0).take() {
+        if let Some((asked, names)) = locked(&self.0).take() {
+            let answer =
+                if names.is_empty() { answer } else { Answer::Named(names, Box::new(answer)) };
             // The client may have been closed meanwhile.
             let _ = asked.send(answer);
         }
@@ -97,7 +109,7 @@ impl Asking {
     pub(crate) async fn ask(&self, task: impl FnOnce(Arc<Asker>) -> Value) -> Answer {
         let (asked, answer) = oneshot::channel();
         let asking = async {
-            self.tell(task(Arc::new(Asker(Mutex::new(Some(asked))))));
+            self.tell(task(Arc::new(Asker(Mutex::new(Some((asked, Vec::new())))))));
             // A task that is told while its receiver is dropped stays in the channel, with its asker.
             match select(answer, pin!(self.tasks.closed())).await {
                 Either::Left((answer, _)) => answer.ok(),

@@ -15,13 +15,14 @@ use crate::asking::Asking;
 use crate::call::Call;
 use crate::callbacks::Callbacks;
 use crate::cluster::Cluster;
-use crate::draft::{CallOptions, Draft, take_query};
+use crate::draft::{CallOptions, Draft, take_query, take_request_name};
 use crate::engine::{Engine, Signal};
 use crate::entities::Entities;
 use crate::fault::{Fault, parse_attempt};
 use crate::feed::Wanted;
 use crate::logging::Lines;
 use crate::recorder::ClientRecorder;
+use crate::running_jobs::RunningJobs;
 use crate::submitted::{Reporter, Submitted};
 use crate::value::{Arguments, Target, Value, list};
 
@@ -35,6 +36,7 @@ pub(crate) struct Connection {
     telling: mpsc::WeakUnboundedSender<Value>,
     tasks: Mutex<mpsc::UnboundedReceiver<Value>>,
     recorder: Arc<ClientRecorder>,
+    jobs: RunningJobs,
     engine: Engine,
 }
 
@@ -72,6 +74,7 @@ impl Connection {
             telling,
             tasks,
             recorder,
+            jobs: RunningJobs::default(),
             engine,
         };
         Ok(Call::answer(Arc::new(opened)))
@@ -168,7 +171,7 @@ impl Connection {
                 }
                 Value::Nothing
             }
-            "worker" => crate::workers::open(client, given).await?,
+            "worker" => crate::workers::open(client, self.jobs.clone(), given).await?,
             "wait_for_jobs" => {
                 let timeout = given.optional(|it| it.duration("a timeout"))?;
                 client.wait_for_jobs(timeout.unwrap_or(request_timeout)).await?.into()
@@ -255,12 +258,13 @@ impl Target for Connection {
         Ok(match name {
             "append" => self.append(client, None, arguments)?,
             "append_once" => {
-                let name =
-                    RequestName::new(&arguments.text("a request name")?).since(arguments.mark()?);
+                let name = take_request_name(&mut arguments)?;
                 self.append(client, Some(name), arguments)?
             }
             "submit" => self.submit(client, arguments)?,
-            "entities" => Entities::open(client, self.closing.listener(), arguments)?,
+            "entities" => {
+                Entities::open(client, self.closing.listener(), self.jobs.clone(), arguments)?
+            }
             "vault" => crate::vault::begin(client, arguments),
             "id" => Call::answer(client.id().0),
             "cluster" => Call::answer(client.cluster_key().map(|key| key.to_string())),

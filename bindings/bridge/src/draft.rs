@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use waltz_client::{
-    AppendRequest, EmptyCondition, LockKind, PartitionLocalLock, Query, ReservedLabel,
+    AppendRequest, EmptyCondition, LockKind, PartitionLocalLock, Query, RequestName, ReservedLabel,
     SubmitOptions, Tag, TransactionBuilder,
 };
 
@@ -45,10 +45,16 @@ impl Draft {
             .fold(self.first.into_request(), AppendRequest::followed_by)
     }
 
-    pub(crate) fn build(self, builder: &mut TransactionBuilder) {
-        self.first.build(builder);
+    pub(crate) fn build(mut self, builder: &mut TransactionBuilder) {
+        self.first.set_content(builder);
+        self.attach(builder);
+    }
+
+    /// Like [`Self::build`], but keeps the data, header and event that the builder has.
+    pub(crate) fn attach(self, builder: &mut TransactionBuilder) {
+        self.first.add_labels_and_locks(builder);
         for member in self.following {
-            member.build(builder.next_transaction());
+            builder.followed_by(member.into_request());
         }
         if let Some(query) = &self.unless {
             builder.unless(query);
@@ -99,8 +105,12 @@ impl Member {
         })
     }
 
-    fn build(self, builder: &mut TransactionBuilder) {
-        builder.data_bytes(self.data).header(self.header).event(self.event.unwrap_or_default());
+    fn set_content(&mut self, builder: &mut TransactionBuilder) {
+        let (data, event) = (std::mem::take(&mut self.data), self.event.take());
+        builder.data_bytes(data).header(self.header).event(event.unwrap_or_default());
+    }
+
+    fn add_labels_and_locks(self, builder: &mut TransactionBuilder) {
         for (name, text) in self.labels {
             builder.label(name, text);
         }
@@ -134,6 +144,11 @@ impl CallOptions {
         let options = self.timeout.into_iter().fold(Default::default(), SubmitOptions::timeout);
         self.retries.into_iter().fold(options, SubmitOptions::retries).timeout_covers_apply()
     }
+}
+
+/// Takes a request name, and the mark after which earlier attempts are searched.
+pub(crate) fn take_request_name(arguments: &mut Arguments) -> Result<RequestName, Fault> {
+    Ok(RequestName::new(&arguments.text("a request name")?).since(arguments.mark()?))
 }
 
 /// Takes a list of a name and a number or a key.

@@ -160,9 +160,11 @@ impl From<EntityError> for Fault {
             EntityError::NotFed(_) => Kind::Unavailable,
             EntityError::Hold(_, cause) => cause.kind(),
             EntityError::Unreadable { partition, id, .. } => Kind::Unreadable(partition, id),
-            EntityError::Unwritable(_) | EntityError::Apart(..) | EntityError::Twice(_) => {
-                Kind::Invalid
-            }
+            EntityError::Unwritable(_)
+            | EntityError::Apart(..)
+            | EntityError::Twice(_)
+            | EntityError::Invalid(_)
+            | EntityError::OutsideJob { .. } => Kind::Invalid,
             EntityError::Layout { .. } | EntityError::NotBlocked(..) => Kind::Refused,
             EntityError::Closed => Kind::Closed,
             EntityError::Abandoned => Kind::InDoubt(None),

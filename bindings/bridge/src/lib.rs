@@ -25,6 +25,7 @@ mod library;
 mod logging;
 mod marks;
 mod recorder;
+mod running_jobs;
 mod submitted;
 mod value;
 mod vault;

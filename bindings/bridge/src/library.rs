@@ -6,7 +6,10 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use waltz_client::erasure::KeyTable;
-use waltz_client::{AppendRequest, Batch, BatchRecord, Transaction, TransactionId, partition_of};
+use waltz_client::untyped_entities::json_of;
+use waltz_client::{
+    AppendRequest, Batch, BatchRecord, Layout, Layouts, Transaction, TransactionId, partition_of,
+};
 
 use crate::call::Call;
 use crate::cluster::Cluster;
@@ -43,6 +46,25 @@ impl Target for Library {
                 (_, 0) => return Err(Fault::invalid("a log has at least one partition")),
                 (key, partitions) => Call::answer(partition_of(key, partitions)),
             },
+            "newest_layout" => Call::answer(u32::from(take_layouts(&mut arguments)?.newest().0)),
+            "layout_partition" => {
+                let (layouts, layout) =
+                    (take_layouts(&mut arguments)?, arguments.number("a layout")?);
+                let partition = layouts.partition(Layout(layout), arguments.bytes("a key")?);
+                Call::answer(partition.map_err(Fault::invalid)?)
+            }
+            "layout_candidates" => {
+                let candidates =
+                    take_layouts(&mut arguments)?.candidates(arguments.bytes("a key")?);
+                Call::answer(Value::from_iter(candidates))
+            }
+            "json_of" => {
+                let (data, labels) = (arguments.bytes("data")?, arguments.pairs("a label")?);
+                let label = |wanted: &str| {
+                    labels.iter().find(|(name, _)| name == wanted).map(|(_, text)| &**text)
+                };
+                Call::answer(json_of(&data, label).map_err(Fault::invalid)?)
+            }
             "transaction" => Call::answer(vec![make_transaction(arguments)?]),
             "write_batch" => {
                 let mut batch = Batch::new();
@@ -61,6 +83,12 @@ impl Target for Library {
             _ => return Err(Fault::unknown(name)),
         })
     }
+}
+
+/// Takes a list of partition counts.
+fn take_layouts(arguments: &mut Arguments) -> Result<Layouts, Fault> {
+    let counts = arguments.each("layouts", |it| it.number::<u32>("a number of partitions"))?;
+    Layouts::new(counts).map_err(Fault::invalid)
 }
 
 /// Makes a transaction for an application's tests. Takes its partition, id, time and mark, and a draft.

@@ -1,16 +1,17 @@
 //! Runs a Python or Java decision as a `TransactionContext`. The binding calls `next` repeatedly, and receives a
-//! request to execute the decision, a conflict notification, or the outcome.
+//! request to execute the decision, a conflict notification, or the outcome. After a failure of the application,
+//! `repeated` returns the earlier transaction if the decision was discarded because of its request name.
 
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, Waker};
 
 use tokio::sync::mpsc;
 use waltz_client::{
     CallbackError, Client, Conflict, Outcome, PartitionId, Submission, SubmitOptions,
-    TransactionBuilder, TransactionContext,
+    TransactionBuilder, TransactionContext, TransactionId,
 };
 
 use crate::asking::{Answer, Asking};
@@ -22,8 +23,12 @@ use crate::value::{Arguments, Target, Value, list};
 /// The step that asks the language to execute the decision.
 const EXECUTE: &str = "execute";
 
-/// Dropping it withdraws the decision. `None` once it has ended.
-pub(crate) struct Submitted(Mutex<Option<InFlight>>);
+/// Dropping it withdraws the decision.
+pub(crate) struct Submitted {
+    /// `None` once it has ended.
+    in_flight: Mutex<Option<InFlight>>,
+    repeated: OnceLock<TransactionId>,
+}
 
 struct InFlight {
     submission: Submission,
@@ -54,17 +59,12 @@ impl Submitted {
         let decision =
             Decision { partition, steps: asking, reporter, is_applied: is_applied.clone() };
         let submission = client.submit_with(decision, options);
-        Self(Mutex::new(Some(InFlight {
-            submission,
-            outcome: None,
-            is_applied,
-            steps,
-            waker: None,
-        })))
+        let in_flight = InFlight { submission, outcome: None, is_applied, steps, waker: None };
+        Self { in_flight: Mutex::new(Some(in_flight)), repeated: OnceLock::new() }
     }
 
     fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Ended> {
-        let mut state = locked(&self.0);
+        let mut state = locked(&self.in_flight);
         let Some(in_flight) = &mut *state else { return Poll::Ready(Err(Fault::closed())) };
         if in_flight.outcome.is_none()
             && let Poll::Ready(outcome) = Pin::new(&mut in_flight.submission).poll(cx)
@@ -86,7 +86,10 @@ impl Submitted {
         Poll::Ready(match outcome {
             Outcome::Committed(id) => Ok(list!["end", id, is_applied]),
             Outcome::Ignored => Ok(list!["end", (), false]),
-            Outcome::Failed(error) => Err(error.into()),
+            Outcome::Failed(error) => {
+                error.repeated().into_iter().for_each(|id| _ = self.repeated.set(id));
+                Err(error.into())
+            }
             Outcome::InDoubt(attempt) => Err(attempt.into()),
             Outcome::Abandoned => Err(Fault::abandoned()),
         })
@@ -101,8 +104,9 @@ impl Target for Submitted {
     fn call(self: Arc<Self>, name: &str, _: Arguments) -> Result<Call, Fault> {
         match name {
             "next" => Ok(Call::polled(poll_fn(move |cx| self.poll_next(cx)))),
+            "repeated" => Ok(Call::answer(self.repeated.get().copied())),
             "cancel" => {
-                let waker = locked(&self.0).take().and_then(|in_flight| in_flight.waker);
+                let waker = locked(&self.in_flight).take().and_then(|in_flight| in_flight.waker);
                 waker.into_iter().for_each(Waker::wake);
                 Ok(Call::answer(()))
             }
@@ -133,7 +137,12 @@ impl TransactionContext for Decision {
 
     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
         let mark = builder.high_water_mark();
-        match self.steps.ask(|asker| list![EXECUTE, asker, mark]).await {
+        let mut answer = self.steps.ask(|asker| list![EXECUTE, asker, mark]).await;
+        if let Answer::Named(names, named) = answer {
+            names.into_iter().for_each(|name| _ = builder.once(name));
+            answer = *named;
+        }
+        match answer {
             Answer::Append(draft, at) => {
                 draft.build(builder);
                 builder.computed_at(at.unwrap_or(mark));

@@ -6,7 +6,7 @@
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::SystemTime;
 
 use futures_util::FutureExt;
@@ -17,9 +17,10 @@ use waltz_client::Client;
 use waltz_client::workers::{self, JobError, WorkerOptions, WorkerStart};
 
 use crate::call::{Call, Ended};
-use crate::draft::Draft;
+use crate::draft::{Draft, take_request_name};
 use crate::engine::locked;
 use crate::fault::Fault;
+use crate::running_jobs::{Listed, RunningJobs};
 use crate::value::{Arguments, Target, Value, list};
 
 /// How many stuck runners of a worker are replaced. Further ones count towards its concurrency.
@@ -30,12 +31,17 @@ struct Worker {
     concurrency: usize,
     /// The number of runners, including the stuck ones.
     runners: watch::Sender<usize>,
+    jobs: RunningJobs,
     log: Log,
 }
 
 /// Takes the name, events, key, version, start, attempts, backoff, longest backoff, timeout, lease and concurrency.
 /// Returns the worker and its timeout. It has to run on the client's thread.
-pub(crate) async fn open(client: Client, mut given: Arguments) -> Result<Value, Fault> {
+pub(crate) async fn open(
+    client: Client,
+    jobs: RunningJobs,
+    mut given: Arguments,
+) -> Result<Value, Fault> {
     let mut options = WorkerOptions::new(given.text("the worker's name")?);
     options = given
         .each("events", |it| it.text("the name of an event"))?
@@ -72,7 +78,7 @@ pub(crate) async fn open(client: Client, mut given: Arguments) -> Result<Value, 
     let inner = client.worker(options).await?;
     let timeout = inner.timeout().as_micros() as u64;
     let (runners, log) = (watch::Sender::new(0), Log::of_this_thread());
-    Ok(list![Arc::new(Worker { inner, concurrency, runners, log }), timeout])
+    Ok(list![Arc::new(Worker { inner, concurrency, runners, jobs, log }), timeout])
 }
 
 impl Worker {
@@ -170,7 +176,7 @@ impl Target for Runner {
                     job.id(),
                     key,
                     job.attempt(),
-                    Arc::new(Job { inner: Mutex::new(Some(job)), log: worker.log.clone() })
+                    Arc::new(Job::new(job, &worker))
                 ]
             });
             Ok(described.into())
@@ -188,16 +194,44 @@ impl Drop for Runner {
 
 struct Job {
     inner: Mutex<Option<workers::Job>>,
+    jobs: RunningJobs,
+    listed: OnceLock<Listed>,
     log: Log,
 }
 
+impl Job {
+    fn new(job: workers::Job, worker: &Worker) -> Self {
+        let (jobs, log) = (worker.jobs.clone(), worker.log.clone());
+        Self { inner: Mutex::new(Some(job)), jobs, listed: OnceLock::new(), log }
+    }
+
+    fn while_running<T>(&self, work: impl FnOnce(&workers::Job) -> T) -> Result<T, Fault> {
+        locked(&self.inner).as_ref().map(work).ok_or_else(has_ended)
+    }
+}
+
+fn has_ended() -> Fault {
+    Fault::invalid("the job has ended")
+}
+
 impl Target for Job {
-    /// `fail` returns whether the attempt still had its job, which it has not after a timeout.
+    /// `number` returns what entities know the job by. `fail` returns whether the attempt still had its job, which it
+    /// has not after a timeout.
     fn call(self: Arc<Self>, name: &str, mut given: Arguments) -> Result<Call, Fault> {
-        let job = || locked(&self.inner).take().ok_or_else(|| Fault::invalid("the job has ended"));
+        let job = || locked(&self.inner).take().ok_or_else(has_ended);
         // The binding does not wait for the commit, so that results are batched.
         self.log.during(|| {
             drop(match name {
+                "once" => {
+                    let name = take_request_name(&mut given)?;
+                    return self.while_running(|job| job.once(name)).map(Call::answer);
+                }
+                "number" => {
+                    let staging = self.while_running(workers::Job::staging)?;
+                    return Ok(Call::answer(
+                        self.listed.get_or_init(|| self.jobs.list(staging)).number,
+                    ));
+                }
                 "done" => job()?.complete(None),
                 "append" => {
                     let (at, mut draft) = (given.mark()?, Draft::take(&mut given)?);

@@ -10,11 +10,12 @@ logger `waltz`.
 """
 
 from ._async import AsyncClient, AsyncFeed, connect_async
+from ._attachments import Attachments
 from ._callbacks import Callbacks
 from ._client import Client, Feed, connect
 from ._database import Database
 from ._decision import Decided, Decision
-from ._draft import AppendedOnce, Draft
+from ._draft import AppendedOnce, Draft, Repeated
 from ._entities import AsyncEntities, Entities
 from ._entity import Entity
 from ._errors import (
@@ -39,6 +40,7 @@ from ._errors import (
 from ._health import Health, PartitionHealth
 from ._jobs import Job, Timer, message
 from ._keys import SqlKeyStore
+from ._layouts import Layouts
 from ._native import Pending, Transaction, __version__
 from ._process import PerProcess
 from ._statements import Statements
@@ -57,6 +59,7 @@ __all__ = [
     "AsyncFeed",
     "AsyncVault",
     "AsyncWorker",
+    "Attachments",
     "Callbacks",
     "Client",
     "Closed",
@@ -76,6 +79,7 @@ __all__ = [
     "InDoubt",
     "Job",
     "KeyStore",
+    "Layouts",
     "Lock",
     "Match",
     "NotFound",
@@ -87,6 +91,7 @@ __all__ = [
     "Position",
     "Record",
     "Refused",
+    "Repeated",
     "SqlKeyStore",
     "Statements",
     "TimedOut",

@@ -8,12 +8,12 @@ from types import GeneratorType
 from typing import Any, Generic, TypeVar
 
 from ._deadlocks import Deadlocks
-from ._draft import Draft, group_arguments, members
+from ._draft import Draft, Repeated, group_arguments, members
 from ._errors import TimedOut, failure_of
 from ._iterators import consume
 from ._native import Object
 from ._tracing import current_labels, with_trace
-from ._values import Data, Lock, Query, alternatives, checked_mark, micros
+from ._values import NOTHING, Data, Lock, Query, alternatives, checked_mark, micros
 
 T = TypeVar("T")
 
@@ -58,6 +58,15 @@ class Decision:
         self._require_first("append_group")
         condition = alternatives(unless)
         self._draft, self._lists = members(drafts), [(condition, _copy(condition))]
+
+    def once(self, request: str, *, since: int = NOTHING) -> None:
+        """Names the request, so that it is committed at most once. `Client.append_once` describes `since`.
+
+        If the name is already in the log, this execution is discarded even if it declines or raises, so call this
+        first. `submit` then raises `Repeated`, and a job that returns is completed without its result.
+        """
+        self._require_running("once")
+        self._asker.ask("once", request, checked_mark(since))
 
     def computed_at(self, mark: int) -> None:
         """Reports the mark of a state that the decision has read. Locks are checked against the oldest mark."""
@@ -167,8 +176,10 @@ class Submission:
         decision._asker.ask("fail", *failure_of(self.error), 0)
 
     def take_error(self) -> Exception:
-        """The function's exception. It is removed, as its traceback refers back to this object."""
+        """The function's exception, or `Repeated`. It is removed, as its traceback refers back to this object."""
         error, self.error = self.error, None
+        if (earlier := self.native.ask("repeated")) is not None:
+            return Repeated(earlier)
         assert error is not None
         return error
 

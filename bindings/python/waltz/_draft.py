@@ -2,8 +2,9 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
+from ._errors import WaltzError
 from ._tracing import with_trace
 from ._values import Data, Lock
 
@@ -33,6 +34,20 @@ class AppendedOnce(NamedTuple):
 
     id: int
     repeated: bool
+
+
+class Repeated(WaltzError):
+    """A decision was discarded, because its request name is already in the log, in transaction `id`.
+
+    The request has succeeded before, so there is nothing to retry.
+    """
+
+    def __init__(self, id: int) -> None:
+        super().__init__(f"this request was already appended as transaction {id}; nothing was appended now")
+        self.id = id
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.id,)
 
 
 def members(drafts: Draft | Iterable[Draft]) -> list[Draft]:

@@ -1,5 +1,6 @@
 """Reads and changes entities, with the blocking and the asyncio client."""
 
+import copy
 import itertools
 import threading
 import weakref
@@ -12,12 +13,14 @@ from ._entity import Call, Entity, Worker, decode, encode_changes
 from ._errors import WouldDeadlock
 from ._functions import require_synchronous
 from ._gevent import thread_or_greenlet
+from ._jobs import Job
 from ._loop import Calls
 from ._native import Object, Transaction, library
 from ._values import partition_of
 
 E = TypeVar("E", bound=Entity)
 T = TypeVar("T")
+H = TypeVar("H", bound="_Handle[Any]")
 
 
 class _Handle(Generic[E]):
@@ -33,12 +36,27 @@ class _Handle(Generic[E]):
         self._client, self._type, self._partitions = client, type, partitions
         self._native: Object = client._native.ask("entities", type.kind, partitions, capacity, snapshots)
         self._worker, self._numbers = Worker(self._native, type), itertools.count()
+        self._job: int | None = None
+        self._owner: _Handle[E] | None = None
         weakref.finalize(self, _close, self._native).atexit = False
         threading.Thread(target=self._worker.run, name="waltz-entities", daemon=True).start()
 
     def partition(self, key: str) -> int:
         """Returns the partition that stores an entity's history."""
         return partition_of(self._type.home(key), self._partitions)
+
+    def within(self: H, job: Job) -> H:
+        """Returns a handle whose decisions are committed together with a job's completion, exactly once.
+
+        They return at once, and count only if the handler returns. If an entity changes before the commit, the job runs
+        again. The entities must be in the job's partition, and a job can't use an entity again after it has changed it.
+        """
+        if not isinstance(job, Job):
+            raise TypeError(f"`within` needs the `Job` of a handler, not {type(job).__name__}")
+        handle = copy.copy(self)
+        # The native entities are closed when the original handle is forgotten.
+        handle._job, handle._owner = job._asker.ask("number"), self
+        return handle
 
     def changes(self, transaction: Transaction) -> list[tuple[str, Any]]:
         """Returns the changes that entities of this type take from a transaction, each with its entity's key."""
@@ -67,7 +85,7 @@ class _Handle(Generic[E]):
         number = next(self._numbers)
         self._worker.calls[number] = call
         try:
-            yield number, [self._with_home(key) for key in keys]
+            yield number, [self._with_home(key) for key in keys], self._job
         finally:
             del self._worker.calls[number]
 
@@ -99,6 +117,16 @@ class Entities(_Handle[E]):
         result: T = self._run(keys, Call(decide, is_single=False))
         return result
 
+    def decide_with(self, keys: str | Sequence[str], decide: Callable[..., tuple[Sequence[Any], T]]) -> T:
+        """Like `decide` for one key, or `decide_together` for a list, for a decision that carries more than changes.
+
+        `decide` gets `Attachments` as its last argument, to add timers, messages, other transactions, tags, labels, a
+        condition or a request name. A decision that adds any of them does not share its transaction with others.
+        """
+        is_single = isinstance(keys, str)
+        result: T = self._run([keys] if isinstance(keys, str) else keys, Call(decide, is_single, attaches=True))
+        return result
+
     def read(self, key: str) -> E:
         """Returns a copy of the entity's latest state, which includes everything committed before the call."""
         return self.decide(key, lambda state: ([], state))
@@ -113,8 +141,8 @@ class Entities(_Handle[E]):
 
     def _run(self, keys: Sequence[str], call: Call) -> Any:
         with self._registered(keys, call) as arguments:
-            self._native.ask("decide", *arguments)
-        return call.result()
+            earlier = self._native.ask("decide", *arguments)
+        return call.result(earlier)
 
 
 class AsyncEntities(_Handle[E]):
@@ -135,6 +163,12 @@ class AsyncEntities(_Handle[E]):
         result: T = await self._run(keys, Call(decide, is_single=False))
         return result
 
+    async def decide_with(self, keys: str | Sequence[str], decide: Callable[..., tuple[Sequence[Any], T]]) -> T:
+        """Like `decide` for one key, or `decide_together` for a list. `decide` also gets `Attachments`."""
+        is_single = isinstance(keys, str)
+        result: T = await self._run([keys] if isinstance(keys, str) else keys, Call(decide, is_single, attaches=True))
+        return result
+
     async def read(self, key: str) -> E:
         """Returns a copy of the entity's latest state, which includes everything committed before the call."""
         return await self.decide(key, lambda state: ([], state))
@@ -145,5 +179,5 @@ class AsyncEntities(_Handle[E]):
 
     async def _run(self, keys: Sequence[str], call: Call) -> Any:
         with self._registered(keys, call) as arguments:
-            await self._calls.ask(self._native, "decide", arguments)
-        return call.result()
+            earlier = await self._calls.ask(self._native, "decide", arguments)
+        return call.result(earlier)

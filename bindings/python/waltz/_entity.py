@@ -6,6 +6,8 @@ from collections.abc import Callable, Hashable
 from copy import deepcopy
 from typing import Any, ClassVar, NoReturn
 
+from ._attachments import Attachments
+from ._draft import Repeated
 from ._errors import Closed, failure_of
 from ._functions import finished
 from ._gevent import let_others_run, thread_or_greenlet
@@ -62,26 +64,38 @@ def _refuse_constant(name: str) -> NoReturn:
 class Call:
     """A decision function, and the result of its latest run."""
 
-    def __init__(self, decide: Callable[..., object], is_single: bool) -> None:
-        self._decide, self._is_single, self._context = decide, is_single, contextvars.copy_context()
+    def __init__(self, decide: Callable[..., object], is_single: bool, attaches: bool = False) -> None:
+        self._decide, self._is_single, self._attaches = decide, is_single, attaches
+        self._context = contextvars.copy_context()
         self._value: Any = None
         self._error: BaseException | None = None
 
-    def run(self, states: list[Entity]) -> list[list[bytes]] | None:
+    def run(self, states: list[Entity], native: Object) -> list[list[bytes]] | None:
+        attachments = Attachments(native) if self._attaches else None
         try:
-            result = finished(self._context.run(self._decide, *states), "decide")
+            arguments = states if attachments is None else [*states, attachments]
+            result = finished(self._context.run(self._decide, *arguments), "decide")
             if not (isinstance(result, tuple) and len(result) == 2):
                 raise TypeError("`decide` has to return a tuple of its changes and a value for the caller")
             lists = [result[0]] if self._is_single else result[0]
             if len(lists) != len(states):
                 raise TypeError(f"`decide` has to return {len(states)} lists of changes, one for each key")
             self._value, self._error = result[1], None
-            return [encode_changes(changes) for changes in lists]
+            encoded = [encode_changes(changes) for changes in lists]
+            if attachments is not None:
+                attachments._finish()
+            return encoded
         except BaseException as error:
             self._error = error
             return None
+        finally:
+            if attachments is not None:
+                attachments._has_ended = True
 
-    def result(self) -> Any:
+    def result(self, earlier: int | None) -> Any:
+        """`earlier` is the transaction that already has the decision's request name, if any."""
+        if earlier is not None:
+            raise Repeated(earlier)
         if self._error is not None:
             raise self._error
         return self._value
@@ -123,7 +137,7 @@ class Worker:
             case ["decide", call, numbers]:
                 # A cancelled call is no longer in the table.
                 if call := self.calls.get(call):
-                    return call.run([deepcopy(states[number]) for number in numbers])
+                    return call.run([deepcopy(states[number]) for number in numbers], self._native)
             case ["apply", number, changes]:
                 for index, data in enumerate(changes):
                     self._applied = index

@@ -12,7 +12,7 @@ from ._callbacks import logger
 from ._decision import Decision
 from ._draft import Draft
 from ._errors import failure_of
-from ._native import Transaction
+from ._native import Transaction, library
 from ._values import Data, Lock, micros, since_1970
 
 _LONGEST_DELAY = timedelta(days=1000 * 365)
@@ -22,7 +22,8 @@ class Job(Decision):
     """One attempt at a job. It is done when the handler returns, and has failed if the handler raises an exception.
 
     What the handler appends is committed together with the job's completion, exactly once. A job is a `Decision`: its
-    locks are checked against `mark`, and a conflict runs the handler again.
+    locks are checked against `mark`, and a conflict runs the handler again. `Entities.within` adds decisions on
+    entities to it.
     """
 
     __slots__ = ("attempt", "id", "key", "transaction")
@@ -45,8 +46,12 @@ class Job(Decision):
         return self.transaction.data
 
     def json(self) -> Any:
-        """Parses the data as JSON."""
-        return json.loads(self.data)
+        """Parses the data as JSON.
+
+        A transaction of an entity can have several changes, so it is a list of `{"key": key, "change": change}`. Any
+        other batch is a list of its records.
+        """
+        return json.loads(library.ask("json_of", self.data, self.transaction.labels.items()))
 
     def _complete(self, trace: dict[str, str]) -> None:
         self._has_ended = True

@@ -83,8 +83,12 @@ class Record(NamedTuple):
 
 def partition_of(key: Data | UUID, partitions: int) -> int:
     """Returns a key's partition, the same in all languages and versions. A `UUID` counts as its canonical string."""
-    partition: int = library.ask("partition_of", str(key) if isinstance(key, UUID) else key, partitions)
+    partition: int = library.ask("partition_of", key_of(key), partitions)
     return partition
+
+
+def key_of(key: Data | UUID) -> Data:
+    return str(key) if isinstance(key, UUID) else key
 
 
 def batch(parts: Iterable[tuple[int, Data]]) -> bytes:

@@ -37,7 +37,10 @@ class WorkerOptions(TypedDict, total=False):
     An event that is added later makes jobs from then on.
     """
     key: str
-    """The label, tag or JSON field that orders jobs, such as "customer.id". By default they are not ordered."""
+    """The label, tag or JSON field that orders jobs, such as "customer.id". By default they are not ordered.
+
+    The label "key.0" has the key of a changed entity. The key of an erasure is the person's id.
+    """
     version: int
     """Increase this to remove an event or to change the key; 0 by default."""
     start: Literal["beginning", "end"] | datetime

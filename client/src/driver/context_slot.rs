@@ -13,7 +13,8 @@ use super::{Driver, Event, Slot, in_words};
 use crate::channel::call::Submitted;
 use crate::channel::waiter::{End, Waiter};
 use crate::erased::{AnyContext, Ran, tell};
-use crate::error::{CallbackError, Outcome, SubmitError};
+use crate::error::{AppendError, CallbackError, Outcome, SubmitError};
+use crate::request_name::{Repeated, RequestName};
 use crate::stall::{DatabaseWentBack, is_caused_by};
 use crate::telemetry::Count;
 
@@ -161,6 +162,10 @@ impl<R: Runtime> Driver<R> {
         }
         let partition = slot.partition;
         let result = match ran {
+            Ran::Named(names, ran) => {
+                let context = slot.context.take();
+                return self.look_up(partition, names, Executed { call, context, ran: *ran });
+            }
             Ran::Append { draft, at } => client::Executed::Append { draft, at },
             Ran::Ignored => client::Executed::Ignored,
             Ran::Failed(error) if is_caused_by::<DatabaseWentBack>(&error) => {
@@ -176,6 +181,25 @@ impl<R: Runtime> Driver<R> {
             self.register_holds(partition, draft);
         }
         self.order.executed(call, partition, result);
+    }
+
+    /// Searches the log for the request names of an execution, and then reports the execution again.
+    fn look_up(&self, partition: PartitionId, names: Vec<RequestName>, mut executed: Executed) {
+        let events = self.sender.clone().expect("the driver listens while a context has a slot");
+        let client = self.handle();
+        self.runtime.spawn(async move {
+            let earlier = match client {
+                Some(client) => client.earlier_attempt(partition, &names).await,
+                None => Err(AppendError::Closed.into()),
+            };
+            match earlier {
+                Ok(None) => {}
+                Ok(Some(id)) => executed.ran = Ran::Failed(Repeated(id).into()),
+                Err(error) => executed.ran = Ran::Failed(error.into()),
+            }
+            // A driver that is gone has ended every context.
+            let _ = events.send(Event::Executed(vec![executed]));
+        });
     }
 
     /// A context was told of a conflict.

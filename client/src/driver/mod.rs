@@ -41,6 +41,7 @@ use worker::{Committed, Owned, Work, Worker};
 
 use crate::channel::call::{Appended, Begun, Call, Question};
 use crate::channel::queue::{CallReceiver, WeakCallSender};
+use crate::client::Client;
 use crate::erased::{AnyCallbacks, AnyContext};
 use crate::error::{AppendError, CallbackError, ClientEnd, FeedError};
 use crate::shared::{Shared, SharedMachine};
@@ -96,7 +97,6 @@ pub(crate) fn start<R: Runtime>(
         tally: Tally::default(),
         #[cfg(feature = "workers")]
         holds: Default::default(),
-        #[cfg(feature = "workers")]
         weak: handles.weak,
         runtime: runtime.clone(),
     };
@@ -153,7 +153,6 @@ struct Driver<R: Runtime> {
     tally: Tally,
     #[cfg(feature = "workers")]
     holds: crate::workers::holds::Holds,
-    #[cfg(feature = "workers")]
     weak: WeakCallSender,
 }
 
@@ -182,6 +181,12 @@ struct Turn {
 }
 
 impl<R: Runtime> Driver<R> {
+    /// Returns a handle for the driver's own requests to the cluster, unless all handles were dropped.
+    fn handle(&self) -> Option<Client> {
+        let (calls, shared) = (self.weak.upgrade()?, self.shared.clone());
+        Some(Client::of_parts(ClientId(0), calls, shared, &self.runtime, &self.config, false))
+    }
+
     async fn run(mut self, machine: SharedMachine, mut end: End) {
         let mut turn = Turn::default();
         let mut effects = Vec::new();

@@ -58,16 +58,7 @@ impl<R: Runtime> Driver<R> {
             return;
         }
         for worker in self.holds.needed(partition, draft, || self.timer.now()) {
-            if let Some(calls) = self.weak.upgrade() {
-                let id = ClientId(0);
-                let client = Client::of_parts(
-                    id,
-                    calls,
-                    self.shared.clone(),
-                    &self.runtime,
-                    &self.config,
-                    false,
-                );
+            if let Some(client) = self.handle() {
                 self.runtime.spawn(holds::register(client, partition, worker));
             }
         }

@@ -11,11 +11,14 @@ use tokio::sync::{OwnedMutexGuard, oneshot};
 use super::EntityError;
 use super::known::Known;
 use super::model::Model;
+use super::staging::Staging;
 
 /// A queued call.
 pub(super) struct Job<M: Model> {
     /// `None` only loads the entities.
     pub(super) decision: Option<M::Decision>,
+    /// Takes the decision's transactions instead of the log, if a worker's job has made it.
+    pub(super) staging: Option<Arc<Staging>>,
     pub(super) caller: oneshot::Sender<Result<(), EntityError>>,
 }
 

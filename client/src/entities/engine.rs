@@ -14,6 +14,7 @@ use super::cache::{Cache, Job, Queue};
 use super::format::{Name, Snapshots};
 use super::model::{Model, try_out};
 use super::registration::Registration;
+use super::staging::Staging;
 use super::{EntityError, round};
 use crate::channel::call::Call;
 use crate::client::Client;
@@ -70,7 +71,8 @@ impl<M: Model> Engine<M> {
         Self { snapshot_version: Some(version), ..self }
     }
 
-    /// Runs a decision on entities, each given by its key and its home, until its latest run is final.
+    /// Runs a decision on entities, each given by its key and its home, until its latest run is final. With
+    /// `staging`, it is left there for a job to append.
     ///
     /// # Errors
     /// See [`Entities::decide_together`](super::Entities::decide_together).
@@ -81,8 +83,9 @@ impl<M: Model> Engine<M> {
         &self,
         entities: &[(&str, &str)],
         decision: M::Decision,
+        staging: Option<Arc<Staging>>,
     ) -> Result<(), EntityError> {
-        self.run(entities, Some(decision)).await
+        self.run(entities, Some(decision), staging).await
     }
 
     /// Replaces the changes of an entity, given by its key and its home, in the transaction that blocks it.
@@ -102,7 +105,7 @@ impl<M: Model> Engine<M> {
         let (name, partition) = (self.name(key), partition_of(home, self.partitions));
         loop {
             let mark = self.end_of(partition).await?;
-            match self.run(&[(key, home)], None).await {
+            match self.run(&[(key, home)], None, None).await {
                 Err(EntityError::Unreadable { id: blocking, .. }) if blocking == id => {}
                 Ok(()) => return Err(EntityError::NotBlocked(key.to_owned(), id)),
                 Err(error) => return Err(error),
@@ -120,6 +123,7 @@ impl<M: Model> Engine<M> {
         &self,
         entities: &[(&str, &str)],
         decision: Option<M::Decision>,
+        staging: Option<Arc<Staging>>,
     ) -> Result<(), EntityError> {
         let partition = partition_of(entities[0].1, self.partitions);
         let mut keys: Vec<String> = Vec::with_capacity(entities.len());
@@ -132,8 +136,11 @@ impl<M: Model> Engine<M> {
             }
             keys.push(key.to_owned());
         }
+        if let Some(staging) = &staging {
+            staging.admit(self.client.id(), partition, &keys[0])?;
+        }
         let (caller, decided) = oneshot::channel();
-        if let Some(queue) = Queue::join(&self.cache, keys, Job { decision, caller }) {
+        if let Some(queue) = Queue::join(&self.cache, keys, Job { decision, staging, caller }) {
             let rounds = Box::pin(round::work(self.clone(), partition, queue));
             self.client.calls.send(Call::Spawn(rounds)).map_err(|_| EntityError::Closed)?;
         }

@@ -29,7 +29,8 @@ pub enum EntityError {
     /// A transaction in the entity's history can't be decoded as changes of this entity type.
     #[error(
         "transaction {id} of partition {partition} has a change that this program can't read: {reason}; \
-         if a newer version wrote it, upgrade this one; otherwise skip or replace it with `repair`"
+         if a newer version wrote it, upgrade this one; otherwise skip or replace it with `repair`, and give \
+         future transactions that are not changes the label `waltz-changes=none`"
     )]
     Unreadable {
         /// The partition.
@@ -88,6 +89,25 @@ pub enum EntityError {
     /// The application could not create, copy or convert a state, or find a key's home.
     #[error("the entity type's code failed: {0}")]
     Application(String),
+    /// The decision was discarded, because this transaction has its [request name](crate::TransactionBuilder::once).
+    #[error("this request was already appended as transaction {0}; nothing was appended now")]
+    Repeated(TransactionId),
+    /// The decision has attached something invalid, or can't be part of its job.
+    #[error("the decision was refused: {0}")]
+    Invalid(String),
+    /// A job has tried to decide on an entity of another partition.
+    #[error(
+        "{key:?} is in partition {partition}, so a job of partition {job} can't decide on it atomically; send a \
+         message to partition {partition}, and decide in that message's job"
+    )]
+    OutsideJob {
+        /// The entity's key.
+        key: String,
+        /// The entity's partition.
+        partition: PartitionId,
+        /// The job's partition.
+        job: PartitionId,
+    },
 }
 
 impl EntityError {

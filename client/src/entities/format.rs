@@ -16,6 +16,8 @@
 //! The transaction has to change the entity's lock, by digest if it has one. Its event name, its other locks and its
 //! writer do not matter.
 //!
+//! - If it has the label `waltz-changes`, only entities of the kind in that label get anything. Writers use `none` for
+//!   a transaction that is not a change. Version 0.1.2 ignores the label.
 //! - If a label `key.N` is the entity's key, the entity gets the records with header `N`.
 //! - If a label is another key with the same lock, the hashes collide, and the entity gets nothing.
 //! - If no label explains the lock, the entity gets the records whose header is the lock's index.
@@ -23,6 +25,8 @@
 //! Data that is not a batch counts as one record for each of these entities, so other programs can easily append one.
 
 use bytes::Bytes;
+use serde::de::IgnoredAny;
+use waltz_core_client::Draft;
 use waltz_protocol::id::{Mark, TransactionId};
 use waltz_protocol::locks::{LockId, PartitionLocalLock};
 use waltz_protocol::planted::{Planted, PlantedBug};
@@ -31,13 +35,16 @@ use waltz_protocol::query::Query;
 use super::EntityError;
 use crate::batch::{Batch, BatchError};
 use crate::context::AppendRequest;
-use crate::error::FeedError;
+use crate::error::{CallbackError, FeedError};
 use crate::transaction::Transaction;
 
 const CLAIM: &str = "waltz-claim";
 const REPAIR: &str = "waltz-repair";
 const SNAPSHOT: &str = "waltz-snapshot";
 pub(crate) const LAYOUT: &str = "waltz-layout";
+
+/// The label that names the only kind of entities that a transaction changes.
+pub(super) const CHANGES: &str = "waltz-changes";
 
 /// The header of the changes in a repair.
 const REPLACEMENT: u32 = 1;
@@ -67,7 +74,11 @@ pub(super) enum Entry {
 impl Name<'_> {
     /// Finds candidates. The rule of this module drops those of colliding keys.
     pub(super) fn lock(self) -> LockId {
-        lock_of(self.kind, self.key).id()
+        self.exact_lock().id()
+    }
+
+    pub(super) fn exact_lock(self) -> PartitionLocalLock {
+        lock_of(self.kind, self.key)
     }
 
     /// Applies the rule of this module to a transaction with its data. An error says why it can't be read.
@@ -91,6 +102,7 @@ impl Name<'_> {
         match event {
             Some(CLAIM) => return Ok(Entry::Claim),
             Some(SNAPSHOT | LAYOUT) => return nothing,
+            _ if !may_change(self.kind, transaction.label(CHANGES)) => return nothing,
             _ => {}
         }
         let named = keys(transaction).filter(|(_, key)| *key == self.key);
@@ -163,11 +175,25 @@ pub(super) fn keys(transaction: &Transaction) -> impl Iterator<Item = (u32, &str
         .filter_map(|(name, key)| Some((name.strip_prefix("key.")?.parse().ok()?, key)))
 }
 
+pub(super) fn key_label(header: usize) -> String {
+    format!("key.{header}")
+}
+
+/// Whether a transaction with this value of the label [`CHANGES`] can change entities of a kind.
+pub(super) fn may_change(kind: &str, label: Option<&str>) -> bool {
+    label.is_none_or(|only| only == kind)
+}
+
+/// Keeps entities of other kinds from reading a transaction, although its tags may be their locks.
+pub(super) fn restrict_to(kind: &str, draft: &mut Draft) {
+    draft.labels.set(CHANGES, kind).expect("the name is not reserved");
+}
+
 /// The transaction for changes of these entities.
 pub(super) fn changing(kind: &str, keys: &[String], changes: Batch) -> AppendRequest {
     let request = AppendRequest::new(changes).event(kind);
     keys.iter().enumerate().fold(request, |request, (index, key)| {
-        request.write_lock(lock_of(kind, key)).label(format!("key.{index}"), key)
+        request.write_lock(lock_of(kind, key)).label(key_label(index), key)
     })
 }
 
@@ -179,6 +205,9 @@ pub(super) fn claiming(kind: &str, keys: &[String]) -> AppendRequest {
 
 /// The distinct keys in a transaction's labels whose entities of this kind it changes.
 pub(super) fn changed_keys<'a>(kind: &str, transaction: &'a Transaction) -> Vec<&'a str> {
+    if !may_change(kind, transaction.label(CHANGES)) {
+        return Vec::new();
+    }
     let is_changed = |key: &&str| transaction.matches(&Query::new().lock(lock_of(kind, key)));
     let mut changed: Vec<_> = keys(transaction).map(|(_, key)| key).filter(is_changed).collect();
     changed.sort_unstable();
@@ -194,7 +223,9 @@ pub async fn keyed_changes(
     kind: &str,
     transaction: &Transaction,
 ) -> Result<Vec<(String, Bytes)>, EntityError> {
-    if transaction.event() == Some(kind) && keys(transaction).next().is_none() {
+    let is_change =
+        transaction.event() == Some(kind) && may_change(kind, transaction.label(CHANGES));
+    if is_change && keys(transaction).next().is_none() {
         return Err(unreadable(transaction, "no label key.0 says which entity it changes"));
     }
     let changed = changed_keys(kind, transaction);
@@ -214,6 +245,33 @@ pub async fn keyed_changes(
     }
     all.sort_by_key(|(index, ..)| *index);
     Ok(all.into_iter().map(|(_, key, data)| (key.to_owned(), data)).collect())
+}
+
+/// Returns a transaction's data as JSON text. A batch becomes an array of its records, in which a change of an entity
+/// is `{"key": KEY, "change": CHANGE}`. Other data is returned as it is. `label` looks up the transaction's labels.
+///
+/// # Errors
+/// When the batch is damaged, or one of its records is not JSON.
+pub fn json_of<'a>(
+    data: &Bytes,
+    label: impl Fn(&str) -> Option<&'a str>,
+) -> Result<Bytes, CallbackError> {
+    let records = match Batch::read(data) {
+        Err(BatchError::NotABatch) => return Ok(data.clone()),
+        records => records?,
+    };
+    let mut items = Vec::with_capacity(records.len());
+    for (index, record) in records.iter().enumerate() {
+        // The text is copied, because parsing and printing it would round large numbers.
+        let text = str::from_utf8(&record.data)?;
+        serde_json::from_str::<IgnoredAny>(text)
+            .map_err(|error| format!("record {index} of the batch is not JSON: {error}"))?;
+        items.push(match label(&key_label(record.header as usize)) {
+            Some(key) => format!(r#"{{"key":{},"change":{text}}}"#, serde_json::Value::from(key)),
+            None => text.to_owned(),
+        });
+    }
+    Ok(format!("[{}]", items.join(",")).into())
 }
 
 pub(super) fn unreadable(transaction: &Transaction, reason: impl ToString) -> EntityError {
@@ -291,12 +349,16 @@ mod tests {
         let name = Name { kind: "account", key: "a" };
         let (keys, mut batch) = (["a".to_owned(), "b".to_owned()], Batch::new());
         batch.push(1, "5");
+        let mut tagged =
+            changing("account", &keys[..1], Batch::new()).append_lock(lock_of("account", "b"));
+        restrict_to("account", &mut tagged.draft);
         let requests = [
             changing("account", &keys, batch),
             claiming("account", &keys),
             name.repairing(TransactionId(3), &["7".into()], "typo"),
             Snapshots::new(name, 2).request("{}".into(), TransactionId(3).mark()),
             Layout { partitions: 4, example: Some(("a", "bank")) }.request("account"),
+            tagged,
         ];
         let lines = requests.map(|request| {
             let one =

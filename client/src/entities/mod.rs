@@ -16,8 +16,10 @@
 //! | `cursor.rs` | an entity's position in the log, its repairs, and when a snapshot is due |
 //! | `engine.rs`, `cache.rs` | the calls, their queues, and the entities in memory |
 //! | `known.rs`, `round.rs` | loading an entity; deciding and appending |
+//! | `attachments.rs`, `staging.rs` | what a decision carries besides changes; decisions that a job appends |
 //! | `registration.rs` | the layout record and the retention hold |
 
+mod attachments;
 mod cache;
 mod cursor;
 mod engine;
@@ -27,27 +29,34 @@ mod known;
 mod model;
 mod registration;
 mod round;
+pub(crate) mod staging;
 mod typed;
 
 use std::fmt;
+use std::sync::Arc;
 
+use attachments::Subject;
 use engine::Engine;
 pub use error::{DecideError, EntityError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use staging::Staging;
 use typed::{Decider, Typed};
 use waltz_protocol::id::{PartitionId, TransactionId};
 use waltz_protocol::planted::Planted;
 
 use crate::client::Client;
+use crate::context::TransactionBuilder;
 use crate::partitioning::partition_of;
 use crate::transaction::Transaction;
 
 /// Entities whose states are not Rust types, for the Python and Java clients.
 pub mod untyped_entities {
+    pub use super::attachments::Subject;
     pub use super::engine::Engine;
-    pub use super::format::keyed_changes;
-    pub use super::model::{Called, Change, Model, Rejected};
+    pub use super::format::{json_of, keyed_changes};
+    pub use super::model::{Called, Change, Model, Proposal, Rejected};
+    pub use super::staging::Staging;
 }
 
 /// An event-sourced aggregate, such as an account. Its state is the default value with all of its changes applied.
@@ -107,6 +116,8 @@ pub trait Entity: Default + Clone + Send + Sync + 'static {
 /// ```
 pub struct Entities<E: Entity> {
     engine: Engine<Typed<E>>,
+    /// Set in a handle whose decisions belong to a job.
+    pub(crate) staging: Option<Arc<Staging>>,
 }
 
 impl Client {
@@ -121,7 +132,7 @@ impl Client {
     /// # Panics
     /// If `partitions` is 0.
     pub fn entities<E: Entity>(&self, partitions: u32) -> Entities<E> {
-        Entities { engine: Engine::new(self.clone(), Typed::new(), partitions) }
+        Entities { engine: Engine::new(self.clone(), Typed::new(), partitions), staging: None }
     }
 }
 
@@ -129,7 +140,7 @@ impl<E: Entity> Entities<E> {
     /// Sets how many entities are cached; 100,000 by default. Entities that are in use are never evicted.
     #[must_use]
     pub fn capacity(self, entities: usize) -> Self {
-        Self { engine: self.engine.capacity(entities) }
+        Self { engine: self.engine.capacity(entities), ..self }
     }
 
     /// Enables snapshots: an entity's state is appended to the log whenever its history has grown long, and loading
@@ -141,7 +152,7 @@ impl<E: Entity> Entities<E> {
         E: Serialize + DeserializeOwned,
     {
         self.engine.model = Typed::with_snapshots();
-        Self { engine: self.engine.snapshots(version) }
+        Self { engine: self.engine.snapshots(version), ..self }
     }
 
     /// Leaves out the layout record and the retention hold, for a benchmark whose entities nobody reads later.
@@ -191,16 +202,67 @@ impl<E: Entity> Entities<E> {
     pub async fn decide_together<const N: usize, T, R, F>(
         &self,
         keys: [&str; N],
-        decide: F,
+        mut decide: F,
     ) -> Result<T, DecideError<R>>
     where
         F: FnMut([&E; N]) -> Result<([Vec<E::Change>; N], T), R> + Send + 'static,
         T: Send + 'static,
         R: Send + 'static,
     {
+        self.run(keys, move |entities, _, _| decide(entities)).await
+    }
+
+    /// Like [`Self::decide_together`], for a decision that carries more than changes. The closure also gets the
+    /// builder of the transaction that will have the changes. It can add labels, tags, locks, a condition and a
+    /// [request name](TransactionBuilder::once), and then [further transactions](TransactionBuilder::followed_by) such
+    /// as timers and messages. All of it is committed atomically with the changes, or dropped if the closure declines.
+    /// Such a decision does not share its transaction with others.
+    ///
+    /// A conflict runs the closure again. If a lock or condition protects something that the caller has read earlier,
+    /// pass the mark of that read to [`TransactionBuilder::computed_at`]. A match after that mark then fails the
+    /// decision with [`AppendError::Conflict`](crate::AppendError::Conflict).
+    ///
+    /// # Errors
+    /// As for [`Self::decide_together`]. [`EntityError::Repeated`] if the request name is already in the log, and
+    /// [`EntityError::Invalid`] if the closure sets the data or event of the changes' transaction.
+    pub async fn decide_with<const N: usize, T, R, F>(
+        &self,
+        keys: [&str; N],
+        mut decide: F,
+    ) -> Result<T, DecideError<R>>
+    where
+        F: FnMut([&E; N], &mut TransactionBuilder) -> Result<([Vec<E::Change>; N], T), R>
+            + Send
+            + 'static,
+        T: Send + 'static,
+        R: Send + 'static,
+    {
+        self.run(keys, move |entities, subject, builder| {
+            decide(entities, builder.insert(subject.builder()))
+        })
+        .await
+    }
+
+    async fn run<const N: usize, T, R, F>(
+        &self,
+        keys: [&str; N],
+        decide: F,
+    ) -> Result<T, DecideError<R>>
+    where
+        F: FnMut(
+                [&E; N],
+                &Subject,
+                &mut Option<TransactionBuilder>,
+            ) -> Result<([Vec<E::Change>; N], T), R>
+            + Send
+            + 'static,
+        T: Send + 'static,
+        R: Send + 'static,
+    {
         const { assert!(N > 0, "a decision is about an entity") };
         let decider = Decider::<F, T, R, N>::new(decide);
-        self.engine.decide(&keys.map(|key| (key, E::home(key))), decider.clone()).await?;
+        let entities = keys.map(|key| (key, E::home(key)));
+        self.engine.decide(&entities, decider.clone(), self.staging.clone()).await?;
         decider.take_result()
     }
 
@@ -256,7 +318,7 @@ impl<E: Entity> Entities<E> {
 
 impl<E: Entity> Clone for Entities<E> {
     fn clone(&self) -> Self {
-        Self { engine: self.engine.clone() }
+        Self { engine: self.engine.clone(), staging: self.staging.clone() }
     }
 }
 

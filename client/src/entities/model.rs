@@ -3,9 +3,20 @@
 use bytes::Bytes;
 
 use super::EntityError;
+use super::attachments::Subject;
+use crate::context::TransactionBuilder;
 
 /// A change as JSON, with the index of its entity among the keys of a decision.
 pub type Change = (usize, Bytes);
+
+/// What one run of a decision wants to append.
+#[derive(Debug, Default)]
+pub struct Proposal {
+    /// The changes, in order.
+    pub changes: Vec<Change>,
+    /// What it has attached to [`Subject::builder`].
+    pub builder: Option<TransactionBuilder>,
+}
 
 /// A change that the application can't decode or apply.
 #[derive(Debug)]
@@ -48,12 +59,13 @@ pub trait Model: Clone + Send + Sync + 'static {
         changes: &[Bytes],
     ) -> impl Called<Option<Rejected>>;
 
-    /// Runs a decision. It has no changes if it declines or fails.
+    /// Runs a decision. If it declines or fails, it has no changes and attaches only its request names.
     fn decide(
         &self,
         decision: &Self::Decision,
         states: &[&Self::State],
-    ) -> impl Called<Vec<Change>>;
+        subject: &Subject,
+    ) -> impl Called<Proposal>;
 
     /// Encodes a state for a snapshot. An error is only logged.
     fn save(&self, state: &Self::State) -> impl Called<Bytes>;

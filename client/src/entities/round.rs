@@ -12,6 +12,9 @@
 //! client's handling of forked or replaced logs therefore covers entities too. No caller gets a result before the
 //! changes that its decision has seen are committed.
 //!
+//! A decision that attaches something, or that belongs to a job, has a round of its own. So its conflicts and its size
+//! affect no other caller, and no other caller's changes depend on its condition or its job.
+//!
 //! An instance that appends continuously would starve one that has to catch up first. After a few conflicts an instance
 //! therefore appends a claim, and other instances wait briefly for its changes.
 
@@ -20,13 +23,14 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::planted::PlantedBug;
 
+use super::attachments::{Attachments, Subject};
 use super::cache::{Jobs, Queue};
 use super::engine::{BACKOFF, Engine, is_busy};
 use super::known::Known;
-use super::model::{Change, Model, try_out};
+use super::model::{Change, Model, Proposal, try_out};
 use super::{EntityError, format};
 use crate::batch::Batch;
 use crate::error::AppendError;
@@ -58,7 +62,7 @@ pub(super) async fn work<M: Model>(engine: Engine<M>, partition: PartitionId, mu
         };
         let mut jobs = queue.take_jobs();
         let result = round.decide(&mut jobs, &queue).await;
-        if matches!(result, Ok(()) | Err(EntityError::Append(_))) {
+        if matches!(result, Ok(()) | Err(EntityError::Append(_) | EntityError::Invalid(_))) {
             slots.iter_mut().zip(round.known).for_each(|(slot, known)| **slot = Some(known));
         }
         drop(slots);
@@ -72,11 +76,14 @@ struct Changes<M: Model> {
     bytes: usize,
     /// The state after them, of each entity that they changed.
     states: Vec<Option<M::State>>,
+    /// Set only if the round has a single decision.
+    attachments: Option<Attachments>,
 }
 
 impl<M: Model> Changes<M> {
     fn none(entities: usize) -> Self {
-        Self { batch: Batch::new(), bytes: 0, states: (0..entities).map(|_| None).collect() }
+        let states = (0..entities).map(|_| None).collect();
+        Self { batch: Batch::new(), bytes: 0, states, attachments: None }
     }
 }
 
@@ -105,22 +112,38 @@ impl<M: Model> Round<'_, M> {
                 registration.before_read(self.engine, place).await?;
             }
             jobs.retain(|job| !job.caller.is_closed());
-            let Changes { batch, bytes, states } = self.run(jobs, queue).await?;
-            if bytes == 0 {
+            let kind = self.engine.model.kind();
+            let subject =
+                Subject { partition, at, kind: kind.to_owned(), keys: queue.keys.clone() };
+            let Changes { batch, bytes, states, attachments } =
+                self.run(jobs, queue, &subject).await?;
+            let staging = jobs.front().and_then(|job| job.staging.clone());
+            let unless = attachments.as_ref().and_then(Attachments::condition);
+            let changes = (bytes > 0).then_some(batch);
+            let request = match attachments {
+                Some(attachments) => attachments.into_request(changes, &subject),
+                None => changes.map(|changes| format::changing(kind, self.keys, changes)),
+            };
+            let Some(request) = request else {
                 needed = self.log_end().await?;
                 if at >= needed || self.engine.planted.has(PlantedBug::EntityReadsStale) {
-                    return Ok(());
+                    return staging.map_or(Ok(()), |it| it.add(&subject, None, false, unless));
                 }
                 continue;
-            }
+            };
             if let Some(registration) = registration {
                 registration.before_write(self.engine, place, &self.keys[0]).await?;
             }
-            let kind = self.engine.model.kind();
-            let request = format::changing(kind, self.keys, batch).at(at).retries(u32::MAX);
-            match client.append(partition, request).await {
-                Ok(id) => {
-                    self.commit(id.mark(), bytes, states).await;
+            if let Some(staging) = staging {
+                // The cache learns of these changes from the log, like those of another instance.
+                self.save().await;
+                return staging.add(&subject, Some(request), bytes > 0, unless);
+            }
+            let followers = request.draft.labels.preceding.len() as u64;
+            match client.append(partition, request.at(at).retries(u32::MAX)).await {
+                Ok(_) if bytes == 0 => return Ok(()),
+                Ok(TransactionId(last)) => {
+                    self.commit(TransactionId(last - followers).mark(), bytes, states).await;
                     return Ok(());
                 }
                 Err(AppendError::Conflict { id, .. }) => {
@@ -141,23 +164,46 @@ impl<M: Model> Round<'_, M> {
     }
 
     /// Runs the decisions in their order, each on what the former ones changed.
-    async fn run(&self, jobs: &mut Jobs<M>, queue: &Queue<M>) -> Result<Changes<M>, EntityError> {
+    async fn run(
+        &self,
+        jobs: &mut Jobs<M>,
+        queue: &Queue<M>,
+        subject: &Subject,
+    ) -> Result<Changes<M>, EntityError> {
         let (mut all, mut index) = (Changes::<M>::none(self.known.len()), 0);
         while let Some(job) = jobs.get(index) {
             let states = all.states.iter().zip(&self.known);
             let states: Vec<_> = states
                 .map(|(changed, known)| changed.as_ref().unwrap_or(known.current()))
                 .collect();
-            let changes = match &job.decision {
-                Some(decision) => self.engine.model.decide(decision, &states).await?,
-                None => Vec::new(),
+            let Proposal { changes, mut builder } = match &job.decision {
+                Some(decision) => self.engine.model.decide(decision, &states, subject).await?,
+                None => Proposal::default(),
             };
+            builder.take_if(|_| {
+                index > 0 && self.engine.planted.has(PlantedBug::EntityDropsAttachments)
+            });
+            let attachments = builder.map_or(Ok(None), |it| Attachments::of(it, subject));
+            let is_alone = job.staging.is_some() || !matches!(attachments, Ok(None));
             let more: usize = changes.iter().map(|(_, data)| CHANGE_BYTES + data.len()).sum();
-            if all.bytes > 0 && all.bytes + more > BATCH_BYTES {
+            if index > 0 && (is_alone || all.bytes + more > BATCH_BYTES) {
                 queue.give_back(jobs.split_off(index));
                 break;
             }
-            if let Some(error) = self.apply(&mut all.states, &changes).await? {
+            let refusal = match attachments {
+                Ok(Some(attachments)) => all
+                    .attachments
+                    .insert(attachments)
+                    .check(&self.engine.client, subject)
+                    .await
+                    .err(),
+                other => other.err(),
+            };
+            let refusal = match refusal {
+                None => self.apply(&mut all.states, &changes).await?,
+                refusal => refusal,
+            };
+            if let Some(error) = refusal {
                 // The states may have some of its changes, so the other decisions start over.
                 jobs.remove(index).expect("it has just run").end(Err(error));
                 (all, index) = (Changes::none(self.known.len()), 0);
@@ -165,6 +211,9 @@ impl<M: Model> Round<'_, M> {
             }
             changes.iter().for_each(|(entity, data)| _ = all.batch.push(*entity as u32, data));
             (all.bytes, index) = (all.bytes + more, index + 1);
+            if is_alone {
+                queue.give_back(jobs.split_off(index));
+            }
         }
         Ok(all)
     }
@@ -196,11 +245,18 @@ impl<M: Model> Round<'_, M> {
     }
 
     async fn commit(&mut self, mark: Mark, bytes: usize, states: Vec<Option<M::State>>) {
-        for ((known, state), key) in self.known.iter_mut().zip(states).zip(self.keys) {
+        for (known, state) in self.known.iter_mut().zip(states) {
             if state.is_some() {
                 known.state = state;
             }
             known.cursor.changed(mark, bytes);
+        }
+        self.save().await;
+    }
+
+    /// Appends the snapshots that are due.
+    async fn save(&mut self) {
+        for (known, key) in self.known.iter_mut().zip(self.keys) {
             known.save(self.engine, key).await;
         }
     }

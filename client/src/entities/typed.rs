@@ -7,8 +7,10 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::model::{Change, Model, Rejected};
+use super::attachments::Subject;
+use super::model::{Change, Model, Proposal, Rejected};
 use super::{DecideError, Entity, EntityError};
+use crate::context::TransactionBuilder;
 use crate::erased::said_by;
 
 #[derive(Clone)]
@@ -79,8 +81,9 @@ impl<E: Entity> Model for Typed<E> {
         &self,
         decision: &Self::Decision,
         states: &[&E],
-    ) -> Result<Vec<Change>, EntityError> {
-        Ok(decision.run(states))
+        subject: &Subject,
+    ) -> Result<Proposal, EntityError> {
+        Ok(decision.run(states, subject))
     }
 
     async fn save(&self, state: &E) -> Result<Bytes, EntityError> {
@@ -97,12 +100,12 @@ impl<E: Entity> Model for Typed<E> {
 
 /// A decision without the types of its closure and result.
 pub(super) trait Decide<E>: Send + Sync {
-    fn run(&self, states: &[&E]) -> Vec<Change>;
+    fn run(&self, states: &[&E], subject: &Subject) -> Proposal;
 }
 
 type Decided<T, R> = Result<T, DecideError<R>>;
 
-/// A closure over `N` entities, and the result of its latest run.
+/// A closure over `N` entities, and the result of its latest run. A closure that attaches something creates a builder.
 pub(super) struct Decider<F, T, R, const N: usize>(Mutex<(F, Option<Decided<T, R>>)>);
 
 impl<F, T, R, const N: usize> Decider<F, T, R, N> {
@@ -118,12 +121,19 @@ impl<F, T, R, const N: usize> Decider<F, T, R, N> {
 
 impl<E: Entity, F, T: Send, R: Send, const N: usize> Decide<E> for Decider<F, T, R, N>
 where
-    F: FnMut([&E; N]) -> Result<([Vec<E::Change>; N], T), R> + Send,
+    F: FnMut(
+            [&E; N],
+            &Subject,
+            &mut Option<TransactionBuilder>,
+        ) -> Result<([Vec<E::Change>; N], T), R>
+        + Send,
 {
-    fn run(&self, states: &[&E]) -> Vec<Change> {
+    fn run(&self, states: &[&E], subject: &Subject) -> Proposal {
         let (decide, latest) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let states = std::array::from_fn(|index| states[index]);
-        let decided = match catch_unwind(AssertUnwindSafe(|| decide(states))) {
+        let mut builder = None;
+        let decided = match catch_unwind(AssertUnwindSafe(|| decide(states, subject, &mut builder)))
+        {
             Ok(Ok((changes, value))) => {
                 encode_all(&changes).map(|all| (all, value)).map_err(Into::into)
             }
@@ -134,8 +144,12 @@ where
             Ok((changes, value)) => (changes, Ok(value)),
             Err(error) => (Vec::new(), Err(error)),
         };
+        if let Some(builder) = builder.as_mut().filter(|_| result.is_err()) {
+            let discarded = std::mem::replace(builder, subject.builder());
+            builder.names = discarded.names;
+        }
         *latest = Some(result);
-        changes
+        Proposal { changes, builder }
     }
 }
 

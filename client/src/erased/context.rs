@@ -7,8 +7,9 @@ use std::pin::Pin;
 use waltz_core_client::{Conflict, Draft, InDoubt};
 use waltz_protocol::id::{Mark, PartitionId};
 
-use crate::context::{TransactionContext, compute};
+use crate::context::{Built, TransactionContext, compute};
 use crate::error::{CallbackError, SubmitError};
+use crate::request_name::RequestName;
 
 /// A context that computes; it comes back with what came of that.
 pub(crate) trait Execution: Future<Output = (Box<dyn AnyContext>, Ran)> + Send {}
@@ -24,6 +25,8 @@ pub(crate) enum Ran {
     },
     Ignored,
     Failed(CallbackError),
+    /// The outcome counts only if the log has none of these request names.
+    Named(Vec<RequestName>, Box<Ran>),
 }
 
 /// A context without its type.
@@ -54,11 +57,13 @@ pub(crate) fn said_by(panic: &(dyn Any + Send)) -> &str {
 impl<C: TransactionContext> AnyContext for C {
     fn execute(mut self: Box<Self>, partition: PartitionId, at: Mark) -> Pin<Box<dyn Execution>> {
         Box::pin(async move {
-            let ran = match compute(&mut *self, partition, at).await {
-                Ok(Some((draft, at))) => Ran::Append { draft, at },
+            let (built, names) = compute(&mut *self, partition, at).await;
+            let ran = match built {
+                Ok(Some(Built { draft, computed_at: at, .. })) => Ran::Append { draft, at },
                 Ok(None) => Ran::Ignored,
                 Err(error) => Ran::Failed(error),
             };
+            let ran = if names.is_empty() { ran } else { Ran::Named(names, Box::new(ran)) };
             (self as Box<dyn AnyContext>, ran)
         })
     }

@@ -52,5 +52,5 @@ pub async fn execute<C: TransactionContext>(
     mark: Mark,
 ) -> Result<Option<Draft>, CallbackError> {
     let partition = context.partition(1);
-    Ok(compute(context, partition, mark).await?.map(|(draft, _)| draft))
+    Ok(compute(context, partition, mark).await.0?.map(|built| built.draft))
 }

@@ -108,6 +108,11 @@ impl Backlog {
         self.by_key.contains_key(&key)
     }
 
+    /// Whether a job with this key became due before a transaction, and is unfinished.
+    pub(super) fn has_job_before(&self, key: u64, id: TransactionId) -> bool {
+        self.by_key.get(&key).and_then(VecDeque::front).is_some_and(|(due_at, _)| *due_at < id)
+    }
+
     pub(super) fn is_first_of_its_key(&self, id: TransactionId) -> bool {
         self.entry(id).is_some_and(|it| self.by_key[&it.key].front() == Some(&(it.due_at, id)))
     }

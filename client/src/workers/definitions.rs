@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use waltz_protocol::id::{Mark, TransactionId};
 
-use super::format::{DELIVERY, MESSAGE, TIMER};
+use super::format::{DELIVERY, MESSAGE, TIMER, erased_person};
 use crate::transaction::Transaction;
 
 /// What format 1 stores of a definition.
@@ -107,7 +107,8 @@ impl Definitions {
         })
     }
 
-    /// Returns a job's key: a label, a tag or a JSON field. Jobs that lack it share the empty key.
+    /// Returns a job's key: a label, a tag, the person of an erasure, or a JSON field. Jobs that lack it share the
+    /// empty key. All processes must agree on it, so format 1 keeps the rules of version 0.1.2.
     pub(super) fn key_of<'a>(&self, job: &'a Transaction) -> Option<Cow<'a, str>> {
         if matches!(job.event(), Some(TIMER | MESSAGE | DELIVERY)) {
             return job.label("key").map(Cow::from);
@@ -127,6 +128,8 @@ impl Definitions {
                 other => Some(other.to_string().into()),
             }
         };
-        Some(job.label(name).or_else(tagged).map(Cow::from).or_else(field).unwrap_or_default())
+        let person = || erased_person(job).filter(|_| self.is_upgraded_at(job.id()));
+        let named = job.label(name).or_else(tagged).map(Cow::from);
+        Some(named.or_else(person).or_else(field).unwrap_or_default())
     }
 }

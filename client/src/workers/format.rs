@@ -13,6 +13,7 @@
 //! in the same encoding. Version 0.1.2 reads format 1, and ignores the extension. Format 2 stops it: that byte is on the
 //! checkpoints of an upgraded worker, and on progress records with the steps that only such a worker has.
 
+use std::borrow::Cow;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -42,10 +43,17 @@ pub(crate) const MESSAGE: &str = "waltz-message";
 pub(super) const DELIVERY: &str = "waltz-delivery";
 pub(crate) const PROGRESS: &str = "waltz-jobs";
 pub(super) const CHECKPOINT: &str = "waltz-checkpoint";
+pub(super) const ERASURE: &str = "waltz-erased";
 
 /// Whether an event name belongs to Waltz's own records. An erasure may be a job, to pass it on to other systems.
 pub(super) fn is_reserved(event: &str) -> bool {
-    event.starts_with("waltz-") && event != "waltz-erased"
+    event.starts_with("waltz-") && event != ERASURE
+}
+
+/// The id of the person whom a transaction erases, if it is an erasure.
+pub(super) fn erased_person(transaction: &Transaction) -> Option<Cow<'_, str>> {
+    let data = transaction.loaded_bytes().filter(|_| transaction.event() == Some(ERASURE));
+    data.map(String::from_utf8_lossy)
 }
 
 /// The prefix of the consumer that stands before a worker's oldest unfinished job.

@@ -10,9 +10,9 @@ use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 
 use super::definitions::Definitions;
 use super::engine::{Engine, Handler, Loaded, State};
-use super::format::{CANCELLATION, Control, DELIVERY, MESSAGE, TIMER};
+use super::format::{CANCELLATION, Control, DELIVERY, KeyHash, MESSAGE, TIMER, erased_person};
 use super::member::{Assignment, Outcome, PAUSE, Ticket, is_unfit};
-use super::queue::MALFORMED;
+use super::queue::{MALFORMED, Queue};
 use super::store::Store;
 use super::{Completion, Job, JobError, WorkerError, relay};
 use crate::error::FeedError;
@@ -52,11 +52,16 @@ pub(super) async fn start(
         Box::pin(handle.end_without_handler(transaction, &definitions)).await;
         return None;
     }
+    if handle.would_overtake_its_person(&transaction) {
+        let now = handle.engine.client.clock().now();
+        handle.end(|loaded, ticket| loaded.member.defer(ticket, now));
+        return None;
+    }
     let mark = handle.begin(runs_alone, timeout).await?;
     if lacks_key {
         handle.warn_of_missing_key();
     }
-    Some(Job { handle, transaction, definitions, attempt, mark })
+    Some(Job { handle, transaction, definitions, attempt, mark, additions: Default::default() })
 }
 
 impl AttemptHandle {
@@ -90,6 +95,16 @@ impl AttemptHandle {
             TIMER | DELIVERY => !matches!(self.control(transaction), Some(Control::Malformed)),
             event => self.engine.options.definition.selection.has_event(event),
         }
+    }
+
+    /// An erasure from before the worker's upgrade does not have its person as its key, because processes of 0.1.2
+    /// would disagree on its slot. So the queue does not order it, and it has to wait here.
+    fn would_overtake_its_person(&self, transaction: &Transaction) -> bool {
+        erased_person(transaction).is_some_and(|person| {
+            let has_earlier =
+                |queue: &Queue| queue.backlog.has_job_before(KeyHash::of(&person).0, self.job);
+            self.engine.with_queue(self.partition, has_earlier) == Some(true)
+        })
     }
 
     async fn end_without_handler(&mut self, transaction: Transaction, definitions: &Definitions) {

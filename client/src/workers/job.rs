@@ -3,10 +3,12 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
+use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
+use waltz_core_client::Draft;
 use waltz_protocol::id::Mark;
 use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
@@ -16,7 +18,14 @@ use super::definitions::Definitions;
 use super::format::{DELIVERY, Origin, Sent, TIMER, check_request};
 use super::handle::AttemptHandle;
 use super::member::{Outcome, Output};
+use crate::channel::call::Call;
 use crate::context::{AppendRequest, EmptyCondition};
+use crate::entities::format::json_of;
+use crate::entities::staging::Staging;
+use crate::entities::{Entities, Entity};
+use crate::error::CallbackError;
+use crate::request_name::RequestName;
+use crate::taps::locked;
 use crate::transaction::Transaction;
 
 /// One attempt at a job. End it with [`Self::complete`] or [`Self::fail`]; dropping it counts as a failure.
@@ -26,6 +35,35 @@ pub struct Job {
     pub(super) definitions: Arc<Definitions>,
     pub(super) attempt: u32,
     pub(super) mark: Mark,
+    pub(super) additions: Mutex<Additions>,
+}
+
+/// What a handler has added to its result through a shared reference.
+#[derive(Default)]
+pub(super) struct Additions {
+    names: Vec<RequestName>,
+    conditions: Vec<Query>,
+    staging: Option<Arc<Staging>>,
+}
+
+impl Drop for Additions {
+    /// A decision that comes after a failed attempt must not seem to succeed.
+    fn drop(&mut self) {
+        self.staging.iter().for_each(|staging| drop(staging.close()));
+    }
+}
+
+impl<E: Entity> Entities<E> {
+    /// Returns a handle whose decisions are committed together with a job's completion, exactly once. They return at
+    /// once, and their values count only if the job completes. If an entity changes before that, the job runs again.
+    ///
+    /// The entities must be in the job's partition, and a job can't use an entity again after it has changed it.
+    #[must_use]
+    pub fn within(&self, job: &Job) -> Self {
+        let mut entities = self.clone();
+        entities.staging = Some(job.staging());
+        entities
+    }
 }
 
 impl Job {
@@ -73,38 +111,120 @@ impl Job {
         self.mark
     }
 
-    /// Finishes the job, and atomically appends a transaction or group to its partition. The result's locks are checked
-    /// against [`Self::mark`], or [its own mark](AppendRequest::at) if that is older. A conflict runs the job again.
-    /// A result with a timer or message that could never run fails the attempt.
-    pub fn complete(self, result: Option<AppendRequest>) -> Completion {
-        self.submit(result, None)
+    /// Parses the data as JSON. A transaction of an entity can have several changes, so it is read as an array of
+    /// `{"key": KEY, "change": CHANGE}`. Any other batch is an array of its records.
+    ///
+    /// # Errors
+    /// When the data is not JSON, or does not fit the type.
+    pub fn json<T: DeserializeOwned>(&self) -> Result<T, CallbackError> {
+        let text = json_of(&self.transaction.data_at_hand(), |name| self.transaction.label(name))?;
+        Ok(serde_json::from_slice(&text)?)
     }
 
-    /// Like [`Self::complete`], with a condition as in [`Client::append_unless`](crate::Client::append_unless). An empty
-    /// condition fails the attempt.
-    pub fn complete_unless(self, result: AppendRequest, query: Query) -> Completion {
-        match EmptyCondition::check(&query) {
-            Ok(()) => self.submit(Some(result), Some(query)),
-            Err(error) => self.fail(error),
+    /// Names the job's result, so that it is committed at most once even if several jobs produce it. If the name is
+    /// already in the partition, the job completes without its result and its decisions on entities.
+    pub fn once(&self, name: RequestName) {
+        locked(&self.additions).names.push(name);
+    }
+
+    /// Adds a condition to the job's result, as in [`Client::append_unless`](crate::Client::append_unless). A match runs
+    /// the job again, and an empty condition fails the attempt.
+    pub fn unless(&self, query: Query) {
+        locked(&self.additions).conditions.push(query);
+    }
+
+    /// Returns what holds the job's decisions on entities.
+    #[doc(hidden)]
+    pub fn staging(&self) -> Arc<Staging> {
+        let new = || Arc::new(Staging::new(self.handle.engine.client.id(), self.handle.partition));
+        locked(&self.additions).staging.get_or_insert_with(new).clone()
+    }
+
+    /// Finishes the job, and atomically appends [its decisions on entities](Entities::within) and a transaction or
+    /// group to its partition. The result's locks are checked against [`Self::mark`], or
+    /// [its own mark](AppendRequest::at) if that is older. A conflict runs the job again. A result with a timer or
+    /// message that could never run fails the attempt.
+    pub fn complete(mut self, result: Option<AppendRequest>) -> Completion {
+        let mut additions = std::mem::take(&mut *locked(&self.additions));
+        if let Err(error) = additions.conditions.iter().try_for_each(EmptyCondition::check) {
+            return self.fail(error);
         }
-    }
-
-    fn submit(mut self, request: Option<AppendRequest>, unless: Option<Query>) -> Completion {
-        let mut members = request.iter().flat_map(|it| it.draft.members());
+        let output = self.output(result, &mut additions);
         let now = || self.handle.engine.client.clock().wall_time();
-        if let Err(reason) = members.try_for_each(|member| check_request(&member.labels, now)) {
-            let refused = JobError::Refused(reason.to_owned());
-            tracing::warn!(job = self.id(), error = %refused, "a job has failed");
-            drop(self.handle.finish(Outcome::Failed(refused.to_string())));
-            return Completion(Err(refused));
+        let check = |member: &Draft| check_request(&member.labels, now);
+        let checked = output.request.iter().flat_map(|it| it.draft.members()).try_for_each(check);
+        if let Err(reason) = checked {
+            return self.refuse(reason.to_owned());
         }
-        drop(members);
-        let read_at =
-            request.as_ref().and_then(|it| it.at).map_or(self.mark, |at| at.min(self.mark));
+        if additions.names.is_empty() || output.request.is_none() {
+            return self.handle.finish(Outcome::Done(Box::new(output)));
+        }
+        let (names, calls) =
+            (std::mem::take(&mut additions.names), self.handle.engine.client.calls.clone());
+        let (sender, receiver) = oneshot::channel();
+        let search = async move { _ = sender.send(self.finish_once(output, names).await) };
+        // A closed client drops the task, and with it the attempt.
+        let _ = calls.send(Call::Spawn(Box::pin(search)));
+        Completion(Ok(receiver))
+    }
+
+    /// Like [`Self::complete`] after [`Self::unless`].
+    pub fn complete_unless(self, result: AppendRequest, query: Query) -> Completion {
+        self.unless(query);
+        self.complete(Some(result))
+    }
+
+    fn output(&self, result: Option<AppendRequest>, additions: &mut Additions) -> Output {
+        let engine = &self.handle.engine;
+        let staged = additions.staging.take().map(|it| it.close()).unwrap_or_default();
+        let own_mark =
+            result.as_ref().and_then(|it| it.at).map_or(self.mark, |at| at.min(self.mark));
+        let has_own_checks = !additions.conditions.is_empty()
+            || result.as_ref().is_some_and(|it| it.draft.checked_locks().next().is_some());
+        let read_at = match staged.at {
+            Some(_) if engine.client.planted.has(PlantedBug::JobChangesStaleEntity) => {
+                engine.with_queue(self.handle.partition, |queue| queue.mark).unwrap_or(own_mark)
+            }
+            // The entities were read after the attempt began. Changes in between are no reason to run it again.
+            Some(at) if !has_own_checks => at,
+            at => at.map_or(own_mark, |at| at.min(own_mark)),
+        };
         let timer =
             self.transaction.label("key").filter(|_| self.transaction.event() == Some(TIMER));
-        let timer = timer.map(|key| self.handle.engine.name.timer_lock(key).id());
-        self.handle.finish(Outcome::Done(Box::new(Output { request, unless, read_at, timer })))
+        Output {
+            request: staged.request.into_iter().chain(result).reduce(AppendRequest::followed_by),
+            unless: additions.conditions.drain(..).chain(staged.unless).reduce(Query::or),
+            read_at,
+            timer: timer.map(|key| engine.name.timer_lock(key).id()),
+        }
+    }
+
+    /// Finishes with the output, or without it if one of the request names is in the log.
+    async fn finish_once(
+        mut self,
+        mut output: Output,
+        names: Vec<RequestName>,
+    ) -> Result<(), JobError> {
+        let (client, partition) = (self.handle.engine.client.clone(), self.handle.partition);
+        match client.earlier_attempt(partition, &names).await {
+            Ok(None) => {
+                let named = |request| {
+                    names.iter().map(|name| name.lock).fold(request, AppendRequest::write_lock)
+                };
+                output.request = output.request.map(named);
+            }
+            Ok(Some(_)) => (output.request, output.unless) = (None, None),
+            Err(error) => return self.refuse(error.to_string()).await,
+        }
+        self.handle.finish(Outcome::Done(Box::new(output))).await
+    }
+
+    /// Fails the attempt because of its result.
+    fn refuse(mut self, reason: String) -> Completion {
+        let refused = JobError::Refused(reason);
+        tracing::warn!(job = self.id(), error = %refused, "a job has failed");
+        drop(self.handle.finish(Outcome::Failed(refused.to_string())));
+        Completion(Err(refused))
     }
 
     /// Records a failure, after which the job is retried or parked. The log stores the first 500 bytes of the error

@@ -61,8 +61,10 @@ use std::sync::Arc;
 
 pub use admin::Unpark;
 pub use budget::MemoryBudget;
+use definitions::Selection;
 use engine::{Engine, StopOnDrop};
 pub use error::{JobError, WorkerError};
+use format::ERASURE;
 use futures_util::future::{join_all, select};
 pub use job::{Completion, Job};
 use member::Demand;
@@ -102,6 +104,11 @@ impl Client {
     #[doc(hidden)]
     pub fn start_worker(&self, options: WorkerOptions) -> Result<Worker, WorkerError> {
         options.check()?;
+        let Selection { events, key } = &options.definition.selection;
+        if key.is_none() && events.len() > 1 && events.iter().any(|event| event == ERASURE) {
+            let text = "the worker has no key, so an erasure can overtake the person's earlier jobs; key it by the person's id";
+            tracing::warn!(worker = options.name, "{text}");
+        }
         Ok(Worker(Arc::new(StopOnDrop(Engine::start(self.clone(), options)))))
     }
 }

@@ -95,6 +95,8 @@ impl WorkerOptions {
 
     /// Runs the jobs of a partition in order if they have the same value in the label, tag or JSON field of this
     /// name, which may be nested as in `customer.id`. Jobs without the value share one key. By default jobs are not ordered.
+    ///
+    /// The label `key.0` has the key of a changed entity. The key of an erasure is the person's id.
     #[must_use]
     pub fn key(mut self, name: impl Into<String>) -> Self {
         self.definition.selection.key = Some(name.into());

@@ -331,11 +331,15 @@ pub enum PlantedBug {
     GapOfOtherReader,
     /// One token can use all the memory of a Kafka listener.
     OneTokenTakesAll,
+    /// A decision on an entity that shares a transaction with earlier ones loses what it has attached.
+    EntityDropsAttachments,
+    /// A job's changes of an entity are committed although the entity has changed since they were decided.
+    JobChangesStaleEntity,
 }
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 156] = [
+    pub const ALL: [Self; 158] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -492,6 +496,8 @@ impl PlantedBug {
         Self::KeepMembersOfReplacedLog,
         Self::GapOfOtherReader,
         Self::OneTokenTakesAll,
+        Self::EntityDropsAttachments,
+        Self::JobChangesStaleEntity,
     ];
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Besides the cluster's faults, instances are killed, start with rival layouts, and have small caches, slow feeds or
 //! feeds without data. Two keys have the same hash, and servers trim all that they may. Half of the instances can't
-//! read one kind of change, and repair the entities that it blocks. `oracle.rs` checks every result.
+//! read one kind of change, and repair the entities that it blocks. Some decisions attach a receipt and a request name,
+//! and are made twice. `oracle.rs` checks every result.
 
 mod oracle;
 
@@ -15,8 +16,9 @@ use oracle::{Oracle, Step};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use waltz_client::{
-    CallbackError, Client, ClientCallbacks, DecideError, Entities, Entity, EntityError, FeedError,
-    FeedMode, FeedStart, Mark, PartitionId, Start, Transaction,
+    AppendRequest, CallbackError, Client, ClientCallbacks, DecideError, Entities, Entity,
+    EntityError, FeedError, FeedMode, FeedStart, HistoryOptions, Mark, PartitionId,
+    PartitionLocalLock, Query, RequestName, Start, Transaction, TransactionBuilder,
 };
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::planted::Planted;
@@ -194,7 +196,9 @@ impl<N: Note> Instance<N> {
                 50..80 => {
                     _ = join_all([Some(0), None, Some(0)].map(|it| self.call([pair[0]], it))).await
                 }
-                80..120 => _ = self.call([pair[0]], Some(0)).await,
+                // This one must not share the round of the call before it.
+                80..86 => _ = join(self.call([pair[0]], Some(0)), self.call_twice(pair[0])).await,
+                86..120 => _ = self.call([pair[0]], Some(0)).await,
                 _ => _ = self.call([pair[0]], None).await,
             }
         }
@@ -227,6 +231,45 @@ impl<N: Note> Instance<N> {
                 self.handle(&keys, error).await;
                 false
             }
+        }
+    }
+
+    /// Repeats a named decision that adds a step and attaches a receipt. The log must have one of each.
+    async fn call_twice(&self, key: &'static str) {
+        let partition = self.accounts.partition(key);
+        let Some(since) = self.client.high_water_mark(partition) else { return };
+        let call = self.oracle.begin(&[key]);
+        let receipt = PartitionLocalLock::new("receipt", call as u64);
+        let decide = move |[account]: [&Account<N>; 1], builder: &mut TransactionBuilder| {
+            let mention = AppendRequest::new("not JSON")
+                .append_lock(receipt)
+                .append_lock(PartitionLocalLock::keyed("account", key))
+                .label("waltz-changes", "none");
+            builder.once(RequestName::new(&call.to_string()).since(since)).followed_by(mention);
+            let step = Step { call, key: key.to_owned(), seen: account.steps.len() };
+            let (change, mut after) = (Change::Step(step, String::new()), account.clone());
+            after.apply(&change);
+            Ok::<_, Infallible>(([vec![change]], after))
+        };
+        let mut is_committed = false;
+        for _ in 0..2 {
+            match self.accounts.decide_with([key], decide).await {
+                Ok(Account { steps, notes }) => {
+                    self.oracle.saw(call, key, steps, notes.into_iter().map(Into::into));
+                }
+                Err(DecideError::Failed(EntityError::Repeated(_))) => {}
+                Err(DecideError::Failed(error)) => {
+                    self.handle(&[key], error).await;
+                    continue;
+                }
+            }
+            is_committed = true;
+        }
+        let (query, options) = (Query::new().lock(receipt), HistoryOptions::new().after(since));
+        if is_committed
+            && let Ok(found) = self.client.history_with(partition, &query, options).await
+        {
+            self.oracle.found_receipts(call, found.transactions.len());
         }
     }
 

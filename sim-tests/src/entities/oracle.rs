@@ -62,6 +62,13 @@ impl Oracle {
         self.state().calls[call].has_failed = true;
     }
 
+    /// The log has so many receipts of a call that was committed, and that attached one.
+    pub(super) fn found_receipts(&self, call: usize, count: usize) {
+        if count != 1 {
+            self.accuse(format!("call {call} was committed, and has {count} receipts"));
+        }
+    }
+
     pub(super) fn skipped(&self, note: u64) {
         self.state().skipped.push(note);
     }

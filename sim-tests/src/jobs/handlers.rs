@@ -2,6 +2,7 @@
 //!
 //! During the storm an operator discards what is parked. Afterwards one job of each awkward kind must get parked with
 //! its reason within a bound, while all other jobs finish. No result may come from a database that lacked its job.
+//! Some attempts also decide on an entity, which `tally.rs` checks.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
@@ -19,7 +20,7 @@ use waltz_core::time::{Random, Time};
 use waltz_runtime_sim::Crash;
 
 use super::releases::{ATTEMPTS, Deployment, NEWEST, PROCESSES, WORKER};
-use super::{PARTITIONS, PAUSE};
+use super::{PARTITIONS, PAUSE, tally};
 use crate::workloads::{Stage, service_host};
 
 /// The label `handler` of each awkward kind of job, and the errors that it may be parked with.
@@ -40,6 +41,7 @@ struct Ledger {
     unfinished: BTreeMap<(u32, String), VecDeque<u64>>,
     /// The refunds that were appended while it was open whether they become jobs.
     optional: Vec<(u32, u64)>,
+    tallies: tally::Checker,
 }
 
 impl Ledger {
@@ -62,6 +64,7 @@ impl Ledger {
     }
 
     fn check(&mut self, one: &Transaction) -> anyhow::Result<()> {
+        self.tallies.check(one)?;
         let (partition, id) = (one.partition().0, one.id().0);
         match (one.event(), one.label("handler")) {
             (_, Some("maybe")) => self.optional.push((partition, id)),

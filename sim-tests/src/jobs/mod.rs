@@ -10,6 +10,7 @@ mod handlers;
 mod oracle;
 mod releases;
 mod service;
+mod tally;
 
 use std::time::Duration;
 

@@ -11,8 +11,8 @@ use waltz_client::{AppendRequest, Client, ClientConfig, LockId};
 use waltz_core::time::Random;
 use waltz_runtime_sim::SimWorld;
 
-use super::PAUSE;
 use super::database::Database;
+use super::{PARTITIONS, PAUSE, tally};
 use crate::workloads::service_host;
 
 pub(super) const WORKER: &str = "work";
@@ -89,6 +89,7 @@ impl Deployment {
         self.state().opened = opened.max(release);
         // Threads that hang are replaced, as in Python and Java.
         let stuck = Mutex::new(Vec::<Job>::new());
+        let tallies = client.entities(PARTITIONS);
         let work = async |mut random: Random| {
             while let Some(job) = worker.next().await {
                 let event = job.transaction().event();
@@ -105,6 +106,11 @@ impl Deployment {
                     assert!(job.attempt() == 1 || threads < 2, "{job:?} occupies a third thread");
                     stuck.push(job);
                 } else {
+                    if job.transaction().label("handler") == Some("works")
+                        && random.bits().is_multiple_of(3)
+                    {
+                        tally::count(&tallies, &job).await;
+                    }
                     self.handle(client, job, process, &mut random).await;
                 }
             }

@@ -7,14 +7,18 @@ mod remote;
 
 use std::sync::{Arc, Mutex};
 
-use remote::{Remote, Reply, Task};
+use remote::{Attached, Remote, Reply, Task};
 use tokio::sync::{mpsc, oneshot};
 use waltz_client::untyped_entities::{Engine, Rejected, keyed_changes};
-use waltz_client::{AppendRequest, Client, LockId, LockKind, Transaction, TransactionId};
+use waltz_client::{
+    AppendRequest, Client, EntityError, LockId, LockKind, Transaction, TransactionId,
+};
 
 use crate::call::Call;
+use crate::draft::{Draft, take_request_name};
 use crate::engine::{Listener, Signal, locked};
 use crate::fault::Fault;
+use crate::running_jobs::RunningJobs;
 use crate::value::{Arguments, Target, Value, list, lock_kind_name};
 
 pub(crate) struct Entities {
@@ -24,6 +28,9 @@ pub(crate) struct Entities {
     tasks: tokio::sync::Mutex<mpsc::UnboundedReceiver<Task>>,
     /// Takes the reply to the task that was fetched last.
     asked: Mutex<Option<oneshot::Sender<Reply>>>,
+    /// What that task has attached so far.
+    attached: Mutex<Attached>,
+    jobs: RunningJobs,
 }
 
 impl Entities {
@@ -31,6 +38,7 @@ impl Entities {
     pub(crate) fn open(
         client: &Client,
         client_closing: Listener,
+        jobs: RunningJobs,
         mut arguments: Arguments,
     ) -> Result<Call, Fault> {
         let (kind, partitions) = (arguments.text("the kind")?, arguments.number("partitions")?);
@@ -52,6 +60,8 @@ impl Entities {
             closing,
             tasks: tasks.into(),
             asked: Mutex::default(),
+            attached: Mutex::default(),
+            jobs,
         })))
     }
 
@@ -62,10 +72,11 @@ impl Entities {
         Some(task)
     }
 
-    fn reply(&self, reply: Reply) -> Call {
+    fn reply(&self, reply: Result<Arguments, Rejected>) -> Call {
+        let attached = std::mem::take(&mut *locked(&self.attached));
         if let Some(asked) = locked(&self.asked).take() {
             // The client may have been closed meanwhile.
-            let _ = asked.send(reply);
+            let _ = asked.send(reply.map(|answer| (answer, attached)));
         }
         Call::answer(())
     }
@@ -80,22 +91,38 @@ impl Target for Entities {
                 let (reason, index) = (arguments.text("a message")?, arguments.number("a count")?);
                 self.reply(Err(Rejected { index, reason }))
             }
+            "once" => {
+                let name = take_request_name(&mut arguments)?;
+                locked(&self.attached).names.push(name);
+                Call::answer(())
+            }
+            "attach" => {
+                let at = arguments.optional(Arguments::mark)?;
+                let draft = Draft::take(&mut arguments)?;
+                locked(&self.attached).draft = Some((draft, at));
+                Call::answer(())
+            }
             "close" => {
                 self.closing.give();
                 Call::answer(())
             }
             _ if self.remote.is_closed() => return Err(Fault::closed()),
             // These calls are not spawned, because a task that ends with the client could not report a doubt.
+            // A decision that was discarded because of its request name returns the earlier transaction.
             "decide" => {
                 let (decision, entities) =
                     (arguments.number("a decision")?, arguments.pairs("a key")?);
                 if entities.is_empty() {
                     return Err(Fault::invalid("a decision needs at least one key"));
                 }
+                let staging = arguments.optional(|it| self.jobs.find(it.number("a job")?))?;
                 Call::polled(async move {
                     let entities: Vec<_> =
                         entities.iter().map(|(key, home)| (&**key, &**home)).collect();
-                    Ok(self.engine.decide(&entities, decision).await?.into())
+                    match self.engine.decide(&entities, decision, staging).await {
+                        Err(EntityError::Repeated(id)) => Ok(id.into()),
+                        decided => Ok(decided?.into()),
+                    }
                 })
             }
             "repair" => {

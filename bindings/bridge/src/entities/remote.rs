@@ -7,7 +7,7 @@
 //! | `copy`, new state, state | |
 //! | `restore`, new state, snapshot | |
 //! | `apply`, state or nothing, changes | on failure, how many changes succeeded |
-//! | `decide`, decision, states | a list of changes for each state, or nothing |
+//! | `decide`, decision, states | a list of changes for each state, or nothing; `once` and `attach` may precede it |
 //! | `save`, state | a snapshot |
 //! | `drop`, state | |
 
@@ -16,15 +16,40 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
-use waltz_client::EntityError;
-use waltz_client::untyped_entities::{Change, Model, Rejected};
+use waltz_client::untyped_entities::{Model, Proposal, Rejected, Subject};
+use waltz_client::{EntityError, Mark, RequestName, TransactionBuilder};
 
+use crate::draft::Draft;
 use crate::engine::Listener;
 use crate::fault::Fault;
 use crate::value::{Arguments, Value, list};
 
-pub(super) type Reply = Result<Arguments, Rejected>;
+pub(super) type Reply = Result<(Arguments, Attached), Rejected>;
 pub(super) type Task = (Value, Option<oneshot::Sender<Reply>>);
+
+/// What a decision carries besides its changes. It comes in calls of its own, so that an invalid argument fails only
+/// that decision and not its whole round.
+#[derive(Default)]
+pub(super) struct Attached {
+    pub(super) names: Vec<RequestName>,
+    /// Its first member has the labels and locks for the entities' transaction. The mark is that of its condition.
+    pub(super) draft: Option<(Draft, Option<Mark>)>,
+}
+
+impl Attached {
+    fn into_builder(self, subject: &Subject) -> Option<TransactionBuilder> {
+        if self.names.is_empty() && self.draft.is_none() {
+            return None;
+        }
+        let mut builder = subject.builder();
+        self.names.into_iter().for_each(|name| _ = builder.once(name));
+        if let Some((draft, at)) = self.draft {
+            draft.attach(&mut builder);
+            at.into_iter().for_each(|at| _ = builder.computed_at(at));
+        }
+        Some(builder)
+    }
+}
 
 #[derive(Clone)]
 pub(super) struct Remote {
@@ -77,10 +102,17 @@ impl Remote {
         task: Value,
         take: fn(&mut Arguments) -> Result<T, Fault>,
     ) -> Result<T, EntityError> {
-        let answer = self.reply_to(task).await?.map_err(|rejected| rejected.reason);
-        answer
-            .and_then(|mut it| take(&mut it).map_err(|fault| fault.to_string()))
-            .map_err(EntityError::Application)
+        Ok(self.ask_with_attached(task, take).await?.0)
+    }
+
+    async fn ask_with_attached<T>(
+        &self,
+        task: Value,
+        take: fn(&mut Arguments) -> Result<T, Fault>,
+    ) -> Result<(T, Attached), EntityError> {
+        let reply = self.reply_to(task).await?;
+        let (mut answer, attached) = reply.map_err(|it| EntityError::Application(it.reason))?;
+        Ok((take(&mut answer).map_err(|it| EntityError::Application(it.to_string()))?, attached))
     }
 
     async fn create(&self, task: impl FnOnce(u64) -> Value) -> Result<RemoteState, EntityError> {
@@ -127,15 +159,18 @@ impl Model for Remote {
         &self,
         decision: &u64,
         states: &[&RemoteState],
-    ) -> Result<Vec<Change>, EntityError> {
+        subject: &Subject,
+    ) -> Result<Proposal, EntityError> {
         let task =
             list!["decide", *decision, Value::from_iter(states.iter().map(|state| state.number))];
-        let lists = self
-            .ask(task, |it| it.each("changes", |it| it.each("changes", |it| it.bytes("a change"))));
-        let entities = lists.await?.into_iter().enumerate();
-        Ok(entities
-            .flat_map(|(index, its)| its.into_iter().map(move |data| (index, data)))
-            .collect())
+        let lists = self.ask_with_attached(task, |it| {
+            it.each("changes", |it| it.each("changes", |it| it.bytes("a change")))
+        });
+        let (lists, attached) = lists.await?;
+        let entities = lists.into_iter().enumerate();
+        let changes =
+            entities.flat_map(|(index, its)| its.into_iter().map(move |data| (index, data)));
+        Ok(Proposal { changes: changes.collect(), builder: attached.into_builder(subject) })
     }
 
     async fn save(&self, state: &RemoteState) -> Result<Bytes, EntityError> {

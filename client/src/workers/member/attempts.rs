@@ -10,7 +10,7 @@ use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 use waltz_protocol::time::Time;
 
-use super::Member;
+use super::{Member, PAUSE};
 use crate::context::AppendRequest;
 use crate::transaction::Transaction;
 use crate::watches::{Checked, FeedPlace};
@@ -233,6 +233,14 @@ impl Member {
         if let Some(attempt) = self.running.remove(&ticket) {
             self.active.remove(&attempt.job);
             self.left_to_newer = Some(attempt.job);
+        }
+    }
+
+    /// Takes back a job without counting the attempt, and offers it again after a pause.
+    pub(in crate::workers) fn defer(&mut self, ticket: Ticket, now: Time) {
+        if let Some(attempt) = self.running.remove(&ticket) {
+            self.active.remove(&attempt.job);
+            self.queue.backlog.postpone(attempt.job, now + PAUSE);
         }
     }
 

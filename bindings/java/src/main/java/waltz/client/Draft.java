@@ -173,6 +173,11 @@ public final class Draft {
         return putInto(new Request("append", data.length + ROOM_BESIDE_DATA).put(at), trace);
     }
 
+    /** The call that attaches its labels, locks, conditions and followers to a decision on entities. */
+    Request toAttachments() {
+        return putInto(Request.of("attach").put(oldestMark()), Map.of());
+    }
+
     /** The call that makes a committed transaction of it, for tests. */
     Request toTransaction(int partition, long transactionId, long micros) {
         return putInto(Request.of("transaction", partition, transactionId, micros, at), Map.of());

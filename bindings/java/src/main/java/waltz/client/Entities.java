@@ -4,6 +4,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.BiFunction;
 import java.util.function.Function;
 
 /**
@@ -16,14 +17,18 @@ import java.util.function.Function;
  * @param <C> the changes
  */
 public final class Entities<S, C> {
-    private final AtomicLong numbers = new AtomicLong();
+    private final AtomicLong numbers;
     private final EntityType<S, C> type;
     private final int partitions;
     private final Deadlocks deadlocks;
     private final Handle entities;
     private final EntityWorker<S, C> worker;
+    /** The native library's number of the job that the decisions belong to, or null. */
+    private final Long job;
 
     Entities(Handle client, Threads threads, Deadlocks deadlocks, EntityType<S, C> type, int partitions) {
+        numbers = new AtomicLong();
+        job = null;
         this.type = type;
         this.partitions = partitions;
         this.deadlocks = deadlocks;
@@ -32,6 +37,25 @@ public final class Entities<S, C> {
         entities = (Handle) client.ask("entities", type.kind(), partitions, capacity, version);
         worker = new EntityWorker<>(entities, type);
         threads.beside("waltz-entities", worker);
+    }
+
+    private Entities(Entities<S, C> shared, long job) {
+        numbers = shared.numbers;
+        type = shared.type;
+        partitions = shared.partitions;
+        deadlocks = shared.deadlocks;
+        entities = shared.entities;
+        worker = shared.worker;
+        this.job = job;
+    }
+
+    /**
+     * Returns a handle whose decisions are committed together with a job's completion, exactly once. They return at
+     * once, and count only if the handler returns. If an entity changes before the commit, the job runs again. The
+     * entities must be in the job's partition, and a job cannot use an entity again after it has changed it.
+     */
+    public Entities<S, C> within(Job running) {
+        return new Entities<>(this, RunningJobs.handleOf(running).askNumber("number"));
     }
 
     /** Returns the partition that stores an entity's history. */
@@ -51,11 +75,27 @@ public final class Entities<S, C> {
 
     /** Like {@link #decide}, for several entities of one partition, whose changes are appended atomically. */
     public <T> T decideTogether(List<String> keys, Function<List<S>, Changes<C, T>> decision) {
+        return decideWith(keys, (states, attachments) -> decision.apply(states));
+    }
+
+    /**
+     * Like {@link #decide}, for a decision that also adds timers, messages, other transactions, tags, labels, a
+     * condition or a request name. A decision that adds any of them does not share its transaction with others.
+     */
+    public <T> T decideWith(String key, BiFunction<S, Attachments, Changes<C, T>> decision) {
+        return decideWith(List.of(key), (states, attachments) -> decision.apply(states.get(0), attachments));
+    }
+
+    /** Like {@link #decideWith(String, BiFunction)}, for several entities of one partition. */
+    public <T> T decideWith(List<String> keys, BiFunction<List<S>, Attachments, Changes<C, T>> decision) {
         Call<T> call = new Call<>(decision);
         long number = numbers.incrementAndGet();
         worker.calls.put(number, call::run);
         try {
-            await(keys, Request.of("decide", number, keys.stream().map(key -> List.of(key, type.home(key))).toList()));
+            List<?> homes = keys.stream().map(key -> List.of(key, type.home(key))).toList();
+            if (await(keys, Request.of("decide", number, homes, job)) instanceof Long earlier) {
+                throw new RepeatedException(earlier);
+            }
         } finally {
             worker.calls.remove(number);
         }
@@ -91,7 +131,7 @@ public final class Entities<S, C> {
         return changes.stream().map(type.changes()::serialize).map(Objects::requireNonNull).toList();
     }
 
-    private void await(List<String> keys, Request request) {
+    private Object await(List<String> keys, Request request) {
         if (Threads.currentDuty() instanceof EntityWorker) {
             throw new IllegalStateException(
                 "an entity's code cannot wait for entities; read them first, or use decideTogether");
@@ -106,7 +146,7 @@ public final class Entities<S, C> {
             }
         }
         try {
-            entities.ask(request);
+            return entities.ask(request);
         } catch (WaltzClientRuntimeException error) {
             if (error.getCause() instanceof InterruptedException) {
                 throw new InDoubtException("interrupted; changes of " + keys + " may still be committed", null);
@@ -117,27 +157,32 @@ public final class Entities<S, C> {
 
     /** A decision, and the result of its latest run. */
     private final class Call<T> {
-        private final Function<List<S>, Changes<C, T>> decision;
+        private final BiFunction<List<S>, Attachments, Changes<C, T>> decision;
         private volatile T value;
         private volatile Throwable error;
 
-        Call(Function<List<S>, Changes<C, T>> decision) {
+        Call(BiFunction<List<S>, Attachments, Changes<C, T>> decision) {
             this.decision = decision;
         }
 
         List<List<byte[]>> run(List<S> states) {
+            Attachments attachments = new Attachments(entities);
             try {
-                Changes<C, T> changes = decision.apply(states);
+                Changes<C, T> changes = decision.apply(states, attachments);
                 if (!changes.byEntity().isEmpty() && changes.byEntity().size() != states.size()) {
                     throw new IllegalArgumentException(
                         "the decision has to return " + states.size() + " lists of changes, one for each key");
                 }
                 value = changes.value();
                 error = null;
-                return changes.byEntity().stream().map(Entities.this::encode).toList();
+                List<List<byte[]>> encoded = changes.byEntity().stream().map(Entities.this::encode).toList();
+                attachments.send();
+                return encoded;
             } catch (Throwable thrown) {
                 error = thrown;
                 return null;
+            } finally {
+                attachments.end();
             }
         }
 

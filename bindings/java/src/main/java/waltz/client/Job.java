@@ -9,4 +9,25 @@ package waltz.client;
  * @param transaction the event, timer or delivered message that caused the job
  */
 public record Job(String id, String key, int attempt, Transaction transaction) {
+    /**
+     * Returns the data as JSON text. A transaction of an entity can have several changes, so it becomes an array of
+     * objects with the fields {@code key} and {@code change}. Any other batch becomes an array of its records.
+     */
+    public String json() {
+        Object text = Native.LIBRARY.ask("json_of", transaction.getData(), transaction.getLabels());
+        return Serializer.UTF_8.deserialize((byte[]) text);
+    }
+
+    /**
+     * Names the job's result, so that it is committed at most once even if several jobs produce it. If the name is
+     * already in the partition, the job completes without its result and its decisions on entities.
+     */
+    public void once(String request) {
+        once(request, -1);
+    }
+
+    /** Like {@link #once(String)}, but searches only after a mark that precedes the first attempt. */
+    public void once(String request, long since) {
+        RunningJobs.handleOf(this).ask("once", request, since);
+    }
 }

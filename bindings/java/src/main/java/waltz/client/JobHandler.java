@@ -6,6 +6,7 @@ public interface JobHandler {
     /**
      * The job is done when this returns, and has failed if it throws. What it sets in {@code result} is committed
      * together with the job's completion, exactly once. If that has a conflict, the handler runs again.
+     * {@link Entities#within} adds decisions on entities to the result.
      */
     void handle(Job job, TransactionBuilder result) throws Exception;
 }

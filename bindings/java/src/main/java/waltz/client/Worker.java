@@ -119,6 +119,7 @@ public final class Worker implements AutoCloseable {
     }
 
     private void attempt(Job job, Execution result, Handle asker) {
+        RunningJobs.add(job, asker);
         try (Tracing.Scope scope = job.transaction().activateTrace()) {
             handler.handle(job, result);
             asker.answer(result.end() ? result.answer(source.tracing().capture()) : Request.of("done"));
@@ -126,6 +127,8 @@ public final class Worker implements AutoCloseable {
             result.end();
             asker.fail(error, 0);
             Threads.LOG.log(Level.WARNING, "job " + job.id() + " has failed", error);
+        } finally {
+            RunningJobs.remove(job);
         }
     }
 }

@@ -1,0 +1,81 @@
+package waltz.client;
+
+/**
+ * What a decision of {@link Entities#decideWith} carries besides its changes. It is committed atomically with them, or
+ * dropped if the decision throws. After the decision has returned, the methods throw {@link IllegalStateException}.
+ */
+public final class Attachments {
+    private final Handle entities;
+    /** Has the labels and tags for the transaction with the changes, the condition, and the rest of the group. */
+    private Draft draft;
+    private boolean hasEnded;
+
+    Attachments(Handle entities) {
+        this.entities = entities;
+    }
+
+    /** Adds a transaction after the one with the changes, such as a timer or message. */
+    public synchronized Attachments followedBy(Draft next) {
+        draft().followedBy(next);
+        return this;
+    }
+
+    /** Sets a label of the transaction with the changes. */
+    public synchronized Attachments label(String name, String text) {
+        draft().label(name, text);
+        return this;
+    }
+
+    /** Adds a {@linkplain Draft#tag tag} to the transaction with the changes. */
+    public synchronized Attachments tag(PartitionLocalLock lock) {
+        draft().tag(lock);
+        return this;
+    }
+
+    /**
+     * Adds a condition: the call throws {@link ConflictException} if a transaction after the mark matches. All
+     * conditions, and the locks of the attached transactions, are checked against the oldest such mark.
+     */
+    public synchronized Attachments unless(Match match, long mark) {
+        draft().unless(match).atMost(mark);
+        return this;
+    }
+
+    /**
+     * Names the request, so that it is committed at most once. If the name is already in the log, the call throws
+     * {@link RepeatedException} even if the decision declines or throws, so call this first.
+     */
+    public Attachments once(String request) {
+        return once(request, -1);
+    }
+
+    /** Like {@link #once(String)}, but searches only after a mark that was read before the first attempt. */
+    public synchronized Attachments once(String request, long since) {
+        requireRunning();
+        entities.ask("once", request, since);
+        return this;
+    }
+
+    /** Passes everything but the request names to the native library. */
+    synchronized void send() {
+        if (draft != null) {
+            entities.ask(draft.toAttachments());
+        }
+    }
+
+    synchronized void end() {
+        hasEnded = true;
+    }
+
+    private Draft draft() {
+        requireRunning();
+        draft = draft == null ? new Draft(new byte[0]) : draft;
+        return draft;
+    }
+
+    private void requireRunning() {
+        if (hasEnded) {
+            throw new IllegalStateException("this decision has returned, so the call would have no effect");
+        }
+    }
+}

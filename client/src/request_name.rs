@@ -1,0 +1,34 @@
+//! `RequestName`, the idempotency key of an append or a decision. `conditional.rs` searches the log for it.
+
+use thiserror::Error;
+use waltz_protocol::id::{Mark, TransactionId};
+use waltz_protocol::locks::PartitionLocalLock;
+
+/// An idempotency key, for [`Client::append_once`](crate::Client::append_once) or
+/// [a decision](crate::TransactionBuilder::once).
+#[derive(Debug, Clone, Copy)]
+pub struct RequestName {
+    pub(crate) lock: PartitionLocalLock,
+    pub(crate) since: Mark,
+}
+
+impl RequestName {
+    /// A name that no other request to the partition has, such as a payment's id. The same text is the same request in
+    /// all languages and over HTTP. The log stores only hashes of it.
+    pub fn new(name: &str) -> Self {
+        Self { lock: PartitionLocalLock::keyed("waltz-request", name), since: Mark::NONE }
+    }
+
+    /// Looks for earlier attempts only after this mark, and not in the whole log. It must have been read before the
+    /// **first** attempt, so store it with the name. A mark beyond the end of the log is refused with
+    /// [`AppendRefusal::Ahead`](crate::AppendRefusal::Ahead).
+    #[must_use]
+    pub fn since(self, since: Mark) -> Self {
+        Self { since, ..self }
+    }
+}
+
+/// A decision was discarded, because its request is already in the log.
+#[derive(Debug, Error)]
+#[error("this request was already appended as transaction {0}; nothing was appended now")]
+pub(crate) struct Repeated(pub(crate) TransactionId);
