@@ -197,7 +197,7 @@ def test_jobs_with_the_same_request_name_have_one_result(cluster):
 def test_a_job_of_another_partition_is_told_to_send_a_message(client, accounts):
     client.worker("credit", events=["paid"])(lambda job: accounts.within(job).decide("a", deposit))
     client.append(1, "", event="paid")
-    with pytest.raises(waltz.Refused, match="send a message to partition 0"):
+    with pytest.raises(waltz.Refused, match="send a message to partition p0"):
         client.wait_for_jobs()
 
 
@@ -244,5 +244,5 @@ def test_layouts_keep_old_keys_in_their_partitions():
     with pytest.raises(ValueError, match="layout 2 is not known"):
         layouts.partition(2, key)
     for wrong in [], [4, 4], [-1]:
-        with pytest.raises(ValueError, match="layout|partitions"):
+        with pytest.raises(ValueError, match=r"layout|partitions"):
             waltz.Layouts(wrong)

@@ -108,7 +108,7 @@ async fn a_decision_that_cannot_be_atomic_with_its_job_is_refused() {
     let outside =
         EntityError::OutsideJob { key: "a".to_owned(), partition: P, job: PartitionId(1) };
     assert_eq!(book(&accounts.within(&far), 1, |_| {}).await, Err(outside.into()));
-    assert!(refusal(&accounts.within(&far)).await.contains("send a message to partition 0"));
+    assert!(refusal(&accounts.within(&far)).await.contains("send a message to partition p0"));
 
     order(&client, "a", "a1").await;
     let job = expect(&worker, "a1").await;

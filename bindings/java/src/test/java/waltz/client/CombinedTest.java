@@ -183,7 +183,7 @@ class CombinedTest extends OnCluster {
         client.worker(new WorkerOptions("credit").events("paid"), (job, result) -> accounts.within(job).read("a"));
         client.append(1, new Draft("").event("paid")).join();
         String message = assertThrows(RefusedException.class, () -> client.waitForJobs(TIMEOUT)).getMessage();
-        assertTrue(message.contains("send a message to partition 0"), message);
+        assertTrue(message.contains("send a message to partition p0"), message);
     }
 
     @Test
