@@ -140,6 +140,7 @@ mod notices;
 pub mod operator;
 mod partitioning;
 pub mod prelude;
+mod request_name;
 #[cfg(any(feature = "json", feature = "erasure"))]
 mod retained;
 mod search;
@@ -174,7 +175,7 @@ pub use closure::{Decided, Deciding, Decision};
 pub use compat::*;
 #[doc(hidden)]
 pub use conditional::ConditionalAppend;
-pub use conditional::{AppendedOnce, RequestName};
+pub use conditional::AppendedOnce;
 pub use context::{AppendRequest, SubmitOptions, TransactionBuilder, TransactionContext};
 #[cfg(feature = "json")]
 #[doc(hidden)]
@@ -193,6 +194,7 @@ pub use named::NamedLog;
 #[doc(hidden)]
 pub use newest::BackwardSearch;
 pub use partitioning::{Layout, Layouts, partition_of};
+pub use request_name::RequestName;
 pub use search::History;
 #[cfg(feature = "json")]
 pub use serializer::Json;

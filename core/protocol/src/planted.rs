@@ -333,11 +333,15 @@ pub enum PlantedBug {
     OneTokenTakesAll,
     /// A consumer retries a batch at its full size, although its database has too few locks for it.
     NeverSplitBatch,
+    /// A decision on an entity that shares a transaction with earlier ones loses what it has attached.
+    EntityDropsAttachments,
+    /// A job's changes of an entity are committed although the entity has changed since they were decided.
+    JobChangesStaleEntity,
 }
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 157] = [
+    pub const ALL: [Self; 159] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -495,6 +499,8 @@ impl PlantedBug {
         Self::GapOfOtherReader,
         Self::OneTokenTakesAll,
         Self::NeverSplitBatch,
+        Self::EntityDropsAttachments,
+        Self::JobChangesStaleEntity,
     ];
 }
 
