@@ -13,6 +13,8 @@ import java.util.function.BiConsumer;
 final class Execution implements TransactionBuilder {
     private final int partition;
     private final long mark;
+    /** The native object that takes the answer, or null without a client. */
+    private final Handle asker;
     /** Every draft that was set. The last one supplies the content. */
     private final List<Draft> drafts = new ArrayList<>(1);
     private final List<Locks> lockLists = new ArrayList<>(1);
@@ -23,11 +25,17 @@ final class Execution implements TransactionBuilder {
     private byte[] data;
     private boolean hasDraft;
     private boolean hasEnded;
+    private volatile boolean isNamed;
 
     private record Locks(List<PartitionLocalLock> list, BiConsumer<Draft, List<PartitionLocalLock>> add) {
     }
 
     Execution(int partition, long mark) {
+        this(partition, mark, null);
+    }
+
+    Execution(int partition, long mark, Handle asker) {
+        this.asker = asker;
         this.partition = partition;
         this.mark = mark;
         guards = new Draft(new byte[0]).at(mark);
@@ -112,6 +120,21 @@ final class Execution implements TransactionBuilder {
     public synchronized void computedAt(long stateMark) {
         requireRunning();
         guards.atMost(stateMark);
+    }
+
+    @Override
+    public synchronized void once(String request, long since) {
+        requireRunning();
+        if (asker == null) {
+            TransactionBuilder.super.once(request, since);
+        } else {
+            asker.ask("once", request, since);
+            isNamed = true;
+        }
+    }
+
+    boolean isNamed() {
+        return isNamed;
     }
 
     private synchronized void addLocks(List<PartitionLocalLock> list, BiConsumer<Draft, List<PartitionLocalLock>> add) {

@@ -16,6 +16,7 @@ final class Submission {
     private final Map<String, String> trace;
     private final CompletableFuture<End> ended = new CompletableFuture<>();
     private volatile Throwable thrown;
+    private volatile Execution latest;
     private volatile boolean mayBeSent;
     /** Whether the native client has ended it. {@link #ended} is completed a little later. */
     private volatile boolean isOver;
@@ -142,6 +143,9 @@ final class Submission {
 
     private void release() {
         isOver = true;
+        if (latest != null && latest.isNamed() && submitted.ask("repeated") instanceof Long earlier) {
+            thrown = new RepeatedException(earlier);
+        }
         submitted.release();
         QueuedExecution execution = queued;
         if (execution != null && !execution.hasStarted && all.decisions.remove(execution)) {
@@ -169,7 +173,7 @@ final class Submission {
         all.running.set(this);
         try {
             if (step.get(0).equals("execute")) {
-                execute((Handle) step.get(1), new Execution(partition, (Long) step.get(2)));
+                execute((Handle) step.get(1), new Execution(partition, (Long) step.get(2), (Handle) step.get(1)));
             } else {
                 Threads.tell(code::conflicted);
             }
@@ -184,6 +188,7 @@ final class Submission {
 
     private void execute(Handle asker, Execution execution) {
         mayBeSent = false;
+        latest = execution;
         try {
             boolean appends = code.execute(execution);
             execution.end();

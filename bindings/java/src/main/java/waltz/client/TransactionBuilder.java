@@ -34,4 +34,18 @@ public interface TransactionBuilder {
 
     /** Reports the mark of a state that the decision has read. Locks are checked against the oldest mark. */
     void computedAt(long mark);
+
+    /**
+     * Names the request, so that it is committed at most once. If the name is already in the log, this execution is
+     * discarded even if it declines or throws, so call this first. The submission then fails with a
+     * {@link RepeatedException}. In a job, this is the same as {@link Job#once(String)}.
+     */
+    default void once(String request) {
+        once(request, -1);
+    }
+
+    /** Like {@link #once(String)}, but searches only after a mark that was read before the first attempt. */
+    default void once(String request, long since) {
+        throw new UnsupportedOperationException("this builder does not belong to a client, and cannot name a request");
+    }
 }

@@ -123,7 +123,8 @@ public final class Worker implements AutoCloseable {
             while (Completions.nextOf(runner, Request.of("next")) instanceof List<?> task) {
                 Transaction cause = Transaction.listOf(task.get(0), source).get(0);
                 Job job = new Job((String) task.get(2), (String) task.get(3), ((Long) task.get(4)).intValue(), cause);
-                attempt(job, new Execution(cause.getPartitionId(), (Long) task.get(1)), (Handle) task.get(5));
+                Handle asker = (Handle) task.get(5);
+                attempt(job, new Execution(cause.getPartitionId(), (Long) task.get(1), asker), asker);
             }
         } finally {
             runner.release();

@@ -102,6 +102,21 @@ class CombinedTest extends OnCluster {
     }
 
     @Test
+    void aNamedContextCommitsOnceEvenIfItsRepeatDeclines() {
+        Decision<Void> pay = builder -> {
+            builder.once("pay-17");
+            if (runs.incrementAndGet() < 3) {
+                builder.set(new Draft("").event("paid"));
+            }
+            return null;
+        };
+        long id = client.submitAndWait(0, pay).transactionId().orElseThrow();
+        assertEquals(id, failure(RepeatedException.class, client.submit(0, pay)).transactionId);
+        assertEquals(id, assertThrows(RepeatedException.class, () -> client.submitAndWait(0, pay)).transactionId);
+        assertEquals(1, find("paid").size());
+    }
+
+    @Test
     void aJobCarriesAGroupATagATimerAMessageAndACondition() {
         client.worker(new WorkerOptions("w").events("ordered"), (job, result) -> {
             if (job.transaction().getPartitionId() == 0) {
