@@ -1,6 +1,6 @@
 //! Loses the cluster metadata, a majority of the nodes or the whole cluster, and recovers by the manual.
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use madsim::time::sleep;
 use waltz_admin::operate::cluster::delete_cluster;
 use waltz_admin::operate::logs::confirm_log;
@@ -48,13 +48,14 @@ impl Product {
         let lost = Vec::from_iter((0..3).filter(|index| *index != survivor));
         world.crash(&self.site.hosts[survivor], Crash::Power);
         self.scene.pause_up_to(1_500).await;
-        self.secure().await?;
+        let archived = self.scene.now();
+        self.wait_for_restore_point().await?;
         self.scene.pause_up_to(500).await;
         self.site.crash();
         self.site.boot(survivor);
         let terminal = self.terminal().at(&self.site.hosts[survivor]);
         terminal.recover(&Vec::from_iter(lost.iter().map(|index| *index as u32 + 1))).await?;
-        self.shop.forgive_losses();
+        self.shop.forgive_losses(archived);
         self.site.is_founded = true;
         for index in lost {
             world.disks().replace(&self.site.hosts[index]);
@@ -67,7 +68,7 @@ impl Product {
 
     /// Restores the newest restore point into a new cluster, or lets one take over.
     pub(super) async fn lose_cluster(&mut self) -> anyhow::Result<()> {
-        self.secure().await?;
+        self.wait_for_restore_point().await?;
         self.scene.pause_up_to(500).await;
         self.shop.stop();
         self.site.crash();
@@ -83,18 +84,13 @@ impl Product {
             restore.to(&archive, RestoreTime::Newest).await?;
         }
         self.site = site;
-        self.shop.forgive_losses();
+        // A late write may have put an older restore point back. The restore names the one that it has used.
+        let point =
+            retry(async || archive.newest_catalog().await?.context("no restore point")).await?;
+        self.shop.forgive_losses(point.time);
         self.confirm_logs().await?;
         self.shop.start(&self.site);
         self.scene.pause_up_to(1_000).await;
-        Ok(())
-    }
-
-    /// Waits until the archive has all that was acknowledged so far. No later disaster may lose that.
-    async fn secure(&self) -> anyhow::Result<()> {
-        let acknowledged = self.shop.acknowledged();
-        self.wait_for_restore_point().await?;
-        self.shop.secure(acknowledged);
         Ok(())
     }
 

@@ -13,7 +13,7 @@ use waltz_client::{
     Partitions, Query, Transaction,
 };
 use waltz_core::io::Address;
-use waltz_core::time::Random;
+use waltz_core::time::{Random, WallTime};
 use waltz_runtime_sim::{Crash, Event, SimHost, SimWorld};
 
 use super::group::Group;
@@ -56,10 +56,8 @@ struct Process {
 
 struct State {
     database: Database,
-    /// The deposits that the log must have.
-    acknowledged: BTreeSet<u64>,
-    /// Those that the archive has.
-    secured: BTreeSet<u64>,
+    /// The deposits that the log must have, and when each was acknowledged.
+    acknowledged: BTreeMap<u64, WallTime>,
     /// When a recovery or restore has last given up transactions.
     lost_at: Option<SystemTime>,
     /// Why a feed has last ended.
@@ -74,9 +72,9 @@ fn empty_database(world: &SimWorld) -> Database {
 
 impl Shop {
     pub(super) fn new(scene: &Scene) -> Self {
-        let (world, (acknowledged, secured)) = (scene.world.clone(), Default::default());
+        let (world, acknowledged) = (scene.world.clone(), BTreeMap::new());
         let database = empty_database(&world);
-        let state = State { database, acknowledged, secured, lost_at: None, problem: None };
+        let state = State { database, acknowledged, lost_at: None, problem: None };
         let jobs = jobs::Service::new(world.clone(), ClientConfig::new([HOST]));
         let process = Process { world, jobs, state: Arc::new(Mutex::new(state)) };
         Self { scene: scene.clone(), process, group: Group::new(scene) }
@@ -103,24 +101,15 @@ impl Shop {
         self.group.stop();
     }
 
-    pub(super) fn acknowledged(&self) -> BTreeSet<u64> {
-        self.process.state().acknowledged.clone()
-    }
-
     pub(super) fn check_deposited(&self) -> anyhow::Result<()> {
         ensure!(!self.process.state().acknowledged.is_empty(), "no deposit is acknowledged");
         Ok(())
     }
 
-    /// Notes that the archive has these deposits.
-    pub(super) fn secure(&self, deposits: BTreeSet<u64>) {
-        self.process.state().secured = deposits;
-    }
-
-    /// The operator has given up all transactions that were not secured.
-    pub(super) fn forgive_losses(&self) {
+    /// The operator has given up the transactions from this time on.
+    pub(super) fn forgive_losses(&self, since: WallTime) {
         let mut state = self.process.state();
-        state.acknowledged = state.secured.clone();
+        state.acknowledged.retain(|_, time| *time < since);
         state.lost_at = Some(UNIX_EPOCH + Duration::from_micros(self.scene.now().0));
     }
 
@@ -153,7 +142,7 @@ impl Shop {
             }
         }
         let all: BTreeSet<_> = logged.values().flatten().copied().collect();
-        let lost = self.acknowledged().difference(&all).count();
+        let lost = self.process.state().acknowledged.keys().filter(|it| !all.contains(it)).count();
         ensure!(lost == 0, "the log lacks {lost} acknowledged deposits");
         let accounts = client.entities::<Account>(PARTITIONS);
         for key in ACCOUNTS {
@@ -220,7 +209,7 @@ impl Process {
             let (key, deposit) = (ACCOUNTS[random.bits() as usize % ACCOUNTS.len()], random.bits());
             let decided = accounts.decide(key, move |_| Ok::<_, Infallible>((vec![deposit], ())));
             if decided.await.is_ok() {
-                self.state().acknowledged.insert(deposit);
+                self.state().acknowledged.insert(deposit, client.clock().wall_time());
             }
             sleep(random.between(Duration::ZERO, 2 * PAUSE)).await;
         }
