@@ -27,7 +27,8 @@ fn anchors(page: &Path) -> BTreeSet<String> {
 /// Returns the file and the anchor of each link that stays within the repository.
 fn links(page: &Path) -> Vec<(PathBuf, Option<String>)> {
     let prose = prose(page);
-    let targets = prose.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
+    // A space separates the target from the link's title.
+    let targets = prose.split("](").skip(1).filter_map(|rest| Some(rest.split_once([')', ' '])?.0));
     let resolve = |target: &str| {
         let (file, anchor) = match target.split_once('#') {
             Some((file, anchor)) => (file, Some(anchor.to_owned())),
