@@ -37,6 +37,7 @@ def test_a_constructed_job_shows_its_group():
         waltz.message("credit", 1, "bo", "25"),
         waltz.Draft("", event="sent"),
     ]
+    made.once("transfer-17")
     made.append_group(group)
     assert appended(made) == group
     assert job(transaction(partition=3, id=9)).partition == 3

@@ -63,7 +63,10 @@ class _Recorder:
 
     drafts: list[Draft]
 
-    def ask(self, name: str, _mark: int = NOTHING, *fields: Any) -> None:
+    def ask(self, name: str, _mark: int | str = NOTHING, *fields: Any) -> None:
+        # Without a log, every request is new.
+        if name == "once":
+            return
         first, following = fields[:9], fields[9] if len(fields) > 9 else []
         self.drafts = [] if name == "done" else [_draft_of(*one) for one in (first, *following)]
 

@@ -5,7 +5,7 @@ import java.util.List;
 
 /**
  * A builder for unit tests of decisions and job handlers. It combines what they set as a client does, and needs no
- * cluster. Conditions and locks are not checked.
+ * cluster. Conditions, locks and request names are not checked.
  */
 public final class TestBuilder implements TransactionBuilder {
     private final Execution execution;
@@ -78,5 +78,10 @@ public final class TestBuilder implements TransactionBuilder {
     @Override
     public void computedAt(long mark) {
         execution.computedAt(mark);
+    }
+
+    @Override
+    public void once(String request, long since) {
+        // Without a log, every request is new.
     }
 }
