@@ -55,7 +55,7 @@ def output_of(process, status=0, input=""):
 @pytest.mark.parametrize(
     ("command", "summary"),
     [
-        ("django test billing --noinput", "Ran 6 tests"),
+        ("django test billing --noinput", "Ran 7 tests"),
         (f"pytest -c {os.devnull} --rootdir=. --noconftest -p no:cacheprovider billing/with_pytest.py", "3 passed"),
     ],
     ids=["django", "pytest"],

@@ -8,6 +8,17 @@ what the apps' `workers` modules declare with `worker` and `recur`. `waltz.djang
 """
 
 from ._database import Database
-from ._service import client, close, recur, snapshot, start_workers, submit, vault, worker
+from ._service import client, close, recur, snapshot, start_workers, submit, submit_or_find, vault, worker
 
-__all__ = ["Database", "client", "close", "recur", "snapshot", "start_workers", "submit", "vault", "worker"]
+__all__ = [
+    "Database",
+    "client",
+    "close",
+    "recur",
+    "snapshot",
+    "start_workers",
+    "submit",
+    "submit_or_find",
+    "vault",
+    "worker",
+]

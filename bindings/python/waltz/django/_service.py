@@ -62,6 +62,23 @@ def submit(
     return client().submit(partition, decide_in_snapshot, timeout=timeout, retries=retries)
 
 
+def submit_or_find(partition: int, decide: Callable[[Decision], int | None], *, timeout: float | None = None) -> int:
+    """Like `submit`, for a request that callers repeat. Returns the id of its transaction once that is applied.
+
+    `decide` either appends the transaction, or finds it in the database and returns its id. `timeout` limits the
+    decision and the wait for `apply` separately. After any exception, the request may be committed.
+    """
+    decided = submit(partition, decide, timeout=timeout)
+    id = decided.value if decided.id is None else decided.id
+    if id is None:
+        raise ValueError(
+            "the decision has neither appended a transaction nor returned the id of an earlier one: "
+            "raise an exception to reject the request, or use `submit`"
+        )
+    client().wait_applied(partition, id, timeout=timeout)
+    return id
+
+
 def worker(name: str, *, snapshot: bool = True, **options: "Unpack[WorkerOptions]") -> Callable[[H], H]:
     """Declares the decorated function as a worker's handler. Use it in the module `workers` of an installed app.
 

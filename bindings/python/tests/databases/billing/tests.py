@@ -44,6 +44,11 @@ class BillingTests(WaltzTestCase):
         with override_settings(WALTZ={"APPLY": rules.apply, "CLIENT": {"log": "production"}}):
             self.assertEqual(len(waltz.django.client().history(0, waltz.Match(["subscribed"])).transactions), 1)
 
+    def test_5_submit_or_find_returns_the_new_or_the_earlier_id(self):
+        id = waltz.django.submit_or_find(0, lambda decision: decision.append("p1", event="trial-ended"))
+        self.assertEqual(waltz.django.submit_or_find(0, lambda _: id), id)
+        self.assertRaisesRegex(ValueError, "neither", waltz.django.submit_or_find, 0, lambda _: None)
+
 
 class TestsInATransaction(TestCase):
     def test_a_handler_can_be_called_directly(self):

@@ -3,6 +3,7 @@ package hotel;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
@@ -25,6 +26,7 @@ import waltz.client.Job;
 import waltz.client.TestBuilder;
 import waltz.client.Transaction;
 import waltz.spring.WaltzAutoConfiguration;
+import waltz.spring.WaltzTemplate;
 import waltz.spring.test.TestJobs;
 import waltz.spring.test.WithTestCluster;
 
@@ -66,6 +68,16 @@ class HotelTest {
         assertEquals("di@example.com", jdbc.queryForObject(email, String.class));
         hotel.forget("g4");
         assertNull(jdbc.queryForObject(email, String.class));
+    }
+
+    @Test
+    void submitOrFindReturnsTheNewOrTheEarlierId(@Autowired WaltzTemplate waltz) {
+        long id = waltz.submitOrFind("105", builder -> {
+            builder.set(new Draft("").event("cleaned"));
+            return null;
+        });
+        assertEquals(id, waltz.submitOrFind("105", builder -> id));
+        assertThrows(IllegalStateException.class, () -> waltz.submitOrFind("105", builder -> null));
     }
 
     @Test

@@ -69,6 +69,24 @@ public class WaltzTemplate {
     }
 
     /**
+     * Submits the decision of a request that callers repeat, and returns the id of the request's transaction once it is
+     * applied. The decision either sets that transaction, or finds it in the database and returns its id. The wait for
+     * {@code apply} has its own {@code waltz.timeout}. After any exception, the request may be committed.
+     *
+     * @throws IllegalStateException if the decision has neither set a transaction nor returned an id
+     */
+    public long submitOrFind(String key, Decision<Long> decision) {
+        Decided<Long> decided = submit(key, decision);
+        if (decided.transactionId().isEmpty() && decided.value() == null) {
+            throw new IllegalStateException("the decision has neither set a transaction nor returned the id of an "
+                + "earlier one. Throw an exception to reject the request, or use submit");
+        }
+        long id = decided.transactionId().orElseGet(decided::value);
+        awaitApplied(key, id);
+        return id;
+    }
+
+    /**
      * Submits a decision without waiting. The future completes on one of the client's threads. The listeners of the
      * decision's events run like code that is chained to it.
      */
