@@ -14,6 +14,12 @@
   <version>0.1.3</version>
   <description>An order service on Waltz, Spring Boot and JPA</description>
 
+  <properties>
+    <!-- The version that the starter is tested with. -->
+    <maven-surefire-plugin.version>3.5.4</maven-surefire-plugin.version>
+    <argLine>-XX:TieredStopAtLevel=1</argLine>
+  </properties>
+
   <dependencies>
     <dependency><groupId>waltz</groupId><artifactId>waltz-spring-boot-starter</artifactId><version>0.1.3</version></dependency>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-actuator</artifactId></dependency>
@@ -23,6 +29,11 @@
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-webmvc</artifactId></dependency>
     <dependency><groupId>org.flywaydb</groupId><artifactId>flyway-database-postgresql</artifactId></dependency>
     <dependency><groupId>org.postgresql</groupId><artifactId>postgresql</artifactId></dependency>
+
+    <dependency><groupId>com.h2database</groupId><artifactId>h2</artifactId><scope>test</scope></dependency>
+    <dependency><groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId><scope>test</scope></dependency>
+    <dependency><groupId>org.springframework</groupId><artifactId>spring-test</artifactId><scope>test</scope></dependency>
+    <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-test</artifactId><scope>test</scope></dependency>
   </dependencies>
 
   <build>
@@ -35,6 +46,7 @@
           <configLocation>../../bindings/java/checkstyle.xml</configLocation>
           <consoleOutput>true</consoleOutput>
           <includeResources>false</includeResources>
+          <includeTestSourceDirectory>true</includeTestSourceDirectory>
         </configuration>
         <dependencies>
           <dependency>

@@ -1,9 +1,16 @@
-waltz:
-  # Products are spread over this many partitions, even if the log gets more.
-  partitions: 4
-  client:
-    server: 127.0.0.1:7400
-    log: shop
+# The nodes are in waltz.client.server, which is 127.0.0.1:7400 by default.
+waltz.client.log: shop
+# Products are spread over this many partitions, even if the log gets more.
+waltz.partitions: 4
+waltz.database.skip: workers
+# The log can't rebuild the customers' keys, so they have a database of their own.
+waltz.vault.url: jdbc:postgresql://localhost/shop_keys?user=bank&password=bank
+
+shop:
+  time-to-pay: 15m
+  report-cron: "0 0 6 * * *"
+  manager: manager@example.com
+  mail-url: http://localhost:8025/mails
 
 spring:
   datasource:

@@ -6,7 +6,7 @@ import jakarta.persistence.GenerationType;
 import jakarta.persistence.Id;
 import jakarta.persistence.Table;
 
-/** A delivery, an order or a cancellation that the log has committed. */
+/** A delivery, or a step of an order, that the log has committed. */
 @Entity
 @Table(name = "movements")
 class Movement {
@@ -18,6 +18,9 @@ class Movement {
     private String product;
     private String reference;
     private int quantity;
+    private String customer;
+    /** Only a payment has an address, until its customer is erased. */
+    private String email;
 
     protected Movement() {
     }
@@ -28,6 +31,8 @@ class Movement {
         this.product = item.product();
         this.reference = item.reference();
         this.quantity = item.quantity();
+        this.customer = item.customer();
+        this.email = item.email();
     }
 
     long transactionId() {
@@ -35,6 +40,6 @@ class Movement {
     }
 
     Item item() {
-        return new Item(product, reference, quantity);
+        return new Item(product, reference, quantity, customer, email);
     }
 }

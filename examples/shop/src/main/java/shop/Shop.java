@@ -1,40 +1,43 @@
 package shop;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.time.Duration;
 import java.util.Map;
 import java.util.Optional;
+import java.util.stream.Stream;
+import org.springframework.beans.factory.annotation.Value;
 import org.springframework.http.HttpStatus;
 import org.springframework.stereotype.Service;
 import org.springframework.web.server.ResponseStatusException;
 import tools.jackson.databind.json.JsonMapper;
-import waltz.client.Decided;
 import waltz.client.Draft;
+import waltz.client.JobTimer;
 import waltz.client.NotYetKnownException;
 import waltz.client.PartitionLocalLock;
+import waltz.client.RefusedException;
 import waltz.client.Transaction;
 import waltz.client.TransactionBuilder;
+import waltz.client.Vault;
 import waltz.spring.TransactionApplier;
 import waltz.spring.WaltzTemplate;
 
 /** Decides about deliveries and orders, and applies those that the log has committed. */
 @Service
-class Shop implements TransactionApplier {
-    private static final String DELIVERED = "delivered";
-    private static final String ORDERED = "ordered";
-    private static final String CANCELLED = "cancelled";
+record Shop(WaltzTemplate waltz, Vault vault, MovementRepository movements, StockRepository stocks, JsonMapper json,
+    @Value("${shop.time-to-pay}") Duration timeToPay) implements TransactionApplier {
+
+    static final String DELIVERED = "delivered";
+    static final String ORDERED = "ordered";
+    static final String PAID = "paid";
+    static final String CONFIRMED = "confirmed";
+    static final String CANCELLED = "cancelled";
+    static final String EXPIRED = "expired";
+    static final String REPORT_DUE = "report-schedule";
+    static final String REPORTED = "reported";
     /** Whether an event adds to the stock or takes from it. */
-    private static final Map<String, Integer> SIGNS = Map.of(DELIVERED, 1, ORDERED, -1, CANCELLED, 1);
-
-    private final WaltzTemplate waltz;
-    private final MovementRepository movements;
-    private final StockRepository stocks;
-    private final JsonMapper json;
-
-    Shop(WaltzTemplate waltz, MovementRepository movements, StockRepository stocks, JsonMapper json) {
-        this.waltz = waltz;
-        this.movements = movements;
-        this.stocks = stocks;
-        this.json = json;
-    }
+    private static final Map<String, Integer> SIGNS =
+        Map.of(DELIVERED, 1, ORDERED, -1, PAID, 0, CONFIRMED, 0, CANCELLED, 1, EXPIRED, 1);
 
     long deliver(Item item) {
         return submit(DELIVERED, item);
@@ -44,11 +47,16 @@ class Shop implements TransactionApplier {
         return submit(ORDERED, item);
     }
 
+    long pay(String product, String reference, String customer, String email) {
+        return submit(PAID, new Item(product, reference, ordered(product, reference).quantity(), customer, email));
+    }
+
     long cancel(String product, String reference) {
-        // An order never changes, so it can be read outside of the decision.
-        Movement order = movements.findFirstByEventAndProductAndReference(ORDERED, product, reference)
-            .orElseThrow(() -> new ResponseStatusException(HttpStatus.NOT_FOUND, "There is no such order"));
-        return submit(CANCELLED, order.item());
+        return submit(CANCELLED, ordered(product, reference));
+    }
+
+    void erase(String customer) {
+        vault.erase(customer);
     }
 
     /** Reads the stock once this instance's database contains the transaction {@code after}, if there is one. */
@@ -61,14 +69,30 @@ class Shop implements TransactionApplier {
     @Override
     public void apply(Transaction transaction) {
         String event = String.valueOf(transaction.getEvent());
-        if (!SIGNS.containsKey(event)) {
+        if (SIGNS.containsKey(event)) {
+            Item item = json.readValue(transaction.getData(), Item.class);
+            if (item.email() != null) {
+                item = item.withEmail(vault.decrypt(item.email()).map(email -> new String(email, UTF_8)).orElse(null));
+            }
+            movements.save(new Movement(transaction.transactionId, event, item));
+            Stock stock = stocks.findById(item.product()).orElse(new Stock(item.product()));
+            stock.add(SIGNS.get(event) * item.quantity(), transaction.transactionId);
+            stocks.save(stock);
+        } else if (event.equals(Vault.ERASED)) {
+            movements.eraseEmail(new String(transaction.getData(), UTF_8));
+        } else if (!event.equals(REPORT_DUE) && !event.equals(REPORTED)) {
             throw new NotYetKnownException("event " + event);
         }
-        Item item = json.readValue(transaction.getData(), Item.class);
-        Movement movement = movements.save(new Movement(transaction.transactionId, event, item));
-        Stock stock = stocks.findById(item.product()).orElseGet(() -> new Stock(item.product()));
-        stock.add(SIGNS.get(event) * item.quantity(), movement.transactionId());
-        stocks.save(stock);
+    }
+
+    /** An order never changes, so it can be read outside of the decision. */
+    private Item ordered(String product, String reference) {
+        return movements.findFirstByEventAndProductAndReference(ORDERED, product, reference)
+            .orElseThrow(() -> new ResponseStatusException(HttpStatus.NOT_FOUND, "There is no such order")).item();
+    }
+
+    private long submit(String event, Item item) {
+        return waltz.submitOrFind(item.product(), builder -> decide(builder, event, item));
     }
 
     /**
@@ -76,34 +100,41 @@ class Shop implements TransactionApplier {
      * read one snapshot. The decision runs again if one of its write locks was changed after that snapshot.
      */
     private Long decide(TransactionBuilder builder, String event, Item item) {
-        Optional<Movement> earlier =
-            movements.findFirstByEventAndProductAndReference(event, item.product(), item.reference());
+        Optional<Movement> earlier = movements.find(event, item);
         if (earlier.isPresent()) {
-            if (!earlier.get().item().equals(item)) {
+            if (!earlier.get().item().withEmail(null).equals(item.withEmail(null))) {
                 throw new ResponseStatusException(HttpStatus.UNPROCESSABLE_CONTENT, "The reference is in use");
             }
             return earlier.get().transactionId();
         }
-        boolean isOrder = event.equals(ORDERED);
-        if (isOrder && stocks.findById(item.product()).map(Stock::quantity).orElse(0L) < item.quantity()) {
-            throw new ResponseStatusException(HttpStatus.CONFLICT, "Sold out");
+
+        byte[] data;
+        try {
+            String email = item.email() == null ? null : vault.encrypt(item.customer(), item.email().getBytes(UTF_8));
+            data = json.writeValueAsBytes(item.withEmail(email));
+        } catch (RefusedException erased) {
+            throw new ResponseStatusException(HttpStatus.GONE, erased.getMessage());
         }
-        Draft draft = new Draft(json.writeValueAsBytes(item)).event(event);
-        draft.writeLock(new PartitionLocalLock(event, item.product() + "/" + item.reference()));
-        // Only an order depends on the stock that it changes.
-        PartitionLocalLock stock = new PartitionLocalLock("stock", item.product());
-        builder.set(isOrder ? draft.writeLock(stock) : draft.appendLock(stock));
+        String key = item.product() + "/" + item.reference();
+        Draft draft = new Draft(data).event(event).writeLock(new PartitionLocalLock(event, key));
+        JobTimer expiry = new JobTimer("expire", key);
+
+        if (event.equals(DELIVERED)) {
+            builder.set(draft);
+        } else if (event.equals(ORDERED)) {
+            if (stocks.findById(item.product()).map(Stock::quantity).orElse(0L) < item.quantity()) {
+                throw new ResponseStatusException(HttpStatus.CONFLICT, "Sold out");
+            }
+            // Only orders need this lock, because more stock can't make a concurrent order sell too much.
+            draft.writeLock(new PartitionLocalLock("stock", item.product()));
+            builder.set(expiry.after(timeToPay, data).followedBy(draft));
+        } else {
+            if (Stream.of(PAID, CANCELLED, EXPIRED).anyMatch(end -> movements.find(end, item).isPresent())) {
+                throw new ResponseStatusException(HttpStatus.CONFLICT, "The order is paid, cancelled or expired");
+            }
+            // The timer's lock decides a race between payment, cancellation and expiry.
+            builder.set(expiry.cancel().followedBy(draft));
+        }
         return null;
-    }
-
-    // Plumbing
-
-    /** Returns the id of the new transaction, or of the one that an earlier attempt has committed. */
-    private long submit(String event, Item item) {
-        Decided<Long> decided = waltz.submit(item.product(), builder -> decide(builder, event, item));
-        long id = decided.transactionId().orElseGet(decided::value);
-        // A transaction can be committed while the database is down, and a cancellation has to find its order.
-        waltz.awaitApplied(item.product(), id);
-        return id;
     }
 }

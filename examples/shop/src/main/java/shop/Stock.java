@@ -3,7 +3,7 @@ package shop;
 import jakarta.persistence.Entity;
 import jakarta.persistence.Id;
 
-/** How many units of a product can be ordered, and the last transaction that changed this number. */
+/** How many units of a product can be ordered, and the product's last transaction. */
 @Entity
 class Stock {
     @Id
@@ -21,6 +21,10 @@ class Stock {
     void add(long pieces, long byTransactionId) {
         quantity += pieces;
         transactionId = byTransactionId;
+    }
+
+    String product() {
+        return product;
     }
 
     long quantity() {

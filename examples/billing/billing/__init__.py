@@ -1,0 +1,1 @@
+"""A subscription billing service on Waltz and Django."""

@@ -1,0 +1,34 @@
+"""The tables. Only `rules.apply` writes to them."""
+
+from django.db import models
+
+
+class Account(models.Model):
+    """How much an account owes, and its last transaction."""
+
+    id = models.TextField(primary_key=True)
+    cents = models.BigIntegerField(default=0)
+    transaction_id = models.BigIntegerField(default=0)
+
+
+class Subscription(models.Model):
+    """One subscriber's seat, which an account pays for. It is deleted when it is cancelled."""
+
+    key = models.TextField(primary_key=True)
+    account = models.TextField()
+    reference = models.TextField()
+    cents = models.BigIntegerField()
+    trial_ended_at = models.DateTimeField(null=True)
+
+
+class Entry(models.Model):
+    """The journal. No unique constraint protects it: a transaction that was applied twice would have two rows."""
+
+    transaction_id = models.BigIntegerField()
+    event = models.TextField()
+    account = models.TextField()
+    reference = models.TextField(db_index=True)
+    cents = models.BigIntegerField()
+    subscriber = models.TextField(db_index=True)
+    # Only the event `subscribed` has an address, until its subscriber is erased.
+    email = models.TextField(blank=True)

@@ -1,0 +1,3 @@
+ALTER TABLE movements ADD COLUMN customer text;
+ALTER TABLE movements ADD COLUMN email text;
+CREATE INDEX ON movements (customer);
