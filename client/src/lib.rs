@@ -173,9 +173,9 @@ pub use client::Client;
 pub use closure::{Decided, Deciding, Decision};
 #[doc(hidden)]
 pub use compat::*;
+pub use conditional::AppendedOnce;
 #[doc(hidden)]
 pub use conditional::ConditionalAppend;
-pub use conditional::AppendedOnce;
 pub use context::{AppendRequest, SubmitOptions, TransactionBuilder, TransactionContext};
 #[cfg(feature = "json")]
 #[doc(hidden)]
