@@ -49,6 +49,10 @@ async fn database(kind: Kind) -> anyhow::Result<(Server, String)> {
 async fn run_suite(mut command: Command) -> anyhow::Result<()> {
     let (postgres, mariadb) = (database(Kind::Postgres).await?, database(Kind::MariaDb).await?);
     command.env("WALTZ_TEST_POSTGRES", &postgres.1).env("WALTZ_TEST_MARIADB", &mariadb.1);
+    run(command).await
+}
+
+async fn run(mut command: Command) -> anyhow::Result<()> {
     let status = command.kill_on_drop(true).status().await?;
     anyhow::ensure!(status.success(), "{command:?} fails");
     Ok(())
@@ -81,6 +85,21 @@ async fn the_tests_of_java_pass() -> anyhow::Result<()> {
 async fn the_tests_of_spring_pass() -> anyhow::Result<()> {
     let executions = ["default-test", "without-optional-dependencies", "with-spring-boot-3"];
     run_suite(surefire("bindings/spring", &executions)).await
+}
+
+#[tokio::test]
+#[ignore = "needs Maven"]
+async fn the_tests_of_the_shop_pass() -> anyhow::Result<()> {
+    run(surefire("examples/shop", &["default-test"])).await
+}
+
+#[tokio::test]
+#[ignore = "needs a wheel"]
+async fn the_tests_of_the_billing_service_pass() -> anyhow::Result<()> {
+    let mut django = Command::new("python");
+    django.args(["manage.py", "test", "--noinput"]).current_dir(root().join("examples/billing"));
+    django.env_remove("BILLING_POSTGRES");
+    run(django).await
 }
 
 #[tokio::test]

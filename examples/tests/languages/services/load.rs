@@ -1,5 +1,6 @@
 //! Concurrent HTTP callers. Each repeats a request until it gets a final response, and records that.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -23,9 +24,12 @@ pub(super) struct Operation {
     pub(super) key: String,
     pub(super) body: Option<Value>,
     pub(super) event: &'static str,
+    /// Without the encrypted address.
     pub(super) data: Value,
     /// What is added to each balance, by the path under which the balance is read.
     pub(super) changes: Vec<(String, i64)>,
+    /// Whether it is refused if a timer has fired first.
+    pub(super) races_with_timer: bool,
 }
 
 /// A balance as a service has reported it.
@@ -45,6 +49,8 @@ pub(super) struct Responses {
     /// How many operations were refused because a balance was too low.
     pub(super) refused: usize,
     pub(super) retries: usize,
+    /// The persons whose erasure was acknowledged.
+    pub(super) erased: BTreeSet<String>,
 }
 
 pub(super) struct Endpoints {
@@ -119,6 +125,7 @@ impl Load {
             let responses = responses??;
             all.committed.extend(responses.committed);
             all.readings.extend(responses.readings);
+            all.erased.extend(responses.erased);
             all.refused += responses.refused;
         }
         all.retries = self.shared.retries.load(Ordering::Relaxed);
@@ -129,27 +136,33 @@ impl Load {
 impl Shared {
     async fn call<S: Service>(self: Arc<Self>, caller: u64) -> anyhow::Result<Responses> {
         let (mut random, mut responses) = (Random::new(caller), Responses::default());
-        let mut previous = None;
         for number in (0..).take_while(|_| !self.stopping.load(Ordering::Relaxed)) {
             drop(self.gate.read().await);
             let key = format!("{caller}-{number}");
-            let operation = S::operation(&mut random, key, previous.take().as_ref());
+            let operation = S::operation(&mut random, key, &responses.committed);
             let Some(id) = self.commit(&operation).await? else {
-                responses.refused += 1;
+                responses.refused += usize::from(!operation.races_with_timer);
                 continue;
             };
             responses.readings.push(self.read_after::<S>(&operation.changes[0].0, id).await?);
             if number % 8 == 0 {
                 self.reuse_key::<S>(&operation, id).await?;
             }
-            responses.committed.push((operation.clone(), id));
-            previous = Some(operation);
+            if let (Some(jobs), Some(body)) = (S::JOBS, &operation.body)
+                && body.get("email").is_some()
+                && random.bits().is_multiple_of(2)
+            {
+                let person = body[jobs.person_field].as_str().context("no person")?;
+                self.erase(&format!("{}/{person}", jobs.erasure_path)).await?;
+                responses.erased.insert(person.to_owned());
+            }
+            responses.committed.push((operation, id));
             self.commits.send_modify(|commits| *commits += 1);
         }
         Ok(responses)
     }
 
-    /// Returns the id of the operation's transaction, or `None` if a balance was too low.
+    /// Returns the id of the operation's transaction, or `None` if a balance was too low or a timer was first.
     async fn commit(&self, operation: &Operation) -> anyhow::Result<Option<u64>> {
         let is_refusable = operation.changes.iter().any(|(_, change)| *change < 0);
         let response = if is_refusable {
@@ -162,7 +175,7 @@ impl Shared {
         };
         match (response.0, response.1["transaction"].as_u64()) {
             (StatusCode::OK, Some(id)) => Ok(Some(id)),
-            (StatusCode::CONFLICT, _) if is_refusable => Ok(None),
+            (StatusCode::CONFLICT, _) if is_refusable || operation.races_with_timer => Ok(None),
             _ => bail!("{operation:?} got {response:?}"),
         }
     }
@@ -173,8 +186,8 @@ impl Shared {
         let expected = (StatusCode::OK, json!({"transaction": id}));
         ensure!(repeated == expected, "{operation:?} got {expected:?}, and then {repeated:?}");
         let mut altered = operation.clone();
-        if let Some(body) = &mut altered.body {
-            body[S::AMOUNT_FIELD] = json!(1_000_000);
+        if let Some(amount) = altered.body.as_mut().and_then(|body| body.get_mut(S::AMOUNT_FIELD)) {
+            *amount = json!(1_000_000);
             let response = self.write(&altered).await?;
             ensure!(response.0 == StatusCode::UNPROCESSABLE_ENTITY, "{altered:?} got {response:?}");
         }
@@ -191,6 +204,13 @@ impl Shared {
             }
             _ => bail!("{target} does not reflect the transaction {id}: {status} {body}"),
         }
+    }
+
+    async fn erase(&self, path: &str) -> anyhow::Result<()> {
+        let Endpoints { http, writers, .. } = &self.endpoints;
+        let response = self.send(writers, path, |url| http.delete(url)).await?;
+        ensure!(response.0 == StatusCode::NO_CONTENT, "DELETE {path} got {response:?}");
+        Ok(())
     }
 
     async fn write(&self, operation: &Operation) -> anyhow::Result<(StatusCode, Value)> {

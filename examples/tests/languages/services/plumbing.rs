@@ -1,15 +1,16 @@
 //! Counts the lines that connect each service to Waltz.
 //!
-//! A line counts if it follows the comment `Plumbing` in its file, if it uses a name of Waltz, or if
-//! it configures the client. The functions `apply` and `decide` are the
-//! service's business rules, and do not count. Nor do imports, comments and lone brackets.
+//! A line counts if it follows the comment `Plumbing` in its file, if it uses a name of Waltz, if it configures the
+//! client, or if it is part of an annotation or decorator that declares a worker. The functions `apply` and `decide`
+//! and the declared handlers are the service's business rules, and do not count. Nor do imports, comments and lone
+//! brackets.
 
 use std::fs;
 
 use crate::root;
 
-const MAX_LINES: usize = 20;
-/// The wallet also has three workers and a vault.
+const MAX_LINES: usize = 15;
+/// The wallet manages its client, workers and vault itself.
 const MAX_WALLET_LINES: usize = 39;
 
 /// The plumbing of all files in a folder of `examples`, and in the `other_files`.
@@ -28,23 +29,26 @@ fn plumbing_of(source: &str) -> Vec<String> {
     names.extend(["waltz", "client", "database", "lifespan", "vault"]);
 
     let (mut counted, mut in_plumbing) = (Vec::new(), false);
-    // The indentation of the enclosing business rule, and of the enclosing YAML section `waltz`.
-    let (mut rule, mut section) = (None, None);
+    // The indentation of the enclosing business rule, YAML section `waltz`, and declaration of a worker.
+    let (mut rule, mut section, mut declaration) = (None, None, None);
     for line in source.lines().filter(|line| !line.trim().is_empty()) {
         let (code, indentation) = (line.trim(), line.len() - line.trim_start().len());
         rule = rule.filter(|outer| indentation > *outer);
         section = section.filter(|outer| indentation > *outer);
         in_plumbing |= code == "# Plumbing" || code == "// Plumbing";
         let rules = ["def apply(", "def decide", "void apply(", "Long decide("];
-        if rules.iter().any(|signature| code.contains(signature)) {
-            rule = Some(indentation);
+        let is_handler = declaration == Some(indentation) && !code.starts_with(['@', ')']);
+        if is_handler || rules.iter().any(|signature| code.contains(signature)) {
+            (rule, declaration) = (Some(indentation), None);
+        } else if code.starts_with("@WaltzWorker(") || code.starts_with("@waltz.django.worker(") {
+            declaration = Some(indentation);
         } else if code == "waltz:" {
             section = Some(indentation);
         }
         let is_comment = ["#", "//", "/*", "*", "\"\"\""].iter().any(|it| code.starts_with(it));
         let is_code = !is_comment && !is_import(code) && words(code).next().is_some();
         let uses_waltz = rule.is_none() && words(code).any(|word| names.contains(&word));
-        if is_code && (in_plumbing || section.is_some() || uses_waltz) {
+        if is_code && (in_plumbing || section.is_some() || declaration.is_some() || uses_waltz) {
             counted.push(code.to_owned());
         }
     }
@@ -69,4 +73,23 @@ fn the_wallet_has_little_plumbing() {
 fn the_shop_has_little_plumbing() {
     let lines = plumbing("shop/src/main/java/shop", &["shop/src/main/resources/application.yml"]);
     assert!((1..=MAX_LINES).contains(&lines.len()), "{} lines: {lines:#?}", lines.len());
+}
+
+#[test]
+fn the_billing_service_has_little_plumbing() {
+    let lines = plumbing("billing/billing", &["billing/manage.py"]);
+    assert!((1..=MAX_LINES).contains(&lines.len()), "{} lines: {lines:#?}", lines.len());
+}
+
+#[test]
+fn a_workers_declaration_counts_and_its_handler_does_not() {
+    let source = "import waltz.client.Job;
+        @WaltzWorker(name = NAME,
+            events = EVENT)
+        void handle(Job job) {
+            vault.decrypt(job.key());
+        }
+        void helper(Job job) {";
+    let counted = ["@WaltzWorker(name = NAME,", "events = EVENT)", "void helper(Job job) {"];
+    assert_eq!(plumbing_of(source), counted);
 }

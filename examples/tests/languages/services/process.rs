@@ -1,4 +1,4 @@
-//! The process of one instance of a service: a JVM, or a gunicorn master with its workers.
+//! A process of an instance of a service: a JVM, a gunicorn master with its workers, or a Django command.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -32,6 +32,11 @@ impl Process {
     pub(super) async fn kill_and_restart(&mut self) -> anyhow::Result<()> {
         self.ensure_running()?;
         self.child.kill().await?;
+        self.restart()
+    }
+
+    /// Starts the process again after it has ended.
+    pub(super) fn restart(&mut self) -> anyhow::Result<()> {
         self.child = self.command.spawn()?;
         Ok(())
     }
@@ -53,10 +58,13 @@ impl Process {
         }
     }
 
-    /// Sends `SIGTERM`, and expects an orderly exit.
-    pub(super) async fn stop(&mut self) -> anyhow::Result<()> {
+    pub(super) fn send_sigterm(&mut self) -> anyhow::Result<()> {
         self.ensure_running()?;
-        kill_process(self.pid()?, Signal::TERM)?;
+        Ok(kill_process(self.pid()?, Signal::TERM)?)
+    }
+
+    /// Expects an orderly exit after `SIGTERM`.
+    pub(super) async fn wait_for_exit(&mut self) -> anyhow::Result<()> {
         let status = timeout(TIMEOUT, self.child.wait()).await.context("it ignores SIGTERM")??;
         // A JVM that has run its shutdown hooks exits with 128 plus the number of the signal.
         ensure!(matches!(status.code(), Some(0 | 143)), "it ended on SIGTERM with {status}");
@@ -85,7 +93,7 @@ impl Drop for Process {
     fn drop(&mut self) {
         // A stopped master can't replace its workers before `kill_on_drop` ends it.
         if self.pid().is_ok_and(|pid| kill_process(pid, Signal::STOP).is_ok()) {
-            // A JVM has no children.
+            // Only gunicorn has children.
             let _ = self.kill_children(usize::MAX);
         }
     }

@@ -7,7 +7,7 @@ use waltz_client::partition_of;
 use waltz_core::time::Random;
 
 use super::load::Operation;
-use super::{Service, pick};
+use super::{Launch, Service, pick};
 use crate::root;
 
 const CURRENCIES: [&str; 3] = ["CHF", "EUR", "USD"];
@@ -27,26 +27,27 @@ impl Service for Wallet {
     const SELECT_BALANCES: &str =
         "SELECT '/' || currency || '/accounts/' || owner, cents FROM accounts";
     const SELECT_JOURNAL: &str = "SELECT transaction_id, event, key FROM payments";
+    const HAS_FLAKY_PROVIDER: bool = true;
 
-    fn command(name: &str, port: u16, nodes: &str, database_url: &str) -> anyhow::Result<Command> {
-        let database_url = database_url.replacen("postgres:", "postgresql+psycopg:", 1);
+    fn commands(launch: &Launch) -> anyhow::Result<Vec<Command>> {
+        let for_sqlalchemy = |url: &str| url.replacen("postgres:", "postgresql+psycopg:", 1);
         let mut gunicorn = Command::new("gunicorn");
         gunicorn
             .args(["--preload", "--workers=3", "--worker-class=uvicorn_worker.UvicornWorker"])
-            .args([&format!("--bind=127.0.0.1:{port}"), "wallet.api:app"])
+            .args([&format!("--bind=127.0.0.1:{}", launch.port), "wallet.api:app"])
             // Otherwise all masters would use one socket in the home directory.
             .arg("--no-control-socket")
             .current_dir(root().join("examples"))
-            .env("WALTZ_CLIENT_SERVER", nodes)
-            .env("KEYS_URL", database_url.replace("/readers", "/writers"))
-            .env("DATABASE_URL", database_url)
-            .env("PROVIDER_URL", &*super::payments::provider::URL)
+            .env("WALTZ_CLIENT_SERVER", &launch.nodes)
+            .env("KEYS_URL", for_sqlalchemy(&launch.keys_url))
+            .env("DATABASE_URL", for_sqlalchemy(&launch.database_url))
+            .env("PROVIDER_URL", &launch.provider_url)
             .env("no_proxy", "*")
-            .env("PGAPPNAME", name);
-        Ok(gunicorn)
+            .env("PGAPPNAME", &launch.name);
+        Ok(vec![gunicorn])
     }
 
-    fn operation(random: &mut Random, key: String, _: Option<&Operation>) -> Operation {
+    fn operation(random: &mut Random, key: String, _: &[(Operation, u64)]) -> Operation {
         let currency = pick(random, &CURRENCIES);
         // These accounts share a partition, so a transfer is one transaction. `payments` tests other transfers.
         let is_local = |owner: &String| {
@@ -76,6 +77,7 @@ impl Service for Wallet {
             data: json!({"currency": currency, "key": key, "payer": payer, "payee": payee, "cents": cents}),
             key,
             changes,
+            races_with_timer: false,
         }
     }
 }

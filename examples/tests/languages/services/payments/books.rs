@@ -9,7 +9,7 @@ use waltz_client::{
     Client, EventKind, HistoryOptions, Json, Marks, PartitionId, Query, Transaction,
 };
 
-use super::provider::CHARGES;
+use crate::services::provider::Provider;
 
 pub(super) const RESERVATION: Duration = Duration::from_millis(500);
 
@@ -23,8 +23,8 @@ pub(super) const COURSES: [&str; 6] = [
     "captured received reserved",
 ];
 
-#[derive(Default)]
 pub(super) struct Books {
+    provider: Provider,
     /// The events of each payment, with their commit times.
     pub(super) payments: BTreeMap<String, BTreeMap<String, SystemTime>>,
     pub(super) balances: BTreeMap<String, i64>,
@@ -37,6 +37,11 @@ pub(super) struct Books {
 }
 
 impl Books {
+    pub(super) fn new(provider: Provider) -> Self {
+        let (payments, balances, orders, marks) = Default::default();
+        Self { provider, payments, balances, paid_in: 0, results: 0, orders, marks }
+    }
+
     /// Checks the transactions that are new.
     pub(super) async fn read(&mut self, client: &Client) -> anyhow::Result<()> {
         for partition in (0..client.partitions()).map(PartitionId) {
@@ -85,7 +90,7 @@ impl Books {
                 ensure!(orders.pop_front() == Some(key), "it has overtaken an earlier order");
                 let receipt = one.label("receipt").context("no receipt")?;
                 ensure!(
-                    CHARGES.lock().expect("nobody panics").get(receipt) == Some(data),
+                    self.provider.effects().get(receipt) == Some(data),
                     "the provider has not charged it"
                 );
                 (0, cents)

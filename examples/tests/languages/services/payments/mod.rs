@@ -2,7 +2,6 @@
 //! partitions. `WALTZ_TEST_KILLS` sets the number of kills.
 
 mod books;
-pub(super) mod provider;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -40,9 +39,10 @@ async fn the_wallet_finishes_every_job_once_through_kills() -> anyhow::Result<()
 async fn run(deployment: &mut Deployment<Wallet>) -> anyhow::Result<()> {
     let kills = crate::kills(4, 12)?;
     deployment.wait_until_healthy().await?;
-    let config = deployment.client_config().partitions(Partitions::none()).request_timeout(TIMEOUT);
+    let config = deployment.client_config().partitions(Partitions::none());
     let client = Client::connect(config, NoDatabase::newest()).await?;
-    let (api, mut books, stop) = (deployment.endpoints(), Books::default(), AtomicBool::new(false));
+    let (api, stop) = (deployment.endpoints(), AtomicBool::new(false));
+    let mut books = Books::new(deployment.provider().clone());
     erase_a_customer(&api).await?;
     let killing = async {
         for kill in 0..kills {
@@ -76,7 +76,7 @@ async fn run(deployment: &mut Deployment<Wallet>) -> anyhow::Result<()> {
         );
     }
     ensure!(books.balances.values().sum::<i64>() == books.paid_in, "money is not conserved");
-    let charges = provider::CHARGES.lock().expect("nobody panics").len();
+    let charges = deployment.provider().effects().len();
     ensure!(
         charges == books.courses()["charged ordered"],
         "the provider has made {charges} charges"
