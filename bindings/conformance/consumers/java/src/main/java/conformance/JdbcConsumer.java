@@ -1,5 +1,6 @@
 package conformance;
 
+import java.sql.CallableStatement;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
@@ -73,6 +74,12 @@ public final class JdbcConsumer implements Application {
 
         @Override
         public void sql(String text) throws SQLException {
+            if (text.startsWith("{call")) {
+                try (CallableStatement call = connection.prepareCall(text)) {
+                    call.execute();
+                }
+                return;
+            }
             try (Statement statement = connection.createStatement()) {
                 statement.execute(text);
             }

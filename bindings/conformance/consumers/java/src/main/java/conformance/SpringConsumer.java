@@ -1,5 +1,6 @@
 package conformance;
 
+import java.sql.CallableStatement;
 import java.sql.Connection;
 import java.sql.SQLException;
 import javax.sql.DataSource;
@@ -79,7 +80,11 @@ public final class SpringConsumer implements Application {
 
         @Override
         public void sql(String statement) {
-            jdbc.execute(statement);
+            if (statement.startsWith("{call")) {
+                jdbc.execute(statement, (CallableStatement call) -> call.execute());
+            } else {
+                jdbc.execute(statement);
+            }
         }
 
         @Override
