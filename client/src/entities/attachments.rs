@@ -1,5 +1,5 @@
-//! What a decision on entities carries besides its changes: labels, tags, further transactions, a condition and request
-//! names. It collects them in a `TransactionBuilder` that begins with the entities' own transaction.
+//! The attachments of a decision on entities: labels, tags, further transactions, a condition and request names. The
+//! decision collects them in a `TransactionBuilder` that begins with the entities' own transaction.
 
 use std::sync::Arc;
 

@@ -66,7 +66,7 @@ impl Staging {
         Ok(())
     }
 
-    /// Adds a decision. One that appends nothing still makes the job's result depend on the states that it has read.
+    /// Stages a decision. Even if the decision appends nothing, the job's result depends on the states that it has read.
     pub(super) fn add(
         &self,
         subject: &Subject,

@@ -1,4 +1,4 @@
-//! How to run and call `examples/billing`.
+//! The commands, requests and checks of the kill test of `examples/billing`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

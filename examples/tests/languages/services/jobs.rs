@@ -42,7 +42,7 @@ pub(super) struct Jobs {
     pub(super) schedule: &'static str,
     /// The event that ends each run of the recurring job. It has the data of the schedule's event.
     pub(super) recurring_result: &'static str,
-    /// Who gets a mail from each run.
+    /// The recipient of the mail that each run of the recurring job sends, if it sends one.
     pub(super) recurring_mail: Option<&'static str>,
     /// Checks what else the runs have appended.
     pub(super) check_runs: fn(&[Entry], &Deadlines<'_>) -> anyhow::Result<()>,
