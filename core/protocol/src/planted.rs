@@ -333,6 +333,12 @@ pub enum PlantedBug {
     OneTokenTakesAll,
     /// A consumer retries a batch at its full size, although its database has too few locks for it.
     NeverSplitBatch,
+    /// An instance waits for ever for another one to apply a batch, although that one is gone.
+    NeverTakeOverApplying,
+    /// An instance takes any progress of another one for the whole batch that it waits for.
+    AnyProgressIsAll,
+    /// Partitions that abort each other in the database keep applying at the same time.
+    IgnoreCollisions,
     /// A decision on an entity that shares a transaction with earlier ones loses what it has attached.
     EntityDropsAttachments,
     /// A job's changes of an entity are committed although the entity has changed since they were decided.
@@ -499,6 +505,9 @@ impl PlantedBug {
         Self::GapOfOtherReader,
         Self::OneTokenTakesAll,
         Self::NeverSplitBatch,
+        Self::NeverTakeOverApplying,
+        Self::AnyProgressIsAll,
+        Self::IgnoreCollisions,
         Self::EntityDropsAttachments,
         Self::JobChangesStaleEntity,
     ];
