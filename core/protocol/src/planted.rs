@@ -343,11 +343,19 @@ pub enum PlantedBug {
     EntityDropsAttachments,
     /// A job's changes of an entity are committed although the entity has changed since they were decided.
     JobChangesStaleEntity,
+    /// An import appends its rows without checking that no other run has appended any since it read the log.
+    ImportIgnoresRival,
+    /// An import takes a key that its Bloom filter may contain for one that is in the log.
+    ImportTrustsFilter,
+    /// An import assumes that the trimmed part of a log has none of its rows.
+    ImportIgnoresTrim,
+    /// A worker runs its handler for imported events.
+    ImportedEventIsJob,
 }
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 159] = [
+    pub const ALL: [Self; 163] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -510,6 +518,10 @@ impl PlantedBug {
         Self::IgnoreCollisions,
         Self::EntityDropsAttachments,
         Self::JobChangesStaleEntity,
+        Self::ImportIgnoresRival,
+        Self::ImportTrustsFilter,
+        Self::ImportIgnoresTrim,
+        Self::ImportedEventIsJob,
     ];
 }
 
