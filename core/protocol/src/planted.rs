@@ -343,6 +343,12 @@ pub enum PlantedBug {
     EntityDropsAttachments,
     /// A job's changes of an entity are committed although the entity has changed since they were decided.
     JobChangesStaleEntity,
+    /// A vault uses keys that it has read before it replayed the erasures of their persons.
+    KeepKeysAfterReplay,
+    /// A vault encrypts with the keys that it has generated, although a rival has stored other ones first.
+    IgnoreRivalKeys,
+    /// All logs of a key store share their persons.
+    SharePersonsOfLogs,
     /// An import appends its rows without checking that no other run has appended any since it read the log.
     ImportIgnoresRival,
     /// An import takes a key that its Bloom filter may contain for one that is in the log.
@@ -355,7 +361,7 @@ pub enum PlantedBug {
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 163] = [
+    pub const ALL: [Self; 166] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -518,6 +524,9 @@ impl PlantedBug {
         Self::IgnoreCollisions,
         Self::EntityDropsAttachments,
         Self::JobChangesStaleEntity,
+        Self::KeepKeysAfterReplay,
+        Self::IgnoreRivalKeys,
+        Self::SharePersonsOfLogs,
         Self::ImportIgnoresRival,
         Self::ImportTrustsFilter,
         Self::ImportIgnoresTrim,
