@@ -1,5 +1,7 @@
-//! Tells the application's events from the records that Waltz itself appends to the same log.
+//! Tells the application's events from the records that Waltz itself appends to the same log, and decides which
+//! transactions a database skips.
 
+use std::collections::BTreeSet;
 use std::str::FromStr;
 
 /// Whose record a transaction is, by its event name.
@@ -70,6 +72,25 @@ impl SkipRecords {
             EventKind::Bookkeeping => self != Self::Nothing,
             EventKind::Envelope => self == Self::Workers,
             EventKind::Application | EventKind::Maintenance => false,
+        }
+    }
+}
+
+/// All that a database integration does not pass to the application's `apply`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SkipRule {
+    /// Which of Waltz's own records are skipped.
+    pub records: SkipRecords,
+    /// The ids of the imports whose rows the database already has.
+    pub imports: BTreeSet<String>,
+}
+
+impl SkipRule {
+    /// Whether a transaction with this event name and [import id](crate::Transaction::import_id) is skipped.
+    pub fn includes(&self, event: Option<&str>, import: Option<&str>) -> bool {
+        match EventKind::of(event) {
+            EventKind::Application => import.is_some_and(|id| self.imports.contains(id)),
+            kind => self.records.includes(kind),
         }
     }
 }

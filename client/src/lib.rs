@@ -88,7 +88,7 @@
 //! | `tokio` | yes | [`Client::connect`] on tokio, with TLS |
 //! | `plain` | | the same without TLS, for a shorter build |
 //! | `json`, `postcard` | yes | the serializers `Json` and `Postcard`; `json` also enables `Entities` |
-//! | `workers` | yes | `workers`: jobs, timers and messages between partitions |
+//! | `workers` | yes | `workers`: jobs, timers and messages between partitions; `import`: existing data in bulk |
 //! | `erasure` | yes | `erasure`: encrypted fields that can be erased |
 //! | `blocking` | | `blocking::Client`, for programs without async code |
 //! | `testing` | | `testing::TestCluster`: a whole cluster within a test; `testing::execute`: a context without one |
@@ -108,12 +108,16 @@ mod entities;
 #[cfg(feature = "workers")]
 pub mod workers;
 
+#[cfg(feature = "workers")]
+pub mod import;
+
 mod applied;
 mod at_once;
 mod batch;
 #[cfg(feature = "blocking")]
 pub mod blocking;
 mod callbacks;
+mod catch_up;
 mod channel;
 #[doc(hidden)]
 pub mod classify;
@@ -131,6 +135,7 @@ mod event_kind;
 mod feed;
 mod health;
 mod history;
+mod imported;
 mod kafka;
 pub mod legacy;
 mod marks;
@@ -140,6 +145,7 @@ mod notices;
 pub mod operator;
 mod partitioning;
 pub mod prelude;
+mod rebuild;
 mod request_name;
 #[cfg(any(feature = "json", feature = "erasure"))]
 mod retained;
@@ -169,6 +175,9 @@ mod tests;
 
 pub use at_once::AtOnce;
 pub use callbacks::{ClientCallbacks, NoDatabase};
+#[doc(hidden)]
+pub use catch_up::CatchUp;
+pub use catch_up::RebuildProgress;
 pub use client::Client;
 pub use closure::{Decided, Deciding, Decision};
 #[doc(hidden)]
@@ -183,17 +192,22 @@ pub use entities::untyped_entities;
 #[cfg(feature = "json")]
 pub use entities::{Entities, Entity};
 pub use error::Outcome;
+#[doc(hidden)]
+pub use event_kind::SkipRule;
 pub use event_kind::{EventKind, SkipRecords};
 #[doc(hidden)]
 pub use feed::SharedFeed;
 pub use feed::{Feed, FeedAll, FeedOptions};
 pub use health::{Health, PartitionHealth, PartitionState};
 pub use history::HistoryOptions;
+#[doc(hidden)]
+pub use imported::time_of_micros;
 pub use marks::Marks;
 pub use named::NamedLog;
 #[doc(hidden)]
 pub use newest::BackwardSearch;
 pub use partitioning::{Layout, Layouts, partition_of};
+pub use rebuild::{Rebuild, RebuildOptions};
 pub use request_name::RequestName;
 pub use search::History;
 #[cfg(feature = "json")]

@@ -16,6 +16,7 @@ use super::queue::{MALFORMED, Queue};
 use super::store::Store;
 use super::{Completion, Job, JobError, WorkerError, relay};
 use crate::error::FeedError;
+use crate::import::is_exempt_from_jobs;
 use crate::transaction::Transaction;
 
 /// Holds an attempt's ticket, and returns it to the member when dropped.
@@ -48,6 +49,11 @@ pub(super) async fn start(
         Some(transaction) => transaction,
         None => Box::pin(handle.fetch()).await?,
     };
+    // A queue has such an event only if version 0.1.2 created the worker after the import had begun.
+    if is_exempt_from_jobs(&transaction.view(), handle.engine.client.planted) {
+        drop(handle.finish(Outcome::Done(Box::default())));
+        return None;
+    }
     if !handle.is_for_handler(&transaction) {
         Box::pin(handle.end_without_handler(transaction, &definitions)).await;
         return None;

@@ -83,7 +83,7 @@ impl WorkerOptions {
     }
 
     /// Makes every transaction with this event name a job. An event that is added to an existing worker makes jobs
-    /// only from then on.
+    /// only from then on. [Imported](crate::import) events are jobs only if their import asks for that.
     #[must_use]
     pub fn event(mut self, name: impl Into<String>) -> Self {
         let name = name.into();

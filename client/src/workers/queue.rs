@@ -28,6 +28,7 @@ use super::format::{
     CheckpointHead, Control, KeyHash, MemberId, Name, Progress, Sent, Step, is_reserved, micros,
 };
 use super::roster::{Roster, mix};
+use crate::import::is_exempt_from_jobs;
 use crate::transaction::Transaction;
 
 /// If few jobs can run, the window grows by up to this factor to reach other keys.
@@ -162,7 +163,15 @@ impl Queue {
         self.mark.includes(id)
             && !self.scanned.includes(id)
             && !self.finished_ahead.contains(&id)
-            && self.definitions.at(id).0.has_event(event.event().unwrap_or_default())
+            && self.is_job(&event.view())
+    }
+
+    /// Whether an event is one of the worker's jobs. All processes must agree on that, so format 1 keeps the rule of
+    /// version 0.1.2, which knows nothing of imports.
+    fn is_job(&self, record: &RecordView<'_>) -> bool {
+        let (id, event) = (record.id(), record.labels().event().unwrap_or_default());
+        self.definitions.at(id).0.has_event(event)
+            && !(self.definitions.is_upgraded_at(id) && is_exempt_from_jobs(record, self.planted))
     }
 
     /// The mark up to which due jobs may start. Later ones may have predecessors that are unknown or have an old key.
@@ -272,7 +281,7 @@ impl Queue {
             "the scan stays behind the control records"
         );
         for event in events {
-            if !self.finished_ahead.contains(&event.id()) {
+            if !self.finished_ahead.contains(&event.id()) && self.is_job(&event.view()) {
                 self.add_event(event.clone());
             }
         }
@@ -311,7 +320,7 @@ impl Queue {
         let control = if is_reserved(event) { self.name.control(record)? } else { None };
         self.backlog.mark = id.mark();
         if self.scanned.next() == id {
-            if !self.definitions.at(id).0.has_event(event) {
+            if !self.is_job(record) {
                 self.scanned = id.mark();
             } else if self.has_room() {
                 self.add_event(Transaction::copy_of(record));

@@ -1,0 +1,185 @@
+//! The format of imports in the log. An import has no records of its own: each row is one of the application's
+//! transactions, with these additions.
+//!
+//! | addition | value | purpose |
+//! |---|---|---|
+//! | a write lock | `waltz-import=ID` | finds the import's rows, and makes concurrent runs conflict |
+//! | an append lock, the last of the record | `waltz-import-row=ID/KEY` | finds one row; the key's text is not stored |
+//! | the label `waltz-import` | `ID` | lets databases and workers recognize the row |
+//! | the label `waltz-import-job` | empty | only present if workers should treat the event as a job |
+//! | the label `waltz-import-time` | microseconds since 1970 | only present if the row has an original time |
+
+use std::time::SystemTime;
+
+use waltz_protocol::id::{ClientId, Generation, Mark, ReqId};
+use waltz_protocol::locks::{LockKind, PartitionLocalLock};
+use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::query::Query;
+use waltz_protocol::record::{NewRecord, RecordView};
+
+use super::{ImportError, ImportRow};
+use crate::context::AppendRequest;
+use crate::event_kind::EventKind;
+use crate::imported::{IMPORT_LABEL, TIME_LABEL};
+use crate::transaction::Transaction;
+
+const JOB_LABEL: &str = "waltz-import-job";
+
+/// Whether a record belongs to an import that has not asked for jobs.
+pub(crate) fn is_exempt_from_jobs(record: &RecordView<'_>, planted: Planted) -> bool {
+    let labels = record.labels();
+    labels.get(IMPORT_LABEL).is_some()
+        && labels.get(JOB_LABEL).is_none()
+        && !planted.has(PlantedBug::ImportedEventIsJob)
+}
+
+/// A row that is ready to be appended.
+#[derive(Debug)]
+pub(super) struct Prepared {
+    /// Its position in the source, counted from 1.
+    pub(super) number: u64,
+    pub(super) key: String,
+    pub(super) lock: PartitionLocalLock,
+    pub(super) request: AppendRequest,
+    /// The size of its record.
+    pub(super) bytes: usize,
+}
+
+impl Prepared {
+    pub(super) fn refused(&self, reason: impl ToString) -> ImportError {
+        ImportError::BadRow {
+            number: self.number,
+            key: self.key.clone(),
+            reason: reason.to_string(),
+        }
+    }
+}
+
+/// Writes and recognizes the rows of one import.
+#[derive(Debug)]
+pub(super) struct Format {
+    pub(super) id: String,
+    pub(super) makes_jobs: bool,
+    lock: PartitionLocalLock,
+    lock_kind: LockKind,
+}
+
+impl Format {
+    pub(super) fn new(id: String, makes_jobs: bool, planted: Planted) -> Self {
+        let lock_kind = match planted.has(PlantedBug::ImportIgnoresRival) {
+            true => LockKind::Append,
+            false => LockKind::Write,
+        };
+        Self { lock: PartitionLocalLock::keyed("waltz-import", &id), id, makes_jobs, lock_kind }
+    }
+
+    /// Matches all rows of the import.
+    pub(super) fn query(&self) -> Query {
+        Query::new().lock(self.lock)
+    }
+
+    pub(super) fn prepare(&self, number: u64, row: ImportRow) -> Result<Prepared, ImportError> {
+        let ImportRow { key, partition, request, time } = row;
+        if let Err(reason) = check(&request) {
+            return Err(ImportError::BadRow { number, key, reason });
+        }
+        let lock = PartitionLocalLock::keyed("waltz-import-row", [&*self.id, &*key].join("/"));
+        let mut request = AppendRequest { draft: request.draft, ..AppendRequest::default() }
+            .lock(self.lock_kind, self.lock)
+            .append_lock(lock)
+            .label(IMPORT_LABEL, &self.id);
+        if self.makes_jobs {
+            request = request.label(JOB_LABEL, "");
+        }
+        if let Some(time) = time {
+            request = request.label(TIME_LABEL, micros_since_1970(time).to_string());
+        }
+        let draft = &request.draft;
+        let record = NewRecord {
+            req_id: ReqId { client: ClientId(0), generation: Generation(0), partition, sequence: 0 },
+            header: draft.header,
+            computed_at: Mark::NONE,
+            locks: &draft.locks,
+            labels: &draft.labels,
+            data: &draft.data,
+        };
+        let bytes = record.encoded_bytes();
+        Ok(Prepared { number, key, lock, request, bytes })
+    }
+
+    /// Returns the lock of a stored row's key, or `None` if the transaction is not a row of this import.
+    pub(super) fn key_lock(&self, stored: &Transaction) -> Option<PartitionLocalLock> {
+        let is_own = stored.import_id() == Some(&*self.id);
+        stored.view().exact_locks().last().filter(|_| is_own).map(|(_, lock)| lock)
+    }
+
+    /// Refuses to continue an import in which only some rows would be jobs.
+    pub(super) fn check_jobs(&self, stored: &Transaction) -> Result<(), ImportError> {
+        let (id, made_jobs) = (&self.id, stored.label(JOB_LABEL).is_some());
+        if made_jobs == self.makes_jobs {
+            return Ok(());
+        }
+        let way = if made_jobs { "with" } else { "without" };
+        Err(ImportError::Invalid(format!(
+            "import {id:?} was begun {way} the option `jobs`; continue it in the same way"
+        )))
+    }
+}
+
+/// Explains why a request can't be a row.
+fn check(request: &AppendRequest) -> Result<(), String> {
+    let (draft, labels) = (&request.draft, &request.draft.labels);
+    let own_label =
+        [IMPORT_LABEL, JOB_LABEL, TIME_LABEL].into_iter().find(|name| labels.get(name).is_some());
+    Err(if let Some(reserved) = request.reserved_label {
+        reserved.to_string()
+    } else if let Some(name) = own_label {
+        format!("the import sets the label {name:?} itself; choose another name")
+    } else if !labels.preceding.is_empty() {
+        "it is a group; make each transaction a row with its own key".to_owned()
+    } else if draft.checked_locks().next().is_some() {
+        "it has a write or read lock, but an import checks no conflicts; use append locks".to_owned()
+    } else if EventKind::of(labels.event()) != EventKind::Application {
+        format!("the event {:?} is one of Waltz's own", labels.event().unwrap_or_default())
+    } else {
+        return Ok(());
+    })
+}
+
+fn micros_since_1970(time: SystemTime) -> i128 {
+    match time.duration_since(SystemTime::UNIX_EPOCH) {
+        Ok(after) => after.as_micros().cast_signed(),
+        Err(before) => -before.duration().as_micros().cast_signed(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use waltz_protocol::id::{PartitionId, TransactionId};
+
+    use super::*;
+
+    /// Later runs recognize rows by these bytes, so a change would import them again.
+    #[test]
+    fn rows_keep_their_bytes() {
+        let (partition, time) = (PartitionId(0), SystemTime::UNIX_EPOCH - Duration::from_secs(2));
+        let request = AppendRequest::new("Ada")
+            .event("registered")
+            .append_lock(PartitionLocalLock::new("customer", 17));
+        let row = ImportRow::new("17", partition, request);
+        let mut lines = String::new();
+        for (makes_jobs, row) in [(false, row.clone()), (true, row.time(time))] {
+            let format = Format::new("customers".to_owned(), makes_jobs, Planted::NONE);
+            let row = format.prepare(1, row).unwrap();
+            let stored = Transaction::new(partition, TransactionId(0), row.request).unwrap();
+            assert!(format.key_lock(&stored).unwrap().has_key_of(row.lock));
+            assert_eq!(stored.original_time(), makes_jobs.then_some(time));
+            assert_eq!(is_exempt_from_jobs(&stored.view(), Planted::NONE), !makes_jobs);
+            lines.extend(stored.view().to_plain().iter().map(|byte| format!("{byte:02x}")));
+            lines.push('\n');
+        }
+        assert_eq!(lines, include_str!("golden.hex"));
+    }
+}

@@ -1,0 +1,162 @@
+//! Finds the workers that processes of version 0.1.2 can run. Those processes treat imported events as jobs, so an import
+//! must not append such a worker's events.
+//!
+//! The format decides, and not the roster: an old process may start at any time, until an upgrade locks it out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use waltz_protocol::id::PartitionId;
+use waltz_protocol::time::Time;
+
+use super::format::STATE_CONSUMER;
+use super::member::PAUSE;
+use super::store::Store;
+use super::{WorkerError, WorkerOptions};
+use crate::client::Client;
+use crate::error::ClientError;
+
+/// The workers are read again after this time, because an old process may have created another.
+const REFRESH: Duration = Duration::from_secs(5);
+/// How long the search waits for a partition that changes its server.
+const FAILOVER: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Default)]
+pub(crate) struct OldWorkers {
+    by_event: BTreeMap<String, String>,
+    /// An upgrade is final, so these are not read again.
+    upgraded: BTreeSet<(PartitionId, String)>,
+    read_at: Option<Time>,
+}
+
+impl OldWorkers {
+    /// The name of a worker in the old format that has this event.
+    pub(crate) fn with_event(&self, event: &str) -> Option<&str> {
+        self.by_event.get(event).map(String::as_str)
+    }
+
+    /// Reads the workers, unless that was done recently.
+    pub(crate) async fn refresh(&mut self, client: &Client) -> Result<(), WorkerError> {
+        let began = client.clock().now();
+        if self.read_at.is_some_and(|then| began.since(then) < REFRESH) {
+            return Ok(());
+        }
+        let workers = loop {
+            match registered_workers(client).await {
+                Err(ClientError::TimedOut(_) | ClientError::UnknownNode(_))
+                    if client.clock().now().since(began) < FAILOVER => {}
+                workers => break workers?,
+            }
+            client.pause(PAUSE).await.map_err(ClientError::from)?;
+        };
+        let mut by_event = BTreeMap::new();
+        for worker in workers {
+            if self.upgraded.contains(&worker) {
+                continue;
+            }
+            let options = WorkerOptions::new(&worker.1);
+            let Some(queue) = Store::new(client, &options, worker.0).load().await? else {
+                continue;
+            };
+            if queue.definitions.is_upgraded() {
+                self.upgraded.insert(worker);
+            } else {
+                let events = &queue.definitions.current().selection.events;
+                by_event.extend(events.iter().map(|event| (event.clone(), worker.1.clone())));
+            }
+        }
+        (self.by_event, self.read_at) = (by_event, Some(client.clock().now()));
+        Ok(())
+    }
+}
+
+/// Lists the workers of each partition. Unlike [`Client::workers`], it fails if it would miss a partition.
+async fn registered_workers(client: &Client) -> Result<Vec<(PartitionId, String)>, ClientError> {
+    let view = client.cluster().await?;
+    let mut missing: BTreeSet<_> = view.partitions.iter().map(|one| one.partition).collect();
+    let servers: BTreeSet<_> = view.partitions.iter().filter_map(|one| one.owner).collect();
+    let mut workers = Vec::new();
+    for server in servers {
+        for served in client.status(Some(server)).await?.partitions {
+            missing.remove(&served.partition);
+            let names =
+                served.consumers.iter().filter_map(|(name, _)| name.strip_prefix(STATE_CONSUMER));
+            workers.extend(names.map(|name| (served.partition, name.to_owned())));
+        }
+    }
+    match missing.first() {
+        None => Ok(workers),
+        Some(partition) => Err(ClientError::TimedOut(format!("partition {partition} has no server"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use waltz_protocol::id::Mark;
+
+    use super::super::checkpoint::Checkpoint;
+    use super::super::definitions::Definitions;
+    use super::*;
+    use crate::import::{ImportError, ImportOptions, ImportRow};
+    use crate::testing::TestCluster;
+    use crate::{AppendRequest, NoDatabase};
+
+    const P: PartitionId = PartitionId(0);
+
+    fn options() -> WorkerOptions {
+        WorkerOptions::new("charge").event("order")
+    }
+
+    /// Creates the worker as version 0.1.2 does.
+    async fn create_old_worker(client: &Client) {
+        let options = options();
+        let store = Store::new(client, &options, P);
+        let definitions = Definitions { original: options.definition.clone(), changes: Vec::new() };
+        store.hold(STATE_CONSUMER, Mark::NONE).await.unwrap();
+        let checkpoint = Checkpoint::empty(definitions, Mark::NONE, Mark::NONE);
+        store.write_checkpoint(checkpoint, client.partitions()).await.unwrap();
+    }
+
+    fn row(key: &str, event: &str) -> [ImportRow; 1] {
+        [ImportRow::new(key, P, AppendRequest::new("imported").event(event))]
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_events_of_an_old_worker_are_imported_only_as_jobs_or_after_its_upgrade() {
+        let cluster = TestCluster::start();
+        let client = cluster.client(NoDatabase::newest()).await;
+        create_old_worker(&client).await;
+        let mut import = client.import(ImportOptions::new("orders")).await.unwrap();
+        import.add(row("1", "registered")).await.unwrap();
+        let refusal = ImportError::OldWorker { worker: "charge".into(), event: "order".into() };
+        assert_eq!(import.add(row("2", "order")).await, Err(refusal));
+        let mut as_jobs = client.import(ImportOptions::new("unpaid").jobs(true)).await.unwrap();
+        as_jobs.add(row("3", "order")).await.unwrap();
+
+        client.upgrade_worker("charge").await.unwrap();
+        let mut import = client.import(ImportOptions::new("orders")).await.unwrap();
+        assert_eq!(import.add(row("2", "order")).await.unwrap().stored, 2);
+        assert_eq!(client.worker_status("charge").await.unwrap().backlog, 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_old_worker_that_appears_later_stops_the_import_and_new_processes_run_no_rows() {
+        let cluster = TestCluster::start();
+        let client = cluster.client(NoDatabase::newest()).await;
+        let mut import = client.import(ImportOptions::new("orders")).await.unwrap();
+        import.add(row("1", "order")).await.unwrap();
+        create_old_worker(&client).await;
+        tokio::time::sleep(REFRESH).await;
+        assert!(matches!(import.add(row("2", "order")).await, Err(ImportError::OldWorker { .. })));
+
+        // Old processes count the row as a job, so new ones have to agree, and finish it.
+        assert_eq!(client.worker_status("charge").await.unwrap().backlog, 1);
+        client.append(P, AppendRequest::new("live").event("order")).await.unwrap();
+        let worker = client.worker(options()).await.unwrap();
+        let job = worker.next().await.unwrap();
+        assert_eq!(job.data(), b"live");
+        job.complete(None).await.unwrap();
+        assert!(tokio::time::timeout(REFRESH, worker.next()).await.is_err());
+        assert_eq!(client.worker_status("charge").await.unwrap().backlog, 0);
+    }
+}
