@@ -10,7 +10,7 @@ use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use waltz_client::{EventKind, LogFork, SkipRecords, TransactionId};
+use waltz_client::{LogFork, SkipRule, TransactionId};
 use waltz_core::time::Time;
 use waltz_marks::{
     Applied, Cell, Failure, FailureKind, Guard, Loaded, Marks, Mode, Next, Operation, Options,
@@ -24,7 +24,7 @@ use crate::value::{Arguments, Target, Value, list};
 
 type Error = waltz_marks::Error<i64>;
 
-/// Takes the dialect, the table's name, `explicit_begin`, `create_table`, the timeout and the records to skip.
+/// Takes the dialect, the table's name, `explicit_begin`, `create_table`, the timeout, and the records and imports to skip.
 pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
     let dialect = arguments.text("a dialect")?.parse().map_err(Fault::invalid)?;
     let options = Options {
@@ -35,7 +35,9 @@ pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
         seed: RandomState::new().hash_one(std::process::id()),
         ..Options::new(dialect)
     };
-    let skip = arguments.text("`skip`")?.parse().map_err(Fault::invalid)?;
+    let records = arguments.text("`skip`")?.parse().map_err(Fault::invalid)?;
+    let imports = arguments.each("the imports to skip", |it| it.text("the id of an import"))?;
+    let skip = SkipRule { records, imports: imports.into_iter().collect() };
     Ok(Call::answer(Arc::new(Table { marks: Marks::new(options), skip })))
 }
 
@@ -45,22 +47,24 @@ pub(crate) fn take_table(arguments: &mut Arguments) -> Result<TableName, Fault> 
 
 struct Table {
     marks: Marks,
-    skip: SkipRecords,
+    skip: SkipRule,
 }
 
 impl Table {
-    /// Takes the partition, the first id, and two lists with an item for each transaction: its event, and whether its
-    /// group continues.
+    /// Takes the partition, the first id, and three lists with an item for each transaction: its event, whether its
+    /// group continues, and the id of its import.
     fn apply(&self, mut given: Arguments) -> Result<Call, Fault> {
         let (partition, first) = (given.partition()?, TransactionId(given.number("an id")?));
         let events = given.each("events", |it| it.optional(|it| it.text("an event")))?;
         let count = NonZeroUsize::new(events.len());
         let count = count.ok_or_else(|| Fault::invalid("a batch can't be empty"))?;
         let mut groups = given.list("which groups continue")?;
+        let mut imports = given.list("the ids of imports")?;
         let (mut selected, mut skipped) = (Vec::new(), Vec::new());
         for (offset, event) in events.iter().enumerate() {
             let group_continues = groups.flag("whether a group continues")?;
-            match self.skip.includes(EventKind::of(event.as_deref())) {
+            let import = imports.optional(|it| it.text("the id of an import"))?;
+            match self.skip.includes(event.as_deref(), import.as_deref()) {
                 true => skipped.push(Skipped { offset, group_continues }),
                 false => selected.push(offset as u64),
             }

@@ -107,6 +107,19 @@ impl Transaction {
         self.transaction.time().map(of).transpose()
     }
 
+    /// The id of the import that appended it, or `None`.
+    #[getter]
+    fn import_id(&self) -> Option<&str> {
+        self.transaction.import_id()
+    }
+
+    /// When an imported event originally happened, in UTC, or `None` if its row had no time.
+    #[getter]
+    fn original_time<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
+        let of = |micros| py.import("waltz._values")?.call_method1("time_of", (micros,));
+        self.transaction.original_micros().map(of).transpose()
+    }
+
     /// The payload. With a lazy feed, the first access blocks the thread while the data is fetched.
     #[getter]
     fn data(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {

@@ -88,7 +88,8 @@ class Database(MarksCallbacks[_Lease]):
     side effects, and it can't be a coroutine. The constructor creates the marks table and the application's `tables`.
 
     `skip` names the records of Waltz that `apply` does not get: the "bookkeeping" of workers, all records of "workers"
-    including timers and messages, or "nothing". Erasures and repairs are always applied.
+    including timers and messages, or "nothing". Erasures and repairs are always applied. `skip_imports` has the ids of
+    the imports whose rows this database has already.
 
     Deadlocks and lost connections are retried for `patience` seconds before they are reported.
 
@@ -107,6 +108,7 @@ class Database(MarksCallbacks[_Lease]):
         dialect: str | None = None,
         patience: float = 10,
         skip: SkipRecords = "bookkeeping",
+        skip_imports: Iterable[str] = (),
         pool_size: int = 10,
         pool_lifetime: float = 1800,
         pool_idle: float = 300,
@@ -139,6 +141,7 @@ class Database(MarksCallbacks[_Lease]):
             create_table=False,
             patience=patience,
             skip=skip,
+            skip_imports=skip_imports,
         )
         has_one_writer = self._marks.has_one_writer
         try:

@@ -9,7 +9,7 @@ import copy
 import sys
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Generic, Literal, TypeVar
 
 from ._callbacks import DatabaseCallbacks, logger
@@ -98,8 +98,10 @@ class Marks(Generic[L]):
         create_table: bool,
         patience: float,
         skip: SkipRecords,
+        skip_imports: Iterable[str],
     ) -> None:
-        settings = dialect, table, explicit_begin, create_table, micros(min(patience, _A_CENTURY)), skip
+        imports = [skip_imports] if isinstance(skip_imports, str) else list(skip_imports)
+        settings = dialect, table, explicit_begin, create_table, micros(min(patience, _A_CENTURY)), skip, imports
         self._machine: PerProcess[Object] = PerProcess(lambda: library.ask("marks", *settings))
         self._new_lease = new_lease
         self.has_one_writer = bool(self._machine.get().ask("has_one_writer"))
@@ -133,7 +135,8 @@ class Marks(Generic[L]):
 
     def apply_some(self, ready: Sequence[Transaction]) -> int:
         events, groups = [one.event for one in ready], [one.group_continues for one in ready]
-        count: int = self._run("apply", ready[0].partition, ready[0].id, events, groups, ready=ready)
+        imports = [one.import_id for one in ready]
+        count: int = self._run("apply", ready[0].partition, ready[0].id, events, groups, imports, ready=ready)
         return count
 
     @contextlib.contextmanager

@@ -89,6 +89,14 @@ class Transaction:
         """The commit time in UTC, or `None` for a transaction that was written by 0.1.0 (01b2313)."""
 
     @property
+    def import_id(self) -> str | None:
+        """The id of the import that appended it."""
+
+    @property
+    def original_time(self) -> datetime | None:
+        """When an imported event originally happened, in UTC, if its row had a time."""
+
+    @property
     def data(self) -> bytes:
         """The payload. With a lazy feed, the first access blocks the thread while the data is fetched."""
 

@@ -190,7 +190,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
             let rest = &batch[applied..];
             let (mut selected, mut skipped) = (Vec::new(), Vec::new());
             for (offset, one) in rest.iter().enumerate() {
-                match self.shared.options.skip.includes(one.event_kind()) {
+                match self.shared.options.skip.includes(one.event(), one.import_id()) {
                     true => {
                         skipped.push(Skipped { offset, group_continues: one.group_continues() })
                     }

@@ -3,7 +3,7 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use waltz_client::SkipRecords;
+use waltz_client::{SkipRecords, SkipRule};
 use waltz_marks::{Dialect, Options, TableName};
 
 /// Options for [`SqlCallbacks`](crate::SqlCallbacks).
@@ -23,7 +23,7 @@ pub struct SqlOptions {
     pub(crate) max_transactions: NonZeroUsize,
     pub(crate) max_bytes: usize,
     pub(crate) patience: Duration,
-    pub(crate) skip: SkipRecords,
+    pub(crate) skip: SkipRule,
 }
 
 impl Default for SqlOptions {
@@ -31,7 +31,7 @@ impl Default for SqlOptions {
         // No default depends on the dialect.
         let Options { table, max_transactions, max_bytes, timeout, .. } =
             Options::new(Dialect::Other);
-        Self { table, max_transactions, max_bytes, patience: timeout, skip: SkipRecords::default() }
+        Self { table, max_transactions, max_bytes, patience: timeout, skip: SkipRule::default() }
     }
 }
 
@@ -69,7 +69,15 @@ impl SqlOptions {
     /// application that uses timers or messages usually wants [`SkipRecords::Workers`].
     #[must_use]
     pub fn skip(mut self, records: SkipRecords) -> Self {
-        self.skip = records;
+        self.skip.records = records;
+        self
+    }
+
+    /// Skips the transactions of an import, because this database has its rows already. All instances that share the
+    /// database must have this option before the import begins, and a database that is being rebuilt must not.
+    #[must_use]
+    pub fn skip_import(mut self, id: impl Into<String>) -> Self {
+        self.skip.imports.insert(id.into());
         self
     }
 }

@@ -4,7 +4,7 @@ import contextlib
 import copy
 import dataclasses
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 
 from django.db import DEFAULT_DB_ALIAS, connections
@@ -19,6 +19,7 @@ from .._pool import Limits, Pool
 from .._process import PerProcess
 from ._lease import OrmLease, open_connection
 
+DEFAULT_MARKS = "waltz_marks"
 _VENDORS = ("postgresql", "mysql", "sqlite")
 
 
@@ -26,10 +27,12 @@ class Database(MarksCallbacks[OrmLease]):
     """Applies each transaction once, however many instances of any language share the database.
 
     `apply` uses the ORM as usual, inside the serializable database transaction of the alias `using` that moves the
-    mark. It may be called again, so any other effect belongs in `transaction.on_commit`.
+    mark. It may be called again, so any other effect belongs in `transaction.on_commit`. `marks` names the marks
+    table, which has to exist.
 
     `skip` names the records of Waltz that `apply` does not get: the "bookkeeping" of workers, all records of "workers"
-    including timers and messages, or "nothing". Erasures and repairs are always applied.
+    including timers and messages, or "nothing". Erasures and repairs are always applied. `skip_imports` has the ids of
+    the imports whose rows this database has already.
 
     Deadlocks and lost connections are retried for `patience` seconds before they are reported. The constructor does
     no I/O. Each process opens at most `pool_size` connections of its own.
@@ -40,8 +43,10 @@ class Database(MarksCallbacks[OrmLease]):
         apply: Callable[[Transaction], object],
         *,
         using: str = DEFAULT_DB_ALIAS,
+        marks: str = DEFAULT_MARKS,
         patience: float = 10,
         skip: SkipRecords = "bookkeeping",
+        skip_imports: Iterable[str] = (),
         pool_size: int = 10,
     ) -> None:
         require_synchronous(apply, "apply")
@@ -52,11 +57,12 @@ class Database(MarksCallbacks[OrmLease]):
         self._marks = Marks(
             self._new_lease,
             dialect=vendor,
-            table="waltz_marks",
+            table=marks,
             explicit_begin=False,
             create_table=False,
             patience=patience,
             skip=skip,
+            skip_imports=skip_imports,
         )
 
     @contextlib.contextmanager

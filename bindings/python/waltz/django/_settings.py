@@ -1,5 +1,7 @@
 """Reads the setting `WALTZ`."""
 
+import re
+from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 from django.conf import settings
@@ -8,19 +10,50 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from django.utils.module_loading import import_string
 
 from .._vault import KeyStore
-from ._database import Database
+from ._database import DEFAULT_MARKS, Database
 
 D = TypeVar("D", bound=Database)
 
-_DATABASE_ARGUMENTS = {"DATABASE": "using", "PATIENCE": "patience", "POOL_SIZE": "pool_size", "SKIP": "skip"}
-_KEYS = ("APPLY", "CLIENT", "KEYS", *_DATABASE_ARGUMENTS)
+_DATABASE_ARGUMENTS = {
+    "DATABASE": "using",
+    "PATIENCE": "patience",
+    "POOL_SIZE": "pool_size",
+    "SKIP": "skip",
+    "SKIP_IMPORTS": "skip_imports",
+}
+_KEYS = ("APPLY", "CLIENT", "KEYS", "MARKS", *_DATABASE_ARGUMENTS)
 
 
 def configured_database(kind: type[D]) -> D:
     """Creates the callbacks that the setting describes."""
+    return kind(configured_apply(), marks=marks_table(), **database_arguments())
+
+
+def configured_apply() -> Callable[..., object]:
+    return function_of(_setting()["APPLY"])
+
+
+def function_of(named: str | Callable[..., object]) -> Callable[..., object]:
+    """Imports a function that is given as a dotted path."""
+    function: Callable[..., object] = import_string(named) if isinstance(named, str) else named
+    return function
+
+
+def database_arguments(keys: Iterable[str] = _DATABASE_ARGUMENTS) -> dict[str, Any]:
+    """The optional arguments of `Database` that these keys of the setting give."""
     setting = _setting()
-    apply = import_string(setting["APPLY"]) if isinstance(setting["APPLY"], str) else setting["APPLY"]
-    return kind(apply, **{argument: setting[key] for key, argument in _DATABASE_ARGUMENTS.items() if key in setting})
+    return {_DATABASE_ARGUMENTS[key]: setting[key] for key in keys if key in setting}
+
+
+def marks_table(name: str | None = None) -> str:
+    """Checks the name of a marks table, by default the setting's. Django quotes names and Waltz does not."""
+    table: str = _unchecked().get("MARKS", DEFAULT_MARKS) if name is None else name
+    if not re.fullmatch(r"[a-z_][a-z0-9_]*", table):
+        raise ImproperlyConfigured(
+            f"{table!r} can't name a marks table: use lowercase letters, digits and underscores, and choose a schema "
+            "with an alias of DATABASES"
+        )
+    return table
 
 
 def client_arguments() -> dict[str, Any]:

@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 import copy
 import inspect
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 
 from sqlalchemy import Table
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession
@@ -48,13 +48,14 @@ class AsyncDatabase(DatabaseCallbacks):
         sessions: Callable[..., AsyncSession] | None = None,
         patience: float = 10,
         skip: SkipRecords = "bookkeeping",
+        skip_imports: Iterable[str] = (),
     ) -> None:
         if not isinstance(engine, AsyncEngine):
             raise TypeError(f"`AsyncDatabase` needs an `AsyncEngine`, not {engine!r}; otherwise use `Database`")
         self._engine, self._apply, self._sessions = engine, apply, sessions or AsyncSession
         self._pools = pools_for(engine.sync_engine)
         self._marks: Marks[SessionLease] = new_marks(
-            _GreenletMarks, engine.sync_engine, self._pools, self._apply_on, marks, patience, skip
+            _GreenletMarks, engine.sync_engine, self._pools, self._apply_on, marks, patience, skip, skip_imports
         )
 
     @contextlib.asynccontextmanager

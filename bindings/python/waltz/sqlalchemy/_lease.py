@@ -6,7 +6,7 @@ All of this is synchronous code. `AsyncDatabase` runs it in a greenlet, as SQLAl
 import contextlib
 import contextvars
 import sqlite3
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, TypeVar
 
 from sqlalchemy import Connection, Engine, Pool, PoolProxiedConnection, Table, event, exc
@@ -222,6 +222,7 @@ def new_marks(
     table: str | Table,
     patience: float,
     skip: SkipRecords,
+    skip_imports: Iterable[str],
 ) -> M:
     """Creates the `Marks` of an engine. A `Table` is one that the application's migrations create."""
     if (dialect := _DIALECTS.get(engine.dialect.name)) is None:
@@ -235,6 +236,7 @@ def new_marks(
         create_table=isinstance(table, str),
         patience=patience,
         skip=skip,
+        skip_imports=skip_imports,
     )
 
 

@@ -2,7 +2,7 @@
 
 import contextlib
 import copy
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from sqlalchemy import Engine, Table
 from sqlalchemy.orm import Session
@@ -26,7 +26,8 @@ class Database(MarksCallbacks[SessionLease]):
     `patience` seconds before they are reported.
 
     `skip` names the records of Waltz that `apply` does not get: the "bookkeeping" of workers, all records of "workers"
-    including timers and messages, or "nothing". Erasures and repairs are always applied.
+    including timers and messages, or "nothing". Erasures and repairs are always applied. `skip_imports` has the ids of
+    the imports whose rows this database has already.
 
     The constructor does no I/O. Each process opens its own connections, with the engine's pool settings.
     """
@@ -40,13 +41,14 @@ class Database(MarksCallbacks[SessionLease]):
         sessions: Callable[..., Session] | None = None,
         patience: float = 10,
         skip: SkipRecords = "bookkeeping",
+        skip_imports: Iterable[str] = (),
     ) -> None:
         if not isinstance(engine, Engine) or engine.dialect.is_async:
             raise TypeError(f"`Database` needs a synchronous `Engine`, not {engine!r}; for asyncio use `AsyncDatabase`")
         require_synchronous(apply, "apply")
         self._engine, self._apply, self._sessions = engine, apply, sessions or Session
         self._pools = pools_for(engine)
-        self._marks = new_marks(Marks, engine, self._pools, self._apply_on, marks, patience, skip)
+        self._marks = new_marks(Marks, engine, self._pools, self._apply_on, marks, patience, skip, skip_imports)
 
     @contextlib.contextmanager
     def snapshot(self, decision: Decision | None = None) -> Iterator[Session]:

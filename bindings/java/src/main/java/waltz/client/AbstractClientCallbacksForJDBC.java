@@ -134,7 +134,8 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
         Transaction first = ready.get(0);
         MarksOperation operation = new MarksOperation(marks, "apply", first.getPartitionId(), first.transactionId,
             ready.stream().map(Transaction::getEvent).toList(),
-            ready.stream().map(Transaction::groupContinues).toList());
+            ready.stream().map(Transaction::groupContinues).toList(),
+            ready.stream().map(Transaction::getImportId).toList());
         return ((Long) run("apply " + first, operation.applying(ready, this::applyTransaction))).intValue();
     }
 

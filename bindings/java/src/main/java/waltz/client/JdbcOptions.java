@@ -1,6 +1,7 @@
 package waltz.client;
 
 import java.time.Duration;
+import java.util.List;
 import java.util.Objects;
 
 /** The settings of {@link AbstractClientCallbacksForJDBC}. The methods change this object and return it. */
@@ -9,6 +10,7 @@ public final class JdbcOptions {
     boolean createTable = true;
     Duration retryTimeout = Duration.ofSeconds(10);
     SkipRecords skip = SkipRecords.BOOKKEEPING;
+    List<String> skipImports = List.of();
     TransactionFramework framework;
 
     /** Starts from the defaults. */
@@ -39,6 +41,15 @@ public final class JdbcOptions {
     /** Which of Waltz's own records the application does not get. The default is the bookkeeping of workers. */
     public JdbcOptions skip(SkipRecords records) {
         skip = Objects.requireNonNull(records, "the records to skip");
+        return this;
+    }
+
+    /**
+     * Skips the transactions of these imports, because the database has their rows already. All instances that share
+     * the database must have this option before an import begins, and a database that is being rebuilt must not.
+     */
+    public JdbcOptions skipImports(String... ids) {
+        skipImports = List.of(ids);
         return this;
     }
 

@@ -4,6 +4,7 @@ import java.lang.ref.Cleaner;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.List;
 import java.util.Locale;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.Lock;
@@ -28,6 +29,7 @@ final class MarksTable {
     private final boolean createTable;
     private final Duration retryTimeout;
     private final String skip;
+    private final List<String> skipImports;
     private final AtomicReference<Machine> machine = new AtomicReference<>();
     /**
      * Taken by operations on a database without a dialect, until one has succeeded. The first operation may create or
@@ -47,6 +49,7 @@ final class MarksTable {
         this.createTable = options.createTable;
         this.retryTimeout = options.retryTimeout;
         this.skip = options.skip.name().toLowerCase(Locale.ROOT);
+        this.skipImports = options.skipImports;
     }
 
     boolean knowsDialect() {
@@ -103,6 +106,6 @@ final class MarksTable {
     }
 
     private Handle create(String dialect) {
-        return (Handle) Native.LIBRARY.ask("marks", dialect, name, false, createTable, retryTimeout, skip);
+        return (Handle) Native.LIBRARY.ask("marks", dialect, name, false, createTable, retryTimeout, skip, skipImports);
     }
 }

@@ -140,6 +140,17 @@ public final class Transaction {
         return micros < 0 ? null : Instant.EPOCH.plus(micros, ChronoUnit.MICROS);
     }
 
+    /** Returns the id of the import that appended this transaction, or null if it was not imported. */
+    public String getImportId() {
+        return labels.isEmpty() ? null : getLabels().get("waltz-import");
+    }
+
+    /** Returns when an imported event originally happened, or null if its row had no time. */
+    public Instant getOriginalTime() {
+        String time = getLabels().get("waltz-import-time");
+        return time == null ? null : Instant.EPOCH.plus(Long.parseLong(time), ChronoUnit.MICROS);
+    }
+
     /** Returns the data without copying it. With a lazy feed, the first call blocks while the data is fetched. */
     public byte[] getData() {
         if (fed != null) {

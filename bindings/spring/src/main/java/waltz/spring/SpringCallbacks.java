@@ -30,6 +30,7 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
         PlatformTransactionManager manager, WaltzProperties.Database properties) {
         super(dataSource.getBeanInstance(), new JdbcOptions().table(properties.table())
             .createTable(properties.createTable()).retryTimeout(properties.retryTimeout()).skip(properties.skip())
+            .skipImports(properties.skipImports().toArray(String[]::new))
             .framework(connection -> new Batch(manager, dataSource.getBeanName(), connection)));
         refuseAsync(AopUtils.getTargetClass(applier));
         this.applier = applier;

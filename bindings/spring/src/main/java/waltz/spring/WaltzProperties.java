@@ -21,11 +21,12 @@ import waltz.client.WaltzClientConfig;
  * @param timeout the deadline of the calls of WaltzTemplate
  * @param database the settings of the marks table
  * @param vault the database that keeps the keys of the Vault bean
+ * @param rebuild makes this process a rebuild, which only applies the log
  */
 @ConfigurationProperties(prefix = "waltz", ignoreUnknownFields = false)
 public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultValue Map<String, String> client,
     Integer partitions, @DefaultValue("30s") Duration timeout, @DefaultValue Database database,
-    @DefaultValue KeyStore vault) {
+    @DefaultValue KeyStore vault, @DefaultValue Copy rebuild) {
 
     /** The settings of the Java client are in camel case, and those of the native client in snake case. */
     private static final List<String> CAMEL_CASE = List.of(WaltzClientConfig.AUTO_MOUNT,
@@ -37,10 +38,19 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
     public WaltzProperties {
     }
 
-    /** Names no key store. */
+    /** Names no key store and no rebuild. */
     public WaltzProperties(boolean enabled, Map<String, String> client, Integer partitions, Duration timeout,
         Database database) {
-        this(enabled, client, partitions, timeout, database, new KeyStore(null, null, null));
+        this(enabled, client, partitions, timeout, database, new KeyStore(null, null, null), new Copy(null, false));
+    }
+
+    /**
+     * The properties under {@code waltz.rebuild}.
+     *
+     * @param name the name of the copy that this process builds and keeps current; without it, the process serves
+     * @param adopt whether to continue an existing copy, such as the old one after a switch
+     */
+    public record Copy(String name, boolean adopt) {
     }
 
     /**
@@ -66,10 +76,11 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
      * @param retryTimeout how long deadlocks and lost connections are retried before they are reported
      * @param unguardedDataSources names of other DataSource beans that may be used while a transaction is applied
      * @param skip which of Waltz's own records the TransactionApplier does not get
+     * @param skipImports the ids of the imports whose rows the database has already
      */
     public record Database(@DefaultValue("waltz_marks") String table, @DefaultValue("true") boolean createTable,
         @DefaultValue("10s") Duration retryTimeout, @DefaultValue Set<String> unguardedDataSources,
-        @DefaultValue("bookkeeping") SkipRecords skip) {
+        @DefaultValue("bookkeeping") SkipRecords skip, @DefaultValue Set<String> skipImports) {
 
         /** The constructor that Spring binds the properties to. */
         @ConstructorBinding
@@ -78,7 +89,7 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
 
         /** Skips the bookkeeping of workers. */
         public Database(String table, boolean createTable, Duration retryTimeout, Set<String> unguardedDataSources) {
-            this(table, createTable, retryTimeout, unguardedDataSources, SkipRecords.BOOKKEEPING);
+            this(table, createTable, retryTimeout, unguardedDataSources, SkipRecords.BOOKKEEPING, Set.of());
         }
     }
 
