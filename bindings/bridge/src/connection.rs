@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::{Mutex, mpsc};
 use tracing::Dispatch;
 use waltz_client::{
-    AppendRequest, Client, ClientCallbacks, ClientConfig, ConnectError, FeedMode, Health,
-    HistoryOptions, NoDatabase, Partitions, RequestName, Resolution, SubmitOptions, TransactionId,
+    AppendRequest, CatchUp, Client, ClientCallbacks, ClientConfig, ConnectError, FeedMode, Health,
+    HistoryOptions, NoDatabase, Partitions, Rebuild, RebuildOptions, RequestName, Resolution, SubmitOptions, TransactionId,
     read_settings,
 };
 
@@ -21,6 +21,7 @@ use crate::entities::Entities;
 use crate::fault::{Fault, parse_attempt};
 use crate::feed::Wanted;
 use crate::logging::Lines;
+use crate::rebuild::{Reports, Source};
 use crate::recorder::ClientRecorder;
 use crate::running_jobs::RunningJobs;
 use crate::submitted::{Reporter, Submitted};
@@ -90,6 +91,23 @@ impl Connection {
             true => self.connect_with(Callbacks::new(self.asking()?)).await?,
             false => self.connect_with(NoDatabase::newest()).await?,
         };
+        self.connected(client)
+    }
+
+    /// Connects as a rebuild. Takes its name and whether it adopts a copy, and returns its reports and its consumer.
+    async fn rebuild(self: Arc<Self>, mut given: Arguments) -> Result<Value, Fault> {
+        let options = RebuildOptions::new(given.text("a name")?).adopt(given.flag("adopt")?);
+        let (config, callbacks) = (self.config.clone(), Callbacks::new(self.asking()?));
+        let rebuild = match self.cluster.as_deref() {
+            Some(Cluster { cluster, .. }) => cluster.rebuild(config, callbacks, options).await?,
+            None => Rebuild::connect(config, callbacks, options).await?,
+        };
+        self.connected(rebuild.client().clone())?;
+        let consumer = rebuild.consumer().to_owned();
+        Ok(list![Reports::new(Source::Rebuild(rebuild), self.engine.handle()), consumer])
+    }
+
+    fn connected(&self, client: Client) -> Result<(), Fault> {
         self.client.set(client).map_err(|_| Fault::invalid("the client is connected already"))
     }
 
@@ -172,6 +190,7 @@ impl Connection {
                 Value::Nothing
             }
             "worker" => crate::workers::open(client, self.jobs.clone(), given).await?,
+            "import" => crate::import::open(client, given).await?,
             "wait_for_jobs" => {
                 let timeout = given.optional(|it| it.duration("a timeout"))?;
                 client.wait_for_jobs(timeout.unwrap_or(request_timeout)).await?.into()
@@ -232,6 +251,7 @@ impl Target for Connection {
     fn call(self: Arc<Self>, name: &str, mut arguments: Arguments) -> Result<Call, Fault> {
         match name {
             "connect" => return Ok(self.engine.spawn(self.clone().connect())),
+            "rebuild" => return Ok(self.engine.spawn(self.clone().rebuild(arguments))),
             "close" => return Ok(self.close()),
             "health" => {
                 let health = self.client.get().map_or_else(Health::connecting, Client::health);
@@ -266,6 +286,12 @@ impl Target for Connection {
                 Entities::open(client, self.closing.listener(), self.jobs.clone(), arguments)?
             }
             "vault" => crate::vault::begin(client, arguments),
+            "catch_up" => {
+                let (client, engine) = (client.clone(), self.engine.handle().clone());
+                self.engine.spawn(async move {
+                    Ok(Reports::new(Source::CatchUp(CatchUp::until_now(client)), &engine))
+                })
+            }
             "id" => Call::answer(client.id().0),
             "cluster" => Call::answer(client.cluster_key().map(|key| key.to_string())),
             "partitions" => Call::answer(client.partitions()),

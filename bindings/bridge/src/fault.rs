@@ -5,10 +5,11 @@ use std::fmt;
 use tokio::task::JoinError;
 use waltz_client::classify::{Classify, ErrorKind as Kind};
 use waltz_client::erasure::VaultError;
+use waltz_client::import::ImportError;
 use waltz_client::workers::WorkerError;
 use waltz_client::{
     AppendError, ClientError, ClientId, ClusterKey, Conflict, ConnectError, EntityError, FeedError,
-    FetchError, Generation, InDoubt, Mark, OnceError, OperateError, PartitionId, ReqId,
+    FetchError, Generation, InDoubt, Mark, OnceError, OperateError, PartitionId, RebuildError, ReqId,
     SubmitError, TransactionId, WaitError,
 };
 
@@ -128,6 +129,7 @@ from_classified!(
     FeedError,
     FetchError,
     OnceError,
+    RebuildError,
     WaitError
 );
 
@@ -198,6 +200,22 @@ impl From<VaultError> for Fault {
             VaultError::Append(cause) => cause.kind(),
             VaultError::Hold(cause) => cause.kind(),
             VaultError::Consumers(cause) => cause.kind(),
+            _ => Kind::Refused,
+        };
+        Self { kind, message }
+    }
+}
+
+impl From<ImportError> for Fault {
+    fn from(error: ImportError) -> Self {
+        let message = error.to_string();
+        let kind = match error {
+            ImportError::Invalid(_) | ImportError::BadRow { .. } => Kind::Invalid,
+            ImportError::Trimmed { start, .. } => Kind::Trimmed(start),
+            ImportError::Read(cause) => cause.kind(),
+            ImportError::Append(cause) => cause.kind(),
+            ImportError::Workers(cause) => Self::from(cause).kind,
+            ImportError::Cluster(cause) => cause.kind(),
             _ => Kind::Refused,
         };
         Self { kind, message }

@@ -38,11 +38,14 @@ from ._errors import (
     WouldDeadlock,
 )
 from ._health import Health, PartitionHealth
+from ._imports import ImportProgress, Row
 from ._jobs import Job, Timer, message
 from ._keys import SqlKeyStore
 from ._layouts import Layouts
 from ._native import Pending, Transaction, __version__
 from ._process import PerProcess
+from ._progress import RebuildProgress
+from ._rebuild import AsyncRebuild, Rebuild, rebuild, rebuild_async
 from ._statements import Statements
 from ._values import END, NOTHING, History, Lock, Match, Position, Record, batch, partition_of, records
 from ._vault import ERASED, AsyncVault, KeyStore, Vault
@@ -57,6 +60,7 @@ __all__ = [
     "AsyncClient",
     "AsyncEntities",
     "AsyncFeed",
+    "AsyncRebuild",
     "AsyncVault",
     "AsyncWorker",
     "Attachments",
@@ -76,6 +80,7 @@ __all__ = [
     "Feed",
     "Health",
     "History",
+    "ImportProgress",
     "InDoubt",
     "Job",
     "KeyStore",
@@ -89,9 +94,12 @@ __all__ = [
     "Pending",
     "PerProcess",
     "Position",
+    "Rebuild",
+    "RebuildProgress",
     "Record",
     "Refused",
     "Repeated",
+    "Row",
     "SqlKeyStore",
     "Statements",
     "TimedOut",
@@ -111,5 +119,7 @@ __all__ = [
     "connect_async",
     "message",
     "partition_of",
+    "rebuild",
+    "rebuild_async",
     "records",
 ]

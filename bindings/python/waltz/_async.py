@@ -3,7 +3,7 @@
 import asyncio
 import inspect
 import sys
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
 
@@ -15,6 +15,7 @@ from ._draft import AppendedOnce, Draft
 from ._entities import AsyncEntities, E
 from ._errors import ApplicationFailed, WaltzError
 from ._functions import refuse_generator, resolved
+from ._imports import ImportProgress, OnProgress, Row, run_import_async
 from ._loop import Calls
 from ._native import Object, Transaction
 from ._recurring import Every, Schedule
@@ -220,6 +221,19 @@ class AsyncClient(Connection):
         arguments = self._group_arguments(partition, drafts, unless, at, timeout, retries)
         id, repeated = await self._ask("append_once", request, checked_mark(since), *arguments)
         return AppendedOnce(id, bool(repeated))
+
+    async def import_rows(
+        self,
+        id: str,
+        rows: Iterable[Row] | AsyncIterable[Row],
+        *,
+        jobs: bool = False,
+        since: Mapping[int, int] | None = None,
+        progress: OnProgress = None,
+    ) -> ImportProgress:
+        """Imports existing data in bulk, like `Client.import_rows`. `progress` is a plain function."""
+        self._before_import()
+        return await run_import_async(self._calls, self._native, id, rows, jobs, since, progress)
 
     async def outcome_of(self, attempt: str) -> int | None:
         """Resolves an `InDoubt.attempt`: returns the transaction id, or `None` if it definitely did not commit."""

@@ -11,6 +11,7 @@ from ._draft import AppendedOnce, Draft
 from ._entities import E, Entities
 from ._errors import ApplicationFailed
 from ._functions import finished, run_blocking
+from ._imports import ImportProgress, OnProgress, Row, run_import
 from ._native import Pending, Transaction
 from ._recurring import Every, Schedule
 from ._tracing import label_pairs
@@ -235,6 +236,30 @@ class Client(Connection):
         arguments = self._group_arguments(partition, drafts, unless, at, timeout, retries)
         id, repeated = self._native.ask("append_once", request, checked_mark(since), *arguments)
         return AppendedOnce(id, bool(repeated))
+
+    def import_rows(
+        self,
+        id: str,
+        rows: Iterable[Row],
+        *,
+        jobs: bool = False,
+        since: Mapping[int, int] | None = None,
+        progress: OnProgress = None,
+    ) -> ImportProgress:
+        """Imports existing data in bulk: appends the rows whose keys the log lacks, and waits until all are committed.
+
+        Runs with the same `id` are one import. Each row is appended exactly once, however often the import is killed,
+        run again or run twice at the same time. Of rows with the same key, the first is taken. Only a few thousand
+        rows are in memory at a time, and `progress` is called for each such batch. A bad row raises `ValueError`.
+
+        The events are jobs for workers only with `jobs`. Without it, `Refused` is raised if a worker of version 0.1.2
+        would run them. If the log is trimmed and not archived, `Trimmed` is raised unless `since` covers that part: it
+        maps partitions to marks that were read before the first run.
+
+        A client with callbacks imports only as fast as it applies, so prefer one without.
+        """
+        self._before_import()
+        return run_import(self._native, id, rows, jobs, since, progress)
 
     def outcome_of(self, attempt: str) -> int | None:
         """Resolves an `InDoubt.attempt`: returns the transaction id, or `None` if it definitely did not commit."""

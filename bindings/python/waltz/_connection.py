@@ -107,6 +107,10 @@ class Connection:
         group = group_arguments(drafts, alternatives(unless), current_labels())
         return partition, checked_mark(at), micros(timeout), retries, *group
 
+    def _before_import(self) -> None:
+        for partition in range(self.partitions):
+            self._deadlocks.before_applied(partition)
+
     def _join(self) -> None:
         """Waits for callbacks that run, unless one of them is closing the client."""
         if threading.current_thread() not in self._threads:

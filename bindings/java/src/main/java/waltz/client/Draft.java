@@ -203,6 +203,12 @@ public final class Draft {
         return putInto(Request.of("transaction", partition, transactionId, micros, at), Map.of());
     }
 
+    /** Adds its fields and its followers to a row of an import, which gets no trace context. */
+    void addFieldsTo(List<Object> row) {
+        row.addAll(fields(Map.of()));
+        row.add(followers().stream().map(member -> member.fields(Map.of())).toList());
+    }
+
     /** The application's labels, with the trace context unless the application has set its own. */
     private Map<String, String> labelsWith(Map<String, String> trace) {
         if (trace.isEmpty() || labels != null && !Collections.disjoint(labels.keySet(), trace.keySet())) {

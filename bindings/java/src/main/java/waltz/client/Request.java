@@ -64,6 +64,10 @@ final class Request {
         return this;
     }
 
+    int size() {
+        return buffer.position();
+    }
+
     byte[] bytes() {
         return Arrays.copyOf(buffer.array(), buffer.position());
     }

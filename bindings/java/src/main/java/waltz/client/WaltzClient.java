@@ -2,6 +2,7 @@ package waltz.client;
 
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -16,6 +17,7 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Consumer;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
@@ -62,6 +64,11 @@ public class WaltzClient implements AutoCloseable {
 
     /** Connects a client that delivers committed transactions to the callbacks, starting after their marks. */
     public WaltzClient(WaltzClientCallbacks callbacks, WaltzClientConfig config) {
+        this(callbacks, config, connection -> connection.ask("connect"));
+    }
+
+    /** Starts the client's threads, and then lets {@code connect} connect the native client. */
+    WaltzClient(WaltzClientCallbacks callbacks, WaltzClientConfig config, Consumer<Handle> connect) {
         int appliers =
             config.count(WaltzClientConfig.NUM_CONSUMER_THREADS, WaltzClientConfig.DEFAULT_NUM_CONSUMER_THREADS);
         int deciders = config.count(
@@ -86,7 +93,7 @@ public class WaltzClient implements AutoCloseable {
         threads.loop("waltz-futures", appends);
         threads.loop("waltz-submissions", submissions.steps);
         try {
-            client.ask("connect");
+            connect.accept(client);
             id = (int) client.askNumber("id");
             clusterName = settings.getOrDefault("cluster", (String) client.ask("cluster"));
             chosen = client.ask("chosen") instanceof List<?> only
@@ -332,6 +339,22 @@ public class WaltzClient implements AutoCloseable {
      */
     public <S, C> Entities<S, C> entities(EntityType<S, C> type, int numPartitions) {
         return new Entities<>(client, threads, deadlocks, type, numPartitions);
+    }
+
+    /**
+     * Imports existing data in bulk: appends the rows whose keys the log lacks, and returns once all are committed.
+     * Each row is appended exactly once, however often the import is killed, run again or run twice at the same time.
+     * Of rows with the same key, the first is taken. Only a few thousand rows are in memory at a time.
+     *
+     * <p>A client with callbacks imports only as fast as it applies, so prefer one without.
+     *
+     * @throws IllegalArgumentException for a bad row, which the message names
+     * @throws RefusedException if a worker of version 0.1.2 would treat the rows as jobs
+     * @throws TrimmedException if the log is trimmed and not archived, unless {@link ImportOptions#since} covers that
+     */
+    public ImportProgress importRows(ImportOptions options, Iterator<ImportRow> rows) {
+        checkWaitForAllPartitions();
+        return Importer.run(client, options, rows, this::checkWaitForAllPartitions);
     }
 
     /** Starts this process's share of a worker, and creates the worker if it is new. */
