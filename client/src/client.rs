@@ -118,7 +118,7 @@ impl Client {
         Box::pin(Self::connect_with(runtime, config, callbacks, Telemetry::register(true)))
     }
 
-    async fn connect_with<R: Runtime>(
+    pub(crate) async fn connect_with<R: Runtime>(
         runtime: R,
         config: ClientConfig,
         callbacks: Arc<dyn AnyCallbacks>,

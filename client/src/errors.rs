@@ -17,6 +17,7 @@ pub use crate::error::{
     FetchError, OutcomeError, RefusedAppend, SubmitError,
 };
 pub use crate::partitioning::LayoutError;
+pub use crate::rebuild::RebuildError;
 #[cfg(any(feature = "json", feature = "postcard"))]
 pub use crate::serializer::FormatError;
 pub use crate::settings::SettingsError;

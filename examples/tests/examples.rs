@@ -143,14 +143,13 @@ fn no_seat_is_sold_twice_although_the_box_office_is_killed() {
 }
 
 #[test]
-fn a_lost_database_comes_back() {
+fn a_second_copy_is_built_and_continued() {
     let node = TestNode::start(4);
     let directory = TempDir::new().expect("a directory");
     let text = run(REBUILD, &node, directory.path(), &[]);
-    assert_says(
-        &text,
-        &["the database is the one that was deleted", "    7       125            1131"],
-    );
+    assert_says(&text, &["the two copies are equal", "    7       125            1131"]);
+    let again = run(REBUILD, &node, directory.path(), &[]);
+    assert_says(&again, &["caught up: 2000 transactions applied", "the two copies are equal"]);
 }
 
 #[test]

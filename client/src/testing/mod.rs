@@ -64,6 +64,7 @@ use waltz_runtime_tokio::TokioRuntime;
 use crate::callbacks::ClientCallbacks;
 use crate::client::Client;
 use crate::error::ConnectError;
+use crate::rebuild::{Rebuild, RebuildError, RebuildOptions};
 
 /// The environment variable that holds the seed of a run to be replayed.
 const SEED_VARIABLE: &str = "WALTZ_TEST_SEED";
@@ -173,6 +174,19 @@ impl TestCluster {
         callbacks: impl ClientCallbacks,
     ) -> Result<Client, ConnectError> {
         Client::connect_on(self.runtime(), config, callbacks).await
+    }
+
+    /// Starts a rebuild from this cluster's log.
+    ///
+    /// # Errors
+    /// See [`Rebuild::connect`].
+    pub async fn rebuild(
+        &self,
+        config: ClientConfig,
+        callbacks: impl ClientCallbacks,
+        options: RebuildOptions,
+    ) -> Result<Rebuild, RebuildError> {
+        Rebuild::connect_on(self.runtime(), config, callbacks, options).await
     }
 
     /// What its clients run on.

@@ -30,6 +30,7 @@ mod order;
 mod other_log;
 mod purses;
 mod readme;
+mod rebuild;
 mod released;
 mod request_names;
 mod statements;

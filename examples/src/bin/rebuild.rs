@@ -1,18 +1,17 @@
-//! Rebuilds a lost database from the log.
+//! Builds a second copy of a database from the log, while the first one serves.
 //!
-//! The example appends meter readings and stores each meter's usage in a SQLite file. It then deletes the file, and
-//! replays the log from transaction 0 into an empty one. Needs a node: `cargo run --release -p waltz-server -- serve`.
+//! The example appends meter readings and stores each meter's usage in a SQLite file. It then builds the same table in
+//! another file, and compares the two. Needs a node: `cargo run --release -p waltz-server -- serve`.
 #![expect(clippy::print_stdout, reason = "it shows what it did")]
 
-use std::ffi::OsString;
-use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use clap::Parser;
 use serde::{Deserialize, Serialize};
-use waltz_client::{AppendRequest, CallbackError, Client, Json, Transaction, partition_of};
+use waltz_client::{
+    AppendRequest, CallbackError, Client, Json, Rebuild, RebuildOptions, Transaction, partition_of,
+};
 use waltz_examples::own_log;
 use waltz_sql::sqlx::sqlite::SqliteConnectOptions;
 use waltz_sql::sqlx::{self, Sqlite, SqlitePool};
@@ -22,15 +21,18 @@ use waltz_sql::{Connection, SqlApply, SqlCallbacks};
 const READING: u32 = u32::from_be_bytes(*b"metr");
 const METERS: i64 = 8;
 
-/// Loses a database and builds it again.
+/// Builds a second copy of a database.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// The address of any node
     #[arg(long, default_value = "127.0.0.1:7400")]
     node: String,
-    /// The database, a file that will be deleted
+    /// The database that serves
     #[arg(long, default_value = "waltz-meters.db")]
     database: PathBuf,
+    /// The second copy
+    #[arg(long, default_value = "waltz-meters-v2.db")]
+    copy: PathBuf,
     /// How many readings to append
     #[arg(long, default_value_t = 1000)]
     readings: i64,
@@ -68,32 +70,35 @@ impl SqlApply<Sqlite> for Meters {
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let Arguments { node, database, readings } = Arguments::parse();
-
-    let (client, pool) = start(&node, &database).await?;
+    let Arguments { node, database, copy, readings } = Arguments::parse();
+    let config = own_log(&node, "meters").await?;
+    let (first, second) = (open(&database).await?, open(&copy).await?);
+    let client = Client::connect(config.clone(), first.clone()).await?;
     append(&client, readings).await?;
-    let before = usage(&client, &pool).await?;
+    client.flush().await?;
+
+    let mut rebuild = Rebuild::connect(config, second.clone(), RebuildOptions::new("v2")).await?;
+    loop {
+        let progress = rebuild.progress().await?;
+        println!("{progress}");
+        if progress.is_caught_up {
+            break;
+        }
+    }
+    rebuild.close().await;
     client.close().await;
-    pool.close().await;
 
-    delete(&database).with_context(|| format!("could not delete {}", database.display()))?;
-    println!("deleted {}", database.display());
-
-    let (client, pool) = start(&node, &database).await?;
-    let after = usage(&client, &pool).await?;
-    client.close().await;
-    pool.close().await;
-
+    let (served, rebuilt) = (usage(first.pool()).await?, usage(second.pool()).await?);
     println!("\nmeter  readings  kilowatt-hours");
-    for (meter, readings, kilowatt_hours) in &after {
+    for (meter, readings, kilowatt_hours) in &rebuilt {
         println!("{meter:>5}  {readings:>8}  {kilowatt_hours:>14}");
     }
-    ensure!(before == after, "the database was another one before: {before:?}");
-    println!("\nthe database is the one that was deleted");
+    ensure!(served == rebuilt, "the first copy differs: {served:?}");
+    println!("\nthe two copies are equal");
     Ok(())
 }
 
-async fn start(node: &str, database: &Path) -> anyhow::Result<(Client, SqlitePool)> {
+async fn open(database: &Path) -> anyhow::Result<SqlCallbacks<Sqlite, Meters>> {
     let options = SqliteConnectOptions::new().filename(database).create_if_missing(true);
     let pool = SqlitePool::connect_with(options).await?;
     sqlx::query(
@@ -102,9 +107,9 @@ async fn start(node: &str, database: &Path) -> anyhow::Result<(Client, SqlitePoo
     )
     .execute(&pool)
     .await?;
-    let callbacks = SqlCallbacks::new(pool.clone(), Meters);
+    let callbacks = SqlCallbacks::new(pool, Meters);
     callbacks.migrate().await?;
-    Ok((Client::connect(own_log(node, "meters").await?, callbacks).await?, pool))
+    Ok(callbacks)
 }
 
 /// Readings depend on nothing that others may change: they need no locks.
@@ -123,22 +128,7 @@ async fn append(client: &Client, readings: i64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What is in the database once it has all that is committed by now.
-async fn usage(client: &Client, pool: &SqlitePool) -> anyhow::Result<Usage> {
-    client.flush().await?;
+async fn usage(pool: &SqlitePool) -> anyhow::Result<Usage> {
     let query = sqlx::query_as("SELECT meter, readings, kilowatt_hours FROM usage ORDER BY meter");
     Ok(query.fetch_all(pool).await?)
-}
-
-/// The file, and those that SQLite keeps beside it.
-fn delete(database: &Path) -> std::io::Result<()> {
-    for suffix in ["", "-wal", "-shm"] {
-        let mut path = OsString::from(database);
-        path.push(suffix);
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-    }
-    Ok(())
 }

@@ -1,0 +1,229 @@
+//! Tests a second copy that is built beside the serving one: its progress, its retention hold, and what it refuses.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::time::sleep;
+use waltz_client::testing::TestCluster;
+use waltz_client::{
+    AppendRequest, CallbackError, Client, ClientCallbacks, ClientConfig, CreationId, FeedError,
+    FeedStart, Mark, NoDatabase, NodeId, OperatorRequest, PartitionId, Partitions, Rebuild,
+    RebuildError, RebuildOptions, RebuildProgress, Transaction, TransactionId,
+};
+
+use crate::gated::{Gated, Mode, P, SECOND, append};
+
+const HOLD: &str = "rebuild.v2";
+
+/// A copy that keeps only its marks. Clones are further runs on the same copy.
+#[derive(Clone, Default)]
+struct Tables {
+    marks: Arc<Mutex<BTreeMap<PartitionId, Position>>>,
+    time_per_transaction: Duration,
+    /// If set, each transaction fails unless the cluster's hold precedes it.
+    observer: Option<Client>,
+}
+
+type Position = (Mark, Option<CreationId>);
+
+impl Tables {
+    fn update(&self, partition: PartitionId, change: impl FnOnce(&mut Position)) -> Position {
+        let mut marks = self.marks.lock().unwrap();
+        let position = marks.entry(partition).or_default();
+        change(position);
+        *position
+    }
+}
+
+impl ClientCallbacks for Tables {
+    async fn high_water_mark(&self, partition: PartitionId) -> Result<Mark, CallbackError> {
+        Ok(self.update(partition, |_| {}).0)
+    }
+
+    async fn feed_start(&self, partition: PartitionId) -> Result<FeedStart, CallbackError> {
+        let (mark, log) = self.update(partition, |_| {});
+        Ok(FeedStart { start: mark.into(), log })
+    }
+
+    async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), CallbackError> {
+        self.update(partition, |position| position.1 = Some(log));
+        Ok(())
+    }
+
+    async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
+        let (partition, id) = (transaction.partition(), transaction.id());
+        if let Some(observer) = &self.observer {
+            let hold = observer.consumer_marks(HOLD).await?;
+            assert_eq!(hold.partitions().count(), 4, "it reads before it holds");
+            assert!(!hold.mark(partition).includes(id), "the hold is ahead of the copy");
+        }
+        sleep(self.time_per_transaction).await;
+        self.update(partition, |position| position.0 = id.mark());
+        Ok(())
+    }
+}
+
+/// A cluster with transactions in partition [`P`], and their writer.
+async fn log_of(transactions: usize) -> (TestCluster, Client) {
+    let cluster = TestCluster::start();
+    let writer = cluster.client(NoDatabase::newest()).await;
+    for _ in 0..transactions {
+        append(&writer).await;
+    }
+    (cluster, writer)
+}
+
+/// Its little credit keeps the batches small, so that the mark moves steadily.
+async fn start(cluster: &TestCluster, copy: impl ClientCallbacks) -> Result<Rebuild, RebuildError> {
+    let config = ClientConfig { credit_bytes: 4096, ..cluster.client_config() };
+    cluster.rebuild(config, copy, RebuildOptions::new("v2")).await
+}
+
+async fn until(rebuild: &mut Rebuild, holds: impl Fn(&RebuildProgress) -> bool) -> RebuildProgress {
+    for _ in 0..100 {
+        let progress = rebuild.progress().await.expect("the copy can catch up");
+        if holds(&progress) {
+            return progress;
+        }
+    }
+    panic!("it stays at {:?}", rebuild.progress().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rebuild_reports_its_rate_and_the_time_left_and_then_stays_current() {
+    let (cluster, writer) = log_of(400).await;
+    let copy = Tables { time_per_transaction: SECOND / 20, ..Tables::default() };
+    let mut rebuild = start(&cluster, copy.clone()).await.expect("it starts");
+    let halfway = until(&mut rebuild, |progress| progress.applied >= 200).await;
+    assert!(!halfway.is_caught_up && halfway.total == 400 && halfway.problem.is_none());
+    assert!(matches!(halfway.per_second, Some(18..=22)), "{halfway:?}");
+    assert!(matches!(halfway.time_left.map(|left| left.as_secs()), Some(8..=11)), "{halfway:?}");
+    assert!(halfway.to_string().contains("of 400 transactions applied (5"), "{halfway}");
+
+    let end = until(&mut rebuild, |progress| progress.is_caught_up).await;
+    assert_eq!(end.to_string(), "caught up: 400 transactions applied");
+    let id = append(&writer).await;
+    sleep(SECOND).await;
+    assert_eq!(copy.high_water_mark(P).await.unwrap(), id.mark());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_is_slower_than_the_log_never_catches_up() {
+    let (cluster, writer) = log_of(30).await;
+    let copy = Tables { time_per_transaction: SECOND / 10, ..Tables::default() };
+    let mut rebuild = start(&cluster, copy).await.expect("it starts");
+    tokio::spawn(async move {
+        loop {
+            append(&writer).await;
+            sleep(SECOND / 20).await;
+        }
+    });
+    let progress = until(&mut rebuild, |now| now.is_caught_up || now.applied > 100).await;
+    assert!(!progress.is_caught_up && progress.time_left.is_none(), "{progress:?}");
+    assert!(progress.to_string().ends_with("not gaining on the log"), "{progress}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_hold_precedes_every_read_follows_the_copy_and_outlives_the_process() {
+    let (cluster, writer) = log_of(5).await;
+    writer.advance_consumer(P, "v2", Mark::at(TransactionId(1))).await.expect("it is stored");
+    let held = async |name| writer.consumer_marks(name).await.expect("it is known").mark(P);
+    let empty = || Tables { observer: Some(writer.clone()), ..Tables::default() };
+    let copy = empty();
+    // The second run continues the copy. Before the third, it was emptied.
+    for copy in [copy.clone(), copy, empty()] {
+        let id = append(&writer).await;
+        let mut rebuild = start(&cluster, copy).await.expect("it starts");
+        assert_eq!(rebuild.consumer(), HOLD);
+        until(&mut rebuild, |progress| progress.is_caught_up).await;
+        drop(rebuild);
+        sleep(SECOND).await;
+        assert_eq!(held(HOLD).await, id.mark());
+    }
+    assert_eq!(held("v2").await, Mark::at(TransactionId(1)), "another consumer has moved");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_that_is_added_later_is_applied_and_held() {
+    let (cluster, writer) = log_of(0).await;
+    let mut rebuild = start(&cluster, Tables::default()).await.expect("it starts");
+    writer.operate(OperatorRequest::AddPartitions { partitions: 5 }).await.expect("it is added");
+    sleep(5 * SECOND).await;
+    let id = writer.append(PartitionId(4), AppendRequest::new("new")).await.expect("it commits");
+    assert_eq!(until(&mut rebuild, |progress| progress.is_caught_up).await.applied, 1);
+    let hold = writer.consumer_marks(HOLD).await.expect("it is known");
+    assert_eq!(hold.mark(PartitionId(4)), id.mark());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_marks_of_another_copy_are_refused_unless_it_is_adopted() {
+    // A serving copy that has applied nothing yet has stored the log's id.
+    for transactions in [0, 3] {
+        let (cluster, writer) = log_of(transactions).await;
+        let copy = Tables::default();
+        let serving = cluster.client(copy.clone()).await;
+        serving.flush().await.expect("it applies");
+        // A refusal leaves no hold, which would make the next attempt look like a restart.
+        for _ in 0..2 {
+            let refused = start(&cluster, copy.clone()).await;
+            assert!(matches!(refused, Err(RebuildError::MarksInUse { .. })), "{refused:?}");
+        }
+        serving.close().await;
+        append(&writer).await;
+        let options = RebuildOptions::new("v1").adopt(true);
+        let mut old = cluster.rebuild(cluster.client_config(), copy, options).await.unwrap();
+        let progress = until(&mut old, |progress| progress.is_caught_up).await;
+        assert_eq!(progress.applied, transactions as u64 + 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rebuild_that_would_apply_nothing_or_has_no_name_is_refused() {
+    let (cluster, _) = log_of(0).await;
+    let (config, named) = (|| cluster.client_config(), RebuildOptions::new);
+    let results = [
+        start(&cluster, NoDatabase::newest()).await,
+        cluster
+            .rebuild(config().partitions(Partitions::none()), Tables::default(), named("v2"))
+            .await,
+        cluster.rebuild(config(), Tables::default(), named("")).await,
+    ];
+    for result in results {
+        assert!(matches!(result, Err(RebuildError::Invalid(_))), "{result:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_needs_trimmed_transactions_or_another_log_fails() {
+    let (cluster, writer) = log_of(5).await;
+    let start_of_log = Mark::at(TransactionId(2));
+    let trim = OperatorRequest::Trim { partition: P, start: start_of_log };
+    writer.operate(trim).await.expect("it is trimmed");
+    let error = start(&cluster, Tables::default()).await.unwrap().progress().await.unwrap_err();
+    assert!(matches!(error, FeedError::Trimmed { start, .. } if start == start_of_log), "{error}");
+
+    // Its mark is at the end of this log, which must not count as caught up.
+    let other = Tables::default();
+    other.update(P, |position| *position = (Mark::at(TransactionId(4)), Some(CreationId(7))));
+    cluster.set_latency(SECOND / 20);
+    let error = start(&cluster, other).await.unwrap().progress().await.unwrap_err();
+    assert!(matches!(error, FeedError::OtherLog { .. }), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_apply_and_an_outage_are_reported_and_survived() {
+    let (cluster, _) = log_of(1).await;
+    let copy = Gated::new(Mode::Fails);
+    let mut rebuild = start(&cluster, copy.clone()).await.expect("it starts");
+    let progress = rebuild.progress().await.expect("it keeps trying");
+    assert!(progress.to_string().contains("the disk is full"), "{progress}");
+    copy.set(Mode::Applies);
+    until(&mut rebuild, |progress| progress.is_caught_up).await;
+
+    cluster.stop_node(NodeId(1)).await;
+    let progress = rebuild.progress().await.expect("it keeps trying");
+    assert!(!progress.is_caught_up && progress.problem.is_some(), "{progress:?}");
+    cluster.start_node(NodeId(1));
+    until(&mut rebuild, |progress| progress.is_caught_up).await;
+}
