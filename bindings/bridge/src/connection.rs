@@ -7,8 +7,8 @@ use tokio::sync::{Mutex, mpsc};
 use tracing::Dispatch;
 use waltz_client::{
     AppendRequest, CatchUp, Client, ClientCallbacks, ClientConfig, ConnectError, FeedMode, Health,
-    HistoryOptions, NoDatabase, Partitions, Rebuild, RebuildOptions, RequestName, Resolution, SubmitOptions, TransactionId,
-    read_settings,
+    HistoryOptions, NoDatabase, Partitions, Rebuild, RebuildOptions, RequestName, Resolution,
+    SubmitOptions, TransactionId, read_settings,
 };
 
 use crate::asking::Asking;

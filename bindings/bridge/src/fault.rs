@@ -9,8 +9,8 @@ use waltz_client::import::ImportError;
 use waltz_client::workers::WorkerError;
 use waltz_client::{
     AppendError, ClientError, ClientId, ClusterKey, Conflict, ConnectError, EntityError, FeedError,
-    FetchError, Generation, InDoubt, Mark, OnceError, OperateError, PartitionId, RebuildError, ReqId,
-    SubmitError, TransactionId, WaitError,
+    FetchError, Generation, InDoubt, Mark, OnceError, OperateError, PartitionId, RebuildError,
+    ReqId, SubmitError, TransactionId, WaitError,
 };
 
 use crate::value::{Value, list};

@@ -4,7 +4,6 @@ import io.micrometer.core.instrument.binder.MeterBinder;
 import io.micrometer.tracing.Tracer;
 import io.micrometer.tracing.propagation.Propagator;
 import java.time.Duration;
-import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.AutowireCapableBeanFactory;
@@ -28,6 +27,7 @@ import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.core.env.Environment;
 import org.springframework.transaction.PlatformTransactionManager;
+import waltz.client.Rebuild;
 import waltz.client.Tracing;
 import waltz.client.Vault;
 import waltz.client.VaultKeyStore;
@@ -58,20 +58,45 @@ public final class WaltzAutoConfiguration {
 
     @Bean
     WaltzLifecycle waltzLifecycle(WaltzProperties properties, AutowireCapableBeanFactory beans,
-        Environment environment) {
-        Supplier<WaltzClientConfig> config = () -> {
-            WaltzClientConfig settings =
-                beans.getBeanProvider(WaltzClientConfig.class).getIfAvailable(properties::clientConfig);
-            Tracing tracing = beans.getBeanProvider(Tracing.class).getIfAvailable();
-            return tracing == null ? settings : settings.withTracing(tracing);
-        };
-        Supplier<SpringCallbacks> callbacks = () -> {
-            TransactionApplier applier = beans.getBeanProvider(TransactionApplier.class).getIfAvailable();
-            return applier == null ? null : new SpringCallbacks(applier, beans.resolveNamedBean(DataSource.class),
-                beans.getBean(PlatformTransactionManager.class), properties.database());
-        };
-        return new WaltzLifecycle(config, callbacks, Binder.get(environment)
-            .bind("spring.lifecycle.timeout-per-shutdown-phase", Duration.class).orElse(DEFAULT_SHUTDOWN_TIMEOUT));
+        Environment environment, ObjectProvider<RebuildRunner> rebuild) {
+        boolean isRebuild = rebuild.getIfAvailable() != null;
+        Duration shutdownTimeout = Binder.get(environment)
+            .bind("spring.lifecycle.timeout-per-shutdown-phase", Duration.class).orElse(DEFAULT_SHUTDOWN_TIMEOUT);
+        return new WaltzLifecycle(() -> clientConfig(properties, beans),
+            () -> isRebuild ? null : callbacks(properties, beans), shutdownTimeout, isRebuild);
+    }
+
+    @Bean
+    @ConditionalOnProperty("waltz.rebuild.name")
+    RebuildRunner waltzRebuildRunner(WaltzProperties properties, AutowireCapableBeanFactory beans) {
+        String name = properties.rebuild().name();
+        return new RebuildRunner(() -> {
+            SpringCallbacks callbacks = callbacks(properties, beans);
+            if (callbacks == null) {
+                throw new IllegalStateException("waltz.rebuild.name is set, but there is no TransactionApplier bean");
+            }
+            if (!properties.rebuild().adopt() && !properties.database().skipImports().isEmpty()) {
+                throw new IllegalStateException("a new copy would lack the rows of the imports in "
+                    + "waltz.database.skip-imports. Clear that property for the rebuild");
+            }
+            WaltzClientConfig config = clientConfig(properties, beans);
+            return properties.rebuild().adopt() ? Rebuild.adopt(name, callbacks, config)
+                : Rebuild.start(name, callbacks, config);
+        });
+    }
+
+    private static WaltzClientConfig clientConfig(WaltzProperties properties, AutowireCapableBeanFactory beans) {
+        WaltzClientConfig settings =
+            beans.getBeanProvider(WaltzClientConfig.class).getIfAvailable(properties::clientConfig);
+        Tracing tracing = beans.getBeanProvider(Tracing.class).getIfAvailable();
+        return tracing == null ? settings : settings.withTracing(tracing);
+    }
+
+    /** Null if the application has no applier. */
+    private static SpringCallbacks callbacks(WaltzProperties properties, AutowireCapableBeanFactory beans) {
+        TransactionApplier applier = beans.getBeanProvider(TransactionApplier.class).getIfAvailable();
+        return applier == null ? null : new SpringCallbacks(applier, beans.resolveNamedBean(DataSource.class),
+            beans.getBean(PlatformTransactionManager.class), properties.database());
     }
 
     @Bean

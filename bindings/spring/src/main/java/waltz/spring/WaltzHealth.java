@@ -16,6 +16,9 @@ record WaltzHealth(String status, Map<String, Object> details) {
         if (client == null) {
             return new WaltzHealth("OUT_OF_SERVICE", Map.of("problem", "the client is not running"));
         }
+        if (lifecycle.isRebuild()) {
+            return new WaltzHealth("OUT_OF_SERVICE", Map.of("problem", "this process is a rebuild"));
+        }
         ClientHealth health = client.getHealth();
         List<String> stopped = lifecycle.workers().stopped();
         Map<String, Object> details = new LinkedHashMap<>();

@@ -1,6 +1,7 @@
 package waltz.spring;
 
 import java.time.Duration;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
@@ -14,13 +15,14 @@ import waltz.client.WaltzClientConfig;
  * the client.
  */
 final class WaltzLifecycle implements SmartLifecycle {
-    private static final int PHASE = -1000;
+    static final int PHASE = -1000;
     /** A constructor that fails waits for its callbacks, so they must not wait for it without a limit. */
     private static final long SECONDS_FOR_CONSTRUCTOR = 10;
 
     private final Supplier<WaltzClientConfig> config;
     private final Supplier<SpringCallbacks> callbacks;
     private final Duration shutdownTimeout;
+    private final boolean isRebuild;
     private final WorkerRegistry workers = new WorkerRegistry();
     /** It stays set while the client closes, so that the calls in flight can finish. */
     private final AtomicReference<StarterClient> client = new AtomicReference<>();
@@ -28,10 +30,12 @@ final class WaltzLifecycle implements SmartLifecycle {
     private volatile boolean isRunning;
 
     /** The suppliers are called at the start, because the applier usually depends on the {@link WaltzTemplate}. */
-    WaltzLifecycle(Supplier<WaltzClientConfig> config, Supplier<SpringCallbacks> callbacks, Duration shutdownTimeout) {
+    WaltzLifecycle(Supplier<WaltzClientConfig> config, Supplier<SpringCallbacks> callbacks, Duration shutdownTimeout,
+        boolean isRebuild) {
         this.config = config;
         this.callbacks = callbacks;
         this.shutdownTimeout = shutdownTimeout;
+        this.isRebuild = isRebuild;
     }
 
     /** Runs a step of the shutdown on a thread of its own, so that Spring can stop other beans and limit the wait. */
@@ -53,6 +57,11 @@ final class WaltzLifecycle implements SmartLifecycle {
 
     Duration shutdownTimeout() {
         return shutdownTimeout;
+    }
+
+    /** In a rebuild, the client serves only reads and the vault. It mounts no partition, and so runs no job. */
+    boolean isRebuild() {
+        return isRebuild;
     }
 
     boolean hasApplier() {
@@ -85,6 +94,9 @@ final class WaltzLifecycle implements SmartLifecycle {
         constructed = new CompletableFuture<>();
         try {
             client.set(new StarterClient(created, settings, workers));
+            if (isRebuild) {
+                client.get().setPartitions(Set.of());
+            }
             isRunning = true;
         } finally {
             constructed.complete(null);

@@ -26,6 +26,9 @@ final class WorkersLifecycle implements SmartLifecycle, SmartInitializingSinglet
 
     @Override
     public void afterSingletonsInstantiated() {
+        if (lifecycle.isRebuild()) {
+            return;
+        }
         for (WorkerDeclaration declaration : WorkerDeclaration.findAll(beans)) {
             lifecycle.workers().declare(declaration.options(), declaration.handler());
             Recurrence schedule = declaration.schedule();

@@ -26,7 +26,7 @@ class WorkerHealthTest {
         CountDownLatch release = new CountDownLatch(1);
         MeterRegistry registry = new SimpleMeterRegistry();
         try (TestCluster cluster = new TestCluster()) {
-            WaltzLifecycle lifecycle = new WaltzLifecycle(cluster::config, () -> null, Duration.ofSeconds(10));
+            WaltzLifecycle lifecycle = new WaltzLifecycle(cluster::config, () -> null, Duration.ofSeconds(10), false);
             lifecycle.start();
             try (WaltzClient client = lifecycle.client();
                 WaltzMetrics metrics = new WaltzMetrics(lifecycle)) {

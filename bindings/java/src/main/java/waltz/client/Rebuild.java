@@ -1,0 +1,68 @@
+package waltz.client;
+
+import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.atomic.AtomicReference;
+
+/**
+ * Applies the log to a second copy of a read model while the first one serves, and keeps it current until it is closed.
+ * The callbacks must have their own tables and their own marks.
+ *
+ * <p>A rebuild has a client of its own, which only applies. Before it reads anything, the consumer
+ * {@code rebuild.NAME} holds back retention. That consumer stays until you remove it, so a rebuild can be killed and
+ * started again. Use the same name in each run for one copy, and for no other copy.
+ */
+public final class Rebuild implements AutoCloseable {
+    private final WaltzClient client;
+    private final Handle reports;
+    private final String consumer;
+
+    private Rebuild(String name, boolean adopts, WaltzClientCallbacks callbacks, WaltzClientConfig config) {
+        AtomicReference<List<?>> reply = new AtomicReference<>();
+        client = new WaltzClient(Objects.requireNonNull(callbacks, "the callbacks"), config,
+            connection -> reply.set((List<?>) connection.ask("rebuild", name, adopts)));
+        reports = (Handle) reply.get().get(0);
+        consumer = (String) reply.get().get(1);
+    }
+
+    /**
+     * Begins a copy, or continues the one that an earlier run of this name has begun.
+     *
+     * @throws RefusedException if the rebuild is new and its marks have been used, as the serving copy's have
+     */
+    public static Rebuild start(String name, WaltzClientCallbacks callbacks, WaltzClientConfig config) {
+        return new Rebuild(name, false, callbacks, config);
+    }
+
+    /**
+     * Like {@link #start}, but accepts a copy that this rebuild did not begin, such as a restored backup, or the old
+     * copy after a switch. Every other process that applies to that copy must do so in the same way.
+     */
+    public static Rebuild adopt(String name, WaltzClientCallbacks callbacks, WaltzClientConfig config) {
+        return new Rebuild(name, true, callbacks, config);
+    }
+
+    /**
+     * Waits for the next report, which comes about once a second. Call this in a loop: it also moves the hold up to
+     * what the copy has applied.
+     *
+     * @throws TrimmedException if transactions that the copy needs are trimmed and not archived
+     * @throws OtherLogException if the copy's marks belong to another log
+     * @throws ClientClosedException if the rebuild is closed, also by another thread during the wait
+     */
+    public RebuildProgress progress() {
+        return new RebuildProgress(reports.ask("next"));
+    }
+
+    /** The consumer that holds back retention. Pass it to {@link WaltzClient#removeConsumer} after the last run. */
+    public String consumer() {
+        return consumer;
+    }
+
+    /** Stops applying. The hold stays, so that a later run can continue. */
+    @Override
+    public void close() {
+        client.close();
+        reports.release();
+    }
+}

@@ -1,0 +1,126 @@
+"""A second copy of a database, built beside the serving one."""
+
+import asyncio
+import contextlib
+import sqlite3
+from datetime import timedelta
+
+import pytest
+from sqlalchemy import create_engine, text
+from sqlalchemy.ext.asyncio import create_async_engine
+
+import waltz
+import waltz.sqlalchemy
+
+
+@pytest.fixture
+def file(tmp_path):
+    return tmp_path / "shop.db"
+
+
+@pytest.fixture
+def version(file):
+    """`version(name)` returns callbacks that write the table `name` in a shared file, with marks of their own."""
+    with contextlib.ExitStack() as opened:
+
+        def create(name, marks=None):
+            database = waltz.Database(
+                lambda: sqlite3.connect(file),
+                lambda transaction, rows: rows.execute(f"INSERT INTO {name} VALUES (?)", [transaction.data.decode()]),
+                tables=[f"CREATE TABLE IF NOT EXISTS {name} (data TEXT)"],
+                marks=marks or f"{name}_marks",
+            )
+            return opened.enter_context(contextlib.closing(database))
+
+        yield create
+
+
+def rows(file, table):
+    with contextlib.closing(sqlite3.connect(file)) as connection:
+        return sorted(data for (data,) in connection.execute(f"SELECT data FROM {table}"))
+
+
+def caught_up(rebuild):
+    for progress in rebuild:
+        assert progress.problem is None
+        if progress.caught_up:
+            return progress
+
+
+def test_a_second_copy_catches_up_and_stays_current(cluster, version, file, until):
+    with waltz.connect(cluster, callbacks=version("v1")) as client:
+        client.append(0, "a")
+        client.append(1, "b")
+        second = version("v2")
+        with waltz.rebuild("v2", second, cluster) as rebuild:
+            for progress in rebuild:
+                print(progress)
+                if progress.caught_up:
+                    break
+            assert (progress.applied, progress.total, progress.time_left) == (2, 2, timedelta(0))
+            assert str(progress) == "caught up: 2 transactions applied"
+            client.append(0, "c")
+            until(lambda: rows(file, "v2") == rows(file, "v1") == ["a", "b", "c"])
+        with pytest.raises(waltz.Closed):
+            next(rebuild)
+        assert sorted(client.consumer_positions("rebuild.v2")) == [0, 1, 2, 3]
+        client.remove_consumer(rebuild.consumer)
+        assert client.consumer_positions("rebuild.v2") == {}
+
+
+def test_the_serving_marks_are_refused_and_the_old_copy_can_be_adopted(cluster, client, version, file):
+    with waltz.connect(cluster, callbacks=version("v1")) as serving:
+        serving.append(0, "a")
+        with pytest.raises(waltz.Refused, match="marks table of its own"):
+            waltz.rebuild("v2", version("v2", marks="v1_marks"), cluster)
+    client.append(0, "b")
+    with waltz.rebuild("v1", version("v1"), cluster, adopt=True) as rebuild:
+        caught_up(rebuild)
+    assert (rows(file, "v1"), rows(file, "v2")) == (["a", "b"], [])
+
+
+def test_sqlalchemy_rebuilds_with_both_kinds_of_engine(cluster, client, version, file):
+    def insert(table, transaction, session):
+        return session.execute(text(f"INSERT INTO {table} VALUES (:data)"), {"data": transaction.data.decode()})
+
+    async def apply(transaction, session):
+        await insert("v3", transaction, session)
+
+    async def rebuild_in_loop():
+        database = waltz.sqlalchemy.AsyncDatabase(create_async_engine(f"sqlite+aiosqlite:///{file}"), apply, marks="m3")
+        async with await waltz.rebuild_async("v3", database, cluster) as rebuild:
+            async for progress in rebuild:
+                if progress.caught_up:
+                    break
+        await database.close()
+
+    client.append(0, "a")
+    version("v2")
+    version("v3")
+    database = waltz.sqlalchemy.Database(create_engine(f"sqlite:///{file}"), lambda *of: insert("v2", *of), marks="m2")
+    with contextlib.closing(database), waltz.rebuild("v2", database, cluster) as rebuild:
+        caught_up(rebuild)
+    asyncio.run(rebuild_in_loop())
+    assert rows(file, "v2") == rows(file, "v3") == ["a"]
+
+
+def test_retention_waits_for_a_stopped_rebuild_and_a_later_one_fails(start_node, version, file, until):
+    def is_trimmed(partition):
+        try:
+            client.fetch(partition, 0)
+        except waltz.Trimmed:
+            return True
+        return False
+
+    with start_node("--retain-age=100ms") as node, waltz.connect(node) as client:
+        waltz.rebuild("v2", version("v2"), node, partitions=[0]).close()
+        client.append(0, "held")
+        # Retention has had two turns since.
+        for unheld in 1, 2:
+            client.append(unheld, "not held")
+            until(lambda partition=unheld: is_trimmed(partition))
+        with waltz.rebuild("v2", version("v2"), node, partitions=[0]) as rebuild:
+            until(lambda: next(rebuild).caught_up and is_trimmed(0))
+        assert rows(file, "v2") == ["held"]
+        with waltz.rebuild("v3", version("v3"), node) as rebuild, pytest.raises(waltz.Trimmed):
+            caught_up(rebuild)

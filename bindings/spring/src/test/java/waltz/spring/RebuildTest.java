@@ -1,0 +1,113 @@
+package waltz.spring;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static waltz.spring.OnApplication.assertCausedBy;
+import static waltz.spring.OnApplication.until;
+
+import java.util.List;
+import java.util.Map;
+import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
+import javax.sql.DataSource;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.context.event.ApplicationStartedEvent;
+import org.springframework.context.ApplicationListener;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.support.GenericApplicationContext;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import waltz.client.Draft;
+import waltz.client.Job;
+import waltz.client.NotFoundException;
+import waltz.client.RefusedException;
+import waltz.client.TestCluster;
+import waltz.client.WaltzClient;
+import waltz.client.WaltzClientConfig;
+
+/** The application as a rebuild, on H2. */
+@Timeout(300)
+class RebuildTest {
+    private final TestCluster cluster = new TestCluster();
+    private final WaltzClient writer = new WaltzClient(cluster.config());
+    private final String url = "jdbc:h2:mem:" + UUID.randomUUID() + ";DB_CLOSE_DELAY=-1";
+    private final JdbcTemplate jdbc = new JdbcTemplate(new DriverManagerDataSource(url));
+
+    static final class Jobs {
+        @WaltzWorker(name = "mail", events = "placed")
+        void mail(Job job) {
+        }
+    }
+
+    /** The context, once it has started, and the end of {@link SpringApplication#run}. */
+    private record Run(CompletableFuture<ConfigurableApplicationContext> context, CompletableFuture<?> end) {
+    }
+
+    private Run run(String... arguments) {
+        SpringApplication spring = new SpringApplication(WaltzAutoConfiguration.class, Script.class, Jobs.class);
+        spring.addInitializers((GenericApplicationContext beans) -> {
+            beans.registerBean(WaltzClientConfig.class, () -> cluster.config());
+            beans.registerBean(DataSource.class, () -> new DriverManagerDataSource(url));
+            beans.registerBean(JdbcTemplate.class, () -> new JdbcTemplate(beans.getBean(DataSource.class)));
+            beans.registerBean(DataSourceTransactionManager.class,
+                () -> new DataSourceTransactionManager(beans.getBean(DataSource.class)));
+        });
+        CompletableFuture<ConfigurableApplicationContext> context = new CompletableFuture<>();
+        spring.addListeners((ApplicationListener<?>) event -> {
+            if (event instanceof ApplicationStartedEvent started) {
+                context.complete(started.getApplicationContext());
+            }
+        });
+        String[] all = Stream.concat(Stream.of(arguments),
+            Stream.of("--spring.main.banner-mode=off", "--logging.level.root=off")).toArray(String[]::new);
+        CompletableFuture<?> end = CompletableFuture.runAsync(() -> spring.run(all), work -> new Thread(work).start());
+        end.exceptionally(error -> {
+            context.completeExceptionally(error);
+            return null;
+        });
+        return new Run(context, end);
+    }
+
+    @AfterEach
+    void close() {
+        writer.close();
+        cluster.close();
+    }
+
+    @Test
+    void aRebuildOnlyAppliesAndRefusesTheMarksOfAnotherCopy() throws Exception {
+        jdbc.execute("CREATE TABLE note (text VARCHAR(20))");
+        writer.append(0, new Draft("a").event("placed")).join();
+        Run first = run("--waltz.rebuild.name=v2");
+        try (ConfigurableApplicationContext context = first.context().get()) {
+            until(() -> notes().equals(List.of("a")));
+            assertThrows(NotFoundException.class, () -> context.getBean(WaltzTemplate.class).append(0, new Draft("")));
+            assertEquals(Map.of(), writer.getConsumerPositions("worker.mail"));
+            assertEquals(4, writer.getConsumerPositions("rebuild.v2").size());
+            assertFalse(first.end().isDone(), "the application must not become ready");
+        }
+        first.end().get();
+
+        Run refused = run("--waltz.rebuild.name=v3");
+        assertCausedBy(RefusedException.class, assertThrows(Exception.class, () -> refused.context().get()));
+        Run skipping = run("--waltz.rebuild.name=v2", "--waltz.database.skip-imports=notes-1");
+        assertCausedBy(IllegalStateException.class, assertThrows(Exception.class, () -> skipping.context().get()));
+
+        writer.append(0, new Draft("b")).join();
+        Run adopting = run("--waltz.rebuild.name=v3", "--waltz.rebuild.adopt=true");
+        ConfigurableApplicationContext context = adopting.context().get();
+        try (context) {
+            until(() -> notes().equals(List.of("a", "b")));
+        }
+    }
+
+    private List<String> notes() {
+        return jdbc.queryForList("SELECT text FROM note ORDER BY text", String.class);
+    }
+}
