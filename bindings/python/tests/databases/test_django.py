@@ -5,6 +5,7 @@ import functools
 import os
 import signal
 import threading
+import time
 
 import django
 import pymysql
@@ -220,9 +221,10 @@ def test_a_write_in_a_snapshot_is_refused_as_such_while_another_connection_write
 
 
 @only_sqlite
-def test_the_consumer_catches_up(orm, cluster, transactions):
-    with override_settings(WALTZ={"APPLY": then(), "CLIENT": {"server": cluster}}):
+def test_the_consumer_catches_up(orm, cluster, transactions, capsys):
+    with override_settings(WALTZ={"APPLY": then(lambda: time.sleep(1.5)), "CLIENT": {"server": cluster}}):
         call_command("waltz_consume", until_now=True)
+    assert " of 3 transactions applied" in capsys.readouterr().out
     assert state(orm) == ([0, 1, 2], 3)
 
 
@@ -448,3 +450,70 @@ def test_catching_up_keeps_a_client_that_was_connected(configure):
     client = configure()
     call_command("waltz_run", until_now=True)
     assert client.append(0, "") == 0
+
+
+@only_sqlite
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({}, "belongs to the copy that WALTZ describes"),
+        ({"apply": "builtins.print"}, "belongs to the copy that WALTZ describes"),
+        ({"apply": "builtins.print", "adopt": True}, "belongs to the copy that WALTZ describes"),
+        ({"database": "other"}, "belongs to the copy that WALTZ describes"),
+        ({"marks": "marks_v2"}, "to the serving tables again"),
+        ({"marks": "marks_v2", "database": "other"}, "to the serving tables again"),
+        ({"marks": "WALTZ_MARKS", "apply": "builtins.print"}, "can't name a marks table"),
+        ({"marks": "misspelled", "apply": "builtins.print", "adopt": True}, "marks can't be read"),
+        ({"database": "missing"}, "alias of DATABASES"),
+    ],
+    ids=str,
+)
+def test_a_rebuild_that_would_damage_a_copy_is_refused(orm, configure, other_alias, transactions, options, message):
+    other_alias()
+    configure().flush()
+    # With its hold in place, the rebuild looks like a restart.
+    waltz.django.client().advance_consumer("rebuild.v2", {0: waltz.NOTHING})
+    with pytest.raises(CommandError, match=message):
+        call_command("waltz_rebuild", "v2", until_caught_up=True, **options)
+    assert state(orm) == ([0, 1, 2], 3)
+
+
+@pytest.fixture
+def other_alias(monkeypatch):
+    """`other_alias(**changes)` makes the alias "other" a variant of "default"."""
+
+    def point(**changes):
+        monkeypatch.setitem(connections.settings, "other", connections.settings["default"] | changes)
+        connections["other"] = connections.create_connection("other")
+
+    former = connections["other"]
+    yield point
+    connections["other"].close()
+    connections["other"] = former
+
+
+@only_postgres
+def test_a_rebuild_in_another_schema_uses_the_serving_keys_and_has_no_other_effect(
+    orm, configure, other_alias, new_store, client
+):
+    def apply(transaction):
+        if not transaction.event and waltz.django.vault().decrypt(transaction.data.decode()):
+            Entry.objects.create(id=transaction.id)
+            db_transaction.on_commit(lambda: hooks.append(transaction.id))
+
+    copy, hooks = new_store("postgres"), []
+    other_alias(OPTIONS={"options": f"-c search_path={copy.name}"})
+    serving = configure(apply, KEYS="default")
+    call_command("migrate", verbosity=0)
+    for person in "ada", "bo":
+        serving.append(0, waltz.django.vault().encrypt(person, "secret"))
+    unapplied = waltz.django.vault().encrypt("cy", "secret")
+    waltz.django.vault().erase("ada")
+    waltz.django.close()
+    client.append(0, unapplied)
+
+    with pytest.raises(CommandError, match="entries"):
+        call_command("waltz_rebuild", "v2", database="other", until_caught_up=True)
+    copy.execute("CREATE TABLE entries (id INTEGER PRIMARY KEY)")
+    call_command("waltz_rebuild", "v2", database="other", until_caught_up=True)
+    assert (state(copy), state(orm), hooks) == (([1, 3], 4), ([0, 1], 3), [0, 1])

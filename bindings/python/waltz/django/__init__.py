@@ -5,6 +5,7 @@
 
 `manage.py migrate` creates the marks table, and views call `submit`. `manage.py waltz_run` applies the log, and runs
 what the apps' `workers` modules declare with `worker` and `recur`. `waltz.django.testing` gives each test its own log.
+`manage.py waltz_rebuild` builds a second copy of the tables while the first one serves.
 """
 
 from ._database import Database

@@ -19,7 +19,9 @@ from .._pool import Pool, Pooled
 
 def open_connection(alias: str) -> BaseDatabaseWrapper:
     """Opens a connection with the settings of `alias` that belongs to Waltz and not to a thread."""
-    connection: BaseDatabaseWrapper = connections[alias].copy()
+    # In the `apply` of a rebuild, the copy's connection stands in for the serving alias.
+    original = connections[alias] if connections[alias].alias == alias else connections.create_connection(alias)
+    connection: BaseDatabaseWrapper = original.copy()
     connection.settings_dict.update(AUTOCOMMIT=True, CONN_MAX_AGE=None, CONN_HEALTH_CHECKS=False)
     # Django's own pool is shared with requests and with forked children. An immediate or exclusive SQLite
     # transaction would let a snapshot block `apply`.

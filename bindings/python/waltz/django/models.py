@@ -2,6 +2,8 @@
 
 from django.db import models
 
+from ._settings import marks_table
+
 
 class Mark(models.Model):
     """How far one partition is applied to this database."""
@@ -11,5 +13,5 @@ class Mark(models.Model):
     log_id = models.CharField(max_length=16, null=True)
 
     class Meta:
-        db_table = "waltz_marks"
+        db_table = marks_table()
         default_permissions = ()

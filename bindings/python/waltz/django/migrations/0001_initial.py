@@ -6,10 +6,12 @@ from django.db import migrations, models
 from django.db.backends.base.schema import BaseDatabaseSchemaEditor
 
 from waltz.django import Database
+from waltz.django._settings import marks_table
 
 
 def create_or_adopt(_apps: object, schema_editor: BaseDatabaseSchemaEditor) -> None:
-    with contextlib.closing(Database(lambda _: None, using=schema_editor.connection.alias)) as database:
+    database = Database(lambda _: None, using=schema_editor.connection.alias, marks=marks_table())
+    with contextlib.closing(database):
         database._marks.migrate([])
 
 
@@ -31,7 +33,8 @@ class Migration(migrations.Migration):
                         ("next_id", models.BigIntegerField()),
                         ("log_id", models.CharField(max_length=16, null=True)),
                     ],
-                    options={"db_table": "waltz_marks", "default_permissions": ()},
+                    # The model reads the setting too, so another name needs no migration.
+                    options={"db_table": marks_table(), "default_permissions": ()},
                 )
             ],
         ),

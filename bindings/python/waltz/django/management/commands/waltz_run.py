@@ -1,16 +1,17 @@
 """`manage.py waltz_run`: applies the log to the database, and runs the declared workers."""
 
 import contextlib
-import signal
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 
 from ...._errors import WaltzError
+from ...._progress import progress_of
 from ... import _service
+from .._signals import first_sigterm_as_interrupt
 
 
 class Command(BaseCommand):
@@ -31,11 +32,11 @@ class Command(BaseCommand):
         # A program that calls this command to catch up goes on using its client.
         keeps_client = options["until_now"] and _service.process.client.peek() is not None
         try:
-            with _first_sigterm_as_interrupt(), contextlib.ExitStack() as at_end:
+            with first_sigterm_as_interrupt(), contextlib.ExitStack() as at_end:
                 if not keeps_client:
                     at_end.callback(_service.close)
                 if options["until_now"]:
-                    _catch_up()
+                    _catch_up(self._say if options["verbosity"] else lambda _: None)
                 else:
                     self._run(options.get("workers") or None)
         except KeyboardInterrupt:
@@ -43,6 +44,10 @@ class Command(BaseCommand):
             raise CommandError(f"interrupted before {unfinished}") from None
         except WaltzError as error:
             raise CommandError(str(error)) from error
+
+    def _say(self, line: str) -> None:
+        self.stdout.write(line)
+        self.stdout.flush()
 
     def _run(self, workers: list[str] | None) -> None:
         with contextlib.suppress(KeyboardInterrupt):
@@ -57,7 +62,7 @@ class Command(BaseCommand):
             raise CommandError(database.ended)
 
 
-def _catch_up() -> None:
+def _catch_up(say: Callable[[str], None]) -> None:
     database, flushed = _service.process.database.get(), Future[None]()
     database.failure = ""
     client = _service.client()
@@ -72,24 +77,15 @@ def _catch_up() -> None:
 
     # The flush waits for as long as `apply` fails, or until the client closes.
     threading.Thread(target=flush, name="waltz-flush", daemon=True).start()
+    reports = client._native.ask("catch_up")
+    while True:
+        progress = progress_of(reports.ask("next"))
+        say(str(progress))
+        if progress.caught_up or database.failure or flushed.done():
+            break
     while not (database.ended or database.failure or flushed.done()):
         database.changed.wait()
         database.changed.clear()
     if problem := database.ended or database.failure:
         raise CommandError(problem)
     flushed.result()
-
-
-@contextlib.contextmanager
-def _first_sigterm_as_interrupt() -> Iterator[None]:
-    """A process may get SIGTERM both from its supervisor and with its group. The second must not end running jobs."""
-
-    def interrupt(*_: object) -> None:
-        signal.signal(signal.SIGTERM, lambda *_: None)
-        raise KeyboardInterrupt
-
-    with contextlib.ExitStack() as restore:
-        # Only the main thread can handle signals.
-        if threading.current_thread() is threading.main_thread():
-            restore.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, interrupt))
-        yield

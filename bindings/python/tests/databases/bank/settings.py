@@ -1,0 +1,15 @@
+import json
+import os
+
+RELEASE = os.environ["RELEASE"]
+DATABASES = json.loads(os.environ["DATABASES"])
+SECRET_KEY = "test"
+ALLOWED_HOSTS = ["127.0.0.1"]
+ROOT_URLCONF = "bank.views"
+INSTALLED_APPS = ["bank"] if RELEASE == "plain" else ["bank", "waltz.django"]
+LOGGING = {"version": 1, "handlers": {"all": {"class": "logging.StreamHandler"}}, "root": {"handlers": ["all"]}}
+
+if RELEASE in ("paused", "v1"):
+    WALTZ = {"APPLY": "bank.v1.apply", "SKIP_IMPORTS": ["accounts-1"]}
+elif RELEASE == "v2":
+    WALTZ = {"APPLY": "bank.v2.apply", "MARKS": "marks_v2"}

@@ -1,0 +1,88 @@
+"""The callbacks and the process of `manage.py waltz_rebuild`, which must leave the serving copy alone."""
+
+import contextlib
+from collections.abc import Callable, Iterator
+from typing import Any, TypeVar
+
+from django.core.exceptions import ImproperlyConfigured
+from django.db import connections
+
+from .._client import connect
+from .._functions import require_synchronous
+from .._process import PerProcess
+from . import _service
+from ._process import Process, WatchedDatabase
+from ._settings import configured_apply, database_alias, database_arguments, function_of, keys_alias, marks_table
+
+T = TypeVar("T")
+
+# The other keys of `WALTZ` describe the serving copy's tables, such as the imports that they already contain.
+_INHERITED = ("PATIENCE", "POOL_SIZE", "SKIP")
+# The user and the options can choose the schema.
+_LOCATION = ("ENGINE", "HOST", "PORT", "NAME", "USER", "OPTIONS")
+
+
+def copy_database(alias: str | None, marks: str | None, apply: str | None, adopt: bool) -> WatchedDatabase:
+    """Creates the callbacks of a copy. What is `None` is taken from the setting, which describes the serving copy."""
+    serving = database_alias()
+    alias, marks = alias or serving, marks_table(marks)
+    if alias not in connections:
+        raise ImproperlyConfigured(f"--database has to be an alias of DATABASES, not {alias!r}")
+    function = configured_apply() if apply is None else function_of(apply)
+    require_synchronous(function, "apply")
+
+    has_serving_apply, is_beside = function == configured_apply(), _location(alias) == _location(serving)
+    has_serving_marks = is_beside and marks == marks_table()
+    if has_serving_marks and not (adopt and has_serving_apply):
+        raise ImproperlyConfigured(
+            f"the marks table {marks!r} of the database {alias!r} belongs to the copy that WALTZ describes: name "
+            "another --database, or other --marks and another --apply. To keep that copy current, pass only --adopt"
+        )
+    if is_beside and has_serving_apply and not has_serving_marks:
+        raise ImproperlyConfigured(
+            'with other marks, WALTZ["APPLY"] would apply every transaction to the serving tables again: name another '
+            "--database, or an --apply that writes other tables"
+        )
+    arguments = database_arguments() if has_serving_marks else database_arguments(_INHERITED)
+    database = WatchedDatabase(_in_copy(function, alias, serving), **arguments | {"using": alias, "marks": marks})
+    # A new table would make an adopted copy apply the whole log again.
+    if not adopt:
+        database._marks.migrate([])
+    return database
+
+
+@contextlib.contextmanager
+def without_serving_client() -> Iterator[None]:
+    """Gives `waltz.django.vault()` a client that mounts nothing, so it neither appends nor applies."""
+    former, process = _service.process, Process()
+    process.client = PerProcess(lambda: connect(**former.arguments() | {"partitions": []}))
+    process.keys = PerProcess(former.open_keys)
+    if keys_alias():
+        # Inside `apply`, this alias may stand for the copy.
+        process.keys.get()
+    _service.process = process
+    try:
+        yield
+    finally:
+        _service.process = former
+        process.close()
+
+
+def _location(alias: str) -> list[Any]:
+    return [connections[alias].settings_dict[key] for key in _LOCATION]
+
+
+def _in_copy(apply: Callable[[T], object], alias: str, serving: str) -> Callable[[T], object]:
+    """Sends queries for the serving alias to the copy, so that the same models work. Drops `on_commit` hooks."""
+
+    def apply_to_copy(argument: T) -> object:
+        copy, former = connections[alias], connections[serving]
+        connections[serving] = copy
+        try:
+            return apply(argument)
+        finally:
+            connections[serving] = former
+            # The serving copy has run them.
+            copy.run_on_commit = []
+
+    return apply_to_copy

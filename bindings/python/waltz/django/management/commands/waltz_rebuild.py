@@ -1,0 +1,66 @@
+"""`manage.py waltz_rebuild`: builds a second copy of the read model, and keeps it current."""
+
+import contextlib
+from typing import Any
+
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management.base import BaseCommand, CommandError, CommandParser
+
+from ...._errors import WaltzError
+from ...._rebuild import rebuild
+from ... import _service
+from ..._copy import copy_database, without_serving_client
+from .._signals import first_sigterm_as_interrupt
+
+
+class Command(BaseCommand):
+    help = (
+        "Applies the Waltz log to a second copy of the read model until SIGTERM or SIGINT arrives. The consumer "
+        "rebuild.NAME holds back retention until you remove it."
+    )
+
+    def add_arguments(self, parser: CommandParser) -> None:
+        parser.add_argument("name", help="the copy's name; use the same in each run, and for no other copy")
+        parser.add_argument("--database", metavar="ALIAS", help='the copy\'s database; by default WALTZ["DATABASE"]')
+        parser.add_argument("--marks", metavar="TABLE", help='its marks table; by default WALTZ["MARKS"]')
+        parser.add_argument("--apply", metavar="PATH", help='its function\'s dotted path; by default WALTZ["APPLY"]')
+        parser.add_argument(
+            "--adopt", action="store_true", help="continue an existing copy, such as the old one after a switch"
+        )
+        parser.add_argument(
+            "--until-caught-up", action="store_true", help="exit once the copy has caught up, or if `apply` fails"
+        )
+
+    def handle(self, *_: object, **options: Any) -> None:
+        try:
+            with first_sigterm_as_interrupt():
+                self._rebuild(options)
+        except KeyboardInterrupt:
+            if options["until_caught_up"]:
+                raise CommandError("interrupted before the copy had caught up; run the command again") from None
+        except (WaltzError, ImproperlyConfigured, ValueError) as error:
+            raise CommandError(str(error)) from error
+
+    def _rebuild(self, options: dict[str, Any]) -> None:
+        def say(line: object) -> None:
+            if options["verbosity"]:
+                self.stdout.write(str(line))
+                self.stdout.flush()
+
+        database = copy_database(options["database"], options["marks"], options["apply"], options["adopt"])
+        settings = {key: value for key, value in _service.process.arguments().items() if key != "close_timeout"}
+        with (
+            contextlib.closing(database),
+            without_serving_client(),
+            rebuild(options["name"], database, adopt=options["adopt"], **settings) as reports,
+        ):
+            say(f"the consumer {reports.consumer!r} holds back retention until you remove it")
+            was_caught_up = False
+            for progress in reports:
+                if not (progress.caught_up and was_caught_up):
+                    say(progress)
+                was_caught_up = progress.caught_up
+                if options["until_caught_up"] and progress.caught_up:
+                    return
+                if options["until_caught_up"] and database.failure:
+                    raise CommandError(database.failure)
