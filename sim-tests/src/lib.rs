@@ -33,6 +33,7 @@ mod disasters;
 mod disk_log;
 mod entities;
 mod history;
+mod imports;
 mod jobs;
 mod kafka;
 mod opening;

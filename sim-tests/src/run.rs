@@ -195,8 +195,9 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     }
     remains.trace.get_or_init(|| world.trace().clone());
     let product = request.overrides.product.map(|_| restores::Focus::Product);
-    if let Some(focus) = product.or(request.overrides.restores.and_then(restores::Focus::numbered))
-    {
+    let vault = request.overrides.vault.map(|_| restores::Focus::Vault);
+    let numbered = request.overrides.restores.and_then(restores::Focus::numbered);
+    if let Some(focus) = product.or(vault).or(numbered) {
         return Box::pin(restores::perform(&world, &plan, focus)).await;
     }
     let history = JournalHistory::default();
@@ -260,11 +261,12 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
             unsettled
         }
     });
-    if plan.copying || plan.databases || plan.entities || plan.kafka || plan.jobs || plan.carriers {
+    if plan.copying || plan.databases || plan.entities || plan.kafka || plan.jobs || plan.carriers || plan.imports {
         let (committed, mut violations) = match plan.copying {
             true => Box::pin(copying::perform(&stage)).await,
             false if plan.jobs => Box::pin(crate::jobs::perform(&stage)).await,
             false if plan.carriers => Box::pin(crate::carriers::perform(&stage)).await,
+            false if plan.imports => Box::pin(crate::imports::perform(&stage)).await,
             false if plan.kafka => Box::pin(crate::kafka::perform(&stage)).await,
             false if plan.entities => Box::pin(crate::entities::perform(&stage)).await,
             false => Box::pin(crate::databases::perform(&stage)).await,

@@ -152,6 +152,8 @@ pub struct Plan {
     pub awkward_handlers: bool,
     /// Carriers take the place of the workload.
     pub carriers: bool,
+    /// Rival importers take the place of the workload.
+    pub imports: bool,
     /// What servers keep of the logs, where no operator trims them. All who follow the logs are
     /// registered then.
     pub retention: RetentionConfig,
@@ -225,6 +227,7 @@ impl Plan {
             jobs: false,
             awkward_handlers: false,
             carriers: false,
+            imports: false,
             retention: retention::draw(seed, is_trimmed),
             logs: false,
             disasters: None,

@@ -63,11 +63,15 @@ pub struct Overrides {
     pub jobs: Option<u32>,
     /// Carriers take the place of the workload: 1 or 0.
     pub carriers: Option<u32>,
+    /// Rival importers take the place of the workload: 1 or 0.
+    pub imports: Option<u32>,
     /// Clusters are archived, followed, backed up and restored, in place of the workload: 1 or 0. With 2 the
     /// operator often moves the archive, and with 3 a standby takes over from the running cluster.
     pub restores: Option<u32>,
     /// Any number selects the scenario in which a whole application lives through the operator's procedures.
     pub product: Option<u32>,
+    /// Any number selects the scenario in which rival processes of two logs use one key store.
+    pub vault: Option<u32>,
     /// Kafka listeners and a consumer group take the place of the workload: 1, or 2 for readers with tokens.
     pub kafka: Option<u32>,
     /// Whether servers trim the logs, in seeds in which they do: 1 or 0.
@@ -156,6 +160,9 @@ impl Overrides {
         if let Some(calm) = self.calm {
             calm::prepare(plan, Calm::numbered(calm));
         }
+        if self.imports.is_some_and(|imports| imports != 0) {
+            crate::imports::prepare(plan);
+        }
         if self.archiving.is_some_and(|archiving| archiving != 0) {
             crate::archiving::prepare(plan);
         }
@@ -209,7 +216,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 31] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 32] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -227,8 +234,10 @@ impl Overrides {
             ("entities", self.entities),
             ("jobs", self.jobs),
             ("carriers", self.carriers),
+            ("imports", self.imports),
             ("restores", self.restores),
             ("product", self.product),
+            ("vault", self.vault),
             ("kafka", self.kafka),
             ("retention", self.retention),
             ("calm", self.calm),
@@ -263,8 +272,10 @@ impl Overrides {
             "entities" => Some(&mut self.entities),
             "jobs" => Some(&mut self.jobs),
             "carriers" => Some(&mut self.carriers),
+            "imports" => Some(&mut self.imports),
             "restores" => Some(&mut self.restores),
             "product" => Some(&mut self.product),
+            "vault" => Some(&mut self.vault),
             "kafka" => Some(&mut self.kafka),
             "retention" => Some(&mut self.retention),
             "calm" => Some(&mut self.calm),

@@ -152,6 +152,14 @@ fn carriers_deliver_every_transfer_once() {
 }
 
 #[test]
+fn killed_and_rival_importers_append_each_row_once() {
+    let runs = assert_passes("imports=1", 1, 0..30);
+    runs.assert_commit_more_than(3_000);
+    runs.assert_first_is_repeatable();
+    assert_passes("imports=1,archiving=1", 1, 0..15);
+}
+
+#[test]
 fn clients_never_confuse_logs_that_are_created_and_deleted() {
     assert_passes("logs=1,calm=0", 4, 0..300);
 }
@@ -159,6 +167,11 @@ fn clients_never_confuse_logs_that_are_created_and_deleted() {
 #[test]
 fn an_application_stays_whole_through_the_operators_procedures() {
     assert_passes("product=1", 6, 0..60);
+}
+
+#[test]
+fn no_vault_decrypts_after_an_erasure_or_loses_a_key() {
+    assert_passes("vault=1", 8, 0..200).assert_first_is_repeatable();
 }
 
 #[test]
