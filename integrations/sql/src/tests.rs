@@ -78,6 +78,26 @@ async fn a_batch_is_applied_together_and_one_by_one_if_that_fails_or_is_given_up
 }
 
 #[tokio::test]
+async fn only_the_named_import_is_skipped_and_live_transactions_in_between_are_applied() {
+    let imports = [Some("old"), None, Some("old"), Some("other"), Some("old")];
+    let batch = (0..).zip(imports).map(|(id, import)| {
+        let label = |request: AppendRequest, import| request.label("waltz-import", import);
+        let request = import.into_iter().fold(AppendRequest::new(""), label);
+        Transaction::new(PartitionId(0), TransactionId(id), request).unwrap()
+    });
+    let (batch, pool): (Vec<_>, _) = (batch.collect(), memory().await);
+    sqlx::query("CREATE TABLE stored (id, how)").execute(&pool).await.unwrap();
+    let options = SqlOptions::default().skip_import("old").skip(SkipRecords::Nothing);
+    let callbacks = SqlCallbacks::with_options(pool.clone(), AtOnce { answer: Ok(false) }, options);
+    callbacks.migrate().await.unwrap();
+    callbacks.apply_batch(&batch).await.1.unwrap();
+    let stored: Vec<(i64,)> =
+        sqlx::query_as("SELECT id FROM stored ORDER BY id").fetch_all(&pool).await.unwrap();
+    assert_eq!(stored, [(1,), (3,)]);
+    assert_eq!(callbacks.stored_mark(PartitionId(0)).await.unwrap(), Some(TransactionId(4).mark()));
+}
+
+#[tokio::test]
 async fn skipped_records_reach_neither_apply_nor_apply_together_and_the_mark_passes_them() {
     let events = [
         "waltz-jobs",

@@ -239,6 +239,29 @@ def test_the_setting_chooses_the_skipped_records(orm, cluster, client, setting, 
 
 
 @only_sqlite
+def test_the_command_imports_a_table_that_the_database_then_skips(orm, cluster, client, monkeypatch, capsys):
+    def entries():
+        return (waltz.Row(entry.id, "", partition=0) for entry in Entry.objects.iterator())
+
+    Entry.objects.bulk_create([Entry(id=7), Entry(id=8)])
+    monkeypatch.setattr(waltz, "entries", entries, raising=False)
+    with override_settings(WALTZ={"APPLY": then(), "CLIENT": {"server": cluster}, "SKIP_IMPORTS": ["entries"]}):
+        for appended in 2, 0:
+            call_command("waltz_import", "entries", "waltz.entries", "--since=0=-1,1=-1")
+            assert f"Finished: 2 rows read, {appended} appended, 2 in the log" in capsys.readouterr().out
+        client.append(0, "live")
+        call_command("waltz_consume", until_now=True)
+        for arguments, message in [
+            (["entries", "waltz.entries", "--jobs"], "was begun without the option `jobs`"),
+            (["entries", "waltz.missing"], "can't find the function"),
+            (["entries", "waltz.entries", "--since=5"], "write marks as in"),
+        ]:
+            with pytest.raises(CommandError, match=message):
+                call_command("waltz_import", *arguments)
+    assert state(orm) == ([2, 7, 8], 3)
+
+
+@only_sqlite
 def test_the_consumer_runs_until_sigterm(orm, cluster, transactions):
     def stop():
         db_transaction.on_commit(lambda: os.kill(os.getpid(), signal.SIGTERM))

@@ -75,6 +75,19 @@ class DatabaseWithWorkersTest extends OnCluster {
     }
 
     @Test
+    void onlyTheNamedImportIsSkipped() throws Exception {
+        client.importRows(new ImportOptions("old"), List.of(new ImportRow("a", 0, event("ordered"))).iterator());
+        client.append(0, event("ordered")).join();
+        client.importRows(new ImportOptions("other"), List.of(new ImportRow("a", 0, event("ordered"))).iterator());
+        client.importRows(new ImportOptions("old"), List.of(new ImportRow("b", 0, event("ordered"))).iterator());
+        Ids callbacks = new Ids(new JdbcOptions().skipImports("old"));
+        try (WaltzClient service = new WaltzClient(callbacks, cluster.config())) {
+            until(() -> callbacks.getClientHighWaterMark(0) == 3);
+            assertEquals(List.of(1L, 2L), numbers(APPLIED));
+        }
+    }
+
+    @Test
     void transactionsTellTheirKind() {
         List<Transaction> all = Stream.of("waltz-lessons-booked", "waltz-jobs", "waltz-message", Vault.ERASED)
             .map(name -> Transaction.of(0, 0, event(name))).toList();

@@ -1,0 +1,193 @@
+"""Imports. The rules are tested in Rust; `docs/guide-importing.md` shows parts of this file."""
+
+import asyncio
+import contextlib
+import random
+import re
+import signal
+import socket
+import subprocess
+import sys
+import time
+import uuid
+from datetime import date, datetime, timezone
+
+import pytest
+
+import waltz
+
+FOUNDED = datetime(1961, 4, 12, 6, 7, 0, 5, tzinfo=timezone.utc)
+
+
+def rows(keys):
+    return (waltz.Row(key, str(key), partition=key % 4, event="registered") for key in keys)
+
+
+def logged(client):
+    with client.feed(until_now=True) as feed:
+        return sorted(int(one.data) for one in feed if one.import_id)
+
+
+def test_rows_keep_their_fields_and_a_second_run_appends_only_new_keys(client):
+    customers, reports = [(17, "Ada", FOUNDED)], []
+
+    def source():
+        for id, name, created in customers:
+            lock = waltz.Lock("customer", id)
+            yield waltz.Row(id, name, partition=id % 4, event="registered", locks=[lock], time=created)
+
+    total = client.import_rows("customers", source(), progress=reports.append)
+    assert total == reports[-1] == (1, 1, 1)
+    (ada,) = client.history(1, waltz.Match(["registered"], [waltz.Lock("customer", 17)])).transactions
+    assert (ada.data, ada.import_id, ada.original_time) == (b"Ada", "customers", FOUNDED)
+
+    tagged = waltz.Row(uuid.uuid4(), b"", partition=1, header=7, labels={"a": "b"}, tags=[waltz.Lock("city", "Oslo")])
+    assert client.import_rows("customers", [waltz.Row("17", "again", partition=1), tagged]) == (2, 1, 2)
+    last = client.fetch(1, 1)
+    assert (last.header, last.labels["a"], last.tags, last.original_time) == (7, "b", ["city=Oslo"], None)
+    assert client.fetch(0, client.append(0, "live")).import_id is None
+
+
+def test_a_source_is_read_in_batches_and_may_reuse_its_row(client):
+    row, taken, reports = waltz.Row(0, bytearray(), partition=0, labels={}), 0, []
+
+    def source():
+        nonlocal taken
+        for taken in range(5000):
+            row.key, row.data[:] = taken, b"%d" % taken
+            yield row
+
+    total = client.import_rows("numbers", source(), progress=lambda done: reports.append(taken - done.appended))
+    assert total == (5000, 5000, 5000)
+    assert len(reports) > 2 and max(reports) < 4096
+    assert logged(client) == list(range(5000))
+
+
+def test_asyncio_takes_both_kinds_of_iterables(cluster, client):
+    async def source():
+        for row in rows(range(20)):
+            yield row
+
+    async def main():
+        async with await waltz.connect_async(cluster) as importer:
+            assert await importer.import_rows("numbers", rows(range(10))) == (10, 10, 10)
+            assert await importer.import_rows("numbers", source()) == (20, 10, 20)
+            with pytest.raises(ValueError, match=r"^row 1, with the key"):
+                await importer.import_rows("numbers", [waltz.Row("bad", "", partition=0.5)])
+
+    asyncio.run(main())
+    assert logged(client) == list(range(20))
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason"),
+    [
+        ({"data": {"a": 1}}, "dict"),
+        ({"data": "\ud800"}, "surrogates"),
+        ({"data": bytes(2 << 20)}, "bytes"),
+        ({"partition": 4}, "no partition 4"),
+        ({"partition": -1}, "a partition can't be -1"),
+        ({"locks": [waltz.Lock("price", 1.5)]}, "float"),
+        ({"locks": waltz.Lock("customer", 1)}, "locks come in a list"),
+        ({"labels": {"count": 1}}, "a label has to be a string"),
+        ({"time": date(2020, 1, 1)}, "has to be a datetime"),
+    ],
+)
+def test_a_bad_row_is_named(client, fields, reason):
+    bad = waltz.Row(**{"key": "bad", "data": "", "partition": 0, **fields})
+    with pytest.raises(ValueError, match=f"^row 3, with the key .bad., can't be imported: .*{reason}"):
+        client.import_rows("numbers", [*rows([0, 1]), bad, *rows([2])])
+
+
+def test_a_row_needs_a_key_and_an_error_of_the_source_is_passed_on(client):
+    with pytest.raises(ValueError, match=r"^row 1, with the key None"):
+        client.import_rows("numbers", [waltz.Row(None, "", partition=0)])
+    with pytest.raises(ValueError, match=r"^row 2 is a tuple"):
+        client.import_rows("numbers", [*rows([0]), (1, "")])
+    with pytest.raises(ZeroDivisionError):
+        client.import_rows("numbers", rows(1 // key for key in [1, 0]))
+
+
+def test_imported_events_are_jobs_only_on_request(client):
+    jobs = []
+    client.worker("greet", events=["registered"])(lambda job: jobs.append(job.data))
+    client.import_rows("old", rows(range(8)))
+    client.import_rows("new", rows([8]), jobs=True)
+    client.wait_for_jobs()
+    assert jobs == [b"8"]
+
+
+def test_a_trimmed_log_needs_marks_from_before_the_first_run(node, waltz_program):
+    with waltz.connect(node) as client:
+        client.append(0, "live")
+        trim = ["admin", "partition", "trim", "--partition=0", "--to=0", "--yes", f"--server={node}"]
+        subprocess.run([waltz_program, *trim], check=True, capture_output=True)
+        with pytest.raises(waltz.Trimmed, match=r"they end at 0=0$"):
+            client.import_rows("numbers", rows(range(4)))
+        assert client.import_rows("numbers", rows(range(4)), since={0: 0}) == (4, 4, 4)
+
+
+IMPORTER = """
+import random, sys, waltz
+
+server, first, last = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
+keys = random.sample(range(first, last), last - first)
+with waltz.connect(server) as client:
+    def rows():
+        yield from (waltz.Row(key, str(key).ljust(100), partition=key % 2) for key in keys)
+        print("the rows are being sent", flush=True)
+
+    client.import_rows("numbers", rows())
+"""
+
+
+@pytest.fixture
+def three_nodes(waltz_program, tmp_path):
+    """Gives the nodes' addresses, and a function that kills a node and starts it again."""
+    with contextlib.ExitStack() as sockets:
+        ports = [sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(3)]
+    addresses, nodes = [f"127.0.0.1:{port}" for port in ports], {}
+
+    def restart(index):
+        if index in nodes:
+            with nodes[index] as old:
+                old.kill()
+        place = [f"--coordinator={addresses[0]}"] if index else ["--partitions=2", "--replicas=3"]
+        flags = [f"--listen={addresses[index]}", f"--node={index + 1}", f"--data={tmp_path / str(index)}", *place]
+        with (tmp_path / f"{index}.log").open("a") as log:
+            nodes[index] = subprocess.Popen([waltz_program, "serve", *flags], stdout=subprocess.PIPE, stderr=log)
+        assert re.search(r"127\.0\.0\.1:\d+", nodes[index].stdout.readline().decode())
+
+    try:
+        for index in range(3):
+            restart(index)
+        yield ",".join(addresses), restart
+    finally:
+        for process in nodes.values():
+            with process:
+                process.kill()
+
+
+def test_an_import_that_is_killed_20_times_with_node_kills_in_between_gives_each_row_once(three_nodes):
+    (server, restart), step, kills, stored = three_nodes, 300, 0, []
+    with waltz.connect(server) as client:
+        # Each run has new rows, and those of its predecessor, which may be missing, committed or still in flight.
+        while kills < 20:
+            keys = max(len(stored) - 1, 0) * step, (len(stored) + 1) * step
+            command = [sys.executable, "-I", "-c", IMPORTER, server, *map(str, keys)]
+            with subprocess.Popen(command, stdout=subprocess.PIPE) as importer:
+                try:
+                    assert importer.stdout.readline()
+                    # This varies where the kill strikes. The test does not depend on it.
+                    time.sleep(random.uniform(0, 0.04))
+                    if len(stored) % 4 == 3:
+                        restart(len(stored) % 3)
+                finally:
+                    importer.kill()
+            assert importer.returncode in (0, -signal.SIGKILL)
+            kills += importer.returncode != 0
+            stored.append(client.import_rows("numbers", []).stored)
+        count = len(stored) * step
+        total = client.import_rows("numbers", (waltz.Row(key, str(key), partition=key % 2) for key in range(count)))
+        assert total.appended < count == total.stored, stored
+        assert logged(client) == list(range(count))
