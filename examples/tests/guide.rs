@@ -15,6 +15,7 @@ const GUIDE: &str = concat!(
     include_str!("../../docs/guide-workers.md"),
     include_str!("../../docs/guide-recurring.md"),
     include_str!("../../docs/guide-erasure.md"),
+    include_str!("../../docs/guide-importing.md"),
     include_str!("../../docs/guide-rebuilding.md"),
     include_str!("../../docs/spring.md"),
     include_str!("../../docs/languages.md")
