@@ -261,7 +261,14 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
             unsettled
         }
     });
-    if plan.copying || plan.databases || plan.entities || plan.kafka || plan.jobs || plan.carriers || plan.imports {
+    if plan.copying
+        || plan.databases
+        || plan.entities
+        || plan.kafka
+        || plan.jobs
+        || plan.carriers
+        || plan.imports
+    {
         let (committed, mut violations) = match plan.copying {
             true => Box::pin(copying::perform(&stage)).await,
             false if plan.jobs => Box::pin(crate::jobs::perform(&stage)).await,

@@ -44,7 +44,8 @@ impl<T> Drop for Task<T> {
 /// Takes the id, whether the rows are jobs, and `since` as pairs of a partition and a mark. It has to run on the client's
 /// thread.
 pub(crate) async fn open(client: Client, mut given: Arguments) -> Result<Value, Fault> {
-    let mut options = ImportOptions::new(given.text("the id of an import")?).jobs(given.flag("jobs")?);
+    let mut options =
+        ImportOptions::new(given.text("the id of an import")?).jobs(given.flag("jobs")?);
     for (partition, mark) in given.each("`since`", |it| {
         let mut pair = it.pair("an entry of `since`")?;
         Ok((pair.partition()?, pair.mark()?))
@@ -87,7 +88,8 @@ impl Importing {
 fn take_content(key: &str, row: &mut Arguments) -> Result<ImportRow, Fault> {
     let partition = row.partition()?;
     let time = row.optional(|it| {
-        time_of_micros(it.number("its time")?).ok_or_else(|| Fault::invalid("its time is out of range"))
+        time_of_micros(it.number("its time")?)
+            .ok_or_else(|| Fault::invalid("its time is out of range"))
     })?;
     let draft = Draft::take(row)?;
     if draft.unless.is_some() {

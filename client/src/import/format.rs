@@ -96,7 +96,12 @@ impl Format {
         }
         let draft = &request.draft;
         let record = NewRecord {
-            req_id: ReqId { client: ClientId(0), generation: Generation(0), partition, sequence: 0 },
+            req_id: ReqId {
+                client: ClientId(0),
+                generation: Generation(0),
+                partition,
+                sequence: 0,
+            },
             header: draft.header,
             computed_at: Mark::NONE,
             locks: &draft.locks,
@@ -138,7 +143,8 @@ fn check(request: &AppendRequest) -> Result<(), String> {
     } else if !labels.preceding.is_empty() {
         "it is a group; make each transaction a row with its own key".to_owned()
     } else if draft.checked_locks().next().is_some() {
-        "it has a write or read lock, but an import checks no conflicts; use append locks".to_owned()
+        "it has a write or read lock, but an import checks no conflicts; use append locks"
+            .to_owned()
     } else if EventKind::of(labels.event()) != EventKind::Application {
         format!("the event {:?} is one of Waltz's own", labels.event().unwrap_or_default())
     } else {

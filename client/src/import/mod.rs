@@ -30,8 +30,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, SystemTime};
 
 pub use error::ImportError;
-pub(crate) use format::is_exempt_from_jobs;
 use format::Prepared;
+pub(crate) use format::is_exempt_from_jobs;
 use futures_util::future::join_all;
 use stored::StoredRows;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
@@ -214,7 +214,10 @@ impl Import {
         let progress = self.progress();
         if progress.read > progress.stored {
             let (import, repeats) = (&*self.stored.format.id, progress.read - progress.stored);
-            tracing::warn!(import, "{repeats} rows were left out, because earlier rows have their keys");
+            tracing::warn!(
+                import,
+                "{repeats} rows were left out, because earlier rows have their keys"
+            );
         }
         Ok(progress)
     }
@@ -235,7 +238,9 @@ impl Import {
             let partition = row.partition;
             let row = self.stored.format.prepare(number, row)?;
             match partitions.insert(row.key.clone(), partition) {
-                Some(earlier) if earlier != partition => return Err(moved(&row, partition, earlier)),
+                Some(earlier) if earlier != partition => {
+                    return Err(moved(&row, partition, earlier));
+                }
                 Some(_) => {}
                 None => {
                     bytes += row.bytes;
@@ -324,7 +329,9 @@ impl Import {
                     conflicts.push(partition)
                 }
                 Err((ErrorKind::Busy, _)) => is_busy = true,
-                Err((ErrorKind::TooLarge, error)) if length == 1 => return Err(rows[0].refused(error)),
+                Err((ErrorKind::TooLarge, error)) if length == 1 => {
+                    return Err(rows[0].refused(error));
+                }
                 Err((ErrorKind::TooLarge, _)) => {
                     let bytes: usize = rows[..length].iter().map(|row| row.bytes).sum();
                     self.group_bytes = self.group_bytes.min(bytes / 2);
@@ -351,7 +358,8 @@ impl Import {
             (length, bytes) = (length + 1, bytes + row.bytes);
         }
         let mark = self.stored.mark(partition).expect("the batch has only known partitions");
-        let append = self.stored.client.append_when_ready(partition, group.at(mark).retries(u32::MAX));
+        let append =
+            self.stored.client.append_when_ready(partition, group.at(mark).retries(u32::MAX));
         (length, append.await.await)
     }
 }

@@ -67,7 +67,12 @@ impl StoredRows {
     }
 
     /// Notes a group of this run. It was conditional on the partition's mark, so no other run has rows in between.
-    pub(super) fn appended(&mut self, partition: PartitionId, rows: &[Prepared], last: TransactionId) {
+    pub(super) fn appended(
+        &mut self,
+        partition: PartitionId,
+        rows: &[Prepared],
+        last: TransactionId,
+    ) {
         let (known, count) = (&mut self.partitions[partition.0 as usize], rows.len() as u64);
         known.before_rows.get_or_insert(Mark::before(TransactionId(last.0 + 1 - count)));
         known.mark = last.mark();
@@ -110,7 +115,11 @@ impl StoredRows {
                     continue;
                 }
                 Err(FeedError::Trimmed { start, .. }) => {
-                    return Err(ImportError::Trimmed { partition, start, ends: self.ends().await? });
+                    return Err(ImportError::Trimmed {
+                        partition,
+                        start,
+                        ends: self.ends().await?,
+                    });
                 }
                 page => page?,
             };
@@ -130,7 +139,11 @@ impl StoredRows {
         }
     }
 
-    async fn add_page(&mut self, partition: PartitionId, page: &History) -> Result<(), ImportError> {
+    async fn add_page(
+        &mut self,
+        partition: PartitionId,
+        page: &History,
+    ) -> Result<(), ImportError> {
         let (mut ids, mut keys) = (Vec::new(), Vec::new());
         for stored in &page.transactions {
             if let Some(key) = self.format.key_lock(stored) {

@@ -86,7 +86,9 @@ async fn registered_workers(client: &Client) -> Result<Vec<(PartitionId, String)
     }
     match missing.first() {
         None => Ok(workers),
-        Some(partition) => Err(ClientError::TimedOut(format!("partition {partition} has no server"))),
+        Some(partition) => {
+            Err(ClientError::TimedOut(format!("partition {partition} has no server")))
+        }
     }
 }
 

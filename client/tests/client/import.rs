@@ -64,7 +64,8 @@ fn texts(keys: Range<u32>) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn a_row_keeps_its_locks_tags_labels_and_original_time() {
     let (_cluster, client) = start().await;
-    let (lock, tag) = (PartitionLocalLock::new("customer", 17), "city=Oslo".parse::<Tag>().unwrap());
+    let (lock, tag) =
+        (PartitionLocalLock::new("customer", 17), "city=Oslo".parse::<Tag>().unwrap());
     let request = AppendRequest::new("Ada").append_lock(lock).tag(LockKind::Append, &tag);
     let time = SystemTime::UNIX_EPOCH - Duration::from_micros(1_500_001);
     let mut import = client.import(ImportOptions::new("customers")).await.unwrap();
