@@ -39,6 +39,8 @@ pub(crate) struct Shared {
     pub(crate) taps: crate::taps::Taps,
     #[cfg(feature = "workers")]
     pub(crate) workers: crate::workers::Registry,
+    #[cfg(feature = "erasure")]
+    pub(crate) vault_scopes: crate::erasure::ScopeHint,
     /// Why the client has ended, once it has.
     pub(crate) end: watch::Sender<Option<ClientEnd>>,
     pub(crate) telemetry: Telemetry,
@@ -66,6 +68,8 @@ impl Shared {
             taps: Default::default(),
             #[cfg(feature = "workers")]
             workers: Default::default(),
+            #[cfg(feature = "erasure")]
+            vault_scopes: Default::default(),
             end: watch::Sender::new(None),
             permits: CallPermits::new(most, telemetry.pending.clone()),
             telemetry,

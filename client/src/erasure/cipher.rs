@@ -1,4 +1,5 @@
-//! The format of encrypted values: `waltz1.PERSON.SEALED`, with both parts in URL-safe base64 without padding.
+//! The format of encrypted values: `waltz1.PERSON.SEALED` in the default scope, and `waltz2.SCOPE.PERSON.SEALED` in any
+//! other. `PERSON` and `SEALED` are in URL-safe base64 without padding.
 //!
 //! `SEALED` is a random nonce of 12 bytes and the output of ChaCha20-Poly1305 (RFC 8439). The person's id is its
 //! associated data. Blinded values are HMAC-SHA256 in hex.
@@ -6,35 +7,34 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
-use ring::{digest, hmac};
 
 use super::VaultError;
+use super::scope::{Scope, hex};
 
 const PREFIX: &str = "waltz1.";
+const SCOPED_PREFIX: &str = "waltz2.";
 
 fn invalid(reason: &str) -> VaultError {
     VaultError::Invalid(reason.to_owned())
 }
 
-fn random<const N: usize>() -> Result<[u8; N], VaultError> {
-    let mut bytes = [0; N];
+fn random<const N: usize>(count: usize) -> Result<Vec<[u8; N]>, VaultError> {
+    let mut arrays = vec![[0; N]; count];
     SystemRandom::new()
-        .fill(&mut bytes)
+        .fill(arrays.as_flattened_mut())
         .map_err(|_| invalid("the operating system provides no random numbers"))?;
-    Ok(bytes)
+    Ok(arrays)
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// The name of a person's entry. It is a hash in hex, so a database's collation can't merge two ids.
-pub(super) fn entry_name(person: &[u8]) -> String {
-    format!("person.{}", hex(digest::digest(&digest::SHA256, person).as_ref()))
+/// Returns random nonces. Sealing a value consumes one.
+pub(super) fn nonces(count: usize) -> Result<Vec<Nonce>, VaultError> {
+    Ok(random(count)?.into_iter().map(Nonce::assume_unique_for_key).collect())
 }
 
 pub(super) struct Token {
+    pub(super) scope: Scope,
     pub(super) person: String,
     nonce: [u8; NONCE_LEN],
     sealed: Vec<u8>,
@@ -43,11 +43,18 @@ pub(super) struct Token {
 impl Token {
     pub(super) fn parse(text: &str) -> Result<Self, VaultError> {
         let parse = || {
-            let (person, rest) = text.strip_prefix(PREFIX)?.split_once('.')?;
+            let (scope, rest) = match text.strip_prefix(SCOPED_PREFIX) {
+                Some(rest) => {
+                    let (scope, rest) = rest.split_once('.')?;
+                    (Scope::parse(scope).filter(|scope| *scope != Scope::Default)?, rest)
+                }
+                None => (Scope::Default, text.strip_prefix(PREFIX)?),
+            };
+            let (person, rest) = rest.split_once('.')?;
             let (person, rest) =
                 (String::from_utf8(BASE64.decode(person).ok()?).ok()?, BASE64.decode(rest).ok()?);
             let (nonce, sealed) = rest.split_first_chunk()?;
-            Some(Self { person, nonce: *nonce, sealed: sealed.to_vec() })
+            Some(Self { scope, person, nonce: *nonce, sealed: sealed.to_vec() })
         };
         parse().ok_or_else(|| {
             invalid("this is not an encrypted value; pass the text that `encrypt` returned")
@@ -58,9 +65,9 @@ impl Token {
 pub(super) struct Key([u8; 32]);
 
 impl Key {
-    /// Returns a new key in its stored form.
-    pub(super) fn generate() -> Result<String, VaultError> {
-        Ok(BASE64.encode(random::<32>()?))
+    /// Returns new keys in their stored form.
+    pub(super) fn generate(count: usize) -> Result<Vec<String>, VaultError> {
+        Ok(random::<32>(count)?.iter().map(|key| BASE64.encode(key)).collect())
     }
 
     pub(super) fn parse(stored: &str) -> Result<Self, VaultError> {
@@ -76,38 +83,39 @@ impl Key {
         )
     }
 
-    pub(super) fn seal(&self, person: &str, value: &[u8]) -> Result<String, VaultError> {
-        let (nonce, mut sealed) = (random()?, value.to_vec());
-        self.cipher()
-            .seal_in_place_append_tag(
-                Nonce::assume_unique_for_key(nonce),
-                Aad::from(person),
-                &mut sealed,
-            )
-            .map_err(|_| invalid("the value is too long to encrypt"))?;
-        Ok(format!(
-            "{PREFIX}{}.{}",
-            BASE64.encode(person),
-            BASE64.encode([&nonce, &sealed[..]].concat())
-        ))
-    }
-
-    pub(super) fn open(
+    pub(super) fn seal(
         &self,
-        Token { person, nonce, mut sealed }: Token,
-    ) -> Result<Vec<u8>, VaultError> {
-        let value = self.cipher().open_in_place(
-            Nonce::assume_unique_for_key(nonce),
-            Aad::from(&person),
-            &mut sealed,
-        );
-        value.map(|value| value.to_vec()).map_err(|_| {
-            invalid(&format!("a value of person {person:?} can't be decrypted: it was changed, or the key store has another key"))
+        scope: Scope,
+        person: &str,
+        nonce: Nonce,
+        value: &[u8],
+    ) -> Result<String, VaultError> {
+        let mut sealed = [&nonce.as_ref()[..], value].concat();
+        let tag = self
+            .cipher()
+            .seal_in_place_separate_tag(nonce, Aad::from(person), &mut sealed[NONCE_LEN..])
+            .map_err(|_| invalid("the value is too long to encrypt"))?;
+        sealed.extend_from_slice(tag.as_ref());
+        let (person, sealed) = (BASE64.encode(person), BASE64.encode(sealed));
+        Ok(match scope {
+            Scope::Default => format!("{PREFIX}{person}.{sealed}"),
+            Scope::Numbered(_) => format!("{SCOPED_PREFIX}{scope}.{person}.{sealed}"),
         })
     }
 
-    pub(super) fn blind(&self, value: &[u8]) -> String {
-        hex(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.0), value).as_ref())
+    pub(super) fn open(&self, token: &Token) -> Result<Vec<u8>, VaultError> {
+        let (person, mut value) = (&token.person, token.sealed.clone());
+        let nonce = Nonce::assume_unique_for_key(token.nonce);
+        let length = self.cipher().open_in_place(nonce, Aad::from(person), &mut value).map_err(|_| {
+            invalid(&format!("a value of person {person:?} can't be decrypted: it was changed, or the key store has another key"))
+        })?.len();
+        value.truncate(length);
+        Ok(value)
+    }
+
+    pub(super) fn blind(&self, values: &[impl AsRef<[u8]>]) -> Vec<String> {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &self.0);
+        values.iter().map(|value| hex(hmac::sign(&key, value.as_ref()).as_ref())).collect()
     }
 }
 
@@ -117,19 +125,23 @@ mod tests {
 
     /// The expected values come from Python's `cryptography` and `hashlib`.
     #[test]
-    fn version_1_stays_readable() {
+    fn both_versions_stay_as_they_are() {
         let key = Key::parse("AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8").unwrap();
-        let token =
-            || Token::parse("waltz1.cDE.AAECAwQFBgcICQoL_5pkdUw3TP-5Ut3moTwTINR984OB").unwrap();
-        assert_eq!(key.open(token()).unwrap(), b"value");
-        assert!(key.open(Token { person: "p2".to_owned(), ..token() }).is_err());
+        let sealed = "cDE.AAECAwQFBgcICQoL_5pkdUw3TP-5Ut3moTwTINR984OB";
+        for (scope, prefix) in
+            [(Scope::Default, "waltz1."), (Scope::Numbered(0xb7), "waltz2.00000000000000b7.")]
+        {
+            let text = format!("{prefix}{sealed}");
+            let token = Token::parse(&text).unwrap();
+            assert_eq!((token.scope, key.open(&token).unwrap()), (scope, b"value".to_vec()));
+            let nonce = Nonce::assume_unique_for_key(token.nonce);
+            assert_eq!(key.seal(scope, "p1", nonce, b"value").unwrap(), text);
+            assert!(key.open(&Token { person: "p2".to_owned(), ..token }).is_err());
+        }
+        assert!(Token::parse(&format!("waltz2.default.{sealed}")).is_err());
         assert_eq!(
-            key.blind(b"value"),
-            "864b4c7a15be9448736988ee5390bcdd2944f1a49edd4773ee7269e663a299cf"
-        );
-        assert_eq!(
-            entry_name(b"p1"),
-            "person.f64551fcd6f07823cb87971cfb91446425da18286b3ab1ef935e0cbd7a69f68a"
+            key.blind(&["value"]),
+            ["864b4c7a15be9448736988ee5390bcdd2944f1a49edd4773ee7269e663a299cf"]
         );
     }
 }

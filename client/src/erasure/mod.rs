@@ -3,31 +3,46 @@
 //!
 //! The log is the authority on who is erased. The key store records how far it has replayed the erasures, and every use
 //! of a key replays the newer ones first. A key store that was restored from a backup therefore brings nobody back.
-//! Keys are never cached.
+//!
+//! Keys are never cached. An erasure would have to wait for the caches of all processes, and version 0.1.2 does not.
+//! To share a lookup among values, use a bulk call such as [`Vault::decrypt_many`].
+//!
+//! Logs that share a key store have a scope each. The first log's scope is `default`. Any other scope is 16 hex digits.
 //!
 //! | entry in the key store | value |
 //! |---|---|
 //! | `person.` and the SHA-256 of the person's id, in hex | a key in base64, or `erased` |
-//! | `blinding` | the key of [`Vault::blind`] |
 //! | `replayed` | the log's id in hex, `/`, and the first transaction of partition 0 that was not replayed; or `trusted` |
 //! | `in-use` | `yes`; it is written after `replayed`, so that the loss of that entry is noticed |
+//! | `SCOPE.person.`, `SCOPE.replayed`, `SCOPE.in-use` | the same for a further scope, with 24 bytes of each hash |
+//! | `blinding` | the key of [`Vault::blind`], for all logs |
+//! | `log.` and a log's id in 16 hex digits | the log's scopes, separated by commas; new values use the first |
+//! | `owner` | the id of the store's first log, and ` adopted` if the store is older than this entry |
 
+mod assignment;
 mod cipher;
+mod replay;
+mod scope;
+mod store;
 mod table;
 
+use std::collections::BTreeSet;
+
 use cipher::{Key, Token};
+use replay::{Lookup, Wanted};
+use scope::LogScopes;
+pub(crate) use scope::ScopeHint;
+pub use store::KeyStore;
+use store::{BATCH, Entries, get_or_insert, insert_all, put_all};
 #[doc(hidden)]
 pub use table::KeyTable;
 use thiserror::Error;
-use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
-use waltz_protocol::log::lineage::Lineage;
+use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::planted::PlantedBug;
-use waltz_protocol::query::Query;
 
 use crate::client::Client;
 use crate::context::AppendRequest;
 use crate::error::{AppendError, CallbackError, ClientError, FeedError, OperateError};
-use crate::history::HistoryOptions;
 
 /// The event that [`Vault::erase`] appends to every partition. Its data is the person's id.
 pub const ERASED_EVENT: &str = "waltz-erased";
@@ -37,36 +52,8 @@ const FIRST: PartitionId = PartitionId(0);
 /// The consumer that keeps them from being trimmed.
 pub(crate) const CONSUMER: &str = "erasures";
 const TOMBSTONE: &str = "erased";
-const REPLAYED: &str = "replayed";
-/// An operator sets [`REPLAYED`] to this to declare that the store has every erasure that was trimmed.
-const TRUSTED: &str = "trusted";
-const IN_USE: &str = "in-use";
 const BLINDING: &str = "blinding";
-/// Without erasures, the replay position is stored after so many transactions.
-const STORE_POSITION_EVERY: u64 = 10_000;
 const LONGEST_ID: usize = 256;
-
-/// Durable storage for the keys of one log, outside that log and its archive. Names and values are ASCII, and have at
-/// most 80 characters. A read must see all completed writes, and a write must be durable when it returns.
-pub trait KeyStore: Send + Sync {
-    /// Returns an entry's value.
-    fn get(&self, name: &str)
-    -> impl Future<Output = Result<Option<String>, CallbackError>> + Send;
-
-    /// Adds an entry. If the name exists, this must leave it unchanged, and may fail.
-    fn insert(
-        &self,
-        name: &str,
-        value: &str,
-    ) -> impl Future<Output = Result<(), CallbackError>> + Send;
-
-    /// Overwrites an existing entry.
-    fn update(
-        &self,
-        name: &str,
-        value: &str,
-    ) -> impl Future<Output = Result<(), CallbackError>> + Send;
-}
 
 /// Why a call of a [`Vault`] failed. Every call can be repeated safely.
 #[derive(Debug, Error)]
@@ -111,43 +98,27 @@ impl Client {
     }
 }
 
-/// How far a key store has replayed the erasures.
-enum Position {
-    /// Up to this mark of this log.
-    At(CreationId, Mark),
-    /// The store has no key that a trimmed erasure should have destroyed: it is new, or an operator has said so.
-    Clean,
-    /// The store may have keys, and its position is missing or unreadable.
-    Lost,
-}
-
-impl Position {
-    fn parse(text: &str) -> Option<Self> {
-        if text == TRUSTED {
-            return Some(Self::Clean);
-        }
-        let (log, next) = text.split_once('/')?;
-        let log = CreationId(u64::from_str_radix(log, 16).ok()?);
-        Some(Self::At(log, Mark::before(TransactionId(next.parse().ok()?))))
-    }
-}
-
-fn entry_of(person: &str) -> Result<String, VaultError> {
+fn check_id(person: &str) -> Result<(), VaultError> {
     match person.len() {
-        1..=LONGEST_ID => Ok(cipher::entry_name(person.as_bytes())),
+        1..=LONGEST_ID => Ok(()),
         length => Err(VaultError::Invalid(format!(
             "a person's id has 1 to {LONGEST_ID} bytes, not {length}"
         ))),
     }
 }
 
-/// Says what to do if the erasures that a key store may lack were trimmed.
-fn unverifiable(cause: &str, error: FeedError) -> VaultError {
-    let FeedError::Trimmed { start, .. } = error else { return error.into() };
-    VaultError::Invalid(format!(
-        "{cause}, and partition 0 is trimmed up to {start}, so the store may have keys of erased persons; restore a \
-         newer backup of it, or set its entry `{REPLAYED}` to `{TRUSTED}` if you know that it has every erasure"
-    ))
+/// Validates the arguments of a bulk call. An error names the index of the invalid one, if there are several.
+fn validate<T, U>(
+    items: &[T],
+    check: impl Fn(&T) -> Result<U, VaultError>,
+) -> Result<Vec<U>, VaultError> {
+    let check = |(index, item)| match check(item) {
+        Err(error) if items.len() > 1 => {
+            Err(VaultError::Invalid(format!("the value at index {index}: {error}")))
+        }
+        checked => checked,
+    };
+    items.iter().enumerate().map(check).collect()
 }
 
 impl<S: KeyStore> Vault<S> {
@@ -160,37 +131,80 @@ impl<S: KeyStore> Vault<S> {
         person: &str,
         value: impl AsRef<[u8]>,
     ) -> Result<String, VaultError> {
-        let entry = entry_of(person)?;
-        self.replay_before_using(Some(&entry)).await?;
-        let key = match self.store.get(&entry).await? {
-            Some(key) => key,
-            None => {
-                self.blinding_key().await?;
-                self.get_or_insert(&entry, &Key::generate()?).await?
+        let values = [(person, value.as_ref())];
+        let encrypted = self.encrypt_many(&values).await?.pop().flatten();
+        encrypted.ok_or_else(|| VaultError::Erased(person.to_owned()))
+    }
+
+    /// Encrypts pairs of a person and a value, and returns the results in the same order. A result is `None` if its
+    /// person was erased. Each 1,000 values take one query of the log and a few operations of the key store.
+    ///
+    /// # Errors
+    /// When a person's id is invalid, the key store has lost its keys, or it or the log is unavailable.
+    pub async fn encrypt_many(
+        &self,
+        values: &[(impl AsRef<str>, impl AsRef<[u8]>)],
+    ) -> Result<Vec<Option<String>>, VaultError> {
+        validate(values, |(person, _)| check_id(person.as_ref()))?;
+        let mut encrypted = Vec::with_capacity(values.len());
+        for values in values.chunks(BATCH) {
+            let wanted: Vec<Wanted<'_>> =
+                values.iter().map(|(person, _)| (person.as_ref(), None)).collect();
+            let mut lookup = self.look_up(&wanted).await?;
+            self.create_missing_keys(&mut lookup).await?;
+            let (scope, nonces) = (lookup.scopes.for_new_values(), cipher::nonces(values.len())?);
+            for (((person, value), name), nonce) in values.iter().zip(&lookup.names).zip(nonces) {
+                let (person, value) = (person.as_ref(), value.as_ref());
+                encrypted.push(match lookup.entries[name].as_str() {
+                    TOMBSTONE => None,
+                    key => Some(Key::parse(key)?.seal(scope, person, nonce, value)?),
+                });
             }
-        };
-        match key.as_str() {
-            TOMBSTONE => Err(VaultError::Erased(person.to_owned())),
-            key => Key::parse(key)?.seal(person, value.as_ref()),
         }
+        Ok(encrypted)
     }
 
     /// Decrypts a result of [`Self::encrypt`]. Returns `None` if its person was erased.
     ///
     /// # Errors
-    /// When the text was changed, or the key store has lost the key. Neither is mistaken for an erasure.
+    /// When the text was changed or belongs to another log, or the key store has lost the key. None of these is
+    /// mistaken for an erasure.
     pub async fn decrypt(&self, encrypted: &str) -> Result<Option<Vec<u8>>, VaultError> {
-        let token = Token::parse(encrypted)?;
-        let entry = entry_of(&token.person)?;
-        self.replay_before_using(Some(&entry)).await?;
-        match self.store.get(&entry).await?.as_deref() {
-            Some(TOMBSTONE) => Ok(None),
-            Some(key) => Key::parse(key)?.open(token).map(Some),
-            None => Err(VaultError::Invalid(format!(
-                "the key store has no key of person {:?}, who was not erased; connect the right key store, or restore a newer backup of it",
-                token.person
-            ))),
+        Ok(self.decrypt_many(&[encrypted]).await?.pop().flatten())
+    }
+
+    /// Decrypts many values, and returns the results in the same order. Each 1,000 values take one query of the log and
+    /// one read of the key store.
+    ///
+    /// # Errors
+    /// When [`Self::decrypt`] would fail for any of the values.
+    pub async fn decrypt_many(
+        &self,
+        encrypted: &[impl AsRef<str>],
+    ) -> Result<Vec<Option<Vec<u8>>>, VaultError> {
+        let tokens = validate(encrypted, |text| {
+            let token = Token::parse(text.as_ref())?;
+            check_id(&token.person).map(|()| token)
+        })?;
+        let mut values = Vec::with_capacity(tokens.len());
+        for tokens in tokens.chunks(BATCH) {
+            let wanted: Vec<Wanted<'_>> =
+                tokens.iter().map(|token| (token.person.as_str(), Some(token.scope))).collect();
+            let lookup = self.look_up(&wanted).await?;
+            for (token, name) in tokens.iter().zip(&lookup.names) {
+                let Some(key) = lookup.entries.get(name) else {
+                    return Err(VaultError::Invalid(format!(
+                        "the key store has no key of person {:?}, who was not erased; connect the right key store, or restore a newer backup of it",
+                        token.person
+                    )));
+                };
+                values.push(match key.as_str() {
+                    TOMBSTONE => None,
+                    key => Some(Key::parse(key)?.open(token)?),
+                });
+            }
         }
+        Ok(values)
     }
 
     /// Returns a keyed hash of a value, for use as the key of a lock. Without the key store, a reader of the log can't
@@ -199,19 +213,32 @@ impl<S: KeyStore> Vault<S> {
     /// # Errors
     /// When the key store is unavailable, or has lost its keys.
     pub async fn blind(&self, value: impl AsRef<[u8]>) -> Result<String, VaultError> {
-        Ok(self.blinding_key().await?.blind(value.as_ref()))
+        let values = [value.as_ref()];
+        Ok(self.blind_many(&values).await?.remove(0))
+    }
+
+    /// Like [`Self::blind`] for many values, with one read of the key store.
+    ///
+    /// # Errors
+    /// See [`Self::blind`].
+    pub async fn blind_many(&self, values: &[impl AsRef<[u8]>]) -> Result<Vec<String>, VaultError> {
+        Ok(self.blinding_key().await?.blind(values))
     }
 
     /// Destroys a person's key, and appends [`ERASED_EVENT`] to every partition. The client must mount all of them.
+    /// Once this has returned, no call that begins later decrypts the person's values, in any process.
     ///
     /// # Errors
     /// When the key store or a partition is unavailable. Repeat the call until it succeeds.
     pub async fn erase(&self, person: &str) -> Result<(), VaultError> {
-        let entry = entry_of(person)?;
+        check_id(person)?;
+        let scopes = self.scopes().await?;
         self.register().await?;
         let event = AppendRequest::new(person.to_owned()).event(ERASED_EVENT).retries(u32::MAX);
         self.client.append(FIRST, event.clone()).await?;
-        self.put(&entry, TOMBSTONE).await?;
+        let entries: BTreeSet<_> =
+            scopes.all.iter().map(|scope| scope.person_entry(person.as_bytes())).collect();
+        put_all(&self.store, &entries, TOMBSTONE).await?;
         for partition in (1..self.client.partitions()).map(PartitionId) {
             self.client.append(partition, event.clone()).await?;
         }
@@ -224,97 +251,52 @@ impl<S: KeyStore> Vault<S> {
     /// # Errors
     /// When the key store or the log is unavailable, or erasures that the store may lack were trimmed.
     pub async fn replay(&self) -> Result<Mark, VaultError> {
-        self.replay_before_using(None).await
+        let scopes = self.scopes().await?;
+        self.replay_before_using(&scopes, &[]).await
     }
 
-    /// `entry` is that of the person whose key the caller needs.
-    async fn replay_before_using(&self, entry: Option<&str>) -> Result<Mark, VaultError> {
-        let (client, query) = (&self.client, Query::new().event(ERASED_EVENT));
-        let erasures_after = |log, mark| {
-            client.history_with(FIRST, &query, HistoryOptions::new().log(log).after(mark))
-        };
-        let retained_erasures = || client.retained_history(FIRST, &query, HistoryOptions::new());
-        let (is_new, found) = match self.position(entry).await? {
-            Position::At(log, mark) => match erasures_after(log, mark).await {
-                Err(FeedError::OtherLog { .. } | FeedError::AheadOfLog { .. })
-                    if client.planted.has(PlantedBug::ReplayOnlyRetained) =>
-                {
-                    self.register().await?;
-                    (true, retained_erasures().await?)
-                }
-                // After a restore or a recovery, the position counts only as far as the two logs are the same.
-                Err(FeedError::OtherLog { .. } | FeedError::AheadOfLog { .. }) => {
-                    self.register().await?;
-                    let lineage = self.lineage().await?;
-                    let shared = lineage.forked_after(log).unwrap_or(Mark::NONE).min(mark);
-                    let cause = "the key store was last used with another log, or with an earlier identity of this one";
-                    let found = erasures_after(lineage.log(), shared).await;
-                    (true, found.map_err(|error| unverifiable(cause, error))?)
-                }
-                found => (false, found?),
-            },
-            Position::Clean => {
-                self.register().await?;
-                (true, retained_erasures().await?)
-            }
-            Position::Lost => {
-                self.register().await?;
-                let cause = "the key store's position is missing or unreadable";
-                let found = client.history(FIRST, &query).await;
-                (true, found.map_err(|error| unverifiable(cause, error))?)
-            }
-        };
-        if !client.planted.has(PlantedBug::SkipErasureReplay) {
-            for erasure in &found.transactions {
-                self.put(&cipher::entry_name(&erasure.data_at_hand()), TOMBSTONE).await?;
-            }
+    /// Gives each person of the lookup an entry. A rival's key or tombstone wins over a new key.
+    async fn create_missing_keys(&self, lookup: &mut Lookup) -> Result<(), VaultError> {
+        let missing: Vec<_> =
+            lookup.names.iter().filter(|name| !lookup.entries.contains_key(*name)).collect();
+        if missing.is_empty() {
+            return Ok(());
         }
-        if is_new
-            || !found.transactions.is_empty()
-            || found.mark.count() >= found.after.count() + STORE_POSITION_EVERY
-        {
-            self.put(REPLAYED, &format!("{:x}/{}", found.log.0, found.mark.count())).await?;
-            self.get_or_insert(IN_USE, "yes").await?;
-            return Ok(found.mark);
-        }
-        Ok(found.after)
+        let keys = Key::generate(missing.len())?;
+        let new: Entries = missing.into_iter().cloned().zip(keys).collect();
+        // This refuses a store that has lost its contents.
+        self.blinding_key().await?;
+        let own = self.client.planted.has(PlantedBug::IgnoreRivalKeys).then(|| new.clone());
+        let stored = insert_all(&self.store, new).await?;
+        lookup.entries.extend(own.unwrap_or(stored));
+        Ok(())
     }
 
-    async fn position(&self, entry: Option<&str>) -> Result<Position, CallbackError> {
-        let mut stored = self.store.get(REPLAYED).await?;
-        if stored.is_none() {
-            // Keys and `IN_USE` are written only after the position. Version 0.1.2 does not write `IN_USE`.
-            let has_key = match entry {
-                Some(entry) => self.store.get(entry).await?.is_some_and(|key| key != TOMBSTONE),
-                None => false,
-            };
-            if !has_key && self.store.get(IN_USE).await?.is_none() {
-                return Ok(Position::Clean);
-            }
-            // Another process may have used a new store since the first read.
-            stored = self.store.get(REPLAYED).await?;
-        }
-        Ok(stored.as_deref().and_then(Position::parse).unwrap_or(Position::Lost))
+    async fn has_used_a_vault(&self) -> Result<bool, ClientError> {
+        Ok(self.client.wait_for_consumer_marks(CONSUMER).await?.partitions().next().is_some())
     }
 
-    async fn lineage(&self) -> Result<Lineage, FeedError> {
-        let mut known = self.client.lineages(Some(FIRST)).await.map_err(FeedError::of_request)?;
-        Ok(known.partitions.pop().ok_or(FeedError::UnknownPartition(FIRST))?.1)
-    }
-
-    /// Registers the consumer. The log's first key store gets its blinding key before that. So a store that lacks this
-    /// key although the consumer exists is a wrong one, or has lost its contents.
+    /// Registers the consumer, once the log has its scopes. The log's first key store gets its blinding key before
+    /// that. So a store that lacks this key although the consumer exists is a wrong one, or has lost its contents.
     async fn register(&self) -> Result<(), VaultError> {
-        if self.store.get(BLINDING).await?.is_none()
-            && self.client.wait_for_consumer_marks(CONSUMER).await?.partitions().next().is_none()
-        {
-            self.get_or_insert(BLINDING, &Key::generate()?).await?;
+        if self.store.get(BLINDING).await?.is_none() && !self.has_used_a_vault().await? {
+            let key = Key::generate(1)?.remove(0);
+            get_or_insert(&self.store, BLINDING, &key).await?;
         }
         Ok(self.client.advance_consumer(FIRST, CONSUMER, Mark::NONE).await?)
     }
 
     /// Refuses to replace a lost key, because locks that were blinded with another key would not conflict.
     async fn blinding_key(&self) -> Result<Key, VaultError> {
+        if let Some(hint) = self.client.shared.vault_scopes.get() {
+            // In a store that does not list this log, another log may have created a new key.
+            let names = [LogScopes::entry(hint.log), BLINDING.to_owned()];
+            let found = self.store.get_entries(&names).await?;
+            if let (Some(_), Some(key)) = (found.get(&names[0]), found.get(BLINDING)) {
+                return Key::parse(key);
+            }
+        }
+        self.scopes().await?;
         if let Some(key) = self.store.get(BLINDING).await? {
             return Key::parse(&key);
         }
@@ -325,24 +307,5 @@ impl<S: KeyStore> Vault<S> {
                  restore its backup, or give up the old keys with `waltz consumer remove --partition 0 --name {CONSUMER}`"
             ))
         })?)
-    }
-
-    /// Returns an entry's value. If processes race to create the entry, all get the value of the first.
-    async fn get_or_insert(&self, name: &str, value: &str) -> Result<String, CallbackError> {
-        if let Some(stored) = self.store.get(name).await? {
-            return Ok(stored);
-        }
-        let failure = self.store.insert(name, value).await.err();
-        self.store
-            .get(name)
-            .await?
-            .ok_or_else(|| failure.unwrap_or_else(|| "an inserted entry is missing".into()))
-    }
-
-    async fn put(&self, name: &str, value: &str) -> Result<(), CallbackError> {
-        if self.get_or_insert(name, value).await? != value {
-            self.store.update(name, value).await?;
-        }
-        Ok(())
     }
 }

@@ -98,6 +98,37 @@ async fn a_restored_log_refuses_a_key_store_that_has_missed_a_trimmed_erasure() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn restored_logs_keep_their_scopes_and_one_that_has_lost_its_origin_is_refused() {
+    let site = Site::new();
+    let (old, new, backup) = (site.plain("old"), site.plain("new"), site.path("backup"));
+    done(old.run(["admin", "log", "create", "shop", "--partitions=1"]));
+    let (keys, mut secrets) = (Keys::default(), Vec::new());
+    for log in ["default", "shop"] {
+        let vault = connect(&old, log).await.vault(keys.clone());
+        secrets.push(vault.encrypt("17", log).await.unwrap());
+    }
+    done(old.run(["backup", "create", "--to", backup.to_str().unwrap()]));
+    done(new.run(["restore", backup.to_str().unwrap()]));
+    let unused_since_the_restore = keys.backup();
+    let vault = async |log: &str, keys: &Keys| connect(&new, log).await.vault(keys.clone());
+    assert_eq!(vault("shop", &keys).await.decrypt(&secrets[1]).await.unwrap().unwrap(), b"shop");
+    vault("default", &keys).await.replay().await.unwrap();
+
+    lose_the_metadata(&new);
+    vault("shop", &keys).await.erase("17").await.unwrap();
+    assert_eq!(vault("shop", &keys).await.decrypt(&secrets[1]).await.unwrap(), None);
+    assert!(vault("default", &keys).await.decrypt(&secrets[0]).await.unwrap().is_some());
+
+    // In a new scope, this erasure would return without destroying the key.
+    lose_the_metadata(&new);
+    let unsure = vault("default", &unused_since_the_restore).await;
+    let advice = unsure.erase("17").await.unwrap_err().to_string();
+    let entry = advice.split('`').find(|part| part.starts_with("log.")).expect(&advice);
+    unused_since_the_restore.0.lock().unwrap().insert(entry.to_owned(), "default".to_owned());
+    assert_eq!(unsure.decrypt(&secrets[0]).await.unwrap().unwrap(), b"default");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_key_store_without_its_position_is_refused_if_it_may_have_missed_an_erasure() {
     let site = Site::new();
     let node = site.plain("node");

@@ -1,5 +1,7 @@
 //! A key store for erasure, in the table `waltz_keys`.
 
+use std::collections::BTreeMap;
+
 use sqlx::{AssertSqlSafe, Pool};
 use waltz_client::CallbackError;
 use waltz_client::erasure::{KeyStore, KeyTable};
@@ -34,10 +36,14 @@ impl<DB: sqlx::Database> Clone for SqlKeyStore<DB> {
 }
 
 fn sql<DB: crate::SqlDatabase>(statement: &str) -> AssertSqlSafe<String> {
-    AssertSqlSafe(match DB::DIALECT {
-        waltz_marks::Dialect::Postgres => statement.to_owned(),
-        _ => statement.replace("$1", "?").replace("$2", "?"),
+    AssertSqlSafe(match is_postgres::<DB>() {
+        true => statement.to_owned(),
+        false => statement.replace("$1", "?").replace("$2", "?"),
     })
+}
+
+fn is_postgres<DB: crate::SqlDatabase>() -> bool {
+    DB::DIALECT == waltz_marks::Dialect::Postgres
 }
 
 macro_rules! key_store {
@@ -57,6 +63,31 @@ macro_rules! key_store {
             async fn update(&self, name: &str, value: &str) -> Result<(), CallbackError> {
                 let query = sqlx::query(sql::<$database>(KeyTable::UPDATE));
                 Ok(query.bind(value).bind(name).execute(&self.0).await.map(drop)?)
+            }
+
+            async fn get_entries(
+                &self,
+                names: &[String],
+            ) -> Result<BTreeMap<String, String>, CallbackError> {
+                let (sql, parameters) = KeyTable::get_entries(is_postgres::<$database>(), names);
+                let mut query = sqlx::query_as::<$database, (String, String)>(AssertSqlSafe(sql));
+                for parameter in parameters {
+                    query = query.bind(parameter);
+                }
+                Ok(query.fetch_all(&self.0).await?.into_iter().collect())
+            }
+
+            async fn insert_entries(
+                &self,
+                entries: &[(String, String)],
+            ) -> Result<usize, CallbackError> {
+                let (sql, parameters) =
+                    KeyTable::insert_entries(is_postgres::<$database>(), entries);
+                let mut query = sqlx::query::<$database>(AssertSqlSafe(sql));
+                for parameter in parameters {
+                    query = query.bind(parameter);
+                }
+                Ok(query.execute(&self.0).await?.rows_affected().try_into()?)
             }
         }
     };

@@ -27,4 +27,18 @@ where
     vault.erase("a").await.unwrap();
     assert_eq!(read().await, [None, None, None, Some(b"x".to_vec())]);
     assert!(matches!(vault.encrypt("a", "x").await, Err(VaultError::Erased(_))));
+
+    // Each caller has half of its persons in common with the next one.
+    let batches = [0, 600, 1200].map(|first| {
+        Vec::from_iter((first..first + 1200).map(|person| (format!("p{person}"), "y")))
+    });
+    let encrypted = try_join_all(batches.iter().map(|it| vault.encrypt_many(it))).await.unwrap();
+    let texts = Vec::from_iter(encrypted.into_iter().flatten().flatten());
+    assert_eq!(vault.decrypt_many(&texts).await.unwrap(), vec![Some(b"y".to_vec()); 3600]);
+
+    let store = SqlKeyStore::<DB>::open(books.pool.clone()).await.unwrap();
+    let awkward = [(r#"a,"b\c}"#.to_owned(), "NULL".to_owned())];
+    assert_eq!(store.insert_entries(&awkward).await.unwrap(), 1);
+    let names = [awkward[0].0.clone(), "missing".to_owned()];
+    assert_eq!(Vec::from_iter(store.get_entries(&names).await.unwrap()), awkward);
 }
