@@ -41,6 +41,7 @@ impl Target for Library {
                 KeyTable::INSERT,
                 KeyTable::UPDATE
             ]),
+            "key_statement" => crate::vault::key_statement(arguments)?,
             "lock" => Call::answer(take_lock(&mut arguments)?.id().0),
             "partition_of" => match (arguments.bytes("a key")?, arguments.number("partitions")?) {
                 (_, 0) => return Err(Fault::invalid("a log has at least one partition")),

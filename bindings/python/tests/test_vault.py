@@ -5,7 +5,7 @@ import sqlite3
 import pytest
 
 import waltz
-from waltz.testing import TestCluster
+from waltz.testing import MemoryKeyStore, TestCluster
 
 
 def keys(path):
@@ -19,12 +19,54 @@ def test_no_restore_brings_an_erased_person_back(client, tmp_path):
     shutil.copy(tmp_path / "keys", tmp_path / "backup")
     vault.erase("p1")
     assert [(one.event, one.data) for one in client.feed(until_now=True)] == [(waltz.ERASED, b"p1")] * 4
-    with TestCluster() as earlier, waltz.connect(earlier) as without_erasure:
-        for log, store in (client, "keys"), (client, "backup"), (without_erasure, "keys"):
-            restored = waltz.Vault(log, keys(tmp_path / store))
-            assert (restored.decrypt(first), restored.decrypt(second)) == (None, b"\0")
-            with pytest.raises(waltz.Refused, match="was erased"):
-                restored.encrypt("p1", "again")
+    for store in "keys", "backup":
+        restored = waltz.Vault(client, keys(tmp_path / store))
+        assert (restored.decrypt(first), restored.decrypt(second)) == (None, b"\0")
+        with pytest.raises(waltz.Refused, match="was erased"):
+            restored.encrypt("p1", "again")
+
+
+def test_logs_that_share_a_key_table_keep_their_persons_apart(client, tmp_path):
+    with TestCluster() as other_cluster, waltz.connect(other_cluster) as other_client:
+        one, other = (waltz.Vault(log, keys(tmp_path / "keys")) for log in (client, other_client))
+        first, second = one.encrypt("17", "first"), other.encrypt("17", "second")
+        one.erase("17")
+        assert (one.decrypt(first), other.decrypt(second)) == (None, b"second")
+        with pytest.raises(ValueError, match="encrypted for another log"):
+            other.decrypt(first)
+
+
+def test_bulk_calls_work_with_a_store_that_has_only_single_operations(client):
+    vault = waltz.Vault(client, MemoryKeyStore())
+    encrypted = vault.encrypt_many((person, f"to {person}") for person in "aba")
+    vault.erase("a")
+    assert vault.decrypt_many(encrypted) == [None, b"to b", None]
+    assert [text is None for text in vault.encrypt_many({"a": "", "c": b""}.items())] == [True, False]
+    assert vault.blind_many(["a", b"b"]) == [vault.blind("a"), vault.blind("b")]
+    assert vault.encrypt_many([]) == vault.decrypt_many([]) == vault.blind_many([]) == []
+    with pytest.raises(ValueError, match="index 1"):
+        vault.decrypt_many([encrypted[0], "plain"])
+    with pytest.raises(ValueError, match="pair"):
+        vault.encrypt_many(["ab"])
+    with pytest.raises(TypeError, match="not one str"):
+        vault.blind_many("ab")
+
+
+def test_bulk_calls_do_not_bypass_the_methods_of_a_subclass(client, tmp_path):
+    class Wrapping(waltz.SqlKeyStore):
+        def get(self, name):
+            value = super().get(name)
+            return value and value[1:]
+
+        def insert(self, name, value):
+            super().insert(name, "!" + value)
+
+        def update(self, name, value):
+            super().update(name, "!" + value)
+
+    vault = waltz.Vault(client, Wrapping(lambda: sqlite3.connect(tmp_path / "keys")))
+    assert vault.decrypt_many(vault.encrypt_many([("a", "1"), ("b", "2")])) == [b"1", b"2"]
+    assert keys(tmp_path / "keys").get("in-use") == "!yes"
 
 
 def test_damage_is_not_mistaken_for_an_erasure(client, tmp_path):
@@ -51,6 +93,8 @@ def test_asyncio(cluster, tmp_path):
             vault = waltz.AsyncVault(client, keys(tmp_path / "keys"))
             secret = await vault.encrypt("p1", "value")
             assert await vault.decrypt(secret) == b"value"
+            assert await vault.decrypt_many(await vault.encrypt_many([("p2", "other")])) == [b"other"]
+            assert await vault.blind_many(["value"]) == [await vault.blind("value")]
             await vault.erase("p1")
             assert await vault.decrypt(secret) is None
 

@@ -48,7 +48,7 @@ from ._progress import RebuildProgress
 from ._rebuild import AsyncRebuild, Rebuild, rebuild, rebuild_async
 from ._statements import Statements
 from ._values import END, NOTHING, History, Lock, Match, Position, Record, batch, partition_of, records
-from ._vault import ERASED, AsyncVault, KeyStore, Vault
+from ._vault import ERASED, AsyncVault, BulkKeyStore, KeyStore, Vault
 from ._workers import AsyncWorker, Worker, WorkerOptions
 
 __all__ = [
@@ -64,6 +64,7 @@ __all__ = [
     "AsyncVault",
     "AsyncWorker",
     "Attachments",
+    "BulkKeyStore",
     "Callbacks",
     "Client",
     "Closed",

@@ -29,6 +29,15 @@ def unwrapped(connection: Any) -> Any:
     return connection if inner is None else inner
 
 
+def is_usable_here(connection: Any) -> bool:
+    """`sqlite3` refuses a connection that another thread has opened. This check does no I/O."""
+    try:
+        connection.cursor()
+    except Exception:
+        return False
+    return True
+
+
 def dialect_of(connection: Any, name: str | None) -> str:
     """Validates the dialect `name`, or detects the dialect from the connection's driver."""
     modules = {base.__module__.partition(".")[0] for base in type(connection).__mro__}

@@ -1,20 +1,23 @@
 """Encrypts personal data with a key for each person, so that destroying the key erases it (crypto-shredding)."""
 
 import asyncio
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar
 
 from ._connection import Connection
 from ._errors import WaltzError, failure_of
 from ._functions import finished
 from ._values import Data
 
+T = TypeVar("T")
+
 ERASED = "waltz-erased"
 """The event that `Vault.erase` appends to every partition. Its data is the person's id."""
 
 
 class KeyStore(Protocol):
-    """Durable storage for the keys of one log, outside that log. Names and values are up to 80 ASCII characters.
+    """Durable storage for the keys of logs, outside those logs. Names and values are up to 80 ASCII characters.
 
     A read must see all completed writes, and a write must be durable when it returns. Any thread may call.
     """
@@ -29,15 +32,50 @@ class KeyStore(Protocol):
         """Overwrites an existing entry."""
 
 
+class BulkKeyStore(KeyStore, Protocol):
+    """A key store that serves a bulk call of the vault with few operations. Other stores get one for each entry."""
+
+    def get_entries(self, names: Sequence[str]) -> Mapping[str, str]:
+        """Returns the entries that exist among about 1,000 names or fewer, read from one snapshot or in this order."""
+
+    def insert_entries(self, entries: Sequence[Sequence[str]]) -> int:
+        """Adds up to 1,000 pairs of a name and a value. If a name exists, this must leave it unchanged, and may raise.
+
+        Returns how many entries it has added, or 0 if it can't tell. Unless that is all, the vault reads them back.
+        """
+
+
+def _has_bulk_operations(keys: KeyStore) -> bool:
+    """Inherited bulk methods don't count if they would bypass an override of `get` or `insert`, which may wrap keys."""
+    owners = [getattr(owner, "__dict__", {}) for owner in (keys, *type(keys).__mro__)]
+
+    def replaces(bulk: str, single: str) -> bool:
+        return next((bulk in names for names in owners if bulk in names or single in names), False)
+
+    return replaces("get_entries", "get") and replaces("insert_entries", "insert")
+
+
+def _listed(values: Iterable[T]) -> list[T]:
+    if isinstance(values, str | bytes | bytearray | memoryview):
+        raise TypeError(f"a bulk call takes an iterable of values, not one {type(values).__name__}")
+    return list(values)
+
+
 class Vault:
     """Encrypts, decrypts and erases personal data. A person's id stays readable in the log, so use a random one."""
 
     def __init__(self, client: Connection, keys: KeyStore) -> None:
         self._client, self._keys = client, keys
+        self._has_bulk_operations = _has_bulk_operations(keys)
 
     def encrypt(self, person: str, value: Data) -> str:
         """Returns ASCII text for a JSON field. Raises `Refused` if the person was erased."""
         encrypted: str = self._call("encrypt", person, value)
+        return encrypted
+
+    def encrypt_many(self, values: Iterable[tuple[str, Data]]) -> list[str | None]:
+        """Encrypts pairs of a person and a value, with shared lookups. An erased person's result is `None`."""
+        encrypted: list[str | None] = self._call("encrypt_many", _listed(values))
         return encrypted
 
     def decrypt(self, encrypted: str) -> bytes | None:
@@ -45,9 +83,19 @@ class Vault:
         value: bytes | None = self._call("decrypt", encrypted)
         return value
 
+    def decrypt_many(self, encrypted: Iterable[str]) -> list[bytes | None]:
+        """Like `decrypt` for each text, with one read of the key store and one query of the log for each 1,000."""
+        values: list[bytes | None] = self._call("decrypt_many", _listed(encrypted))
+        return values
+
     def blind(self, value: Data) -> str:
         """Returns a keyed hash for use as the key of a lock. Without the key store, nobody can confirm a guess."""
         blinded: str = self._call("blind", value)
+        return blinded
+
+    def blind_many(self, values: Iterable[Data]) -> list[str]:
+        """Like `blind` for each value, with one read of the key store."""
+        blinded: list[str] = self._call("blind_many", _listed(values))
         return blinded
 
     def erase(self, person: str) -> None:
@@ -65,18 +113,23 @@ class Vault:
             self._client._deadlocks.before_applied(partition)
 
     def _call(self, *arguments: object) -> Any:
-        call, cause = self._client._native.ask("vault", *arguments), None
+        call, cause = self._client._native.ask("vault", self._has_bulk_operations, *arguments), None
         try:
             while (step := call.ask("next"))[0] != "done":
                 try:
-                    value = finished(getattr(self._keys, step[0])(*step[1:]), step[0])
-                    call.ask("answer", value if step[0] == "get" else None)
+                    call.ask("answer", self._perform(*step))
                 except Exception as error:
                     cause = error
                     call.ask("fail", failure_of(error)[1])
         except WaltzError as error:
             raise error from cause
         return step[1]
+
+    def _perform(self, operation: str, *arguments: object) -> object:
+        result: Any = finished(getattr(self._keys, operation)(*arguments), operation)
+        if operation == "get_entries":
+            return list(result.items())
+        return None if operation in ("insert", "update") else result
 
 
 class AsyncVault:
@@ -88,11 +141,20 @@ class AsyncVault:
     async def encrypt(self, person: str, value: Data) -> str:
         return await asyncio.to_thread(self._vault.encrypt, person, value)
 
+    async def encrypt_many(self, values: Iterable[tuple[str, Data]]) -> list[str | None]:
+        return await asyncio.to_thread(self._vault.encrypt_many, _listed(values))
+
     async def decrypt(self, encrypted: str) -> bytes | None:
         return await asyncio.to_thread(self._vault.decrypt, encrypted)
 
+    async def decrypt_many(self, encrypted: Iterable[str]) -> list[bytes | None]:
+        return await asyncio.to_thread(self._vault.decrypt_many, _listed(encrypted))
+
     async def blind(self, value: Data) -> str:
         return await asyncio.to_thread(self._vault.blind, value)
+
+    async def blind_many(self, values: Iterable[Data]) -> list[str]:
+        return await asyncio.to_thread(self._vault.blind_many, _listed(values))
 
     async def erase(self, person: str) -> None:
         self._vault._refuse_in_callback()

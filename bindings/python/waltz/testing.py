@@ -78,7 +78,7 @@ def _draft_of(data: Data, header: int, event: str | None, labels: Iterable[tuple
 
 
 class MemoryKeyStore:
-    """A `KeyStore` that lasts as long as a `TestCluster` does. Each log needs a new one."""
+    """A `KeyStore` that lasts as long as a `TestCluster` does."""
 
     def __init__(self) -> None:
         self._entries: dict[str, str] = {}

@@ -1,6 +1,8 @@
 package waltz.client;
 
+import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.function.Supplier;
@@ -32,6 +34,14 @@ public class Vault {
     }
 
     /**
+     * Encrypts pairs of a person and a value, with shared lookups. The results have the same order, and that of an
+     * erased person is empty.
+     */
+    public List<Optional<String>> encryptMany(List<? extends Map.Entry<String, byte[]>> values) {
+        return callMany("encrypt_many", values).stream().map(text -> Optional.ofNullable((String) text)).toList();
+    }
+
+    /**
      * Decrypts a result of {@link #encrypt}. Returns nothing if its person was erased.
      *
      * @throws IllegalArgumentException if the text was changed, or the key store has lost the key
@@ -40,9 +50,19 @@ public class Vault {
         return Optional.ofNullable((byte[]) call("decrypt", encrypted));
     }
 
+    /** Like {@link #decrypt} for each text, with one read of the key store and one query of the log for each 1,000. */
+    public List<Optional<byte[]>> decryptMany(List<String> encrypted) {
+        return callMany("decrypt_many", encrypted).stream().map(value -> Optional.ofNullable((byte[]) value)).toList();
+    }
+
     /** Returns a keyed hash for use as the key of a lock. Without the key store, nobody can confirm a guess. */
     public String blind(String value) {
         return (String) call("blind", value);
+    }
+
+    /** Like {@link #blind} for each value, with one read of the key store. */
+    public List<String> blindMany(List<String> values) {
+        return texts(callMany("blind_many", values));
     }
 
     /**
@@ -60,8 +80,16 @@ public class Vault {
         return (Long) call("replay");
     }
 
-    private Object call(Object... arguments) {
-        Handle call = client.get().beginVaultCall(arguments);
+    private List<?> callMany(String method, List<?> values) {
+        return (List<?>) call(method, Objects.requireNonNull(values, "the values"));
+    }
+
+    private Object call(String method, Object... arguments) {
+        Request request = Request.of("vault", keys instanceof BulkKeyStore, method);
+        for (Object argument : arguments) {
+            request.put(argument);
+        }
+        Handle call = client.get().beginVaultCall(request);
         try {
             while (true) {
                 List<?> step = (List<?>) call.ask("next");
@@ -76,18 +104,33 @@ public class Vault {
     }
 
     private Request perform(List<?> step) {
-        String name = (String) step.get(1);
+        Object argument = step.get(1);
         Request answer = Request.of("answer");
         try {
             switch ((String) step.get(0)) {
-                case "get" -> answer.put(keys.get(name));
-                case "insert" -> keys.insert(name, (String) step.get(2));
-                case "update" -> keys.update(name, (String) step.get(2));
+                case "get" -> answer.put(keys.get((String) argument));
+                case "insert" -> keys.insert((String) argument, (String) step.get(2));
+                case "update" -> keys.update((String) argument, (String) step.get(2));
+                case "get_entries" -> answer.put(((BulkKeyStore) keys).getEntries(texts(argument)).entrySet());
+                case "insert_entries" -> answer.put(((BulkKeyStore) keys).insertEntries(entries(argument)));
                 default -> throw new IllegalStateException("the jar and its native library are of different releases");
             }
             return answer;
         } catch (Exception error) {
             return Request.of("fail", error.toString());
         }
+    }
+
+    private static List<String> texts(Object list) {
+        return ((List<?>) list).stream().map(String.class::cast).toList();
+    }
+
+    private static Map<String, String> entries(Object pairs) {
+        Map<String, String> entries = new LinkedHashMap<>();
+        for (Object item : (List<?>) pairs) {
+            List<?> pair = (List<?>) item;
+            entries.put((String) pair.get(0), (String) pair.get(1));
+        }
+        return entries;
     }
 }

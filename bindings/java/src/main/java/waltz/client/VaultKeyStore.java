@@ -1,8 +1,9 @@
 package waltz.client;
 
 /**
- * Durable storage for the keys of one log's {@link Vault}, outside that log. Names and values are up to 80 ASCII
- * characters. A read must see all completed writes, and a write must be durable when it returns.
+ * Durable storage for the keys of a {@link Vault}, outside its log. Names and values are up to 80 ASCII characters. A
+ * read must see all completed writes, and a write must be durable when it returns. Implement {@link BulkKeyStore} to
+ * make bulk calls fast.
  */
 public interface VaultKeyStore {
     /** Returns an entry's value, or null. */

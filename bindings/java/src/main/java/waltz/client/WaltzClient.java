@@ -380,8 +380,8 @@ public class WaltzClient implements AutoCloseable {
         return new Vault(() -> this, keys);
     }
 
-    Handle beginVaultCall(Object... arguments) {
-        return (Handle) client.ask("vault", arguments);
+    Handle beginVaultCall(Request request) {
+        return (Handle) client.ask(request);
     }
 
     /** Throws in a callback that would have to apply one of the partitions itself. */

@@ -26,6 +26,8 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Map;
+import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
@@ -175,6 +177,23 @@ class DatabaseTest extends OnCluster {
         assertTrue(vault.decrypt(encrypted).isEmpty());
         assertThrows(RefusedException.class, () -> vault.encrypt(person, new byte[0]));
         assertEquals(Vault.ERASED, client.fetch(0, vault.replay()).getEvent());
+    }
+
+    @Test
+    void bulkCallsOfAVaultKeepTheOrderOfTheirValues() throws Exception {
+        List<String> persons = IntStream.range(0, 1100).mapToObj(number -> UUID.randomUUID().toString()).toList();
+        Vault vault = client.vault(new SqlKeyStore(pool));
+        List<Map.Entry<String, byte[]>> emails =
+            persons.stream().map(person -> Map.entry(person, Serializer.UTF_8.serialize(person))).toList();
+        List<String> encrypted = vault.encryptMany(emails).stream().map(Optional::orElseThrow).toList();
+        vault.erase(persons.get(0));
+        List<Optional<byte[]>> decrypted = vault.decryptMany(encrypted);
+        assertTrue(decrypted.get(0).isEmpty());
+        assertEquals(persons.subList(1, persons.size()),
+            decrypted.stream().flatMap(Optional::stream).map(Serializer.UTF_8::deserialize).toList());
+        assertEquals(List.of(false, true),
+            vault.encryptMany(emails.subList(0, 2)).stream().map(Optional::isPresent).toList());
+        assertEquals(List.of(vault.blind("a"), vault.blind("b")), vault.blindMany(List.of("a", "b")));
     }
 
     @Test

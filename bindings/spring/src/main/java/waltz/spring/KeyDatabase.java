@@ -1,13 +1,15 @@
 package waltz.spring;
 
 import java.sql.SQLException;
+import java.util.List;
+import java.util.Map;
 import javax.sql.DataSource;
 import org.springframework.boot.jdbc.DataSourceBuilder;
+import waltz.client.BulkKeyStore;
 import waltz.client.SqlKeyStore;
-import waltz.client.VaultKeyStore;
 
 /** The key store that {@code waltz.vault.url} names. Its pool is no bean, which would replace the primary one. */
-final class KeyDatabase implements VaultKeyStore, AutoCloseable {
+final class KeyDatabase implements BulkKeyStore, AutoCloseable {
     private final DataSource pool;
     private final SqlKeyStore keys;
 
@@ -35,6 +37,16 @@ final class KeyDatabase implements VaultKeyStore, AutoCloseable {
     @Override
     public void update(String name, String value) throws SQLException {
         keys.update(name, value);
+    }
+
+    @Override
+    public Map<String, String> getEntries(List<String> names) throws SQLException {
+        return keys.getEntries(names);
+    }
+
+    @Override
+    public int insertEntries(Map<String, String> entries) throws SQLException {
+        return keys.insertEntries(entries);
     }
 
     @Override
