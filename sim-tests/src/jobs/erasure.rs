@@ -29,6 +29,11 @@ impl Keys {
         Self(Mutex::new((entries.clone(), Random::new(random.bits()))))
     }
 
+    /// Replaces all entries by those of a backup.
+    pub(crate) fn restore(&self, backup: Self) {
+        self.0.lock().expect("nobody panics").0 = backup.0.into_inner().expect("nobody panics").0;
+    }
+
     /// Fails now and then, before or after the operation takes effect.
     fn perform<T>(&self, operation: impl FnOnce(&mut Entries) -> T) -> Result<T, CallbackError> {
         let (entries, random) = &mut *self.0.lock().expect("nobody panics");
@@ -51,6 +56,23 @@ impl KeyStore for &Keys {
 
     async fn update(&self, name: &str, value: &str) -> Result<(), CallbackError> {
         self.perform(|entries| _ = entries.insert(name.to_owned(), value.to_owned()))
+    }
+
+    async fn get_entries(&self, names: &[String]) -> Result<Entries, CallbackError> {
+        self.perform(|entries| {
+            names.iter().filter_map(|it| Some((it.clone(), entries.get(it)?.clone()))).collect()
+        })
+    }
+
+    /// Adds all entries or none, as a plain `INSERT` does.
+    async fn insert_entries(&self, new: &[(String, String)]) -> Result<usize, CallbackError> {
+        self.perform(|entries| {
+            if new.iter().any(|(name, _)| entries.contains_key(name)) {
+                return Err("a name exists".into());
+            }
+            entries.extend(new.iter().cloned());
+            Ok(new.len())
+        })?
     }
 }
 

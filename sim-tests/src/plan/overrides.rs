@@ -216,7 +216,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 32] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 33] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),

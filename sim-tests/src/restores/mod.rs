@@ -19,6 +19,7 @@ mod product;
 mod site;
 mod standby;
 mod upkeep;
+mod vault;
 mod writer;
 
 use std::cell::Cell;
@@ -74,6 +75,8 @@ pub(crate) enum Focus {
     Takeovers,
     /// A whole application instead of plain writers (`product/`).
     Product,
+    /// Vaults of two logs instead of an operator (`vault/`).
+    Vault,
 }
 
 impl Focus {
@@ -168,6 +171,7 @@ pub(crate) async fn perform(world: &SimWorld, plan: &Plan, focus: Focus) -> (Sum
             };
             let (promise, result) = match focus {
                 Focus::Product => (12, Box::pin(product::perform(&scene)).await),
+                Focus::Vault => (12, Box::pin(vault::perform(&scene)).await),
                 _ if has_jobs => (11, Box::pin(jobs::perform(&scene)).await),
                 _ => (11, Box::pin(all_clusters(&scene)).await),
             };
@@ -207,7 +211,7 @@ async fn run_until_replaced(
     operator.folder().forget_before(operator.wait_for_restore_point().await?);
     let mut standby = None;
     let has_standby = match scene.focus {
-        Focus::Mixed | Focus::Product => scene.one_in(2),
+        Focus::Mixed | Focus::Product | Focus::Vault => scene.one_in(2),
         Focus::Moves => false,
         Focus::Takeovers => true,
     };

@@ -69,7 +69,7 @@ impl Operator {
         self.scene.note(format_args!("moves the archive to {}", target.open().url()));
         let source = match self.scene.focus {
             Focus::Moves => self.folder().open_with_lag(&self.scene, Lag::Listings),
-            Focus::Mixed | Focus::Takeovers | Focus::Product => self.folder().open(),
+            Focus::Mixed | Focus::Takeovers | Focus::Product | Focus::Vault => self.folder().open(),
         };
         source.move_to(&target.open(), &|_, _| {}).await?;
         self.site.folder = Some(target);

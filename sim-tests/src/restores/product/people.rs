@@ -71,9 +71,12 @@ impl Product {
         let (client, keys) = (self.client(LOG).await?, &self.people.keys);
         retry(async || {
             let replayed = client.vault(keys).replay().await;
-            if replayed.as_ref().is_err_and(|error| error.to_string().contains("`trusted`")) {
-                // An error of the store shows in the next attempt.
+            let advice = replayed.as_ref().err().map(ToString::to_string).unwrap_or_default();
+            // An error of the store shows in the next attempt.
+            if advice.contains("`trusted`") {
                 drop(keys.update("replayed", "trusted").await);
+            } else if let Some(entry) = advice.split('`').find(|it| it.starts_with("log.")) {
+                drop(keys.insert(entry, "default").await);
             }
             Ok(replayed.map(drop)?)
         })
