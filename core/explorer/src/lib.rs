@@ -88,9 +88,8 @@ impl Simulation {
             | AcceptStaleMount => Some(Self::Mounts),
             DuplicateRequest | ResolveUndecided | WithdrawSent | ResendInReverse
             | ResendOvertaken => Some(Self::Clients),
-            ForgetLocks | IgnoreInFlightLocks | IgnoreLockFloor | FeedUncommitted => {
-                Some(Self::Locks)
-            }
+            ForgetLocks | IgnoreInFlightLocks | IgnoreLockFloor | CheckBeforeBackfill
+            | OvertakeHeldAppend | FeedUncommitted => Some(Self::Locks),
             OldBytesRevive => Some(Self::Journal),
             IndexSurvivesCut
             | IndexSurvivesReset

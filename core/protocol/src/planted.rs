@@ -72,6 +72,10 @@ pub enum PlantedBug {
     IgnoreInFlightLocks,
     /// A mark below the lock window passes as if nothing had changed.
     IgnoreLockFloor,
+    /// A new session checks an append before it has read the lock window back to the append's mark.
+    CheckBeforeBackfill,
+    /// An append passes an earlier one of its client that waits for the lock table.
+    OvertakeHeldAppend,
     /// Clients are fed records before they are committed.
     FeedUncommitted,
     /// A feed that moves from the disk to memory leaves out a run.
@@ -341,7 +345,7 @@ pub enum PlantedBug {
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 159] = [
+    pub const ALL: [Self; 161] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -369,6 +373,8 @@ impl PlantedBug {
         Self::ForgetLocks,
         Self::IgnoreInFlightLocks,
         Self::IgnoreLockFloor,
+        Self::CheckBeforeBackfill,
+        Self::OvertakeHeldAppend,
         Self::FeedUncommitted,
         Self::FeedGap,
         Self::SkipUnarchived,

@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use waltz_core::locks::LockWindow;
 use waltz_core::partition::retention::RetentionConfig;
 
 use super::{FaultKind, Plan, Strength};
@@ -43,6 +44,8 @@ pub struct Overrides {
     pub workers: Option<u32>,
     /// So many operations.
     pub operations: Option<u32>,
+    /// A lock window of so many records. A new server reads the newest 16 before it serves, and the others later.
+    pub window: Option<u32>,
     /// Faults for so many milliseconds.
     pub storm_ms: Option<u32>,
     /// If there is a number: five replicas lose two for good, get two others, and lose two more.
@@ -125,6 +128,9 @@ impl Overrides {
         plan.services = self.services.unwrap_or(plan.services).max(1);
         plan.workers = self.workers.map_or(plan.workers, |workers| workers as usize).max(1);
         plan.operations = self.operations.map_or(plan.operations, u64::from).max(1);
+        if let Some(records) = self.window {
+            plan.locks = LockWindow { records: records.into(), locks: 2 * records as usize };
+        }
         plan.storm = self.storm_ms.map_or(plan.storm, |ms| Duration::from_millis(ms.into()));
         for (fault, strength) in &self.with {
             plan.faults.insert(*fault, Strength(u64::from(*strength).max(1)));
@@ -209,7 +215,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 31] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 32] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -217,6 +223,7 @@ impl Overrides {
             ("services", self.services),
             ("workers", self.workers),
             ("operations", self.operations),
+            ("window", self.window),
             ("storm_ms", self.storm_ms),
             ("story", self.story),
             ("outside", self.outside),
@@ -253,6 +260,7 @@ impl Overrides {
             "services" => Some(&mut self.services),
             "workers" => Some(&mut self.workers),
             "operations" => Some(&mut self.operations),
+            "window" => Some(&mut self.window),
             "storm_ms" => Some(&mut self.storm_ms),
             "story" => Some(&mut self.story),
             "outside" => Some(&mut self.outside),

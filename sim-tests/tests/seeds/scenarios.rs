@@ -70,6 +70,12 @@ fn calls_keep_their_order_and_refusals_are_true() {
 }
 
 #[test]
+fn servers_decide_correctly_while_they_complete_their_lock_tables() {
+    assert_passes("window=64,answers=1", 2, 0..100);
+    assert_passes("window=64,groups=1,histories=1", 2, 0..100);
+}
+
+#[test]
 fn groups_are_atomic_and_keys_and_request_names_are_exact() {
     assert_passes("groups=1,histories=1", 3, 0..100);
     assert_passes("groups=1,histories=1,archiving=1", 1, 40..60);

@@ -4,8 +4,9 @@
 //!
 //! Checked properties: no record in the log checks a lock that changed after the mark it was computed at; a refusal
 //! names the newest conflict, which is exact inside the lock window and flagged as a possible false positive below it;
-//! a new server decides as its predecessor would; a conflict is reported only once its cause is committed; a feed has
-//! no gaps and only committed records. After the faults stop, every append is decided and its client notified.
+//! a new server decides as its predecessor would, also before its table is complete; one client's appends are decided
+//! in order; a conflict is reported only once its cause is committed; a feed has no gaps and only committed records.
+//! After the faults stop, every append is decided and its client notified.
 
 mod client;
 mod oracle;
@@ -53,9 +54,13 @@ enum Action {
     Wait,
     /// The server is lost, and perhaps what its node had not made durable.
     FailOver,
+    /// A client appends more records than a new server reads before it serves.
+    Grow,
+    /// The server is lost, and clients can append again before the new lock table is complete.
+    TakeOver,
 }
 
-const WEIGHTS: [(Action, u64); 11] = [
+const WEIGHTS: [(Action, u64); 13] = [
     (Action::Append, 40),
     (Action::EndTurn, 20),
     (Action::Request, 20),
@@ -67,6 +72,8 @@ const WEIGHTS: [(Action, u64); 11] = [
     (Action::Settle, 10),
     (Action::Wait, 2),
     (Action::FailOver, 1),
+    (Action::Grow, 1),
+    (Action::TakeOver, 2),
 ];
 
 /// One run.
@@ -87,10 +94,15 @@ impl Run {
     fn new(seed: u64, planted: Planted) -> Self {
         let mut random = Random::new(seed);
         let weights = random.weather(&WEIGHTS, |action| {
-            !matches!(action, Action::Wait | Action::FailOver | Action::Credit)
+            !matches!(
+                action,
+                Action::Wait | Action::FailOver | Action::Credit | Action::Grow | Action::TakeOver
+            )
         });
-        let window = LockWindow { records: 1 + random.below(30) as u64, locks: random.below(40) };
-        let lag = 1 + random.below(20);
+        let scale = [1, 4][random.below(2)];
+        let records = 1 + random.below(30 * scale) as u64;
+        let window = LockWindow { records, locks: random.below(40 * scale) };
+        let lag = 1 + random.below(20 * scale);
         let world = World::new(window, random.bits(), planted);
         Self { random, weights, lag, world, steps: 0 }
     }
@@ -129,6 +141,16 @@ impl Run {
                 let (arriving, with_node) = (self.random.below(4), self.random.chance(2));
                 self.world.fail_over(arriving, with_node)
             }
+            Action::Grow => {
+                for _ in 0..20 {
+                    // Most of these locks are never checked, so that a check can pass over many records.
+                    let lock = LockId(self.random.below(8 * LOCKS) as u64);
+                    let locks = vec![(LockKind::Append, lock)];
+                    self.world.append(client, Locks { computed_at: 0, locks })?;
+                }
+                self.world.drain()
+            }
+            Action::TakeOver => self.world.take_over(),
         }
     }
 

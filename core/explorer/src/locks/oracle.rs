@@ -1,12 +1,12 @@
 //! Test oracle of the lock simulation: compares the server's responses and the stored log with the expected results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use waltz_io::journal::EntryHead;
 use waltz_leader::locks::testing::Locks;
 use waltz_leader::locks::{LockConflict, LockWindow};
-use waltz_protocol::id::{ClientId, Mark, SessionId, TransactionId};
+use waltz_protocol::id::{ClientId, Mark, ReqId, SessionId, TransactionId};
 use waltz_protocol::record::{Run, parse};
 use waltz_replica::storage::testing::Rig;
 
@@ -35,6 +35,8 @@ impl Log {
 pub(super) struct Oracle {
     window: LockWindow,
     session: Option<SessionId>,
+    /// The appends that the session has received and not decided, in their order of arrival.
+    undecided: Vec<(Name, Locks)>,
     /// What the session has to have numbered.
     numbered: Log,
     /// What is durable.
@@ -53,6 +55,7 @@ impl Oracle {
         Self {
             window,
             session: None,
+            undecided: Vec::new(),
             numbered: Log::default(),
             stored: Log::default(),
             records: Vec::new(),
@@ -75,7 +78,7 @@ impl Oracle {
 
     /// Whether nothing is expected any more.
     pub(super) fn is_content(&self) -> bool {
-        self.refusals.is_empty() && self.numbered == self.stored
+        self.undecided.is_empty() && self.refusals.is_empty() && self.numbered == self.stored
     }
 
     /// The server is gone. What it numbered may still reach the disk; what it owes, it owes no more.
@@ -86,6 +89,7 @@ impl Oracle {
     /// A client mounts once more: what it was not told it need not be told any more.
     pub(super) fn mounts(&mut self, client: ClientId) {
         self.refusals.retain(|(refused, _), _| *refused != client);
+        self.undecided.retain(|((sender, _), _)| *sender != client);
     }
 
     /// A session tells a client that it may append: from now on it is the one that numbers.
@@ -97,6 +101,29 @@ impl Oracle {
 
     /// A record reaches the session that numbers.
     pub(super) fn appended(&mut self, name: Name, locks: Locks) {
+        self.undecided.push((name, locks));
+    }
+
+    /// After a step of the server, all appends that it does not hold count as decided. `held` is `None` if it has no
+    /// session that serves.
+    pub(super) fn stepped(&mut self, held: Option<Vec<ReqId>>) -> Result<(), Broken> {
+        let undecided = std::mem::take(&mut self.undecided);
+        let Some(held) = held else { return Ok(()) };
+        let held: BTreeSet<Name> = held.iter().map(|id| (id.client, id.sequence)).collect();
+        for (name, locks) in undecided {
+            if held.contains(&name) {
+                self.undecided.push((name, locks));
+            } else {
+                let is_next = self.undecided.iter().all(|((client, _), _)| *client != name.0);
+                ensure(is_next, "an append is decided before an earlier one of its client")?;
+                self.decided(name, locks);
+            }
+        }
+        Ok(())
+    }
+
+    /// The answer must be that of a table which covers the whole window.
+    fn decided(&mut self, name: Name, locks: Locks) {
         match answer(&self.numbered.locks, self.window, &locks) {
             Ok(()) => self.numbered.push(name, locks),
             Err(conflict) => {

@@ -1,5 +1,8 @@
 //! State and steps of the lock simulation: successive servers of one partition, their single replica, and clients.
 
+#[cfg(test)]
+mod backfill_tests;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -154,13 +157,30 @@ impl World {
 
     /// Completes all work in flight.
     pub(super) fn drain(&mut self) -> Result<(), Broken> {
-        self.end_turn()?;
-        while self.deliver_request()
-            || self.sync(usize::MAX)?
-            || self.finish_read()
-            || self.deliver_answer()?
-        {}
-        Ok(())
+        self.drain_until(|_| false)
+    }
+
+    /// Completes all work in flight, but no more reads once `is_done` holds.
+    fn drain_until(&mut self, is_done: impl Fn(&Self) -> bool) -> Result<(), Broken> {
+        loop {
+            self.end_turn()?;
+            let mut has_moved = false;
+            while self.deliver_request() || self.sync(usize::MAX)? || self.deliver_answer()? {
+                has_moved = true;
+            }
+            if !has_moved && (is_done(self) || !self.finish_read()) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Another server takes over and all clients mount, with as few reads as that takes. The lock table may then be
+    /// incomplete.
+    pub(super) fn take_over(&mut self) -> Result<(), Broken> {
+        self.fail_over(0, false)?;
+        self.drain_until(|world| world.server.held_appends().is_some())?;
+        (1..=CLIENTS).try_for_each(|client| self.mount(ClientId(client), 1 << 20))?;
+        self.drain_until(|world| world.clients.values().all(|client| client.is_ready))
     }
 
     /// The time that the server waits for comes.
@@ -200,6 +220,16 @@ impl World {
         &mut self,
         action: impl FnOnce(&mut PartitionServer, &mut Context<'_>, &mut PartitionOutputs),
     ) -> Result<(), Broken> {
+        let outputs = self.step(action);
+        self.oracle.stepped(self.server.held_appends())?;
+        outputs.letters.into_iter().try_for_each(|message| self.post(message))?;
+        outputs.news.into_iter().try_for_each(|output| self.perform(output))
+    }
+
+    fn step(
+        &mut self,
+        action: impl FnOnce(&mut PartitionServer, &mut Context<'_>, &mut PartitionOutputs),
+    ) -> PartitionOutputs {
         let (mut tickets, mut effects) = (Tickets::default(), Vec::new());
         let mut outputs = PartitionOutputs::new();
         let mut cx = Context {
@@ -210,8 +240,7 @@ impl World {
             effects: &mut effects,
         };
         action(&mut self.server, &mut cx, &mut outputs);
-        outputs.letters.into_iter().try_for_each(|message| self.post(message))?;
-        outputs.news.into_iter().try_for_each(|output| self.perform(output))
+        outputs
     }
 
     fn post(&mut self, message: OutboundMessage) -> Result<(), Broken> {

@@ -53,6 +53,11 @@ impl Changes {
         self.all.push_back(Change { lock, at, former });
     }
 
+    /// Adds the changes of `newer`, which follow all changes here.
+    pub(super) fn extend(&mut self, newer: &Self) {
+        newer.all.iter().for_each(|change| self.push(change.lock, change.at));
+    }
+
     /// Drops the changes up to `floor`. Inlined, because it is called for each record and usually has nothing to drop.
     #[inline]
     pub(super) fn forget_up_to(&mut self, floor: Mark) {

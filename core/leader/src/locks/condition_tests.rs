@@ -41,6 +41,15 @@ fn a_condition_that_needs_too_many_lookups_gets_an_inexact_conflict() {
     assert_eq!([check(42, 0), check(2000, 0), check(2000, 98)], [Ok(()), Err(false), Ok(())]);
 }
 
+#[test]
+fn a_condition_makes_a_record_checked_and_an_event_name_does_not() {
+    let mut labels = Labels::default();
+    labels.set_event("placed");
+    assert!(!LockTable::is_checked(&view(&record(&labels, &[], 0))));
+    labels.add_condition(&Query::new().lock(LockId(0)));
+    assert!(LockTable::is_checked(&view(&record(&labels, &[], 0))));
+}
+
 fn alternative() -> impl Strategy<Value = Alternative> {
     let locks = vec((0..4_u64).prop_map(LockId), 0..3);
     (vec("[abc]", 0..3), locks).prop_map(|(events, locks)| Alternative { events, locks })

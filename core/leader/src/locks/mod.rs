@@ -11,6 +11,9 @@
 //! The window is the longest suffix of the log within the limits on records and lock changes. It depends only on the
 //! log, so a table that is rebuilt after a failover gives the same results and adds no false-positive conflicts.
 //!
+//! The rebuild begins with the newest records and prepends older parts. Until the table is complete, its floor is above
+//! the window's start, and its owner must not check records that were computed below the floor.
+//!
 //! Nothing blocks and nothing is rolled back. If a tracked record fails to commit, its session is over and the whole
 //! table is discarded.
 
@@ -68,6 +71,8 @@ pub struct LockConflict {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockTable {
     window: LockWindow,
+    /// The window has no record up to this mark. It is below `floor` only while the table is incomplete.
+    window_start: Mark,
     floor: Mark,
     last: Mark,
     /// Every change of a lock above the floor.
@@ -81,7 +86,15 @@ impl LockTable {
     /// A table that knows nothing of the records up to `floor`.
     pub fn new(window: LockWindow, floor: Mark) -> Self {
         let (changes, events) = Default::default();
-        Self { window, floor, last: floor, changes, events, planted: Planted::NONE }
+        let (window_start, last) = (floor, floor);
+        Self { window, window_start, floor, last, changes, events, planted: Planted::NONE }
+    }
+
+    /// Makes a new table incomplete: the records after `window_start` and up to its floor are still to be
+    /// [prepended](Self::prepend).
+    #[must_use]
+    pub(crate) fn with_window_start(self, window_start: Mark) -> Self {
+        Self { window_start: window_start.min(self.floor), ..self }
     }
 
     /// Enables a deliberate bug, for simulations.
@@ -96,9 +109,58 @@ impl LockTable {
         TransactionId(last.count().saturating_sub(window.records))
     }
 
-    /// The mark up to which the table has no information. The window begins after it.
+    /// The mark up to which the table has no information. In a complete table, the window begins after it.
     pub fn floor(&self) -> Mark {
         self.floor
+    }
+
+    /// The mark up to which conflict checks need no record.
+    pub(crate) fn window_start(&self) -> Mark {
+        self.window_start
+    }
+
+    /// The last noted record.
+    pub(crate) fn last(&self) -> Mark {
+        self.last
+    }
+
+    /// Whether the table covers the whole window.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.window_start == self.floor
+    }
+
+    /// Whether a record that was computed at this mark gets the answer that the complete table would give.
+    pub(crate) fn can_check(&self, computed_at: Mark) -> bool {
+        computed_at >= self.floor || self.is_complete()
+    }
+
+    /// Whether a record can conflict: it has a condition, or a lock that is checked.
+    pub(crate) fn is_checked(record: &RecordView<'_>) -> bool {
+        record.locks().any(|(kind, _)| kind.checks()) || record.labels().condition().is_some()
+    }
+
+    /// An empty table for the records that precede this table: as many as it covers, but only those in the window.
+    pub(crate) fn older_part(&self) -> Self {
+        let records = (self.last.count() - self.floor.count()).max(1);
+        let floor = Mark::before(TransactionId(self.floor.count().saturating_sub(records)));
+        let older = Self::new(self.window, floor.max(self.window_start));
+        older.with_window_start(self.window_start).with_planted(self.planted)
+    }
+
+    /// Extends the table backwards by an [older part](Self::older_part) whose records were all noted, and leaves the
+    /// next older part in its place.
+    ///
+    /// # Panics
+    /// When the part does not end at the table's floor.
+    pub(crate) fn prepend(&mut self, part: &mut Self) {
+        assert_eq!(part.last, self.floor, "an older part ends where the table begins");
+        std::mem::swap(self, part);
+        self.changes.extend(&part.changes);
+        self.events.extend(&part.events);
+        self.last = part.last;
+        self.forget_up_to(part.window_start);
+        self.apply_limits();
+        *part = self.older_part();
     }
 
     /// The number of lock changes in the window.
@@ -195,6 +257,12 @@ impl LockTable {
         if let Some(event) = record.labels().event_id() {
             self.events.push(event, self.last);
         }
+        self.apply_limits();
+    }
+
+    /// Drops the oldest records that the window has no room for.
+    #[inline]
+    fn apply_limits(&mut self) {
         self.forget_up_to(Mark::before(Self::rebuild_from(self.last, self.window)));
         while self.changes.count() > self.window.locks {
             self.forget_up_to(self.changes.oldest());
@@ -212,7 +280,8 @@ impl LockTable {
     /// # Panics
     /// When an invariant is violated.
     pub fn assert_sound(&self) {
-        let Self { window, floor, last, changes, events, .. } = self;
+        let Self { window, window_start, floor, last, changes, events, .. } = self;
+        assert!(window_start <= floor, "the table covers only records of the window");
         assert!(floor <= last, "what is forgotten was noted: {floor} and {last}");
         assert!(last.count() - floor.count() <= window.records, "the window has too many records");
         assert!(changes.count() <= window.locks, "the window has too many changes");
@@ -221,6 +290,7 @@ impl LockTable {
     }
 
     fn forget_up_to(&mut self, floor: Mark) {
+        self.window_start = self.window_start.max(floor);
         self.floor = self.floor.max(floor);
         self.changes.forget_up_to(floor);
         self.events.forget_up_to(floor);

@@ -121,3 +121,39 @@ fn noting_an_id_that_does_not_increase_panics() {
     let mut table = LockTable::new(LockWindow::default(), TransactionId(4).mark());
     with(&Locks::default(), |record| table.note(TransactionId(4), record));
 }
+
+#[test]
+fn a_table_that_is_rebuilt_backwards_has_the_same_window_and_changes() {
+    let log: Vec<_> = (0..40).map(|id| some(Write, &[id % 7, 7 + id % 3])).collect();
+    for (records, locks) in [(100, 100), (25, 100), (100, 31), (25, 3)] {
+        let window = LockWindow { records, locks };
+        let oldest = LockTable::rebuild_from(Mark::before(TransactionId(40)), window);
+        let note_up_to = |table: &mut LockTable, end: u64| {
+            for id in table.last().count()..end {
+                with(&log[id as usize], |record| table.note(TransactionId(id), record));
+            }
+        };
+        let mut rebuilt = LockTable::new(window, Mark::before(TransactionId(37)))
+            .with_window_start(Mark::before(oldest));
+        note_up_to(&mut rebuilt, 40);
+        let mut part = rebuilt.older_part();
+        while !rebuilt.is_complete() {
+            note_up_to(&mut part, rebuilt.floor().count());
+            rebuilt.prepend(&mut part);
+            rebuilt.assert_sound();
+        }
+        let whole = table_of(&log, 0, window);
+        assert_eq!((rebuilt.floor(), rebuilt.changes()), (whole.floor(), whole.changes()));
+        for (lock, computed_at) in (0..11).flat_map(|lock| (0..=40).map(move |mark| (lock, mark))) {
+            let record = one(Read, lock, computed_at);
+            assert_eq!(check(&rebuilt, &record), check(&whole, &record), "{window:?}");
+        }
+    }
+}
+
+#[test]
+fn write_and_read_locks_make_a_record_checked() {
+    let is_checked = |locks: &Locks| with(locks, LockTable::is_checked);
+    let kinds = [Write, Read, Append].map(|kind| is_checked(&one(kind, 7, 0)));
+    assert_eq!((kinds, is_checked(&Locks::default())), ([true, true, false], false));
+}

@@ -16,6 +16,7 @@ use super::batching::MANY_CLIENTS;
 use super::mounts::{MountName, MountsOutputs};
 use super::server::{PartitionOutput, PartitionOutputs};
 use super::serving::Serving;
+use crate::locks::LockTable;
 use crate::sequencer::SequencerOutputs;
 
 /// The sender and context of one append request.
@@ -232,6 +233,14 @@ impl Serving {
                 }
             }
             Err(conflict) => {
+                let is_final = |record: &RecordView<'_>| {
+                    self.locks.can_check(record.computed_at()) || !LockTable::is_checked(record)
+                };
+                assert!(
+                    members.iter().all(is_final)
+                        || self.planted.has(PlantedBug::CheckBeforeBackfill),
+                    "an append was refused before the lock table reached back to its mark"
+                );
                 let (sequence, mut said) = (members[last].req_id().sequence, MountsOutputs::new());
                 match conflict.exact {
                     true => self.counts.conflicts += 1,

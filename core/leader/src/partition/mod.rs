@@ -7,10 +7,12 @@
 mod admission;
 mod archive;
 mod archive_end;
+mod backfill;
 mod batching;
 mod boundaries;
 mod copying;
 mod counting;
+mod held;
 mod inherited;
 pub mod instructions;
 mod measure;

@@ -1,4 +1,9 @@
-//! Rebuilds the lock table from the newest records of the log, after a session opens and before it serves clients.
+//! Begins to rebuild the lock table from the newest records of the log, after a session opens and before it serves
+//! clients.
+//!
+//! Clients wait for this read, so it covers only the end of the lock window. Reading the whole window can take hundreds
+//! of milliseconds, because records that were appended one at a time lie in separate blocks of the journal. The
+//! [backfill](super::backfill) reads the older records while clients are served.
 
 use std::sync::Arc;
 
@@ -9,6 +14,7 @@ use waltz_protocol::record::Run;
 use waltz_protocol::report::Level;
 
 use super::archive::Archive;
+use super::backfill::Backfill;
 use super::boundaries::Boundaries;
 use super::copying::Copying;
 use super::counting::Admissions;
@@ -20,11 +26,17 @@ use super::server::{PartitionConfig, PartitionOutput, PartitionOutputs, Partitio
 use super::serving::Serving;
 use super::times::Times;
 use super::waiting::Waiting;
-use crate::locks::LockTable;
+use crate::locks::{LockTable, LockWindow};
 use crate::sequencer::SequencerOutputs;
 
 /// The bytes read at once to rebuild the lock table.
-const REBUILD_READ_BYTES: u32 = 1 << 20;
+pub(super) const REBUILD_READ_BYTES: u32 = 1 << 20;
+
+/// The number of records that are read before clients are served. It shrinks with the window, so that simulations reach
+/// the backfill with short logs.
+fn records_before_serving(window: LockWindow) -> u64 {
+    (window.records / 32).clamp(16, 1024)
+}
 
 impl PartitionServer {
     /// Starts rebuilding the lock table from the log's tail, once the session is open.
@@ -40,18 +52,21 @@ impl PartitionServer {
         };
         let planted = self.config.planted;
         let set = sequencer.set().clone();
-        let first = LockTable::rebuild_from(committed, self.config.locks);
+        let window = self.config.locks;
+        let oldest = LockTable::rebuild_from(committed, window).max(sequencer.start().next());
         let (first, floor) = match planted.has(PlantedBug::ForgetLocks) {
             true => (committed.next(), Mark::NONE),
             false => {
+                let newest = committed.count().saturating_sub(records_before_serving(window));
+                let first = oldest.max(TransactionId(newest));
                 // Read at least the last record, if there is one, so that new timestamps continue from its timestamp.
                 let first = first.min(TransactionId(committed.count().saturating_sub(1)));
                 let first = first.max(sequencer.start().next());
                 (first, Mark::before(first))
             }
         };
-        let locks = LockTable::new(self.config.locks, floor).with_planted(planted);
-        let (locks, times) = (Box::new(locks), Times::default());
+        let locks = LockTable::new(window, floor).with_window_start(Mark::before(oldest));
+        let (locks, times) = (Box::new(locks.with_planted(planted)), Times::default());
         let boundaries = Box::new(Boundaries::new(Mark::before(first)));
         self.state = State::Rebuilding { sequencer, locks, boundaries, times, last: None };
         self.opening = Opening::default();
@@ -96,6 +111,7 @@ impl PartitionServer {
         let mut serving = Serving {
             partition: self.partition,
             sequencer,
+            backfill: Backfill::new(&locks, cx.now),
             locks: *locks,
             batching: Default::default(),
             boundaries: *boundaries,

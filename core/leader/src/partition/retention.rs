@@ -134,7 +134,7 @@ impl Retention {
 
     /// Returns the mark up to which the log may be trimmed now, or [`Mark::NONE`]. It never passes a registered
     /// consumer. Being consumed does not make a record due while conflict checks need it, that is, after `forgotten`,
-    /// the floor of the lock table.
+    /// the start of the lock window.
     pub(super) fn due(&mut self, now: Time, forgotten: Mark) -> Mark {
         self.looked = now;
         let RetentionConfig { bytes, age, consumed } = self.config;

@@ -10,6 +10,7 @@
 //! ```
 //!
 //! Transaction ids are assigned only in `Serving`. The lock table counts a record as written as soon as it has an id.
+//! `Rebuilding` reads only the newest records of the lock window, and `Serving` reads the others in the background.
 //! When the session ends, the lock table and the mounts are discarded.
 
 use std::sync::Arc;
@@ -264,7 +265,10 @@ impl PartitionServer {
             ClientRequest::Append { mount, session, count, .. } => {
                 let name = MountName { conn, client, mount };
                 let append = Append { name, session, count, at: cx.now, shown: cx.time };
-                serving.append(&append, payload, self.generation, &self.config.limits, outputs);
+                let PartitionConfig { sequencer, limits, .. } = &*self.config;
+                if !serving.hold(&append, payload, sequencer.in_flight_bytes, outputs) {
+                    serving.append(&append, payload, self.generation, limits, outputs);
+                }
                 return;
             }
             ClientRequest::Fetch { call, id, .. } => mounts.fetch(conn, call, id, &mut said),
@@ -330,11 +334,15 @@ impl PartitionServer {
         if let State::Serving(serving) = &mut self.state {
             serving.mounts.closed(conn);
             serving.searches.closed(conn);
+            if let Some(backfill) = &mut serving.backfill {
+                backfill.held.closed(conn);
+            }
         }
     }
 
     /// Sends the records that were appended in this event loop iteration.
     pub fn flush(&mut self, cx: &mut Context<'_>, outputs: &mut PartitionOutputs) {
+        self.continue_backfill(cx, outputs);
         let is_held = match &mut self.state {
             State::Serving(serving) => !serving.batching.releases(
                 cx.now,
@@ -438,6 +446,12 @@ impl PartitionServer {
     /// Ends a session whose replicas don't answer.
     fn give_up(&mut self, cx: &mut Context<'_>, outputs: &mut PartitionOutputs) {
         let timeout = self.config.patience;
+        if let State::Serving(serving) = &self.state
+            && let Some(backfill) = &serving.backfill
+            && let Some(reason) = backfill.stall(cx.now, timeout)
+        {
+            return self.over(cx, None, reason, outputs);
+        }
         let (deadline, reason) = match &self.state {
             State::Resting { .. } | State::Seeking => return,
             State::Opening(_) | State::Rebuilding { .. } => {
@@ -463,6 +477,10 @@ impl PartitionServer {
             State::Rebuilding { locks, .. } => locks.assert_sound(),
             State::Serving(serving) => {
                 serving.locks.assert_sound();
+                assert!(
+                    serving.locks.is_complete() || serving.backfill.is_some(),
+                    "an incomplete lock table is being completed"
+                );
                 serving.mounts.assert_sound();
             }
         }

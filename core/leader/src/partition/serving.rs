@@ -15,6 +15,7 @@ use waltz_protocol::time::Time;
 use waltz_protocol::wire::{ReplicaRequest, ServerReply, ToReplica};
 
 use super::archive::Archive;
+use super::backfill::Backfill;
 use super::batching::Batching;
 use super::boundaries::Boundaries;
 use super::copying::Copying;
@@ -36,12 +37,16 @@ pub(super) const RETENTION_READ: u64 = 0;
 pub(super) const WAITING_READ: u64 = u64::MAX;
 /// The request number of reads for [`Boundaries`].
 pub(super) const BOUNDARY_READ: u64 = u64::MAX - 1;
+/// The request number of reads for [`Backfill`].
+pub(super) const BACKFILL_READ: u64 = u64::MAX - 2;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Serving {
     pub(super) partition: PartitionId,
     pub(super) sequencer: Box<Sequencer>,
     pub(super) locks: LockTable,
+    /// Present until `locks` is complete.
+    pub(super) backfill: Option<Box<Backfill>>,
     pub(super) mounts: Mounts,
     pub(super) searches: Searches,
     pub(super) archive: Archive,
@@ -73,6 +78,7 @@ impl Serving {
             self.retention.deadline(),
             self.waiting.deadline(),
             self.boundaries.deadline(),
+            self.backfill.as_ref().map(|backfill| backfill.deadline(timeout)),
             unanswered,
         ];
         waits.into_iter().flatten().min()
@@ -124,6 +130,12 @@ impl Serving {
             SequencerOutput::ReadFailed { asked: BOUNDARY_READ, reason } => {
                 self.boundaries.on_read(Err(reason))
             }
+            SequencerOutput::Records { asked: BACKFILL_READ, run, done } => {
+                self.reading_backfill().on_records(now, &run, done);
+            }
+            SequencerOutput::ReadFailed { asked: BACKFILL_READ, reason } => {
+                self.reading_backfill().on_read_failed(now, reason);
+            }
             SequencerOutput::Weighed { surplus } => self.retention.on_size(surplus),
             SequencerOutput::Records { asked, run, done } => {
                 self.mounts.records(asked, &run, done, &mut said);
@@ -139,6 +151,10 @@ impl Serving {
             | SequencerOutput::Over { .. } => unreachable!("handled for every state"),
         }
         self.on_mounts(said, next, outputs);
+    }
+
+    fn reading_backfill(&mut self) -> &mut Backfill {
+        self.backfill.as_mut().expect("a backfill ends only between two reads")
     }
 
     fn on_committed(&mut self, now: Time, run: &Run, said: &mut MountsOutputs) {

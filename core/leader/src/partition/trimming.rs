@@ -129,7 +129,7 @@ impl PartitionServer {
         if serving.planted.has(PlantedBug::TrimUnconsumed) {
             serving.retention.consumed(None);
         }
-        let due = serving.retention.due(cx.now, serving.locks.floor());
+        let due = serving.retention.due(cx.now, serving.locks.window_start());
         let current = current && self.instructions.fork == serving.sequencer.set().version.fork();
         let slowest = self.instructions.kept_for.first();
         assert!(
