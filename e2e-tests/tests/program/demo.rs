@@ -169,6 +169,26 @@ fn the_history_benchmark_reads_a_stored_index_after_restarts_and_from_the_archiv
 }
 
 #[test]
+fn the_failover_benchmark_appends_at_a_mark_that_the_new_server_has_not_read_yet() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = format!("--data={}", directory.path().display());
+    let log = ["--fill=1200", "--behind=1100"];
+    let output = waltz([
+        "bench",
+        "failover",
+        "--json",
+        "--losses=kill",
+        "--rounds=1",
+        log[0],
+        log[1],
+        &data,
+    ]);
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+    let report = &json_lines(&output)[0];
+    assert_eq!((report["count"].as_u64(), report["failed"].as_u64()), (Some(1), Some(0)));
+}
+
+#[test]
 fn the_append_benchmark_runs_beside_other_clients_and_against_a_bare_server() {
     let directory = tempfile::tempdir().unwrap();
     let data = format!("--data={}", directory.path().display());

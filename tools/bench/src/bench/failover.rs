@@ -1,9 +1,11 @@
 //! `waltz bench failover`: measures how long appends stall when their partition's server fails.
 //!
-//! It starts a cluster and fails one node after another, while a client appends one record at a time to a partition
-//! that the node served. It reports the longest gap between two responses.
+//! It starts a cluster and fills the lock window of every partition. Then it fails one node after another, while a
+//! client appends one record at a time to a partition that the node served. It reports the longest gap between two
+//! responses.
 
 mod appender;
+mod fill;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -19,6 +21,7 @@ use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::{Output, Table};
 use waltz_admin::status::{ClusterStatus, PartitionLine, gather};
 use waltz_client::{Client, ClientConfig, NoDatabase, PartitionId, Partitions};
+use waltz_core::locks::LockWindow;
 
 use crate::cluster::{ClusterPlan, LocalCluster};
 use crate::measure::latency::{Latencies, Percentiles};
@@ -49,6 +52,14 @@ pub struct FailoverBench {
     /// Nodes of the cluster, each with a replica of every partition
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(3..=9))]
     nodes: u32,
+
+    /// Records to append to each partition first, one at a time and each with a lock; the default fills the lock window
+    #[arg(long, value_name = "N", default_value_t = LockWindow::default().records)]
+    fill: u64,
+
+    /// Check the lock of each measured append against a mark that is this many transactions old
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    behind: u64,
 
     /// The program to run as nodes, to measure another version [default: this one]
     #[arg(long, value_name = "FILE")]
@@ -123,24 +134,27 @@ pub(super) async fn run(args: FailoverBench) -> anyhow::Result<Exit> {
     };
     let plan = ClusterPlan {
         nodes: args.nodes,
-        partitions: args.nodes,
+        // One node serves two partitions, so that some failovers move several.
+        partitions: args.nodes + 1,
         replicas: args.nodes,
         ..ClusterPlan::new(program, directory.path())
     };
     let mut cluster = LocalCluster::start(&plan).await?;
+    wait_until_at_rest(&cluster, 0).await?;
+    fill::fill(&cluster, plan.partitions, args.fill).await?;
     let mut reports = Vec::new();
     for &loss in &args.losses {
         let mut outcomes = Vec::new();
         for round in 0..args.rounds {
             let victim = (round % args.nodes) as usize;
             if loss == Loss::Hang && round > 0 {
-                // Nodes are more patient with one that has hung before.
+                // Nodes wait longer for a node that has hung before, until they are restarted.
                 cluster.stop(TIMEOUT).await?;
-                let directory = directory.path().join(format!("hang-{round}"));
-                tokio::fs::create_dir(&directory).await.context("could not create a directory")?;
-                cluster = LocalCluster::start(&ClusterPlan { directory, ..plan.clone() }).await?;
+                for node in 0..cluster.len() {
+                    cluster.restart(node).await?;
+                }
             }
-            outcomes.push(lose(&mut cluster, victim, loss).await?);
+            outcomes.push(lose(&mut cluster, victim, loss, args.behind).await?);
         }
         reports.push(Report::new(loss.name(), &outcomes));
     }
@@ -148,8 +162,13 @@ pub(super) async fn run(args: FailoverBench) -> anyhow::Result<Exit> {
 }
 
 /// Loses a node while a client appends to what it serves, and has it back.
-async fn lose(cluster: &mut LocalCluster, victim: usize, loss: Loss) -> anyhow::Result<Outcome> {
-    let appender = append_to(cluster, victim).await?;
+async fn lose(
+    cluster: &mut LocalCluster,
+    victim: usize,
+    loss: Loss,
+    behind: u64,
+) -> anyhow::Result<Outcome> {
+    let appender = start_appender(cluster, victim, behind).await?;
     let lost_at = Instant::now();
     match loss {
         Loss::Kill => cluster.kill(victim).await?,
@@ -175,10 +194,18 @@ async fn lose(cluster: &mut LocalCluster, victim: usize, loss: Loss) -> anyhow::
 /// # Errors
 /// When the cluster is not whole in time, or can't be reached.
 pub async fn append_to(cluster: &LocalCluster, node: usize) -> anyhow::Result<Appender> {
+    start_appender(cluster, node, 0).await
+}
+
+async fn start_appender(
+    cluster: &LocalCluster,
+    node: usize,
+    behind: u64,
+) -> anyhow::Result<Appender> {
     let partition = wait_until_at_rest(cluster, node).await?;
     let client = client(cluster, Partitions::from_iter([partition])).await?;
     client.flush().await.context("the partition can't be appended to")?;
-    let appender = Appender::start(client, partition);
+    let appender = Appender::start(client, partition, behind);
     sleep(ASIDE).await;
     Ok(appender)
 }

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
-use waltz_client::{AppendRequest, Client, PartitionId};
+use waltz_client::{AppendRequest, Client, Mark, PartitionId, TransactionId};
+use waltz_core::locks::LockId;
 
 use super::{ASIDE, TIMEOUT};
 
@@ -29,10 +30,11 @@ pub struct Outcome {
 }
 
 impl Appender {
-    pub(super) fn start(client: Client, partition: PartitionId) -> Self {
+    /// Each append is checked against a mark that is `behind` transactions older than the client's own.
+    pub(super) fn start(client: Client, partition: PartitionId, behind: u64) -> Self {
         let ends = Arc::new(watch::Sender::new(false));
         let (sent, answered) = watch::channel(Instant::now());
-        let running = tokio::spawn(append(client, partition, ends.subscribe(), sent));
+        let running = tokio::spawn(append(client, partition, behind, ends.subscribe(), sent));
         Self { running, ends, answered }
     }
 
@@ -58,24 +60,36 @@ impl Appender {
     }
 }
 
+/// A small record for the id `next`. No earlier record has changed its lock, so it passes the conflict check.
+pub(super) fn locked_request(next: TransactionId) -> AppendRequest {
+    AppendRequest::new(&b"failover"[..]).write_lock(LockId(next.0)).retries(u32::MAX)
+}
+
 async fn append(
     client: Client,
     partition: PartitionId,
+    behind: u64,
     ends: watch::Receiver<bool>,
     answered: watch::Sender<Instant>,
 ) -> Outcome {
     let mut outcome = Outcome { longest: Duration::ZERO, failed: 0 };
     let mut last = Instant::now();
+    let mut next = client.high_water_mark(partition).unwrap_or(Mark::NONE).next();
     while !*ends.borrow() {
         let sent = Instant::now();
-        let request = AppendRequest::new(&b"failover"[..]).retries(u32::MAX);
-        match client.append(partition, request).await {
-            Ok(_) => {
+        let mark = Mark::before(TransactionId(next.0.saturating_sub(behind)));
+        match client.append(partition, locked_request(next).at(mark)).await {
+            Ok(id) => {
+                next = id.next();
                 outcome.longest = outcome.longest.max(last.elapsed());
                 last = Instant::now();
                 answered.send_replace(sent);
             }
-            Err(_) => outcome.failed += 1,
+            Err(_) => {
+                outcome.failed += 1;
+                // An append that ended in doubt may have been committed.
+                next = client.high_water_mark(partition).map_or(next, |mark| mark.next().max(next));
+            }
         }
     }
     client.close().await;
