@@ -1,12 +1,14 @@
 //! Exposes the state machine of `waltz-marks`, which applies transactions to a SQL database.
 //!
-//! A language starts an operation, and calls `next` or `fail` on it with the outcome of each step.
+//! A language starts an operation, and calls `next` or `fail` on it with the outcome of each step,
+//! or `decline` if the application has no handler for the step `apply_together`.
 //! The answer is the next step as a list that begins with its name, and at last `["done", result]`
 //! or `["failed", kind, message, number]`. No call waits. The language keeps its exceptions, and
 //! the state machine knows each one by a number.
 
 use std::hash::{BuildHasher, RandomState};
 use std::num::NonZeroUsize;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
@@ -24,19 +26,24 @@ use crate::value::{Arguments, Target, Value, list};
 
 type Error = waltz_marks::Error<i64>;
 
-/// Takes the dialect, the table's name, `explicit_begin`, `create_table`, the timeout and the records to skip.
+/// Takes the dialect, whether the driver joins statements, the table's name, `explicit_begin`, `create_table`, the
+/// timeout and the records to skip.
 pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
     let dialect = arguments.text("a dialect")?.parse().map_err(Fault::invalid)?;
+    let joins_statements = arguments.flag("whether statements can be joined")?;
     let options = Options {
         table: take_table(&mut arguments)?,
         explicit_begin: arguments.flag("explicit_begin")?,
         create_table: arguments.flag("create_table")?,
+        apply_together: true,
         timeout: arguments.duration("a timeout")?,
         seed: RandomState::new().hash_one(std::process::id()),
         ..Options::new(dialect)
     };
+    let marks = Marks::new(options);
+    let marks = if joins_statements { marks.joining_statements() } else { marks };
     let skip = arguments.text("`skip`")?.parse().map_err(Fault::invalid)?;
-    Ok(Call::answer(Arc::new(Table { marks: Marks::new(options), skip })))
+    Ok(Call::answer(Arc::new(Table { marks, skip })))
 }
 
 pub(crate) fn take_table(arguments: &mut Arguments) -> Result<TableName, Fault> {
@@ -175,6 +182,7 @@ impl Target for Running {
         let guard = &self.guard;
         Ok(Call::answer(match name {
             "next" => self.resume(take_reply(&mut given)?)?,
+            "decline" => self.resume(Reply::Declined)?,
             "fail" => {
                 let number = given.number("the number of an exception")?;
                 self.resume(Reply::Failed(take_failure(&mut given)?, number))?
@@ -201,8 +209,9 @@ impl Target for Running {
 }
 
 fn value_of(step: Step, selected: &[u64]) -> Value {
+    let positions = |range: Range<usize>| selected[range].iter().copied().collect::<Value>();
     match step {
-        Step::Load(range) => list!["load", selected[range].iter().copied().collect::<Value>()],
+        Step::Load(range) => list!["load", positions(range)],
         Step::Begin { mode, statements } => {
             let mode = match mode {
                 Mode::Autocommit => "autocommit",
@@ -213,7 +222,7 @@ fn value_of(step: Step, selected: &[u64]) -> Value {
         }
         Step::Execute(statement) => list!["execute", statement.sql],
         Step::Apply(index) => list!["apply", selected[index]],
-        Step::ApplyTogether(_) => unreachable!("`open` leaves `apply_together` off"),
+        Step::ApplyTogether(range) => list!["apply_together", positions(range)],
         Step::Commit => list!["commit"],
         Step::Release { discard } => list!["release", discard],
         Step::Sleep(pause) => list!["sleep", pause.as_micros() as u64],

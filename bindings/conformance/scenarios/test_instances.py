@@ -44,6 +44,23 @@ def test_an_instance_skips_what_another_one_is_applying(scenario: Scenario) -> N
     assert one.attempts(0) + other.attempts(0) == 1
 
 
+def test_an_observer_takes_over_from_an_instance_that_is_gone(scenario: Scenario) -> None:
+    gate = scenario.switch()
+    scenario.append_between_inserts(wait(gate))
+    applier = scenario.mount(0)
+    applier.await_event("waiting")
+    observer = scenario.mount(1)
+    gate.turn_off()
+    for consumer in (applier, observer):
+        consumer.ask("flush")
+    applier.ask("unmount")
+
+    scenario.append(3)
+    observer.ask("flush")
+    scenario.await_all_applied_once()
+    assert observer.events("applying") == ["1", "2", "3"]
+
+
 def test_two_instances_decide_and_apply_concurrently(scenario: Scenario) -> None:
     gate, count = scenario.switch(), 10
     instances = scenario.mount(0), scenario.mount(1)

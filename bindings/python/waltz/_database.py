@@ -5,15 +5,16 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from ._decision import Decision
-from ._drivers import dialect_of, disable_autocommit, unwrapped
+from ._drivers import dialect_of, disable_autocommit, joins_statements, unwrapped
 from ._functions import finished, require_synchronous
-from ._marks import Lease, Marks, MarksCallbacks, Mode, SkipRecords, execute_on
+from ._marks import Applied, Lease, Marks, MarksCallbacks, Mode, SkipRecords, dispatching, execute_on
 from ._native import Transaction, library
 from ._pool import Limits, Pool, Pooled
 from ._process import PerProcess
 from ._statements import Statements
 
 Apply = Callable[[Transaction, Statements], object]
+ApplyTogether = Callable[[list[Transaction], Statements], object]
 
 
 class _Connection:
@@ -25,11 +26,22 @@ class _Connection:
         # `connect` may have run statements that set up the session.
         connection.commit()
         disable_autocommit(driver, self.dialect)
+        self.joins_statements = joins_statements(driver)
+        self._psycopg = driver if self.joins_statements and hasattr(driver, "pgconn") else None
+
+    def set_autocommit(self, wanted: bool) -> bool:
+        """Switches autocommit if the driver is psycopg, where that needs no I/O. Returns whether it is on."""
+        if self._psycopg is None:
+            return False
+        if self._psycopg.autocommit != wanted:
+            self._psycopg.autocommit = wanted
+        return wanted
 
     def is_usable_here(self) -> bool:
         """`sqlite3` refuses a connection that another thread has opened. This check does no I/O."""
         try:
-            self.outer.cursor()
+            if self.dialect == "sqlite":
+                self.outer.cursor()
         except Exception:
             return False
         return True
@@ -41,25 +53,33 @@ class _Connection:
         return main is not None and not main[2]
 
     def close(self) -> None:
-        self.outer.close()
+        # The application's own pool may lend the connection to others.
+        with contextlib.closing(self.outer), contextlib.suppress(Exception):
+            self.set_autocommit(False)
 
 
 class _Lease(Lease):
     statements: Statements
 
-    def __init__(self, pool: Pool[_Connection], apply: Apply) -> None:
+    def __init__(self, pool: Pool[_Connection], apply: Callable[[Applied, Statements], object]) -> None:
         self._pool, self._apply = pool, apply
         self._pooled: Pooled[_Connection] | None = None
 
     def begin(self, mode: Mode) -> None:
         self._pooled = self._pool.take(for_snapshot=mode == "read")
-        self._connection, self._mode = self._pooled.connection.outer, mode
+        self._connection = self._pooled.connection.outer
+        # In autocommit mode, BEGIN needs no round trip of its own. Writes don't use that mode: after a rollback behind
+        # the guard, it would commit the application's next statement.
+        is_autocommit = self._pooled.connection.set_autocommit(mode != "write")
+        self._begin = "BEGIN; " if is_autocommit and mode == "read" else ""
+        self._commits_each = mode == "autocommit" and not is_autocommit
         self.statements = Statements(self._connection, self.guard)
 
     def execute(self, sql: str) -> tuple[int, Sequence[Any] | None]:
-        return execute_on(self._connection, sql, commit=self._mode == "autocommit")
+        sql, self._begin = self._begin + sql, ""
+        return execute_on(self._connection, sql, commit=self._commits_each)
 
-    def apply(self, transaction: Transaction) -> None:
+    def apply(self, transaction: Applied) -> None:
         finished(self._apply(transaction, self.statements), "apply")
 
     def commit(self) -> None:
@@ -87,6 +107,9 @@ class Database(MarksCallbacks[_Lease]):
     inside the serializable database transaction that advances the mark. It may be retried, so it must have no other
     side effects, and it can't be a coroutine. The constructor creates the marks table and the application's `tables`.
 
+    `apply_together` gets a list of two or more consecutive transactions in place of `apply`, to save round trips. It
+    must have the same effect as `apply` for each. If it raises, they are applied one by one.
+
     `skip` names the records of Waltz that `apply` does not get: the "bookkeeping" of workers, all records of "workers"
     including timers and messages, or "nothing". Erasures and repairs are always applied.
 
@@ -102,6 +125,7 @@ class Database(MarksCallbacks[_Lease]):
         connect: Callable[[], Any],
         apply: Apply,
         *,
+        apply_together: ApplyTogether | None = None,
         tables: Iterable[str] = (),
         marks: str = "waltz_marks",
         dialect: str | None = None,
@@ -112,6 +136,7 @@ class Database(MarksCallbacks[_Lease]):
         pool_idle: float = 300,
     ) -> None:
         require_synchronous(apply, "apply")
+        require_synchronous(apply_together or apply, "apply_together")
         library.ask("check_marks_table", marks)
         limits = Limits(pool_size, patience, pool_lifetime, pool_idle)
         first = _Connection(connect(), dialect)
@@ -131,7 +156,9 @@ class Database(MarksCallbacks[_Lease]):
 
         pools = self._pools = PerProcess(new_pool)
         self._marks = Marks(
-            lambda: _Lease(pools.get(), apply),
+            lambda: _Lease(pools.get(), dispatching(apply, apply_together)),
+            applies_together=apply_together is not None,
+            joins_statements=first.joins_statements,
             dialect=dialect,
             table=marks,
             # `sqlite3` opens no transaction before a query.

@@ -31,12 +31,21 @@ def unwrapped(connection: Any) -> Any:
 
 def dialect_of(connection: Any, name: str | None) -> str:
     """Validates the dialect `name`, or detects the dialect from the connection's driver."""
-    modules = {base.__module__.partition(".")[0] for base in type(connection).__mro__}
     for dialect, drivers in _DRIVERS.items():
-        if dialect == name or (name is None and modules.intersection(drivers)):
+        if dialect == name or (name is None and _modules_of(connection).intersection(drivers)):
             return dialect
     what = f"a {type(connection).__module__}.{type(connection).__name__}" if name is None else repr(name)
     raise DatabaseError(f"the database of {what} is not known; `dialect` takes {', '.join(_DRIVERS)}")
+
+
+def joins_statements(connection: Any) -> bool:
+    """Whether a driver's connection accepts several statements of PostgreSQL in one text, unless it prepares all."""
+    is_psycopg = not _modules_of(connection).isdisjoint(_DRIVERS["postgresql"])
+    return is_psycopg and getattr(connection, "prepare_threshold", None) != 0
+
+
+def _modules_of(connection: Any) -> set[str]:
+    return {base.__module__.partition(".")[0] for base in type(connection).__mro__}
 
 
 def disable_autocommit(connection: Any, dialect: str) -> None:

@@ -22,8 +22,11 @@ from ._process import PerProcess
 from ._tracing import applying
 from ._values import Position, micros
 
+T = TypeVar("T")
 Mode = Literal["autocommit", "write", "read"]
 SkipRecords = Literal["nothing", "bookkeeping", "workers"]
+Applied = Transaction | list[Transaction]
+"""The first argument of the application's `apply` or `apply_together`."""
 
 # Stands in for an infinite `patience`.
 _A_CENTURY = 100 * 365 * 86400
@@ -49,7 +52,7 @@ class Lease(ABC):
         """Runs a statement of the state machine, unguarded. Returns the row count and the first row."""
 
     @abstractmethod
-    def apply(self, transaction: Transaction) -> None:
+    def apply(self, transaction: Applied) -> None:
         """Calls the application, and sends all its changes to the database."""
 
     @abstractmethod
@@ -66,6 +69,9 @@ def execute_on(connection: Any, sql: str, *, commit: bool = False) -> tuple[int,
     try:
         with contextlib.closing(connection.cursor()) as cursor:
             cursor.execute(sql)
+            # Of joined statements, the last one counts. psycopg2 starts there, and psycopg at the first.
+            while hasattr(cursor, "pgresult") and cursor.nextset():
+                pass
             rows = [] if cursor.description is None else cursor.fetchall()
             count = max(cursor.rowcount, 0) if cursor.description is None else len(rows)
     except Exception:
@@ -80,6 +86,13 @@ def execute_on(connection: Any, sql: str, *, commit: bool = False) -> tuple[int,
         return count, None
     # The application may have told its driver to return rows as mappings.
     return count, list(rows[0].values() if hasattr(rows[0], "values") else rows[0])
+
+
+def dispatching(apply: Callable[..., T], apply_together: Callable[..., T] | None) -> Callable[..., T]:
+    """Combines the application's handlers into one function, whose first argument is `Applied`."""
+    if apply_together is None:
+        return apply
+    return lambda applied, *others: (apply_together if isinstance(applied, list) else apply)(applied, *others)
 
 
 L = TypeVar("L", bound=Lease)
@@ -98,8 +111,12 @@ class Marks(Generic[L]):
         create_table: bool,
         patience: float,
         skip: SkipRecords,
+        applies_together: bool,
+        joins_statements: bool = False,
     ) -> None:
-        settings = dialect, table, explicit_begin, create_table, micros(min(patience, _A_CENTURY)), skip
+        self.applies_together = applies_together
+        timeout = micros(min(patience, _A_CENTURY))
+        settings = dialect, joins_statements, table, explicit_begin, create_table, timeout, skip
         self._machine: PerProcess[Object] = PerProcess(lambda: library.ask("marks", *settings))
         self._new_lease = new_lease
         self.has_one_writer = bool(self._machine.get().ask("has_one_writer"))
@@ -165,11 +182,14 @@ class _Operation(Generic[L]):
         errors: list[Exception] = []
         step = self._native.ask("next")
         while step[0] not in ("done", "failed"):
+            if step[0] == "apply_together" and not self._marks.applies_together:
+                step = self._native.ask("decline")
+                continue
             try:
                 reply = self._perform(step, ready)
             except Exception as error:
                 errors.append(error)
-                failure = describe(error, from_driver=step[0] not in ("apply", "load"))
+                failure = describe(error, from_driver=step[0] not in ("apply", "apply_together", "load"))
                 step = self._native.ask("fail", len(errors) - 1, *failure)
             else:
                 step = self._native.ask("next", *reply)
@@ -206,6 +226,8 @@ class _Operation(Generic[L]):
                 self.lease.guard, self._held = Guard(self._native), ProcessLocal(self.lease)
                 self.lease.begin(mode)
                 self.lease.start(statements)
+            case ["apply_together", indexes]:
+                self.lease.apply([ready[index] for index in indexes])
             case ["commit"]:
                 self.lease.commit()
             case ["release", discard]:

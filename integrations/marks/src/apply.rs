@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::num::NonZeroUsize;
 use std::ops::{ControlFlow, Range};
 
-use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::id::{PartitionId, TransactionId};
 use waltz_protocol::planted::PlantedBug;
 
 use crate::backoff::Backoff;
@@ -70,6 +70,9 @@ impl<E> Session<E> {
         count: NonZeroUsize,
         selection: &Selection,
     ) -> Applied<E> {
+        if let Some(count) = self.observe(partition, first, count).await {
+            return Applied { count, error: None };
+        }
         let boundaries = match self.load(count, selection).await {
             Ok(boundaries) => boundaries,
             Err(error) => return Applied { count: 0, error: Some(error) },
@@ -95,10 +98,16 @@ impl<E> Session<E> {
             self.backoff = Backoff::default();
             match attempt {
                 Attempt::Committed(end) => {
-                    self.marks.known().batch_limit(partition).committed();
+                    let mut known = self.marks.known();
+                    known.batch_limit(partition).committed();
+                    known.collisions.committed();
                     progress.applied(end);
                 }
-                Attempt::AppliedElsewhere(count) => progress.applied(start.saturating_add(count)),
+                Attempt::AppliedElsewhere(applied) => {
+                    self.marks.known().observed.insert(partition);
+                    let count = start.saturating_add(applied).min(count.get());
+                    return Applied { count, error: None };
+                }
                 Attempt::Rejected(offset, error) => progress.rejected(offset, error),
                 Attempt::NotCommitted(error) => progress.rejected(start, error),
                 Attempt::Split { most, warning } => {
@@ -187,7 +196,8 @@ impl<E> Session<E> {
         // A busy instance may never let this one write. It does not have to: it applies the same
         // transactions, which reading the mark reveals.
         if dialect.has_one_writer()
-            && let Some(count @ 1..) = self.applied_elsewhere(layout, batch).await?
+            && let Some(count @ 1..) =
+                self.applied_elsewhere(layout, partition, batch.first).await?
         {
             return Ok(Attempt::AppliedElsewhere(count));
         }
@@ -198,6 +208,12 @@ impl<E> Session<E> {
             return self.claim_failed(layout, batch).await;
         }
         let outcome = self.apply_claimed(layout, batch, claim, together).await;
+        if matches!(outcome, Err(Setback::Transient { severity: Severity::Contention, .. }))
+            && !planted.has(PlantedBug::IgnoreCollisions)
+        {
+            let is_again = std::mem::replace(&mut self.has_conflicted, true);
+            self.marks.known().collisions.conflicted(is_again);
+        }
         self.split_after_failure(batch, outcome)
     }
 
@@ -217,11 +233,14 @@ impl<E> Session<E> {
             ControlFlow::Continue(end) => end,
             ControlFlow::Break(failed) => return Ok(failed),
         };
-        if let Some(failed) = self.check_transaction(layout, false).await? {
-            return Ok(failed);
-        }
         let (partition, length) = (batch.partition, end - batch.offsets.start);
         let last = bigint(partition, TransactionId(batch.first.0 + (length as u64 - 1)))?;
+        // After a failed statement, only a separate check can tell an aborted transaction from one that has ended.
+        if (self.guard.has_failed() || !self.check_with_finish())
+            && let Some(failed) = self.check_transaction(layout, false).await?
+        {
+            return Ok(failed);
+        }
         let finish = Purpose::Finish { partition, from: claim, to: layout.encode(last + 1) };
         if self.execute(MOVE_MARK, layout, finish).await?.count != 1 {
             return Ok(Attempt::Ended);
@@ -276,7 +295,7 @@ impl<E> Session<E> {
         layout: Layout,
         batch: &Batch<'_>,
     ) -> Result<Attempt<E>, Setback<E>> {
-        match self.applied_elsewhere(layout, batch).await? {
+        match self.applied_elsewhere(layout, batch.partition, batch.first).await? {
             Some(0) => Err(Setback::transient("the high-water mark changed concurrently")),
             Some(count) => Ok(Attempt::AppliedElsewhere(count)),
             None => {
@@ -286,17 +305,6 @@ impl<E> Session<E> {
                 Err(Setback::transient("the partition had no row"))
             }
         }
-    }
-
-    /// Returns how far the stored mark is beyond the start of the batch; `None` if there is no row.
-    async fn applied_elsewhere(
-        &mut self,
-        layout: Layout,
-        batch: &Batch<'_>,
-    ) -> Result<Option<usize>, Setback<E>> {
-        let Some(position) = self.read(layout, batch.partition).await? else { return Ok(None) };
-        self.check(batch.partition, position, Mark::before(batch.first))?;
-        Ok(Some(usize::try_from(position.mark.count() - batch.first.0).unwrap_or(usize::MAX)))
     }
 
     /// Has the application apply the batch. Continues with the offset at which it has stopped, or breaks

@@ -42,16 +42,26 @@
 //!
 //! A batch that fails after its claim is split, because its size may be the cause. It also ends
 //! early if the driver [asks for a commit](Guard::request_commit).
+//!
+//! # Sharing a database
+//!
+//! An instance whose claim fails stops racing for the partition's batches. It reads the mark instead, and claims again
+//! only if the mark stands still for 16 ms.
+//!
+//! If batches conflict repeatedly, the next 64 begin by locking the whole marks table, so that no other partition can
+//! abort them.
 
 mod apply;
 mod backoff;
 mod batch_limit;
+mod collisions;
 mod dialect;
 mod error;
 mod failure;
 mod guard;
 mod marks;
 mod migrate;
+mod observe;
 mod operation;
 mod position;
 mod progress;

@@ -1,6 +1,6 @@
 //! A marks table: its options, what is known about it, and the operations on it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,6 +12,7 @@ use waltz_protocol::time::Random;
 
 use crate::apply::Applied;
 use crate::batch_limit::BatchLimit;
+use crate::collisions::Collisions;
 use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::guard::Guard;
@@ -73,7 +74,10 @@ impl Options {
 
 /// A marks table as one instance of a service uses it. Clones share their state.
 #[derive(Debug, Clone)]
-pub struct Marks(Arc<(Options, Mutex<Known>)>);
+pub struct Marks {
+    shared: Arc<(Options, Mutex<Known>)>,
+    pub(crate) joins_statements: bool,
+}
 
 /// What earlier operations have found out.
 #[derive(Debug)]
@@ -82,6 +86,9 @@ pub(crate) struct Known {
     /// The log that the client follows in each partition, if the table stores it.
     pub(crate) logs: BTreeMap<PartitionId, CreationId>,
     batch_limits: BTreeMap<PartitionId, BatchLimit>,
+    /// The partitions that another instance applies.
+    pub(crate) observed: BTreeSet<PartitionId>,
+    pub(crate) collisions: Collisions,
     pub(crate) random: Random,
 }
 
@@ -94,14 +101,28 @@ impl Known {
 impl Marks {
     /// Describes a table. The database is not contacted.
     pub fn new(options: Options) -> Self {
-        let (logs, batch_limits) = (BTreeMap::new(), BTreeMap::new());
-        let known = Known { layout: None, logs, batch_limits, random: Random::new(options.seed) };
-        Self(Arc::new((options, Mutex::new(known))))
+        let known = Known {
+            layout: None,
+            logs: BTreeMap::new(),
+            batch_limits: BTreeMap::new(),
+            observed: BTreeSet::new(),
+            collisions: Collisions::default(),
+            random: Random::new(options.seed),
+        };
+        Self { shared: Arc::new((options, Mutex::new(known))), joins_statements: false }
+    }
+
+    /// Declares that the driver can execute several statements of PostgreSQL in one round trip. The text of a
+    /// [`Step::Execute`](crate::Step::Execute) may then contain several, and the reply describes the last one. Other
+    /// dialects ignore this.
+    #[must_use]
+    pub fn joining_statements(self) -> Self {
+        Self { joins_statements: self.options().dialect == Dialect::Postgres, ..self }
     }
 
     /// The options.
     pub fn options(&self) -> &Options {
-        &self.0.0
+        &self.shared.0
     }
 
     /// Creates the table unless it exists, adds the `log_id` column if it is missing, and executes
@@ -210,6 +231,6 @@ impl Marks {
     }
 
     pub(crate) fn known(&self) -> MutexGuard<'_, Known> {
-        self.0.1.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.1.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

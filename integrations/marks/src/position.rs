@@ -1,11 +1,11 @@
 //! Reads a partition's row, stores the log that it follows, and opens snapshots for decisions.
 
-use waltz_protocol::id::{CreationId, Mark, PartitionId};
+use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 
 use crate::error::Error;
 use crate::operation::{Cell, Mode};
 use crate::session::{Session, Setback, bigint, retry};
-use crate::statement::{Layout, Purpose};
+use crate::statement::{self, Layout, Purpose};
 
 /// The contents of a partition's row.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -103,7 +103,8 @@ impl<E> Session<E> {
         at_least: Option<(PartitionId, Mark)>,
     ) -> Result<Option<Mark>, Setback<E>> {
         let Some((partition, applied)) = at_least else {
-            return self.begin(Mode::Read).await.map(|()| None);
+            let statements = statement::begin(self.options(), Mode::Read, false);
+            return self.begin_with(Mode::Read, statements).await.map(|()| None);
         };
         let layout = self.layout().await?;
         self.begin(Mode::Read).await?;
@@ -126,6 +127,18 @@ impl<E> Session<E> {
             _ if mark < applied => Err(Error::Gap { partition, mark, id: applied.next() }),
             _ => Ok(()),
         }
+    }
+
+    /// Returns how many transactions from `first` on are applied; `None` if the partition has no row.
+    pub(crate) async fn applied_elsewhere(
+        &mut self,
+        layout: Layout,
+        partition: PartitionId,
+        first: TransactionId,
+    ) -> Result<Option<usize>, Setback<E>> {
+        let Some(position) = self.read(layout, partition).await? else { return Ok(None) };
+        self.check(partition, position, Mark::before(first))?;
+        Ok(Some(usize::try_from(position.mark.count() - first.0).unwrap_or(usize::MAX)))
     }
 
     /// Needs a connection in autocommit mode.

@@ -48,12 +48,9 @@ impl<'a, E> Progress<'a, E> {
         (self.applied < end).then_some(self.applied..end)
     }
 
-    /// Everything before `next` is applied. If another instance did that, it may include what failed here.
+    /// Everything before `next` is applied.
     pub(crate) fn applied(&mut self, next: usize) {
-        self.applied = next.min(self.boundaries.length());
-        if self.applied > self.end {
-            (self.end, self.failure) = (self.boundaries.length(), None);
-        }
+        self.applied = next;
     }
 
     /// The transaction at `offset` failed. What comes before its atomic group is applied without it.
@@ -86,18 +83,6 @@ mod tests {
         progress.applied(1);
         assert_eq!(progress.next(ALL), None);
         assert_eq!(progress.ended(), (1, Some("no")));
-    }
-
-    #[test]
-    fn what_another_instance_applied_has_not_failed() {
-        let mut progress = Progress::new(FIVE);
-        progress.rejected(3, "no");
-        progress.applied(2);
-        assert_eq!(progress.next(ALL), Some(2..3));
-        progress.applied(4);
-        assert_eq!(progress.next(ALL), Some(4..5));
-        progress.applied(9);
-        assert_eq!(progress.ended(), (5, None));
     }
 
     #[test]

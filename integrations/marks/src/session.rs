@@ -3,6 +3,7 @@
 use waltz_protocol::id::{CreationId, PartitionId, TransactionId};
 
 use crate::backoff::Backoff;
+use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::failure::{Failure, Severity};
 use crate::guard::Guard;
@@ -16,6 +17,10 @@ pub(crate) struct Session<E> {
     pub(crate) port: Port<E>,
     pub(crate) guard: Guard,
     pub(crate) backoff: Backoff,
+    /// Whether a batch of this operation has lost against a concurrent database transaction.
+    pub(crate) has_conflicted: bool,
+    /// Statements whose results don't matter. They are sent with the next one, if the driver joins statements.
+    unsent: Vec<String>,
     /// `Some` while the driver holds a connection; `Some(true)` if it has to be discarded.
     discard: Option<bool>,
 }
@@ -60,7 +65,8 @@ pub(crate) use retry;
 
 impl<E> Session<E> {
     pub(crate) fn new(marks: Marks, port: Port<E>, guard: Guard) -> Self {
-        Self { marks, port, guard, backoff: Backoff::default(), discard: None }
+        let (backoff, unsent) = (Backoff::default(), Vec::new());
+        Self { marks, port, guard, backoff, has_conflicted: false, unsent, discard: None }
     }
 
     pub(crate) fn options(&self) -> &Options {
@@ -72,8 +78,33 @@ impl<E> Session<E> {
         self.marks.known().logs.get(&partition).copied()
     }
 
+    /// Begins a transaction, in which the caller then executes a statement.
     pub(crate) async fn begin(&mut self, mode: Mode) -> Result<(), Setback<E>> {
-        self.begin_with(mode, statement::begin(self.options(), mode)).await
+        let is_exclusive = mode == Mode::Write && self.marks.known().collisions.is_exclusive();
+        let statements = statement::begin(self.options(), mode, is_exclusive);
+        if !self.marks.joins_statements || self.options().explicit_begin {
+            return self.begin_with(mode, statements).await;
+        }
+        self.begin_with(mode, Vec::new()).await?;
+        self.unsent = statements;
+        Ok(())
+    }
+
+    /// Has the next statement wait for the end of another instance's batch, unless the mark has reached `end`. That
+    /// saves polling, but needs a driver that joins statements.
+    pub(crate) fn await_running_batch(&mut self, layout: Layout, partition: PartitionId, end: i64) {
+        if self.marks.joins_statements {
+            self.unsent.push(statement::await_batch(self.options(), layout, partition, end));
+        }
+    }
+
+    /// Has the next [`Purpose::Finish`] do the work of [`Purpose::CheckTransaction`]: it changes no row if the
+    /// transaction has ended. Returns `false` if the driver can't join statements.
+    pub(crate) fn check_with_finish(&mut self) -> bool {
+        if self.marks.joins_statements {
+            self.unsent.push(statement::POSTGRES_CHECK_TRANSACTION.to_owned());
+        }
+        self.marks.joins_statements
     }
 
     pub(crate) async fn begin_with(
@@ -82,6 +113,7 @@ impl<E> Session<E> {
         statements: Vec<String>,
     ) -> Result<(), Setback<E>> {
         assert!(self.discard.is_none(), "an operation holds one connection at a time");
+        assert!(self.unsent.is_empty(), "a statement follows those that wait for one");
         self.discard = Some(false);
         self.guard.reset();
         let Reply::Failed(failure, cause) = self.port.ask(Step::Begin { mode, statements }).await
@@ -102,19 +134,29 @@ impl<E> Session<E> {
         layout: Layout,
         purpose: Purpose,
     ) -> Result<Rows, Setback<E>> {
-        let statement = Statement::new(self.options(), layout, purpose);
-        self.perform(action, Step::Execute(statement)).await
+        let mut statement = Statement::new(self.options(), layout, purpose);
+        if self.unsent.is_empty() {
+            return self.perform(action, Step::Execute(statement), Failure::severity).await;
+        }
+        self.unsent.push(statement.sql);
+        statement.sql = std::mem::take(&mut self.unsent).join("; ");
+        self.perform(action, Step::Execute(statement), Failure::severity_at_begin).await
     }
 
     pub(crate) async fn commit(&mut self) -> Result<(), Setback<E>> {
-        self.perform("commit", Step::Commit).await.map(drop)
+        self.perform("commit", Step::Commit, Failure::severity).await.map(drop)
     }
 
-    async fn perform(&mut self, action: &'static str, step: Step) -> Result<Rows, Setback<E>> {
+    async fn perform(
+        &mut self,
+        action: &'static str,
+        step: Step,
+        classify: fn(&Failure, Dialect) -> Severity,
+    ) -> Result<Rows, Setback<E>> {
         assert!(self.discard.is_some(), "statements need a connection");
         match self.port.ask(step).await {
             Reply::Failed(failure, cause) => {
-                let severity = failure.severity(self.options().dialect);
+                let severity = classify(&failure, self.options().dialect);
                 Err(self.setback(action, severity, failure, cause))
             }
             Reply::Rows(rows) => Ok(rows),

@@ -1,13 +1,16 @@
 //! The SQL text of every statement on the marks table.
 //!
 //! Values are written as literals, so no statement depends on a driver's parameter syntax. They
-//! are integers and hexadecimal ids, and [`TableName`](crate::TableName) is a plain identifier.
+//! are integers and hexadecimal ids, and [`TableName`] is a plain identifier.
+
+use std::iter::once;
 
 use waltz_protocol::id::{CreationId, PartitionId, TransactionId};
 
 use crate::dialect::Dialect;
 use crate::marks::Options;
 use crate::operation::Mode;
+use crate::table::TableName;
 
 /// The savepoint whose existence proves that a database transaction has not ended.
 pub(crate) const SAVEPOINT: &str = "waltz_batch";
@@ -95,9 +98,10 @@ const POSTGRES_SAVE_SETTINGS: &str = "SELECT \
     set_config('waltz.search_path', current_setting('search_path'), true), \
     set_config('waltz.role', current_setting('role'), true), \
     set_config('enable_seqscan', 'off', true)";
-const POSTGRES_AFTER_CLAIM: &str =
-    " RETURNING set_config('enable_seqscan', current_setting('waltz.enable_seqscan'), true)";
-const POSTGRES_CHECK_TRANSACTION: &str = "SELECT \
+const POSTGRES_RESTORE_SEQSCAN: &str =
+    "set_config('enable_seqscan', current_setting('waltz.enable_seqscan'), true)";
+const POSTGRES_HAS_NOT_ENDED: &str = "current_setting('waltz.role', true) <> ''";
+pub(crate) const POSTGRES_CHECK_TRANSACTION: &str = "SELECT \
     set_config('search_path', current_setting('waltz.search_path'), true), \
     set_config('role', current_setting('waltz.role'), true), \
     set_config('enable_seqscan', 'off', true) \
@@ -146,14 +150,19 @@ fn text(Options { dialect, table, .. }: &Options, layout: Layout, purpose: &Purp
             let mut sql = set(to, partition);
             sql.extend(from.map(|from| format!(" AND {column} = {from}")));
             sql.extend(log.map(|log| format!(" AND (log_id IS NULL OR log_id = '{log}')")));
-            sql.extend(is_postgres.then_some(POSTGRES_AFTER_CLAIM));
+            sql.extend(is_postgres.then(|| {
+                let key = batch_lock(table, partition);
+                format!(" RETURNING {POSTGRES_RESTORE_SEQSCAN}, pg_try_advisory_xact_lock({key})")
+            }));
             sql
         }
         Purpose::Savepoint => format!("SAVEPOINT {SAVEPOINT}"),
         Purpose::CheckTransaction if is_postgres => POSTGRES_CHECK_TRANSACTION.to_owned(),
         Purpose::CheckTransaction => format!("RELEASE SAVEPOINT {SAVEPOINT}"),
         Purpose::Finish { partition, from, to } => {
-            format!("{} AND {column} = {from}", set(to, partition))
+            let mut sql = format!("{} AND {column} = {from}", set(to, partition));
+            sql.extend(is_postgres.then(|| format!(" AND {POSTGRES_HAS_NOT_ENDED}")));
+            sql
         }
         Purpose::Stop { partition, claim } => {
             format!("{} AND {column} >= -1", set(claim, partition))
@@ -161,23 +170,50 @@ fn text(Options { dialect, table, .. }: &Options, layout: Layout, purpose: &Purp
     }
 }
 
-/// The statements that open a serializable transaction or a snapshot.
-pub(crate) fn begin(options: &Options, mode: Mode) -> Vec<String> {
+/// The key of the advisory lock that a batch holds on PostgreSQL, for observers to wait on. Waiting for the row lock
+/// would make them write. No result depends on this lock, so a batch never waits for it.
+fn batch_lock(table: &TableName, PartitionId(partition): PartitionId) -> String {
+    format!("'{table}'::regclass::oid::int, {}", partition.cast_signed())
+}
+
+/// Waits on PostgreSQL for the end of the partition's running batch, if the mark is below `end`.
+pub(crate) fn await_batch(
+    Options { table, .. }: &Options,
+    layout: Layout,
+    partition: PartitionId,
+    end: i64,
+) -> String {
+    let (key, column) = (batch_lock(table, partition), layout.column());
+    format!(
+        "SELECT pg_advisory_xact_lock_shared({key}) FROM {table} WHERE partition_id = {} AND {column} < {end}",
+        partition.0
+    )
+}
+
+/// The statements that open a serializable transaction or a snapshot. An exclusive transaction first waits for the
+/// batches of all partitions, and holds back later ones. It does not block snapshots.
+pub(crate) fn begin(options: &Options, mode: Mode, is_exclusive: bool) -> Vec<String> {
+    let table = &options.table;
     let postgres = if options.explicit_begin { "BEGIN" } else { "SET TRANSACTION" };
     match (options.dialect, mode) {
         (_, Mode::Autocommit) | (Dialect::Other, _) => Vec::new(),
-        (Dialect::Postgres, Mode::Write) => vec![
-            format!("{postgres} ISOLATION LEVEL SERIALIZABLE READ WRITE"),
-            POSTGRES_SAVE_SETTINGS.to_owned(),
-        ],
+        // The first query fixes the transaction's snapshot, so the lock has to come before it.
+        (Dialect::Postgres, Mode::Write) => {
+            once(format!("{postgres} ISOLATION LEVEL SERIALIZABLE READ WRITE"))
+                .chain(is_exclusive.then(|| format!("LOCK {table} IN SHARE ROW EXCLUSIVE MODE")))
+                .chain([POSTGRES_SAVE_SETTINGS.to_owned()])
+                .collect()
+        }
         (Dialect::Postgres, Mode::Read) => {
             vec![format!("{postgres} ISOLATION LEVEL REPEATABLE READ READ ONLY")]
         }
         // The level applies to the next transaction only, so the session keeps its own.
-        (Dialect::MySql, Mode::Write) => vec![
-            "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE".to_owned(),
-            "START TRANSACTION READ WRITE".to_owned(),
-        ],
+        (Dialect::MySql, Mode::Write) => {
+            once("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE".to_owned())
+                .chain(["START TRANSACTION READ WRITE".to_owned()])
+                .chain(is_exclusive.then(|| format!("SELECT COUNT(*) FROM {table} FOR UPDATE")))
+                .collect()
+        }
         (Dialect::MySql, Mode::Read) => vec![
             "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ".to_owned(),
             "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY".to_owned(),

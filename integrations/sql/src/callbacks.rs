@@ -108,7 +108,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
             // Without randomness, instances merely pause alike.
             seed: getrandom::u64().unwrap_or_default(),
             ..Options::new(DB::DIALECT)
-        });
+        })
+        .joining_statements();
         let writer = DB::DIALECT.has_one_writer().then(|| Mutex::new(()));
         Self { shared: Arc::new(Shared { pool, application, options, marks, writer }) }
     }

@@ -143,7 +143,7 @@ impl<'t, DB: SqlDatabase> Connection<'t, DB> {
 }
 
 /// Executes a statement to its end; of its rows, so many are kept.
-pub(crate) async fn run<DB: SqlDatabase>(
+async fn run<DB: SqlDatabase>(
     connection: &mut DB::Connection,
     statement: Statement<DB>,
     max_rows: usize,

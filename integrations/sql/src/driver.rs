@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
+use futures_util::TryStreamExt;
 use futures_util::future::join_all;
-use sqlx::{AssertSqlSafe, Connection as _, SqlSafeStr, SqlStr};
+use sqlx::{AssertSqlSafe, Connection as _, Either, SqlSafeStr, SqlStr};
 use tokio::time::{Instant, sleep};
 use waltz_client::{CallbackError, FetchError, Transaction};
 use waltz_marks::{
@@ -12,7 +13,7 @@ use waltz_marks::{
 use waltz_protocol::time::Time;
 
 use crate::callbacks::{Shared, SqlApply};
-use crate::connection::{Connection, run};
+use crate::connection::Connection;
 use crate::database::{SqlDatabase, describe};
 use crate::error::Cause;
 use crate::statement::Statement;
@@ -193,15 +194,23 @@ async fn execute<DB: SqlDatabase>(
     statement: waltz_marks::Statement,
 ) -> Result<Rows, sqlx::Error> {
     let sql = AssertSqlSafe(statement.sql).into_sql_str();
-    let (result, rows) = run::<DB>(connection, Statement::own(sql), 1).await?;
-    let mut first = Vec::new();
+    let mut steps = DB::fetch_many(connection, Statement::own(sql));
+    // The text may have several statements, of which the last one counts.
+    let (mut rows, mut last) = (Vec::new(), (0, Vec::new()));
+    while let Some(step) = steps.try_next().await? {
+        match step {
+            Either::Left(result) => last = (DB::rows_affected(&result), std::mem::take(&mut rows)),
+            Either::Right(row) => rows.push(row),
+        }
+    }
+    let ((changed, rows), mut first) = (last, Vec::new());
     if let (Purpose::Read { .. }, Some(row)) = (statement.purpose, rows.first()) {
         first.push(Cell::Number(DB::first_integer(row)?));
         if statement.layout == Layout::Current {
             first.push(DB::second_text(row)?.map_or(Cell::Null, Cell::Text));
         }
     }
-    Ok(Rows { count: DB::rows_affected(&result).max(rows.len() as u64), first })
+    Ok(Rows { count: changed.max(rows.len() as u64), first })
 }
 
 /// Joins statements, so that they take one round trip.

@@ -33,6 +33,8 @@ struct Session {
     mode: Mode,
     /// The partition that the transaction has locked, with its changes.
     locked: Option<(PartitionId, Partition)>,
+    /// Whether the transaction has locked the marks of all partitions.
+    is_exclusive: bool,
     has_savepoint: bool,
     row_locks: usize,
     /// What a read transaction sees.
@@ -48,6 +50,10 @@ struct State {
     connections: u64,
     /// How many rows one database transaction can insert. The limit stays when the faults end.
     lock_capacity: usize,
+    /// Whether a transaction deadlocks if another one has inserted rows in another partition. This stays, too.
+    partitions_collide: bool,
+    /// How often that has happened to the current batch of each instance and partition.
+    collisions: BTreeMap<(u32, PartitionId), u32>,
     has_faults: bool,
     /// Whether the application of this run ever commits or rolls back behind the guard.
     tampers: bool,
@@ -83,6 +89,8 @@ impl Database {
             sessions: BTreeMap::new(),
             connections: 0,
             lock_capacity: usize::MAX,
+            partitions_collide: false,
+            collisions: BTreeMap::new(),
             has_faults: true,
             tampers: random.bits().is_multiple_of(2),
             tampered: BTreeSet::new(),
@@ -97,8 +105,15 @@ impl Database {
         state.connections += 1;
         let (number, snapshot) =
             (state.connections, (mode == Mode::Read).then(|| state.tables.clone()));
-        let session =
-            Session { instance, mode, locked: None, has_savepoint: false, row_locks: 0, snapshot };
+        let session = Session {
+            instance,
+            mode,
+            locked: None,
+            is_exclusive: false,
+            has_savepoint: false,
+            row_locks: 0,
+            snapshot,
+        };
         state.sessions.insert(number, session);
         Connection { database: self.clone(), number }
     }
@@ -110,6 +125,15 @@ impl Database {
 
     pub(super) fn limit_locks(&self, capacity: usize) {
         self.lock().lock_capacity = capacity;
+    }
+
+    pub(super) fn let_partitions_collide(&self) {
+        self.lock().partitions_collide = true;
+    }
+
+    /// Notes that an instance begins to apply a batch.
+    pub(super) fn begin_batch(&self, instance: u32, partition: PartitionId) {
+        self.lock().collisions.remove(&(instance, partition));
     }
 
     /// Brings the standby up to date.
@@ -196,10 +220,30 @@ impl State {
         Ok(())
     }
 
+    /// Rolls the transaction back if it collides with one of another partition. That may happen twice to a batch, and
+    /// then it has to keep the other partitions out.
+    fn collide(&mut self, number: u64, partition: PartitionId) -> Result<(), Failure> {
+        let is_rival = |other: &Session| {
+            other.row_locks > 0 && other.locked.as_ref().is_some_and(|it| it.0 != partition)
+        };
+        if !self.partitions_collide || !self.sessions.values().any(is_rival) {
+            return Ok(());
+        }
+        let &mut Session { instance, has_savepoint: has_claim, .. } = self.session(number)?;
+        let collisions = self.collisions.entry((instance, partition)).or_default();
+        *collisions += u32::from(has_claim);
+        if *collisions > 2 && self.violations.is_empty() {
+            self.violations.push(format!("progress: other partitions keep aborting {partition}"));
+        }
+        self.end(number, false)?;
+        Err(error(1213, "deadlock with another partition"))
+    }
+
     /// Ends a session's transaction.
     fn end(&mut self, number: u64, commits: bool) -> Result<(), Failure> {
         let session = self.session(number)?;
-        (session.has_savepoint, session.row_locks) = (false, 0);
+        (session.is_exclusive, session.has_savepoint, session.row_locks) = (false, false, 0);
+        let instance = session.instance;
         let Some((partition, changed)) = session.locked.take().filter(|_| commits) else {
             return Ok(());
         };
@@ -215,12 +259,22 @@ impl State {
                 self.report(format!("{partition} has next_id {next} and the rows {rows:?}"));
             }
         }
+        self.collisions.remove(&(instance, partition));
         self.tables.insert(partition, changed);
         Ok(())
     }
 }
 
 impl Connection {
+    /// Executes the statements that open a transaction. Only one of them has an effect here: it locks all marks.
+    pub(super) async fn begin(&self, statements: &[String]) -> Result<(), Failure> {
+        if statements.iter().any(|sql| sql.ends_with("FOR UPDATE")) {
+            self.await_locks(|_| true).await;
+            self.database.lock().session(self.number)?.is_exclusive = true;
+        }
+        Ok(())
+    }
+
     /// Executes a statement of the state machine.
     pub(super) async fn execute(&self, purpose: &Purpose) -> Result<Rows, Failure> {
         self.round_trip().await?;
@@ -283,6 +337,7 @@ impl Connection {
             self.database.lock().end(self.number, false)?;
             return Err(error(1213, "deadlock"));
         }
+        self.database.lock().collide(self.number, transaction.partition())?;
         self.database.lock().take_row_lock(self.number)?;
         self.change(transaction.partition(), |stored| {
             stored.rows.push(transaction.id());
@@ -343,18 +398,24 @@ impl Connection {
         self.change(partition, |row| matches(row).then(|| row.next_id = Some(mark)).is_some()).await
     }
 
+    /// Waits until no other session has locked a partition that is `needed`.
+    async fn await_locks(&self, needed: impl Fn(PartitionId) -> bool) {
+        let blocks = |(number, session): (&u64, &Session)| {
+            let has_needed = session.locked.as_ref().is_some_and(|it| needed(it.0));
+            *number != self.number && (session.is_exclusive || has_needed)
+        };
+        while self.database.lock().sessions.iter().any(blocks) {
+            sleep(ROUND_TRIP).await;
+        }
+    }
+
     /// Waits for the partition's lock, and changes it.
     async fn change<T>(
         &self,
         partition: PartitionId,
         change: impl FnOnce(&mut Partition) -> T,
     ) -> Result<T, Failure> {
-        let blocks = |(number, session): (&u64, &Session)| {
-            *number != self.number && session.locked.as_ref().is_some_and(|it| it.0 == partition)
-        };
-        while self.database.lock().sessions.iter().any(blocks) {
-            sleep(ROUND_TRIP).await;
-        }
+        self.await_locks(|locked| locked == partition).await;
         let mut state = self.database.lock();
         let committed = state.tables.get(&partition).cloned().unwrap_or_default();
         let session = state.session(self.number)?;

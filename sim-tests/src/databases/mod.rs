@@ -4,7 +4,8 @@
 //! Besides the cluster's faults, instances are killed, connections are lost before and after a
 //! commit, statements deadlock, the application fails or catches errors, and the database fails over
 //! to an older copy. In some runs the application also commits or rolls back behind the guard. In
-//! half of them, the database has too few locks for a batch of more than a few transactions.
+//! half of them, the database has too few locks for a batch of more than a few transactions, and in
+//! half of them the batches of different partitions abort each other.
 //!
 //! Every commit is checked: the rows are exactly the transactions before the mark, or the partition
 //! is stopped because of the application's own commit or rollback. At the end, every other partition
@@ -45,6 +46,9 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     let members = if stage.plan.groups { 3 } else { 1 };
     if random.bits().is_multiple_of(2) {
         database.limit_locks(members + (random.bits() % 6) as usize);
+    }
+    if random.bits().is_multiple_of(2) {
+        database.let_partitions_collide();
     }
     let work = move |client, service, random| work(client, service, random, members);
     for instance in 0..stage.plan.services {

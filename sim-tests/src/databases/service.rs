@@ -68,9 +68,9 @@ impl Service {
                     Ok(Reply::Done)
                 }
                 (Step::Warn(_), _) => Ok(Reply::Done),
-                (Step::Begin { mode, .. }, None) => {
-                    connection = Some(self.database.connect(self.instance, mode).await);
-                    Ok(Reply::Done)
+                (Step::Begin { mode, statements }, None) => {
+                    let open = connection.insert(self.database.connect(self.instance, mode).await);
+                    open.begin(&statements).await.map(done)
                 }
                 (Step::Execute(it), Some(open)) => open.execute(&it.purpose).await.map(Reply::Rows),
                 (Step::Apply(index), Some(open)) => {
@@ -152,6 +152,7 @@ impl ClientCallbacks for Service {
         while let Some(left) = NonZeroUsize::new(batch.len() - applied) {
             let (rest, failovers) = (&batch[applied..], self.database.failovers());
             let (partition, first) = (rest[0].partition(), rest[0].id());
+            self.database.begin_batch(self.instance, partition);
             let (Applied { count, error }, _) =
                 self.drive(self.marks.apply(partition, first, left), rest).await;
             let is_missing = |id: &TransactionId| !self.database.has_applied(partition, *id);

@@ -97,6 +97,16 @@ def test_the_migration_adopts_a_table_of_the_first_release(orm, transactions):
     assert state(orm) == ([1, 2], 3)
 
 
+def test_apply_together_uses_the_orm(orm, transactions):
+    def create_all(transactions):
+        Entry.objects.bulk_create(Entry(id=10 + one.id) for one in transactions)
+
+    with contextlib.closing(waltz.django.Database(then(), apply_together=create_all)) as database:
+        database.position(0)
+        assert database.apply_some(transactions) == 3
+    assert state(orm) == ([10, 11, 12], 3)
+
+
 def test_nested_atomic_blocks_work_as_usual(orm, transactions):
     def nest():
         with pytest.raises(IntegrityError), db_transaction.atomic():

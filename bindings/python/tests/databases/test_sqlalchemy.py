@@ -83,6 +83,14 @@ def test_savepoints_work_as_usual(store, engine, transactions):
     assert state(store) == ([0, 1, 2, 11, 12], 3)
 
 
+def test_apply_together_gets_one_session(store, engine, transactions):
+    def add_all(transactions, session):
+        session.add_all(Entry(id=10 + one.id) for one in transactions)
+
+    apply_all(Database(engine, then(), apply_together=add_all), transactions)
+    assert state(store) == ([10, 11, 12], 3)
+
+
 def test_a_failed_flush_fails_only_its_transaction(store, engine, transactions):
     with pytest.raises(exc.IntegrityError):
         apply_all(Database(engine, then(lambda session: session.add(Entry(id=0)))), transactions)

@@ -13,7 +13,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from .._decision import Decision
 from .._errors import DatabaseError
 from .._functions import require_synchronous
-from .._marks import Marks, MarksCallbacks, SkipRecords
+from .._marks import Marks, MarksCallbacks, SkipRecords, dispatching
 from .._native import Transaction
 from .._pool import Limits, Pool
 from .._process import PerProcess
@@ -28,6 +28,9 @@ class Database(MarksCallbacks[OrmLease]):
     `apply` uses the ORM as usual, inside the serializable database transaction of the alias `using` that moves the
     mark. It may be called again, so any other effect belongs in `transaction.on_commit`.
 
+    `apply_together` gets a list of two or more consecutive transactions in place of `apply`, for bulk statements. It
+    must have the same effect as `apply` for each. If it raises, they are applied one by one.
+
     `skip` names the records of Waltz that `apply` does not get: the "bookkeeping" of workers, all records of "workers"
     including timers and messages, or "nothing". Erasures and repairs are always applied.
 
@@ -39,18 +42,24 @@ class Database(MarksCallbacks[OrmLease]):
         self,
         apply: Callable[[Transaction], object],
         *,
+        apply_together: Callable[[list[Transaction]], object] | None = None,
         using: str = DEFAULT_DB_ALIAS,
         patience: float = 10,
         skip: SkipRecords = "bookkeeping",
         pool_size: int = 10,
     ) -> None:
         require_synchronous(apply, "apply")
+        require_synchronous(apply_together or apply, "apply_together")
         if (vendor := connections[using].vendor) not in _VENDORS:
             raise DatabaseError(f"Waltz does not support {vendor}, only {', '.join(_VENDORS)}")
-        self._using, self._apply, self._limits = using, apply, Limits(pool_size, patience)
+        self._using, self._limits = using, Limits(pool_size, patience)
+        self._apply = dispatching(apply, apply_together)
         self._pools = PerProcess(self._new_pool)
         self._marks = Marks(
             self._new_lease,
+            applies_together=apply_together is not None,
+            # psycopg can't prepare several statements at once.
+            joins_statements=connections[using].settings_dict["OPTIONS"].get("prepare_threshold") != 0,
             dialect=vendor,
             table="waltz_marks",
             explicit_begin=False,

@@ -12,8 +12,7 @@ from .._callbacks import logger
 from .._drivers import NoConnection, disable_autocommit, sqlite_access
 from .._errors import DatabaseError
 from .._functions import finished
-from .._marks import Lease, Mode, execute_on
-from .._native import Transaction
+from .._marks import Applied, Lease, Mode, execute_on
 from .._pool import Pool, Pooled
 
 
@@ -38,7 +37,7 @@ def open_connection(alias: str) -> BaseDatabaseWrapper:
 class OrmLease(Lease):
     """Makes a connection of Waltz's pool the current thread's connection for `alias`."""
 
-    def __init__(self, alias: str, pool: Pool[BaseDatabaseWrapper], apply: Callable[[Transaction], object]) -> None:
+    def __init__(self, alias: str, pool: Pool[BaseDatabaseWrapper], apply: Callable[[Applied], object]) -> None:
         self._alias, self._pool, self._apply = alias, pool, apply
         self._pooled: Pooled[BaseDatabaseWrapper] | None = None
         self._atomic = contextlib.ExitStack()
@@ -65,7 +64,7 @@ class OrmLease(Lease):
         with connection.wrap_database_errors:
             return execute_on(connection.connection, sql)
 
-    def apply(self, transaction: Transaction) -> None:
+    def apply(self, transaction: Applied) -> None:
         with self.lend():
             finished(self._apply(transaction), "apply")
         if self._connection.run_on_commit:

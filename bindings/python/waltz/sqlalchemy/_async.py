@@ -17,7 +17,7 @@ from sqlalchemy.util import await_only, greenlet_spawn
 from .._callbacks import DatabaseCallbacks
 from .._decision import Decision
 from .._functions import awaited
-from .._marks import Marks, SkipRecords
+from .._marks import Applied, Marks, SkipRecords, dispatching
 from .._native import Transaction
 from .._values import Position
 from ._lease import SESSION_OPTIONS, SessionLease, new_marks
@@ -34,7 +34,7 @@ class _GreenletMarks(Marks[SessionLease]):
 
 
 class AsyncDatabase(DatabaseCallbacks):
-    """`Database` for an `AsyncEngine` and a client of `connect_async`. `apply` is a coroutine function.
+    """`Database` for an `AsyncEngine` and a client of `connect_async`. The handlers are coroutine functions.
 
     `sessions` is the application's `async_sessionmaker`.
     """
@@ -44,6 +44,7 @@ class AsyncDatabase(DatabaseCallbacks):
         engine: AsyncEngine,
         apply: Callable[[Transaction, AsyncSession], Awaitable[object]],
         *,
+        apply_together: Callable[[list[Transaction], AsyncSession], Awaitable[object]] | None = None,
         marks: str | Table = "waltz_marks",
         sessions: Callable[..., AsyncSession] | None = None,
         patience: float = 10,
@@ -51,10 +52,17 @@ class AsyncDatabase(DatabaseCallbacks):
     ) -> None:
         if not isinstance(engine, AsyncEngine):
             raise TypeError(f"`AsyncDatabase` needs an `AsyncEngine`, not {engine!r}; otherwise use `Database`")
-        self._engine, self._apply, self._sessions = engine, apply, sessions or AsyncSession
+        self._engine, self._apply, self._sessions = engine, dispatching(apply, apply_together), sessions or AsyncSession
         self._pools = pools_for(engine.sync_engine)
         self._marks: Marks[SessionLease] = new_marks(
-            _GreenletMarks, engine.sync_engine, self._pools, self._apply_on, marks, patience, skip
+            _GreenletMarks,
+            engine.sync_engine,
+            self._pools,
+            self._apply_on,
+            apply_together is not None,
+            marks,
+            patience,
+            skip,
         )
 
     @contextlib.asynccontextmanager
@@ -96,11 +104,11 @@ class AsyncDatabase(DatabaseCallbacks):
         other._marks = self._marks.with_leases(lambda: SessionLease(engine, pools.get(), self._apply_on))
         return other
 
-    def _apply_on(self, transaction: Transaction, lease: SessionLease) -> None:
+    def _apply_on(self, transaction: Applied, lease: SessionLease) -> None:
         with self._session(lease) as session:
             await_only(self._await_apply(transaction, session))
 
-    async def _await_apply(self, transaction: Transaction, session: AsyncSession) -> None:
+    async def _await_apply(self, transaction: Applied, session: AsyncSession) -> None:
         applying = self._apply(transaction, session)
         if not inspect.isawaitable(applying):
             # A plain function can't await the session, so its statements would never run.

@@ -16,13 +16,12 @@ from sqlalchemy.orm import Session, SessionTransaction
 from .._drivers import NoConnection, disable_autocommit, is_autocommit, sqlite_access
 from .._errors import DatabaseError
 from .._guard import refused_call
-from .._marks import Lease, Marks, Mode, SkipRecords, execute_on
-from .._native import Transaction
+from .._marks import Applied, Lease, Marks, Mode, SkipRecords, execute_on
 from .._process import PerProcess
 from ._pools import Pools
 
 M = TypeVar("M", bound=Marks["SessionLease"])
-Apply = Callable[[Transaction, "SessionLease"], None]
+Apply = Callable[[Applied, "SessionLease"], None]
 
 SESSION_OPTIONS: dict[str, Any] = {"join_transaction_mode": "rollback_only"}
 _DIALECTS = {"postgresql": "postgresql", "mysql": "mysql", "mariadb": "mysql", "sqlite": "sqlite"}
@@ -107,7 +106,7 @@ class SessionLease(Lease):
     def execute(self, sql: str) -> tuple[int, Sequence[Any] | None]:
         return execute_on(self._dbapi(), sql, commit=self._mode == "autocommit")
 
-    def apply(self, transaction: Transaction) -> None:
+    def apply(self, transaction: Applied) -> None:
         token = _applying.set(self)
         try:
             self._apply(transaction, self)
@@ -219,6 +218,7 @@ def new_marks(
     engine: Engine,
     pools: PerProcess[Pools],
     apply: Apply,
+    applies_together: bool,
     table: str | Table,
     patience: float,
     skip: SkipRecords,
@@ -228,6 +228,7 @@ def new_marks(
         raise DatabaseError(f"Waltz does not support {engine.dialect.name}, only {', '.join(_DIALECTS)}")
     return kind(
         lambda: SessionLease(engine, pools.get(), apply),
+        applies_together=applies_together,
         dialect=dialect,
         table=table if isinstance(table, str) else table.fullname,
         # SQLite's drivers open no transaction before a query.

@@ -9,7 +9,7 @@ from sqlalchemy.orm import Session
 
 from .._decision import Decision
 from .._functions import finished, require_synchronous
-from .._marks import Marks, MarksCallbacks, SkipRecords
+from .._marks import Applied, Marks, MarksCallbacks, SkipRecords, dispatching
 from .._native import Transaction
 from ._lease import SESSION_OPTIONS, SessionLease, new_marks
 from ._pools import pools_for
@@ -20,6 +20,9 @@ class Database(MarksCallbacks[SessionLease]):
 
     `apply` gets a new session for each transaction, inside the serializable database transaction that moves the mark.
     It may be called again, so it must do nothing but use that session. Waltz flushes and commits.
+
+    `apply_together` gets a list of two or more consecutive transactions in place of `apply`, for bulk statements. It
+    must have the same effect as `apply` for each. If it raises, they are applied one by one.
 
     `marks` is the name of the marks table, which Waltz then creates when it is needed, or the result of
     `marks_table`. `sessions` is the application's `sessionmaker`. Deadlocks and lost connections are retried for
@@ -36,6 +39,7 @@ class Database(MarksCallbacks[SessionLease]):
         engine: Engine,
         apply: Callable[[Transaction, Session], object],
         *,
+        apply_together: Callable[[list[Transaction], Session], object] | None = None,
         marks: str | Table = "waltz_marks",
         sessions: Callable[..., Session] | None = None,
         patience: float = 10,
@@ -44,9 +48,12 @@ class Database(MarksCallbacks[SessionLease]):
         if not isinstance(engine, Engine) or engine.dialect.is_async:
             raise TypeError(f"`Database` needs a synchronous `Engine`, not {engine!r}; for asyncio use `AsyncDatabase`")
         require_synchronous(apply, "apply")
-        self._engine, self._apply, self._sessions = engine, apply, sessions or Session
+        require_synchronous(apply_together or apply, "apply_together")
+        self._engine, self._apply, self._sessions = engine, dispatching(apply, apply_together), sessions or Session
         self._pools = pools_for(engine)
-        self._marks = new_marks(Marks, engine, self._pools, self._apply_on, marks, patience, skip)
+        self._marks = new_marks(
+            Marks, engine, self._pools, self._apply_on, apply_together is not None, marks, patience, skip
+        )
 
     @contextlib.contextmanager
     def snapshot(self, decision: Decision | None = None) -> Iterator[Session]:
@@ -65,7 +72,7 @@ class Database(MarksCallbacks[SessionLease]):
         other._marks = self._marks.with_leases(lambda: SessionLease(engine, pools.get(), self._apply_on))
         return other
 
-    def _apply_on(self, transaction: Transaction, lease: SessionLease) -> None:
+    def _apply_on(self, transaction: Applied, lease: SessionLease) -> None:
         with self._session(lease) as session:
             finished(self._apply(transaction, session), "apply")
 

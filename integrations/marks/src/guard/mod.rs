@@ -211,6 +211,11 @@ impl Guard {
         self.lock().failure.clone()
     }
 
+    /// Whether any statement has failed, even if a rollback to a savepoint has undone that.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.lock().has_failed
+    }
+
     /// Whether any statement was accepted.
     pub(crate) fn is_used(&self) -> bool {
         self.lock().is_used

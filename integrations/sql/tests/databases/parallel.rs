@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use sqlx::{MySql, Postgres, Sqlite};
 use tokio::sync::Barrier;
 use waltz_client::{CallbackError, ClientCallbacks, PartitionId, Transaction};
@@ -60,6 +61,54 @@ async fn check<DB: TestDatabase>(analyze: &str) {
     applied.0.expect("it is applied");
     applied.1.expect("it is applied");
     assert_eq!(callbacks.application().calls.load(Ordering::Relaxed), 2, "nothing was tried again");
+}
+
+/// Reads a whole table and then adds to it, so that any two concurrent database transactions conflict.
+#[derive(Default)]
+struct Colliding {
+    calls: AtomicU64,
+}
+
+impl<DB: TestDatabase> SqlApply<DB> for Colliding {
+    async fn apply(
+        &self,
+        _: &Transaction,
+        connection: &mut Connection<'_, DB>,
+    ) -> Result<(), CallbackError> {
+        self.calls.fetch_add(1, Ordering::Relaxed);
+        connection.execute("SELECT COUNT(*) FROM entries").await?;
+        tokio::time::sleep(Duration::from_millis(8)).await;
+        connection.execute("INSERT INTO entries VALUES (0, 0, 0, 0)").await?;
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn postgres_partitions_that_collide_take_turns() {
+    waltz_databases::needs!(waltz_databases::Kind::Postgres.programs());
+    take_turns::<Postgres>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_partitions_that_collide_take_turns() {
+    waltz_databases::needs!(waltz_databases::Kind::MariaDb.programs());
+    take_turns::<MySql>().await;
+}
+
+/// Each partition has an instance of its own, so only the database can make them take turns.
+async fn take_turns<DB: TestDatabase>() {
+    let books = Books::<DB>::new().await;
+    let apply = async |partition| {
+        let callbacks = SqlCallbacks::new(DB::connect(&books.place).await, Colliding::default());
+        callbacks.high_water_mark(partition).await.expect("its row is inserted");
+        for transaction in transactions(partition, 0..20) {
+            callbacks.apply_transaction(&transaction).await.expect("it is applied");
+        }
+        callbacks.application().calls.load(Ordering::Relaxed)
+    };
+    let calls = join_all((0..4).map(PartitionId).map(apply)).await;
+    assert!(calls.iter().all(|calls| *calls <= 20 + 2), "apply was called {calls:?} times");
+    assert_eq!(books.integers("SELECT COUNT(*) FROM entries").await, [[80]]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

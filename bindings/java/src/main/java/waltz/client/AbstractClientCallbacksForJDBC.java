@@ -64,6 +64,15 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
         applyBatch(List.of(transaction));
     }
 
+    /**
+     * Applies two or more consecutive transactions at once, for example with one statement to save round trips. The
+     * effect must equal that of {@link #applyTransaction(Transaction, Connection)} for each. If this returns false, as
+     * it does by default, or throws, its changes are rolled back and the transactions are applied one by one.
+     */
+    protected boolean applyTogether(List<Transaction> transactions, Connection connection) throws SQLException {
+        return false;
+    }
+
     /** Called for each failed attempt to read a mark. The attempt is repeated. */
     protected void onErrorGettingClientHighWaterMark(int attempts, SQLException exception) {
     }
@@ -135,7 +144,7 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
         MarksOperation operation = new MarksOperation(marks, "apply", first.getPartitionId(), first.transactionId,
             ready.stream().map(Transaction::getEvent).toList(),
             ready.stream().map(Transaction::groupContinues).toList());
-        return ((Long) run("apply " + first, operation.applying(ready, this::applyTransaction))).intValue();
+        return ((Long) run("apply " + first, operation.applying(ready, this))).intValue();
     }
 
     private static Object run(String action, MarksOperation operation) {

@@ -16,6 +16,7 @@ final class DatabaseTransaction {
     /** Null unless the isolation level was changed. */
     private Integer hadIsolation;
     private boolean mayEndUnnoticed;
+    private boolean mayBeJoined;
     private boolean isReleased;
 
     /** What a statement returned: the number of rows read or changed, and the first row if there is one. */
@@ -40,6 +41,7 @@ final class DatabaseTransaction {
 
     /** Opens a transaction, or leaves the connection in autocommit mode. */
     void begin(boolean inTransaction, String dialect) throws SQLException {
+        mayBeJoined = dialect.equals(MarksTable.POSTGRESQL);
         hadAutoCommit = connection.getAutoCommit();
         // Ends a transaction that the pool's own statements left open: the isolation level can't change inside it.
         connection.setAutoCommit(true);
@@ -64,20 +66,32 @@ final class DatabaseTransaction {
         }
     }
 
-    /** Executes one of the state machine's own statements. */
+    /** Executes the state machine's own statement. If it has joined several, the last one gives the result. */
     Result execute(String sql) throws SQLException {
         try (Statement statement = connection.createStatement()) {
-            if (!statement.execute(sql)) {
-                return new Result(Math.max(0, statement.getUpdateCount()), null);
-            }
-            try (ResultSet rows = statement.getResultSet()) {
-                long count = 0;
-                List<Object> firstRow = null;
-                while (rows.next()) {
-                    firstRow = count++ == 0 ? valuesOf(rows) : firstRow;
+            Result result = resultOf(statement, statement.execute(sql));
+            while (mayBeJoined) {
+                boolean hasRows = statement.getMoreResults();
+                if (!hasRows && statement.getUpdateCount() < 0) {
+                    break;
                 }
-                return new Result(count, firstRow);
+                result = resultOf(statement, hasRows);
             }
+            return result;
+        }
+    }
+
+    private static Result resultOf(Statement statement, boolean hasRows) throws SQLException {
+        if (!hasRows) {
+            return new Result(Math.max(0, statement.getUpdateCount()), null);
+        }
+        try (ResultSet rows = statement.getResultSet()) {
+            long count = 0;
+            List<Object> firstRow = null;
+            while (rows.next()) {
+                firstRow = count++ == 0 ? valuesOf(rows) : firstRow;
+            }
+            return new Result(count, firstRow);
         }
     }
 

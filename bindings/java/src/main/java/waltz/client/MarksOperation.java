@@ -5,6 +5,7 @@ import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 
 /**
@@ -17,7 +18,7 @@ final class MarksOperation implements AutoCloseable {
     /** The machine refers to exceptions by their index here. The retry timeout bounds their number. */
     private final List<Throwable> failures = new ArrayList<>();
     private List<Transaction> ready = List.of();
-    private Applier applier;
+    private AbstractClientCallbacksForJDBC application;
     private Consumer<SQLException> onFailedAttempt = failure -> { };
     private SQLException unreported;
     private Handle operation;
@@ -29,20 +30,15 @@ final class MarksOperation implements AutoCloseable {
     private boolean isCommitted;
     private boolean isFirstUse;
 
-    /** The application's part. */
-    interface Applier {
-        void apply(Transaction transaction, Connection connection) throws SQLException;
-    }
-
     MarksOperation(MarksTable table, String name, Object... arguments) {
         this.table = table;
         this.request = Request.of(name, arguments);
     }
 
     /** Names the transactions that the steps "load" and "apply" refer to. */
-    MarksOperation applying(List<Transaction> transactions, Applier application) {
+    MarksOperation applying(List<Transaction> transactions, AbstractClientCallbacksForJDBC callbacks) {
         ready = transactions;
-        applier = application;
+        application = callbacks;
         return this;
     }
 
@@ -141,8 +137,7 @@ final class MarksOperation implements AutoCloseable {
         String name = (String) step.get(0);
         switch (name) {
             case "load" -> {
-                List<Transaction> some =
-                    ((List<?>) step.get(1)).stream().map(index -> ready.get(((Long) index).intValue())).toList();
+                List<Transaction> some = transactionsOf(step);
                 return Request.of("next", some.stream().map(one -> one.getData().length).toList(),
                     some.stream().map(Transaction::groupContinues).toList());
             }
@@ -152,6 +147,11 @@ final class MarksOperation implements AutoCloseable {
             }
             case "begin" -> begin(!step.get(1).equals("autocommit"), (List<?>) step.get(2));
             case "apply" -> apply(ready.get(intAt(step, 1)));
+            case "apply_together" -> {
+                if (!application.applyTogether(transactionsOf(step), lendToApply())) {
+                    return Request.of("decline");
+                }
+            }
             case "commit" -> commit();
             case "warn" -> Threads.LOG.log(System.Logger.Level.WARNING, (String) step.get(1));
             default -> throw new IllegalStateException("the native library asks for the unknown step " + name);
@@ -171,15 +171,24 @@ final class MarksOperation implements AutoCloseable {
         }
     }
 
+    private List<Transaction> transactionsOf(List<?> step) {
+        return ((List<?>) step.get(1)).stream().map(index -> ready.get(((Long) index).intValue())).toList();
+    }
+
     private void apply(Transaction one) throws SQLException {
+        Connection connection = lendToApply();
+        try (Tracing.Scope scope = one.activateTrace()) {
+            application.applyTransaction(one, connection);
+        }
+    }
+
+    private Connection lendToApply() throws SQLException {
         if (guarded == null) {
             guarded = new GuardedConnection(transaction, operation, () -> { });
             participant = table.framework == null ? null : table.framework.join(guarded.lent());
         }
         guarded.forgetSavepoints();
-        try (Tracing.Scope scope = one.activateTrace()) {
-            applier.apply(one, guarded.lent());
-        }
+        return guarded.lent();
     }
 
     private void commit() throws SQLException {
@@ -235,7 +244,14 @@ final class MarksOperation implements AutoCloseable {
 
     private void sleep(long micros) throws SQLException {
         try {
-            TimeUnit.MICROSECONDS.sleep(micros);
+            // Before Java 21, Thread.sleep rounds to whole milliseconds.
+            long end = System.nanoTime() + TimeUnit.MICROSECONDS.toNanos(micros);
+            for (long left = end - System.nanoTime(); left > 0; left = end - System.nanoTime()) {
+                LockSupport.parkNanos(left);
+                if (Thread.interrupted()) {
+                    throw new InterruptedException();
+                }
+            }
         } catch (InterruptedException interrupt) {
             Thread.currentThread().interrupt();
             throw failures.isEmpty() ? new SQLException("interrupted while waiting for the database", interrupt)

@@ -17,7 +17,10 @@ import javax.sql.DataSource;
 final class MarksTable {
     /** The dialect of databases that the state machine does not know. */
     static final String OTHER = "other";
+    static final String POSTGRESQL = "postgresql";
     static final String SQLITE = "sqlite";
+    /** It accepts several statements in one text, and sends them in one round trip. */
+    private static final String JOINING_DRIVER = "PostgreSQL JDBC Driver";
     /** Callbacks are never closed, so the machine is released when they are collected. */
     private static final Cleaner CLEANER = Cleaner.create();
 
@@ -60,12 +63,12 @@ final class MarksTable {
 
     void learnDialect(Connection connection) throws SQLException {
         String dialect = switch (connection.getMetaData().getDatabaseProductName()) {
-            case "PostgreSQL" -> "postgresql";
+            case "PostgreSQL" -> POSTGRESQL;
             case "MySQL", "MariaDB" -> "mysql";
             case "SQLite" -> SQLITE;
             default -> OTHER;
         };
-        Handle handle = create(dialect);
+        Handle handle = create(dialect, JOINING_DRIVER.equals(connection.getMetaData().getDriverName()));
         if (machine.compareAndSet(null, new Machine(handle, dialect))) {
             CLEANER.register(this, handle::release);
         } else {
@@ -94,7 +97,7 @@ final class MarksTable {
 
     /** Starts an operation before the dialect is known. It is only good for retrying until there is a connection. */
     Handle startWithoutDialect(Request request) {
-        Handle provisional = create(OTHER);
+        Handle provisional = create(OTHER, false);
         try {
             return (Handle) provisional.ask(request);
         } finally {
@@ -102,7 +105,7 @@ final class MarksTable {
         }
     }
 
-    private Handle create(String dialect) {
-        return (Handle) Native.LIBRARY.ask("marks", dialect, name, false, createTable, retryTimeout, skip);
+    private Handle create(String dialect, boolean joins) {
+        return (Handle) Native.LIBRARY.ask("marks", dialect, joins, name, false, createTable, retryTimeout, skip);
     }
 }

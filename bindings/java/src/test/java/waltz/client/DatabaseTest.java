@@ -196,6 +196,23 @@ class DatabaseTest extends OnCluster {
     }
 
     @Test
+    void applyTogetherGetsTheWholeBatchAndIsUndoneIfItDeclines() throws SQLException {
+        for (boolean accepts : List.of(false, true)) {
+            Noting noting = new Noting() {
+                @Override
+                protected boolean applyTogether(List<Transaction> transactions, Connection rows) throws SQLException {
+                    column(rows, "INSERT INTO applied VALUES (0, " + transactions.size() + ")");
+                    return accepts;
+                }
+            };
+            assertEquals(3, noting.applySome(firstThree(noting)));
+            assertEquals(accepts ? "3" : "012", applied(0));
+            execute("DELETE FROM applied");
+            execute("DELETE FROM marks");
+        }
+    }
+
+    @Test
     void aGroupIsAppliedInOneDatabaseTransaction() throws Exception {
         append(0, "0");
         // It is longer than a batch, and its second member fails at first.

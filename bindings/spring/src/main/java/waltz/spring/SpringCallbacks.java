@@ -3,6 +3,7 @@ package waltz.spring;
 import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.List;
 import java.util.concurrent.Callable;
 import javax.sql.DataSource;
 import org.springframework.aop.support.AopUtils;
@@ -31,7 +32,10 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
         super(dataSource.getBeanInstance(), new JdbcOptions().table(properties.table())
             .createTable(properties.createTable()).retryTimeout(properties.retryTimeout()).skip(properties.skip())
             .framework(connection -> new Batch(manager, dataSource.getBeanName(), connection)));
-        refuseAsync(AopUtils.getTargetClass(applier));
+        refuseAsync(AopUtils.getTargetClass(applier), "apply", Transaction.class);
+        if (applier instanceof BatchApplier) {
+            refuseAsync(AopUtils.getTargetClass(applier), "applyTogether", List.class);
+        }
         this.applier = applier;
         this.manager = manager;
         this.dataSourceName = dataSource.getBeanName();
@@ -39,15 +43,31 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
 
     @Override
     protected void applyTransaction(Transaction transaction, Connection connection) throws SQLException {
+        inBatch(transaction, () -> {
+            applier.apply(transaction);
+            return null;
+        });
+    }
+
+    @Override
+    protected boolean applyTogether(List<Transaction> transactions, Connection connection) throws SQLException {
+        if (!(applier instanceof BatchApplier together)) {
+            return false;
+        }
+        inBatch(transactions.get(0), () -> {
+            together.applyTogether(transactions);
+            return null;
+        });
+        return true;
+    }
+
+    private static void inBatch(Transaction first, Callable<Void> code) throws SQLException {
         try {
-            Batch.current().apply(() -> {
-                applier.apply(transaction);
-                return null;
-            });
+            Batch.current().apply(code);
         } catch (SQLException | RuntimeException error) {
             throw error;
         } catch (Exception error) {
-            throw new WaltzClientRuntimeException("can't apply " + transaction + ": " + error, error);
+            throw new WaltzClientRuntimeException("can't apply " + first + ": " + error, error);
         }
     }
 
@@ -116,12 +136,12 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
         }
     }
 
-    private static void refuseAsync(Class<?> type) {
-        Method apply = ClassUtils.getMethod(type, "apply", Transaction.class);
+    private static void refuseAsync(Class<?> type, String name, Class<?> parameter) {
+        Method apply = ClassUtils.getMethod(type, name, parameter);
         if (AnnotatedElementUtils.hasAnnotation(type, Async.class)
             || AnnotatedElementUtils.hasAnnotation(apply, Async.class)) {
-            throw new IllegalStateException(type.getName() + ".apply is @Async, so the mark would move before the "
-                + "transaction is applied. Remove the annotation");
+            throw new IllegalStateException(type.getName() + "." + name + " is @Async, so the mark would move before "
+                + "the transaction is applied. Remove the annotation");
         }
     }
 }

@@ -1,0 +1,98 @@
+"""What saves round trips: joined statements, observers, and `apply_together`."""
+
+import contextlib
+import functools
+
+import psycopg
+import pytest
+
+import waltz
+import waltz.testing
+
+TABLES = ["CREATE TABLE IF NOT EXISTS applied (id INTEGER, size INTEGER)"]
+
+
+def note(transaction, statements, size=1):
+    statements.execute(f"INSERT INTO applied VALUES ({transaction.id}, {size})")
+
+
+def note_all(transactions, statements):
+    for transaction in transactions:
+        note(transaction, statements, len(transactions))
+
+
+@contextlib.contextmanager
+def started(connect, **options):
+    with contextlib.closing(waltz.Database(connect, note, tables=TABLES, **options)) as database:
+        database.position(0)
+        yield database
+
+
+def recording(postgres, texts):
+    """A `connect` whose connections add the text of each `execute` to a list."""
+
+    class Cursor(psycopg.Cursor):
+        def execute(self, query, *arguments, **named):
+            texts.append(query)
+            return super().execute(query, *arguments, **named)
+
+    return functools.partial(postgres.connect, cursor_factory=Cursor)
+
+
+def test_a_snapshot_and_each_end_of_a_batch_take_one_execute(postgres, transactions):
+    texts = []
+    with started(recording(postgres, texts)) as database:
+        texts.clear()
+        database.apply(transactions[0])
+        assert len(texts) == 3
+        with database.snapshot(waltz.testing.decision(mark=0)) as rows:
+            assert len(texts) == 4
+            settings = "current_setting('transaction_isolation'), current_setting('transaction_read_only')"
+            assert rows.execute(f"SELECT {settings}").fetchone() == ("repeatable read", "on")
+
+
+def test_an_instance_that_lost_a_batch_does_not_claim_the_next(postgres, transactions):
+    texts = []
+    with started(postgres.connect) as applier, started(recording(postgres, texts)) as observer:
+        for transaction in transactions:
+            applier.apply(transaction)
+            texts.clear()
+            observer.apply(transaction)
+    assert len(texts) == 1 and "UPDATE" not in texts[0]
+    assert postgres.execute("SELECT COUNT(*) FROM applied") == [(3,)]
+
+
+def test_a_connection_that_prepares_every_statement_gets_them_one_by_one(postgres, transactions):
+    with started(functools.partial(postgres.connect, prepare_threshold=0)) as database:
+        assert database.apply_some(transactions) == 3
+
+
+def test_a_borrowed_connection_is_not_returned_in_autocommit_mode(postgres):
+    modes = set()
+
+    class Borrowed(psycopg.Connection):
+        def close(self):
+            modes.add(self.autocommit)
+            super().close()
+
+    with started(lambda: Borrowed.connect(postgres.conninfo), pool_idle=0) as database, database.snapshot():
+        pass
+    assert modes == {False}
+
+
+def test_apply_together_gets_the_whole_batch(store, transactions):
+    with started(store.connect, apply_together=note_all) as database:
+        assert database.apply_some(transactions) == 3
+    assert store.execute("SELECT * FROM applied ORDER BY id") == [(0, 3), (1, 3), (2, 3)]
+
+
+@pytest.mark.parametrize("statement", ["SELECT * FROM missing", "COMMIT"])
+def test_after_apply_together_fails_the_transactions_are_applied_one_by_one(store, transactions, caplog, statement):
+    def fail(transactions, statements):
+        note_all(transactions, statements)
+        statements.execute(statement)
+
+    with started(store.connect, apply_together=fail) as database:
+        assert database.apply_some(transactions) == 3
+    assert store.execute("SELECT * FROM applied ORDER BY id") == [(0, 1), (1, 1), (2, 1)]
+    assert "can't be applied together" in caplog.text
