@@ -1,0 +1,74 @@
+import javax.sql.DataSource;
+import org.springframework.beans.factory.annotation.Value;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.ApplicationContext;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.transaction.support.TransactionTemplate;
+import waltz.client.Serializer;
+import waltz.spring.TransactionApplier;
+import waltz.spring.WaltzTemplate;
+
+/** The transfer service with Spring Boot and JdbcTemplate: with an outbox, and on Waltz. */
+@Configuration(proxyBeanMethods = false)
+@EnableAutoConfiguration(excludeName = {
+    "org.springframework.boot.hibernate.autoconfigure.HibernateJpaAutoConfiguration",
+    "org.springframework.boot.data.jpa.autoconfigure.DataJpaRepositoriesAutoConfiguration"})
+public class SpringService {
+    @Bean
+    DataSource dataSource(@Value("${port}") String port) {
+        return Instance.pool(port, "copy");
+    }
+
+    @Bean
+    TransactionApplier applier(JdbcTemplate rows) {
+        return transaction -> {
+            String[] accounts = transaction.getTransactionData(Serializer.UTF_8).split(" ");
+            post(rows, Integer.parseInt(accounts[0]), Integer.parseInt(accounts[1]));
+        };
+    }
+
+    private static Instance.Transfer withWaltz(ApplicationContext context, int partition) {
+        WaltzTemplate waltz = context.getBean(WaltzTemplate.class);
+        JdbcTemplate rows = context.getBean(JdbcTemplate.class);
+        return (payer, payee) -> waltz.submit(partition, builder -> {
+            if (canPay(rows, Instance.READ, payer)) {
+                builder.set(Instance.draft(payer, payee));
+            }
+            return null;
+        });
+    }
+
+    private static Instance.Transfer withOutbox(DataSource pool) {
+        JdbcTemplate rows = new JdbcTemplate(pool);
+        TransactionTemplate transactions = new TransactionTemplate(new JdbcTransactionManager(pool));
+        return (payer, payee) -> transactions.executeWithoutResult(status -> {
+            if (canPay(rows, Instance.READ + " FOR UPDATE", payer)) {
+                post(rows, payer, payee);
+                rows.update(Instance.PUBLISH, payer + " " + payee);
+            }
+        });
+    }
+
+    private static boolean canPay(JdbcTemplate rows, String query, int payer) {
+        Instance.DECISIONS.increment();
+        return rows.queryForObject(query, Long.class, payer) > 0;
+    }
+
+    private static void post(JdbcTemplate rows, int payer, int payee) {
+        rows.update(Instance.POST, -1, payer);
+        rows.update(Instance.POST, 1, payee);
+    }
+
+    /** Takes the nodes, the partition and PostgreSQL's port. */
+    public static void main(String[] arguments) throws Exception {
+        ApplicationContext context = SpringApplication.run(SpringService.class,
+            "--waltz.client.server=" + arguments[0], "--waltz.client.partitions=" + arguments[1],
+            "--port=" + arguments[2], "--spring.main.banner-mode=off", "--logging.level.root=off");
+        Instance.serve(withOutbox(Instance.pool(arguments[2], "outbox")),
+            withWaltz(context, Integer.parseInt(arguments[1])));
+    }
+}
