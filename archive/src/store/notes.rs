@@ -8,8 +8,8 @@ use object_store::path::Path;
 use waltz_core::id::ArchiveId;
 use waltz_core::planted::PlantedBug;
 
-use super::deadline::ATTEMPTS;
 use super::directory::IfExists;
+use super::retry::CONFLICT_ATTEMPTS;
 use super::{Archive, IDENTITY, OWNER, SUCCESSOR, identity_in};
 use crate::error::ArchiveError;
 use crate::format::stream::StreamError;
@@ -119,7 +119,7 @@ impl Archive {
         line: impl Display,
     ) -> Result<String, ArchiveError> {
         let (object, bytes) = (self.beside(name), Bytes::from(format!("{line}\n")));
-        for attempt in 0..ATTEMPTS {
+        for attempt in 0..CONFLICT_ATTEMPTS {
             self.put_object(&object, bytes.clone(), IfExists::Stays).await?;
             if self.planted.has(PlantedBug::ConflictIsWritten) {
                 return Ok(line.to_string());

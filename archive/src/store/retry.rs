@@ -14,6 +14,8 @@ use crate::store::deadline::{ATTEMPTS, Deadlines};
 
 /// The pause before the first repetition of a write that has met a conflicting one. It doubles each time.
 const CONFLICT_PAUSE: Duration = Duration::from_millis(100);
+/// How often a conditional write is tried while the store reports conflicts. Unlike a timeout, a conflict costs little.
+pub(super) const CONFLICT_ATTEMPTS: u32 = 10;
 
 /// An attempt was not answered within this time.
 #[derive(Debug)]
@@ -55,7 +57,7 @@ impl Requests {
     /// Gives a conflicting write time to end. Only stores over the network have such conflicts.
     pub(crate) async fn back_off(&self, attempt: u32) {
         if self.deadlines.is_some() {
-            sleep(CONFLICT_PAUSE * (1 << attempt)).await;
+            sleep(CONFLICT_PAUSE * (1 << attempt.min(3))).await;
         }
     }
 }
