@@ -21,16 +21,21 @@ _DATABASE_ARGUMENTS = {
     "SKIP": "skip",
     "SKIP_IMPORTS": "skip_imports",
 }
-_KEYS = ("APPLY", "CLIENT", "KEYS", "MARKS", *_DATABASE_ARGUMENTS)
+_KEYS = ("APPLY", "APPLY_TOGETHER", "CLIENT", "KEYS", "MARKS", *_DATABASE_ARGUMENTS)
 
 
 def configured_database(kind: type[D]) -> D:
     """Creates the callbacks that the setting describes."""
-    return kind(configured_apply(), marks=marks_table(), **database_arguments())
+    return kind(configured_apply(), apply_together=configured_apply_together(), marks=marks_table(), **database_arguments())
 
 
 def configured_apply() -> Callable[..., object]:
     return function_of(_setting()["APPLY"])
+
+
+def configured_apply_together() -> Callable[..., object] | None:
+    named = _setting().get("APPLY_TOGETHER")
+    return None if named is None else function_of(named)
 
 
 def function_of(named: str | Callable[..., object]) -> Callable[..., object]:
