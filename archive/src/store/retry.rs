@@ -12,7 +12,7 @@ use crate::error::ArchiveError;
 use crate::statistics::ArchiveStatistics;
 use crate::store::deadline::{ATTEMPTS, Deadlines};
 
-/// The pause before the first repetition of a write that has met a conflicting one. It doubles each time.
+/// The pause before the first repetition of a write that has met a conflicting one. It doubles up to 800 ms.
 const CONFLICT_PAUSE: Duration = Duration::from_millis(100);
 /// How often a conditional write is tried while the store reports conflicts. Unlike a timeout, a conflict costs little.
 pub(super) const CONFLICT_ATTEMPTS: u32 = 10;
