@@ -492,6 +492,7 @@ def test_catching_up_keeps_a_client_that_was_connected(configure):
         ({}, "belongs to the copy that WALTZ describes"),
         ({"apply": "builtins.print"}, "belongs to the copy that WALTZ describes"),
         ({"apply": "builtins.print", "adopt": True}, "belongs to the copy that WALTZ describes"),
+        ({"apply_together": "builtins.print", "adopt": True}, "belongs to the copy that WALTZ describes"),
         ({"database": "other"}, "belongs to the copy that WALTZ describes"),
         ({"marks": "marks_v2"}, "to the serving tables again"),
         ({"marks": "marks_v2", "database": "other"}, "to the serving tables again"),
@@ -509,6 +510,18 @@ def test_a_rebuild_that_would_damage_a_copy_is_refused(orm, configure, other_ali
     with pytest.raises(CommandError, match=message):
         call_command("waltz_rebuild", "v2", until_caught_up=True, **options)
     assert state(orm) == ([0, 1, 2], 3)
+
+
+def apply_as_negative(transaction):
+    Entry.objects.create(id=-1 - transaction.id)
+
+
+@only_sqlite
+def test_a_rebuild_with_another_apply_does_not_use_the_serving_batch_handler(orm, cluster, transactions):
+    batches = []
+    with override_settings(WALTZ={"APPLY": then(), "APPLY_TOGETHER": batches.append, "CLIENT": {"server": cluster}}):
+        call_command("waltz_rebuild", "v2", apply=apply_as_negative, marks="marks_v2", until_caught_up=True)
+    assert (orm.execute("SELECT id FROM entries ORDER BY id"), batches) == ([(-3,), (-2,), (-1,)], [])
 
 
 @pytest.fixture

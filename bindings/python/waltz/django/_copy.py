@@ -12,7 +12,15 @@ from .._functions import require_synchronous
 from .._process import PerProcess
 from . import _service
 from ._process import Process, WatchedDatabase
-from ._settings import configured_apply, database_alias, database_arguments, function_of, keys_alias, marks_table
+from ._settings import (
+    configured_apply,
+    configured_apply_together,
+    database_alias,
+    database_arguments,
+    function_of,
+    keys_alias,
+    marks_table,
+)
 
 T = TypeVar("T")
 
@@ -22,29 +30,38 @@ _INHERITED = ("PATIENCE", "POOL_SIZE", "SKIP")
 _LOCATION = ("ENGINE", "HOST", "PORT", "NAME", "USER", "OPTIONS")
 
 
-def copy_database(alias: str | None, marks: str | None, apply: str | None, adopt: bool) -> WatchedDatabase:
+def copy_database(
+    alias: str | None, marks: str | None, apply: str | None, apply_together: str | None, adopt: bool
+) -> WatchedDatabase:
     """Creates the callbacks of a copy. What is `None` is taken from the setting, which describes the serving copy."""
     serving = database_alias()
     alias, marks = alias or serving, marks_table(marks)
     if alias not in connections:
         raise ImproperlyConfigured(f"--database has to be an alias of DATABASES, not {alias!r}")
     function = configured_apply() if apply is None else function_of(apply)
+    # The serving batch handler belongs to the serving `apply`.
+    together = configured_apply_together() if apply is None else None
+    together = together if apply_together is None else function_of(apply_together)
     require_synchronous(function, "apply")
+    require_synchronous(together or function, "apply_together")
 
-    has_serving_apply, is_beside = function == configured_apply(), _location(alias) == _location(serving)
+    serving_functions = configured_apply(), configured_apply_together()
+    are_serving = [one in serving_functions for one in (function, together) if one is not None]
+    is_beside = _location(alias) == _location(serving)
     has_serving_marks = is_beside and marks == marks_table()
-    if has_serving_marks and not (adopt and has_serving_apply):
+    if has_serving_marks and not (adopt and all(are_serving)):
         raise ImproperlyConfigured(
             f"the marks table {marks!r} of the database {alias!r} belongs to the copy that WALTZ describes: name "
             "another --database, or other --marks and another --apply. To keep that copy current, pass only --adopt"
         )
-    if is_beside and has_serving_apply and not has_serving_marks:
+    if is_beside and any(are_serving) and not has_serving_marks:
         raise ImproperlyConfigured(
-            'with other marks, WALTZ["APPLY"] would apply every transaction to the serving tables again: name another '
-            "--database, or an --apply that writes other tables"
+            "with other marks, the functions in WALTZ would apply every transaction to the serving tables again: name "
+            "another --database, or functions that write other tables"
         )
     arguments = database_arguments() if has_serving_marks else database_arguments(_INHERITED)
-    database = WatchedDatabase(_in_copy(function, alias, serving), **arguments | {"using": alias, "marks": marks})
+    arguments |= {"using": alias, "marks": marks, "apply_together": together and _in_copy(together, alias, serving)}
+    database = WatchedDatabase(_in_copy(function, alias, serving), **arguments)
     # A new table would make an adopted copy apply the whole log again.
     if not adopt:
         database._marks.migrate([])

@@ -26,7 +26,9 @@ _KEYS = ("APPLY", "APPLY_TOGETHER", "CLIENT", "KEYS", "MARKS", *_DATABASE_ARGUME
 
 def configured_database(kind: type[D]) -> D:
     """Creates the callbacks that the setting describes."""
-    return kind(configured_apply(), apply_together=configured_apply_together(), marks=marks_table(), **database_arguments())
+    return kind(
+        configured_apply(), apply_together=configured_apply_together(), marks=marks_table(), **database_arguments()
+    )
 
 
 def configured_apply() -> Callable[..., object]:

@@ -25,6 +25,9 @@ class Command(BaseCommand):
         parser.add_argument("--marks", metavar="TABLE", help='its marks table; by default WALTZ["MARKS"]')
         parser.add_argument("--apply", metavar="PATH", help='its function\'s dotted path; by default WALTZ["APPLY"]')
         parser.add_argument(
+            "--apply-together", metavar="PATH", help='its batch handler; without --apply, WALTZ["APPLY_TOGETHER"]'
+        )
+        parser.add_argument(
             "--adopt", action="store_true", help="continue an existing copy, such as the old one after a switch"
         )
         parser.add_argument(
@@ -47,7 +50,7 @@ class Command(BaseCommand):
                 self.stdout.write(str(line))
                 self.stdout.flush()
 
-        database = copy_database(options["database"], options["marks"], options["apply"], options["adopt"])
+        database = copy_database(*(options[name] for name in ("database", "marks", "apply", "apply_together", "adopt")))
         settings = {key: value for key, value in _service.process.arguments().items() if key != "close_timeout"}
         with (
             contextlib.closing(database),
