@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from ._decision import Decision
-from ._drivers import dialect_of, disable_autocommit, joins_statements, unwrapped
+from ._drivers import dialect_of, disable_autocommit, is_usable_here, joins_statements, unwrapped
 from ._functions import finished, require_synchronous
 from ._marks import Applied, Lease, Marks, MarksCallbacks, Mode, SkipRecords, dispatching, execute_on
 from ._native import Transaction, library
@@ -36,15 +36,6 @@ class _Connection:
         if self._psycopg.autocommit != wanted:
             self._psycopg.autocommit = wanted
         return wanted
-
-    def is_usable_here(self) -> bool:
-        """`sqlite3` refuses a connection that another thread has opened. This check does no I/O."""
-        try:
-            if self.dialect == "sqlite":
-                self.outer.cursor()
-        except Exception:
-            return False
-        return True
 
     def is_in_memory(self) -> bool:
         if self.dialect != "sqlite":
@@ -153,7 +144,7 @@ class Database(MarksCallbacks[_Lease]):
                 lambda: _Connection(connect(), dialect),
                 limits,
                 has_one_writer=has_one_writer,
-                is_usable_here=_Connection.is_usable_here,
+                is_usable_here=lambda connection: is_usable_here(connection.outer, connection.dialect),
             )
 
         pools = self._pools = PerProcess(new_pool)

@@ -29,10 +29,11 @@ def unwrapped(connection: Any) -> Any:
     return connection if inner is None else inner
 
 
-def is_usable_here(connection: Any) -> bool:
+def is_usable_here(connection: Any, dialect: str) -> bool:
     """`sqlite3` refuses a connection that another thread has opened. This check does no I/O."""
     try:
-        connection.cursor()
+        if dialect == "sqlite":
+            connection.cursor()
     except Exception:
         return False
     return True

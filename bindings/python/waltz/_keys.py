@@ -74,7 +74,7 @@ class SqlKeyStore:
                 lambda: _Connection(connect(), dialect),
                 limits,
                 has_one_writer=False,
-                is_usable_here=lambda connection: is_usable_here(connection.outer),
+                is_usable_here=lambda connection: is_usable_here(connection.outer, connection.dialect),
             )
 
         self._pools, self._has_table = PerProcess(new_pool), False
