@@ -69,8 +69,8 @@ async fn decide(
     if cents <= 0 {
         return Ok(builder.decline(()));
     }
-    builder.write_lock(PartitionLocalLock::new("account", payer.into()));
-    builder.append_lock(PartitionLocalLock::new("account", payee.into()));
+    builder.write_lock(PartitionLocalLock::new("account", payer.cast_unsigned().into()));
+    builder.append_lock(PartitionLocalLock::new("account", payee.cast_unsigned().into()));
     builder.data_bytes(format!("{payer} {payee}"));
     Ok(builder.commit(()))
 }
