@@ -2,17 +2,28 @@
 
 use std::time::{Duration, SystemTime};
 
+use waltz_protocol::locks::LockId;
+use waltz_protocol::record::RecordView;
+
 use crate::transaction::Transaction;
 
-/// Has the id of the import.
+/// Has the id of the import. The import's lock has this name too.
 pub(crate) const IMPORT_LABEL: &str = "waltz-import";
 /// Has the row's original time in microseconds since 1970, which may be negative.
 pub(crate) const TIME_LABEL: &str = "waltz-import-time";
 
+/// The label alone does not count, because an application may copy a row's labels to a live transaction, which databases
+/// and workers must not skip.
+pub(crate) fn import_id_of<'a>(record: &RecordView<'a>) -> Option<&'a str> {
+    let id = record.labels().get(IMPORT_LABEL)?;
+    let lock = LockId::keyed(IMPORT_LABEL, id.as_bytes());
+    record.locks().any(|(_, own)| own == lock).then_some(id)
+}
+
 impl Transaction {
     /// The id of the import that appended this transaction, or `None` if it was not imported.
     pub fn import_id(&self) -> Option<&str> {
-        self.label(IMPORT_LABEL)
+        import_id_of(&self.view())
     }
 
     /// When an imported event originally happened, if its row said so. [`Self::time`] is when it was imported.
@@ -23,7 +34,7 @@ impl Transaction {
     /// [`Self::original_time`] in microseconds since 1970.
     #[doc(hidden)]
     pub fn original_micros(&self) -> Option<i64> {
-        self.label(TIME_LABEL)?.parse().ok()
+        self.import_id().and(self.label(TIME_LABEL))?.parse().ok()
     }
 }
 

@@ -5,7 +5,7 @@
 //! |---|---|---|
 //! | a write lock | `waltz-import=ID` | finds the import's rows, and makes concurrent runs conflict |
 //! | an append lock, the last of the record | `waltz-import-row=ID/KEY` | finds one row; the key's text is not stored |
-//! | the label `waltz-import` | `ID` | lets databases and workers recognize the row |
+//! | the label `waltz-import` | `ID` | together with that write lock, lets databases and workers recognize the row |
 //! | the label `waltz-import-job` | empty | only present if workers should treat the event as a job |
 //! | the label `waltz-import-time` | microseconds since 1970 | only present if the row has an original time |
 
@@ -20,16 +20,15 @@ use waltz_protocol::record::{NewRecord, RecordView};
 use super::{ImportError, ImportRow};
 use crate::context::AppendRequest;
 use crate::event_kind::EventKind;
-use crate::imported::{IMPORT_LABEL, TIME_LABEL};
+use crate::imported::{IMPORT_LABEL, TIME_LABEL, import_id_of};
 use crate::transaction::Transaction;
 
 const JOB_LABEL: &str = "waltz-import-job";
 
 /// Whether a record belongs to an import that has not asked for jobs.
 pub(crate) fn is_exempt_from_jobs(record: &RecordView<'_>, planted: Planted) -> bool {
-    let labels = record.labels();
-    labels.get(IMPORT_LABEL).is_some()
-        && labels.get(JOB_LABEL).is_none()
+    import_id_of(record).is_some()
+        && record.labels().get(JOB_LABEL).is_none()
         && !planted.has(PlantedBug::ImportedEventIsJob)
 }
 
@@ -70,7 +69,7 @@ impl Format {
             true => LockKind::Append,
             false => LockKind::Write,
         };
-        Self { lock: PartitionLocalLock::keyed("waltz-import", &id), id, makes_jobs, lock_kind }
+        Self { lock: PartitionLocalLock::keyed(IMPORT_LABEL, &id), id, makes_jobs, lock_kind }
     }
 
     /// Matches all rows of the import.

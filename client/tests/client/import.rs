@@ -230,7 +230,8 @@ async fn imported_events_are_jobs_only_on_request() {
     let late = client.worker(late).await.unwrap();
     let unpaid = ImportOptions::new("unpaid");
     run(&client, unpaid.clone().jobs(true), vec![row("unpaid", P)]).await.unwrap();
-    order(&client, "a", "live").await;
+    let copied_label = AppendRequest::new("live").event("order").label("waltz-import", "customers");
+    client.append(P, copied_label).await.unwrap();
     for (name, worker) in [("w", early), ("late", late)] {
         assert_eq!(client.worker_status(name).await.unwrap().backlog, 2);
         expect(&worker, "unpaid").await.complete(None).await.unwrap();

@@ -81,8 +81,13 @@ async fn a_batch_is_applied_together_and_one_by_one_if_that_fails_or_is_given_up
 async fn only_the_named_import_is_skipped_and_live_transactions_in_between_are_applied() {
     let imports = [Some("old"), None, Some("old"), Some("other"), Some("old")];
     let batch = (0..).zip(imports).map(|(id, import)| {
-        let label = |request: AppendRequest, import| request.label("waltz-import", import);
-        let request = import.into_iter().fold(AppendRequest::new(""), label);
+        let imported = |request: AppendRequest, import: &str| {
+            let lock = waltz_client::PartitionLocalLock::keyed("waltz-import", import);
+            request.label("waltz-import", import).write_lock(lock)
+        };
+        // The live transaction has copied the label of a row.
+        let live = AppendRequest::new("").label("waltz-import", "old");
+        let request = import.into_iter().fold(live, imported);
         Transaction::new(PartitionId(0), TransactionId(id), request).unwrap()
     });
     let (batch, pool): (Vec<_>, _) = (batch.collect(), memory().await);

@@ -110,7 +110,7 @@ fn put_bytes(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Its numbers, and then values: its event, the event's kind unless it is the application's, its labels and locks in
-/// turns of name and content, its tags, whether its group continues, and its data.
+/// turns of name and content, its tags, whether its group continues, its import and original time, and its data.
 fn put_transaction(transaction: &Transaction, out: &mut Vec<u8>) {
     let req_id = transaction.req_id();
     let numbers = [
@@ -145,6 +145,8 @@ fn put_transaction(transaction: &Transaction, out: &mut Vec<u8>) {
     }
     put(transaction.tags().collect(), out);
     put(transaction.group_continues().into(), out);
+    put(transaction.import_id().into(), out);
+    put(transaction.original_micros().map(Value::Number).into(), out);
     match transaction.loaded_bytes() {
         Some(data) => put_bytes(BYTES, data, out),
         None => out.push(NOTHING),

@@ -99,7 +99,7 @@ final class Reply {
         ReqId reqId = new ReqId(buffer.getLong(), buffer.getLong(), (int) buffer.getLong(), buffer.getLong());
         return new Transaction(id, reqId, (int) buffer.getLong(), buffer.getLong(), buffer.getLong(),
             (String) value(), (String) value(), (List<?>) value(), (List<?>) value(), (List<?>) value(),
-            value().equals(1L), (byte[]) value());
+            value().equals(1L), (String) value(), (Long) value(), (byte[]) value());
     }
 
     /** A context has thrown something, which its caller gets in the place of this. */

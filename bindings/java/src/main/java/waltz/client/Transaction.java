@@ -26,6 +26,8 @@ public final class Transaction {
     private final List<?> locks;
     private final List<?> tags;
     private final boolean groupContinues;
+    private final String importId;
+    private final Long originalMicros;
     /** Null if it came without. */
     private final byte[] fed;
     private volatile byte[] loaded;
@@ -38,7 +40,8 @@ public final class Transaction {
     }
 
     Transaction(long transactionId, ReqId reqId, int header, long computedAt, long micros, String event,
-        String eventKind, List<?> labels, List<?> locks, List<?> tags, boolean groupContinues, byte[] fed) {
+        String eventKind, List<?> labels, List<?> locks, List<?> tags, boolean groupContinues, String importId,
+        Long originalMicros, byte[] fed) {
         this.transactionId = transactionId;
         this.reqId = reqId;
         this.header = header;
@@ -51,6 +54,8 @@ public final class Transaction {
         this.locks = locks;
         this.tags = tags;
         this.groupContinues = groupContinues;
+        this.importId = importId;
+        this.originalMicros = originalMicros;
         this.fed = fed;
     }
 
@@ -142,13 +147,12 @@ public final class Transaction {
 
     /** Returns the id of the import that appended this transaction, or null if it was not imported. */
     public String getImportId() {
-        return labels.isEmpty() ? null : getLabels().get("waltz-import");
+        return importId;
     }
 
     /** Returns when an imported event originally happened, or null if its row had no time. */
     public Instant getOriginalTime() {
-        String time = getLabels().get("waltz-import-time");
-        return time == null ? null : Instant.EPOCH.plus(Long.parseLong(time), ChronoUnit.MICROS);
+        return originalMicros == null ? null : Instant.EPOCH.plus(originalMicros, ChronoUnit.MICROS);
     }
 
     /** Returns the data without copying it. With a lazy feed, the first call blocks while the data is fetched. */
