@@ -13,7 +13,8 @@
 //!
 //! There is no deadlock, because a context takes all its locks at once and never waits here while in flight. To prevent
 //! starvation, one held context, the oldest when it was chosen, is *guarded*: no context that would change a lock that
-//! it checks may overtake it. A context that executes for too long loses its turn.
+//! it checks may overtake it. A context keeps its turn through conflicts with other clients, as long as it needs the same
+//! locks. It loses its turn if it executes for too long.
 //!
 //! Invariant: once [`Turns::next`] has returned `None`, every held context is blocked.
 
@@ -71,8 +72,11 @@ impl Turns {
     /// retries left is never held, because it can't be executed again.
     pub(super) fn set_out(&mut self, attempt: Attempt, needs: Needs) -> bool {
         let call = attempt.call;
+        let has_turn = self.in_flight.get(&call) == Some(&needs);
         self.release(call);
-        let goes = attempt.retries == Some(0) || self.is_free(call, &needs);
+        let goes = attempt.retries == Some(0)
+            || self.is_free(call, &needs)
+            || (has_turn && !self.would_conflict(&needs));
         if goes {
             self.guard_another_than(call);
             self.enter(call, needs);
@@ -141,13 +145,17 @@ impl Turns {
     /// Whether a context may proceed: no context in flight changes a lock that it checks, and it changes no lock that
     /// the guarded context checks.
     fn is_free(&self, call: CallId, needs: &Needs) -> bool {
-        if needs.checked().any(|lock| self.changing.contains_key(&lock)) {
+        if self.would_conflict(needs) {
             return false;
         }
         let Some(guarded) = self.guarded.filter(|guarded| *guarded != call) else { return true };
         let held = self.held.get(&guarded).map(|(_, needs)| needs);
         let Some(first) = held.or_else(|| self.in_flight.get(&guarded)) else { return true };
         !needs.changed().any(|changed| first.checked().any(|checked| checked == changed))
+    }
+
+    fn would_conflict(&self, needs: &Needs) -> bool {
+        needs.checked().any(|lock| self.changing.contains_key(&lock))
     }
 
     /// Finds a held context that is no longer blocked.
@@ -293,6 +301,17 @@ mod tests {
         assert_eq!(next(&mut turns), None, "2 is not sent yet");
         assert!(turns.set_out(attempt(2), needs(&[(7, Write)])));
         assert_eq!(next(&mut turns), Some(3));
+    }
+
+    #[test]
+    fn a_context_keeps_its_turn_after_a_conflict_unless_its_locks_change() {
+        let mut turns = Turns::default();
+        assert!(turns.set_out(attempt(1), needs(&[(7, Write)])));
+        assert!(!turns.set_out(attempt(2), needs(&[(7, Write)])));
+        assert!(turns.set_out(attempt(1), needs(&[(7, Write)])), "its execution is not wasted");
+        assert_eq!(next(&mut turns), None);
+        assert!(!turns.set_out(attempt(1), needs(&[(7, Write), (8, Write)])));
+        assert_eq!(next(&mut turns), Some(2));
     }
 
     #[test]
