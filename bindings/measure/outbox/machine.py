@@ -1,4 +1,4 @@
-"""Starts the servers of the comparison: Debian's PostgreSQL with its default settings, and three nodes."""
+"""Starts the servers of the comparison: Debian's PostgreSQL with room for more connections, and three nodes."""
 
 import contextlib
 import os
@@ -39,7 +39,7 @@ class Postgres:
         with socket.create_server(("127.0.0.1", 0)) as free:
             postgres = cls(free.getsockname()[1], folder / "postgres.log")
         run("initdb", "-A", "trust", "-U", "postgres")
-        run("pg_ctl", "-l", str(postgres.log), "-o", f"-p {postgres.port} -k {folder} -h 127.0.0.1", "start")
+        run("pg_ctl", "-l", str(postgres.log), "-o", f"-p {postgres.port} -k {folder} -h 127.0.0.1 -N 200", "start")
         try:
             yield postgres
         finally:

@@ -11,6 +11,7 @@ from ._marks import Applied, Lease, Marks, MarksCallbacks, Mode, SkipRecords, di
 from ._native import Transaction, library
 from ._pool import Limits, Pool, Pooled
 from ._process import PerProcess
+from ._psycopg import execute_directly
 from ._statements import Statements
 
 Apply = Callable[[Transaction, Statements], object]
@@ -26,16 +27,8 @@ class _Connection:
         # `connect` may have run statements that set up the session.
         connection.commit()
         disable_autocommit(driver, self.dialect)
-        self.joins_statements = joins_statements(driver)
-        self._psycopg = driver if self.joins_statements and hasattr(driver, "pgconn") else None
-
-    def set_autocommit(self, wanted: bool) -> bool:
-        """Switches autocommit if the driver is psycopg, where that needs no I/O. Returns whether it is on."""
-        if self._psycopg is None:
-            return False
-        if self._psycopg.autocommit != wanted:
-            self._psycopg.autocommit = wanted
-        return wanted
+        self.joins_statements = joins_statements(connection)
+        self.is_psycopg = self.joins_statements and hasattr(connection, "pgconn")
 
     def is_in_memory(self) -> bool:
         if self.dialect != "sqlite":
@@ -44,9 +37,7 @@ class _Connection:
         return main is not None and not main[2]
 
     def close(self) -> None:
-        # The application's own pool may lend the connection to others.
-        with contextlib.closing(self.outer), contextlib.suppress(Exception):
-            self.set_autocommit(False)
+        self.outer.close()
 
 
 class _Lease(Lease):
@@ -58,17 +49,14 @@ class _Lease(Lease):
 
     def begin(self, mode: Mode) -> None:
         self._pooled = self._pool.take(for_snapshot=mode == "read")
-        self._connection = self._pooled.connection.outer
-        # In autocommit mode, BEGIN needs no round trip of its own. Writes don't use that mode: after a rollback behind
-        # the guard, it would commit the application's next statement.
-        is_autocommit = self._pooled.connection.set_autocommit(mode != "write")
-        self._begin = "BEGIN; " if is_autocommit and mode == "read" else ""
-        self._commits_each = mode == "autocommit" and not is_autocommit
+        self._connection, self._mode = self._pooled.connection.outer, mode
+        self._is_psycopg = self._pooled.connection.is_psycopg
         self.statements = Statements(self._connection, self.guard)
 
     def execute(self, sql: str) -> tuple[int, Sequence[Any] | None]:
-        sql, self._begin = self._begin + sql, ""
-        return execute_on(self._connection, sql, commit=self._commits_each)
+        if self._is_psycopg:
+            return execute_directly(self._connection, sql, in_transaction=self._mode != "autocommit")
+        return execute_on(self._connection, sql, commit=self._mode == "autocommit")
 
     def apply(self, transaction: Applied) -> None:
         finished(self._apply(transaction, self.statements), "apply")

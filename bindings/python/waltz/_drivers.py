@@ -49,9 +49,8 @@ def dialect_of(connection: Any, name: str | None) -> str:
 
 
 def joins_statements(connection: Any) -> bool:
-    """Whether a driver's connection accepts several statements of PostgreSQL in one text, unless it prepares all."""
-    is_psycopg = not _modules_of(connection).isdisjoint(_DRIVERS["postgresql"])
-    return is_psycopg and getattr(connection, "prepare_threshold", None) != 0
+    """Whether a connection is known to accept several statements of PostgreSQL in one text. A proxy is not."""
+    return not _modules_of(connection).isdisjoint(_DRIVERS["postgresql"])
 
 
 def _modules_of(connection: Any) -> set[str]:

@@ -69,9 +69,6 @@ def execute_on(connection: Any, sql: str, *, commit: bool = False) -> tuple[int,
     try:
         with contextlib.closing(connection.cursor()) as cursor:
             cursor.execute(sql)
-            # Of joined statements, the last one counts. psycopg2 starts there, and psycopg at the first.
-            while hasattr(cursor, "pgresult") and cursor.nextset():
-                pass
             rows = [] if cursor.description is None else cursor.fetchall()
             count = max(cursor.rowcount, 0) if cursor.description is None else len(rows)
     except Exception:
@@ -160,15 +157,21 @@ class Marks(Generic[L]):
     def snapshot(self, decision: Decision | None) -> Iterator[L]:
         """Yields a lease with an open read transaction, and tells the decision the mark of that state."""
         arguments = (None, None) if decision is None else (decision.partition, decision.mark)
-        with contextlib.closing(_Operation(self, self._machine.get().ask("snapshot", *arguments))) as operation:
+        operation = _Operation(self, self._machine.get().ask("snapshot", *arguments))
+        try:
             mark = operation.run(())
             if decision is not None:
                 decision.computed_at(mark)
             yield operation.lease
+        finally:
+            operation.close()
 
     def _run(self, name: str, *arguments: object, ready: Sequence[Transaction] = ()) -> Any:
-        with contextlib.closing(_Operation(self, self._machine.get().ask(name, *arguments))) as operation:
+        operation = _Operation(self, self._machine.get().ask(name, *arguments))
+        try:
             return operation.run(ready)
+        finally:
+            operation.close()
 
 
 class _Operation(Generic[L]):

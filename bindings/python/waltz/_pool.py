@@ -32,13 +32,37 @@ class Limits:
             raise ValueError(f"the pool size is {self.size}, but `apply` and snapshots need one connection each")
 
 
+class _Quota:
+    """A semaphore under the pool's lock, which is cheaper than one with a lock of its own."""
+
+    def __init__(self, size: int, lock: threading.Lock) -> None:
+        self._free, self._waiting, self._freed = size, 0, threading.Condition(lock)
+
+    def acquire(self, timeout: float | None = None) -> bool:
+        if not self._free:
+            self._waiting += 1
+            try:
+                if not self._freed.wait_for(lambda: self._free, timeout):
+                    return False
+            finally:
+                self._waiting -= 1
+        self._free -= 1
+        return True
+
+    def release(self) -> None:
+        self._free += 1
+        if self._waiting:
+            self._freed.notify()
+
+
 @dataclass(eq=False)
 class Pooled(Generic[C]):
     connection: C
     generation: int
     opened_at: float
     returned_at: float = 0
-    permits: contextlib.ExitStack | None = None
+    quota: _Quota | None = None
+    """That of readers or writers, whichever has taken the connection."""
 
 
 class Pool(Generic[C]):
@@ -56,46 +80,51 @@ class Pool(Generic[C]):
         is_usable_here: Callable[[C], bool] = lambda _: True,
     ) -> None:
         self._connect, self._limits, self._is_usable_here = connect, limits, is_usable_here
-        self._users = threading.Semaphore(limits.size)
-        self._readers = threading.Semaphore(limits.size - 1)
-        # SQLite's writers poll for their turn. The writers of one process queue here instead.
-        self._writers = threading.Semaphore(1 if has_one_writer else limits.size)
         self._lock = threading.Lock()
+        self._users = _Quota(limits.size, self._lock)
+        self._readers = _Quota(limits.size - 1, self._lock)
+        # SQLite's writers poll for their turn. The writers of one process queue here instead.
+        self._writers = _Quota(1 if has_one_writer else limits.size, self._lock)
         self._idle: list[Pooled[C]] = []
         self._in_use = 0
         self._generation = 0
 
     def take(self, *, for_snapshot: bool) -> Pooled[C]:
         """Waits for a connection. Only a snapshot can time out: the other users always make progress."""
-        with contextlib.ExitStack() as permits:
-            if not for_snapshot:
-                permits.enter_context(self._writers)
-            elif self._readers.acquire(timeout=min(self._limits.wait, threading.TIMEOUT_MAX)):
-                permits.callback(self._readers.release)
-            else:
+        quota = self._readers if for_snapshot else self._writers
+        with self._lock:
+            if not quota.acquire(min(self._limits.wait, threading.TIMEOUT_MAX) if for_snapshot else None):
                 raise NoConnection(
                     f"all {self._limits.size - 1} database connections for snapshots stayed in use for "
                     f"{self._limits.wait} seconds: keep snapshots short, don't nest them, or raise the pool size"
                 )
-            permits.enter_context(self._users)
-            with self._lock:
-                self._in_use += 1
-            permits.callback(self._count_returned)
+            try:
+                self._users.acquire()
+            except BaseException:
+                quota.release()
+                raise
+            self._in_use += 1
             generation = self._generation
+        try:
             pooled = self._reuse() or Pooled(self._connect(), generation, time.monotonic())
-            pooled.permits = permits.pop_all()
-            return pooled
+        except BaseException:
+            self._release(quota)
+            raise
+        pooled.quota = quota
+        return pooled
 
     def give_back(self, pooled: Pooled[C], *, reusable: bool) -> None:
         """Returns a connection that has no open transaction, or closes one that is not `reusable`."""
-        assert pooled.permits is not None
-        with pooled.permits:
-            pooled.returned_at = time.monotonic()
+        quota, pooled.quota, pooled.returned_at = pooled.quota, None, time.monotonic()
+        assert quota is not None
+        try:
             with self._lock:
                 if reusable:
                     self._idle.append(pooled)
                 closing = self._remove_expired() + ([] if reusable else [pooled])
             _close_all(closing)
+        finally:
+            self._release(quota)
 
     def clear(self) -> None:
         """Closes the idle connections now, and the others when they are returned. The pool stays usable."""
@@ -129,9 +158,11 @@ class Pool(Generic[C]):
             self._idle.remove(idle)
         return expired
 
-    def _count_returned(self) -> None:
+    def _release(self, quota: _Quota) -> None:
         with self._lock:
             self._in_use -= 1
+            self._users.release()
+            quota.release()
 
 
 def _close_all(closing: list[Pooled[C]]) -> None:

@@ -2,8 +2,8 @@
 
 import contextlib
 import functools
-import inspect
 from collections.abc import Callable, Generator, Iterable, Iterator
+from types import GeneratorType
 from typing import Any, NoReturn
 
 from ._guard import Guard, refused_call
@@ -33,7 +33,7 @@ class Statements:
     def execute(self, sql: Any, parameters: Any = None) -> Any:
         """Executes a statement and returns a guarded cursor. Use the driver's own parameter style."""
         cursor = self._cursor()
-        cursor.execute(*([sql] if parameters is None else [sql, parameters]))
+        cursor._run(cursor._target.execute, *([sql] if parameters is None else [sql, parameters]))
         return cursor
 
     def executemany(self, sql: Any, parameters: Iterable[Any]) -> Any:
@@ -114,7 +114,7 @@ class _Proxy:
         except Exception as error:
             self._guard.failed(error)
             raise
-        if inspect.isgenerator(result):
+        if type(result) is GeneratorType:
             return self._stream(result)
         return self if result is self._target else result
 

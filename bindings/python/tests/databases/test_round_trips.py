@@ -3,7 +3,6 @@
 import contextlib
 import functools
 
-import psycopg
 import pytest
 
 import waltz
@@ -29,24 +28,26 @@ def started(connect, **options):
 
 
 def recording(postgres, texts):
-    """A `connect` whose connections add the text of each `execute` to a list."""
+    """A `connect` whose connections add the text of each round trip to a list. The server reports them as notices."""
 
-    class Cursor(psycopg.Cursor):
-        def execute(self, query, *arguments, **named):
-            texts.append(query)
-            return super().execute(query, *arguments, **named)
+    def connect():
+        connection = postgres.connect()
+        connection.execute("SET log_statement = 'all'; SET client_min_messages = log")
+        connection.add_notice_handler(lambda notice: texts.append(notice.message_primary))
+        return connection
 
-    return functools.partial(postgres.connect, cursor_factory=Cursor)
+    return connect
 
 
-def test_a_snapshot_and_each_end_of_a_batch_take_one_execute(postgres, transactions):
+def test_a_batch_takes_three_round_trips_and_a_snapshot_begins_with_one(postgres, transactions):
     texts = []
     with started(recording(postgres, texts)) as database:
         texts.clear()
         database.apply(transactions[0])
-        assert len(texts) == 3
+        assert len(texts) == 3 + 1
+        texts.clear()
         with database.snapshot(waltz.testing.decision(mark=0)) as rows:
-            assert len(texts) == 4
+            assert len(texts) == 1
             settings = "current_setting('transaction_isolation'), current_setting('transaction_read_only')"
             assert rows.execute(f"SELECT {settings}").fetchone() == ("repeatable read", "on")
 
@@ -62,22 +63,9 @@ def test_an_instance_that_lost_a_batch_does_not_claim_the_next(postgres, transac
     assert postgres.execute("SELECT COUNT(*) FROM applied") == [(3,)]
 
 
-def test_a_connection_that_prepares_every_statement_gets_them_one_by_one(postgres, transactions):
+def test_joined_statements_work_on_a_connection_that_prepares_everything(postgres, transactions):
     with started(functools.partial(postgres.connect, prepare_threshold=0)) as database:
         assert database.apply_some(transactions) == 3
-
-
-def test_a_borrowed_connection_is_not_returned_in_autocommit_mode(postgres):
-    modes = set()
-
-    class Borrowed(psycopg.Connection):
-        def close(self):
-            modes.add(self.autocommit)
-            super().close()
-
-    with started(lambda: Borrowed.connect(postgres.conninfo), pool_idle=0) as database, database.snapshot():
-        pass
-    assert modes == {False}
 
 
 def test_apply_together_gets_the_whole_batch(store, transactions):

@@ -63,8 +63,7 @@ class Database(MarksCallbacks[OrmLease]):
         self._marks = Marks(
             self._new_lease,
             applies_together=apply_together is not None,
-            # psycopg can't prepare several statements at once.
-            joins_statements=connections[using].settings_dict["OPTIONS"].get("prepare_threshold") != 0,
+            joins_statements=True,
             dialect=vendor,
             table=marks,
             explicit_begin=False,

@@ -14,6 +14,7 @@ from .._errors import DatabaseError
 from .._functions import finished
 from .._marks import Applied, Lease, Mode, execute_on
 from .._pool import Pool, Pooled
+from .._psycopg import execute_directly
 
 
 def open_connection(alias: str) -> BaseDatabaseWrapper:
@@ -64,6 +65,8 @@ class OrmLease(Lease):
             raise NoConnection("the database connection was closed during the transaction")
         # Django's own cursor refuses statements after an error, but the state machine has to ask the database.
         with connection.wrap_database_errors:
+            if hasattr(connection.connection, "pgconn"):
+                return execute_directly(connection.connection, sql, in_transaction=self._mode != "autocommit")
             return execute_on(connection.connection, sql)
 
     def apply(self, transaction: Applied) -> None:

@@ -1,0 +1,49 @@
+"""Executes the state machine's statements on a connection of psycopg 3, without a cursor.
+
+A cursor costs more processor time than these statements do, and psycopg would send BEGIN in a round trip of its own.
+"""
+
+import sys
+from collections.abc import Sequence
+from typing import Any
+
+# From libpq.
+_IDLE, _COMMAND_OK, _TUPLES_OK = 0, 1, 2
+
+
+def execute_directly(connection: Any, sql: str, *, in_transaction: bool) -> tuple[int, Sequence[Any] | None]:
+    """Implements `Lease.execute`. `sql` may have several statements, of which the last one gives the result."""
+    if "gevent" in sys.modules:
+        # libpq would block all greenlets.
+        result = _on_cursor(connection, sql, in_transaction)
+    else:
+        libpq = connection.pgconn
+        if in_transaction and libpq.transaction_status == _IDLE:
+            sql = f"BEGIN; {sql}"
+        result = libpq.exec_(sql.encode("ascii" if sql.isascii() else connection.info.encoding))
+    if result.status == _COMMAND_OK:
+        return result.command_tuples or 0, None
+    if result.status != _TUPLES_OK:
+        raise _error_of(result, connection)
+    count = result.ntuples
+    return count, [result.get_value(0, column) for column in range(result.nfields)] if count else None
+
+
+def _on_cursor(connection: Any, sql: str, in_transaction: bool) -> Any:
+    cursor = connection.cursor()
+    try:
+        cursor.execute(sql, prepare=False)
+        while cursor.nextset():
+            pass
+    finally:
+        if not in_transaction and not connection.closed:
+            connection.commit()
+    return cursor.pgresult
+
+
+def _error_of(result: Any, connection: Any) -> Exception:
+    import psycopg
+
+    error = psycopg.errors.error_from_result(result, connection.info.encoding)
+    # Only errors of the connection have no code.
+    return error if error.sqlstate else psycopg.OperationalError(str(error))
