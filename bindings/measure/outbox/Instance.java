@@ -48,7 +48,8 @@ final class Instance {
             Transfer transfer = words[0].equals("outbox") ? outbox : waltz;
             Callable<List<String>> caller = () -> call(transfer, Integer.parseInt(words[2]), end);
             List<String> micros = new ArrayList<>();
-            for (Future<List<String>> call : threads.invokeAll(Collections.nCopies(Integer.parseInt(words[1]), caller))) {
+            int callers = Integer.parseInt(words[1]);
+            for (Future<List<String>> call : threads.invokeAll(Collections.nCopies(callers, caller))) {
                 micros.addAll(call.get());
             }
             System.out.println(DECISIONS.sumThenReset() + " " + String.join(" ", micros));
