@@ -194,7 +194,7 @@ def test_an_application_cannot_recover_from_exhausted_locks(postgres, transactio
             statements.execute("SELECT pg_advisory_xact_lock(%s)", (transaction.id,))
             statements.execute(
                 "DO $$ BEGIN IF (SELECT count(*) > 1 FROM pg_locks WHERE pid = pg_backend_pid() AND"
-                " locktype = 'advisory') THEN RAISE out_of_memory; END IF; END $$"
+                " locktype = 'advisory' AND objsubid = 1) THEN RAISE out_of_memory; END IF; END $$"
             )
             statements.execute(f"INSERT INTO applied VALUES ({transaction.id})")
         except psycopg.Error:
