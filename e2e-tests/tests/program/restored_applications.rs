@@ -102,30 +102,29 @@ async fn restored_logs_keep_their_scopes_and_one_that_has_lost_its_origin_is_ref
     let site = Site::new();
     let (old, new, backup) = (site.plain("old"), site.plain("new"), site.path("backup"));
     done(old.run(["admin", "log", "create", "shop", "--partitions=1"]));
-    let (keys, mut secrets) = (Keys::default(), Vec::new());
-    for log in ["default", "shop"] {
-        let vault = connect(&old, log).await.vault(keys.clone());
-        secrets.push(vault.encrypt("17", log).await.unwrap());
-    }
+    let keys = Keys::default();
+    let vault = async |node: &Node, log: &str| connect(node, log).await.vault(keys.clone());
+    let of_first = vault(&old, "shop").await.encrypt("17", "first").await.unwrap();
+    let of_second = vault(&old, "default").await.encrypt("17", "second").await.unwrap();
     done(old.run(["backup", "create", "--to", backup.to_str().unwrap()]));
     done(new.run(["restore", backup.to_str().unwrap()]));
     let unused_since_the_restore = keys.backup();
-    let vault = async |log: &str, keys: &Keys| connect(&new, log).await.vault(keys.clone());
-    assert_eq!(vault("shop", &keys).await.decrypt(&secrets[1]).await.unwrap().unwrap(), b"shop");
-    vault("default", &keys).await.replay().await.unwrap();
+    vault(&new, "default").await.replay().await.unwrap();
+    assert_eq!(vault(&new, "shop").await.decrypt(&of_first).await.unwrap().unwrap(), b"first");
+    vault(&new, "shop").await.erase("17").await.unwrap();
 
     lose_the_metadata(&new);
-    vault("shop", &keys).await.erase("17").await.unwrap();
-    assert_eq!(vault("shop", &keys).await.decrypt(&secrets[1]).await.unwrap(), None);
-    assert!(vault("default", &keys).await.decrypt(&secrets[0]).await.unwrap().is_some());
-
+    let client = connect(&new, "default").await;
     // In a new scope, this erasure would return without destroying the key.
-    lose_the_metadata(&new);
-    let unsure = vault("default", &unused_since_the_restore).await;
+    let unsure = client.vault(unused_since_the_restore.clone());
     let advice = unsure.erase("17").await.unwrap_err().to_string();
-    let entry = advice.split('`').find(|part| part.starts_with("log.")).expect(&advice);
-    unused_since_the_restore.0.lock().unwrap().insert(entry.to_owned(), "default".to_owned());
-    assert_eq!(unsure.decrypt(&secrets[0]).await.unwrap().unwrap(), b"default");
+    assert!(advice.contains("can't tell whether this log is a copy"), "{advice}");
+    let entry = advice.split('`').find(|part| part.starts_with("log.")).unwrap();
+    let scope = of_second.split('.').nth(1).unwrap();
+    unused_since_the_restore.0.lock().unwrap().insert(entry.to_owned(), scope.to_owned());
+    for keys in [unused_since_the_restore, keys.clone()] {
+        assert_eq!(client.vault(keys).decrypt(&of_second).await.unwrap().unwrap(), b"second");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -177,7 +177,6 @@ impl Process<'_> {
             if people.decrypt(&vault, secrets).await?
                 && people.encrypt(&vault, vec!["auditor".to_owned()]).await?
             {
-                self.scene.committed.update(|checked| checked + 1);
                 return Ok(());
             }
             self.scene.pause_up_to(200).await;
@@ -226,5 +225,7 @@ pub(super) async fn perform(scene: &Scene) -> anyhow::Result<()> {
             }
         }
     }
+    let erasures = logs.iter().map(|people| people.returned_erasures.borrow().len() as u64);
+    scene.committed.set(erasures.sum());
     audit().await.map(drop).context("at the end")
 }
