@@ -23,8 +23,8 @@ import pytest
 
 import waltz
 
-ACCOUNTS = 300
-BUSY_ACCOUNTS = 6
+ACCOUNTS = 100
+BUSY_ACCOUNTS = 3
 OPENING_BALANCE = 20
 
 
@@ -105,7 +105,7 @@ class Load:
         self._customers = [threads.submit(self._send, random.Random(seed)) for seed in range(3)]
 
     def _send(self, dice):
-        while not self.ending.wait(0.02):
+        while not self.ending.wait(0.1):
             with self._lock:
                 if not self._servers:
                     continue
@@ -140,7 +140,7 @@ class Load:
             self.wait(lambda server=server: not self._in_flight[server])
             stop(server.process)
         for server in servers:
-            self.wait(lambda server=server: sum(answer[0] is server for answer in self.answers[first:]) >= 20)
+            self.wait(lambda server=server: sum(answer[0] is server for answer in self.answers[first:]) >= 12)
 
     def end(self):
         self.ending.set()

@@ -72,7 +72,8 @@ def copy_database(
 def without_serving_client() -> Iterator[None]:
     """Gives `waltz.django.vault()` a client that mounts nothing, so it neither appends nor applies."""
     former, process = _service.process, Process()
-    process.client = PerProcess(lambda: connect(**former.arguments() | {"partitions": []}))
+    unmounted: dict[str, Any] = {**former.arguments(), "partitions": []}
+    process.client = PerProcess(lambda: connect(**unmounted))
     process.keys = PerProcess(former.open_keys)
     if keys_alias():
         # Inside `apply`, this alias may stand for the copy.

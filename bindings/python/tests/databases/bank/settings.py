@@ -4,6 +4,7 @@ import os
 RELEASE = os.environ["RELEASE"]
 DATABASES = json.loads(os.environ["DATABASES"])
 SECRET_KEY = "test"
+DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 ALLOWED_HOSTS = ["127.0.0.1"]
 ROOT_URLCONF = "bank.views"
 INSTALLED_APPS = ["bank"] if RELEASE == "plain" else ["bank", "waltz.django"]
