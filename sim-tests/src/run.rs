@@ -238,7 +238,7 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         let operator = operator.clone();
         async move { operator.keep_quotas().await }
     });
-    let newcomers = (plan.archive && !plan.kafka_readers).then(|| {
+    let newcomers = (plan.archive && !plan.kafka_readers && !plan.imports).then(|| {
         let (stage, random) = (stage.clone(), world.random());
         madsim::task::spawn(async move { workloads::newcomers::come(&stage, random).await })
     });
