@@ -1,9 +1,12 @@
+import ch.qos.logback.classic.Level;
+import ch.qos.logback.classic.Logger;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.util.Map;
 import javax.sql.DataSource;
+import org.slf4j.LoggerFactory;
 import waltz.client.AbstractClientCallbacksForJDBC;
 import waltz.client.Serializer;
 import waltz.client.Transaction;
@@ -23,14 +26,14 @@ public final class JdbcService extends AbstractClientCallbacksForJDBC {
     }
 
     private void withWaltz(WaltzClient client, int partition, int payer, int payee) {
-        client.submit(partition, builder -> {
+        client.submitAndWait(partition, builder -> {
             try (Connection rows = snapshot(builder)) {
                 if (canPay(rows, Instance.READ, payer)) {
                     builder.set(Instance.draft(payer, payee));
                 }
             }
             return null;
-        }).join();
+        });
     }
 
     private static void withOutbox(DataSource pool, int payer, int payee) throws SQLException {
@@ -69,6 +72,8 @@ public final class JdbcService extends AbstractClientCallbacksForJDBC {
 
     /** Takes the nodes, the partition and PostgreSQL's port. */
     public static void main(String[] arguments) throws Exception {
+        // The pool would log to the standard output.
+        ((Logger) LoggerFactory.getLogger(Logger.ROOT_LOGGER_NAME)).setLevel(Level.OFF);
         int partition = Integer.parseInt(arguments[1]);
         DataSource outbox = Instance.pool(arguments[2], "outbox");
         JdbcService service = new JdbcService(Instance.pool(arguments[2], "copy"));

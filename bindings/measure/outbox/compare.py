@@ -29,6 +29,8 @@ HERE = Path(__file__).resolve().parent
 TARGET = HERE.parents[1] / "target"
 RELEASE = HERE.parents[2] / "target/release"
 CLASSES = f"{HERE.parents[1]}/conformance/consumers/java/target/dependency/*:{TARGET}/measure"
+# On two cores, the optimizing compiler would keep one of them busy for minutes.
+JAVA = ["java", "-XX:TieredStopAtLevel=1", "-cp", CLASSES]
 STACKS = ("Python", "Django", "Java", "Spring", "Rust")
 CALLERS, ACCOUNTS = 8, 10_000
 # The instances, the callers in each, and how many accounts pay.
@@ -78,7 +80,7 @@ def describe(way: str, results: list[Result], outbox: list[Result]) -> str:
 def compare(stack: str, command: list[str], postgres: Postgres, rounds: int, seconds: float) -> None:
     ways = ["outbox", "waltz", *(["bare"] if stack == "Python" else [])]
     # A JVM has to compile its code first.
-    warm_up = seconds * (3 if command[0] == "java" else 0.2)
+    warm_up = 4 if command[0] == "java" else 0.5
     instances: list[Instance] = []
     with contextlib.ExitStack() as running:
 
@@ -94,12 +96,12 @@ def compare(stack: str, command: list[str], postgres: Postgres, rounds: int, sec
             results = [list(of_way) for of_way in zip(*turns, strict=True)]
             cells = [describe(way, of_way, results[0]) for way, of_way in zip(ways, results, strict=True)]
             print(f"{stack}, {name}: {', '.join(cells)}", flush=True)
-        for count in (2, 4) if stack == "Python" else ():
+        for count, callers in [(2, CALLERS), (4, CALLERS), (4, CALLERS // 2)] if stack == "Python" else []:
             grow_to(count)
             with postgres.logging_statements() as texts:
-                transfers = len(run(instances, "waltz", 2 * CALLERS // count, ACCOUNTS, seconds).micros)
+                transfers = len(run(instances, "waltz", callers, ACCOUNTS, seconds).micros)
             statements, trips = sum(text.count(";") + 1 for text in texts) / transfers, len(texts) / transfers
-            print(f"{stack}, 16 callers in {count} instances: {statements:.2f} statements in {trips:.2f} round trips")
+            print(f"{stack}, {count} x {callers} callers: {statements:.2f} statements in {trips:.2f} round trips")
 
 
 def command_of(stack: str, rust: Path) -> list[str]:
@@ -108,8 +110,8 @@ def command_of(stack: str, rust: Path) -> list[str]:
     return {
         "Python": [sys.executable, str(HERE / "psycopg_service.py")],
         "Django": [sys.executable, str(HERE / "django_service.py")],
-        "Java": ["java", "-cp", CLASSES, "JdbcService"],
-        "Spring": ["java", "-cp", CLASSES, "SpringService"],
+        "Java": [*JAVA, "JdbcService"],
+        "Spring": [*JAVA, "SpringService"],
         "Rust": [str(rust)],
     }[stack]
 
@@ -119,8 +121,8 @@ def main() -> None:
     parser.add_argument("--program", type=Path, default=RELEASE / "waltz")
     parser.add_argument("--rust", type=Path, default=RELEASE / "examples/transfers")
     parser.add_argument("--only", nargs="+", choices=STACKS, default=STACKS)
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=3)
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=float, default=1)
     given = parser.parse_args()
     # Each stack has a partition, and the bare script has the last one.
     with (
