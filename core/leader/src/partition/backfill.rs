@@ -20,6 +20,9 @@ use super::serving::BACKFILL_READ;
 use crate::locks::LockTable;
 use crate::sequencer::Driver;
 
+/// The delay before the first read, unless an append waits for it. The reads would otherwise compete for the processor
+/// with the clients that mount again.
+const START_DELAY: Duration = Duration::from_millis(100);
 /// The delay before a failed read is retried.
 const RETRY: Duration = Duration::from_millis(50);
 
@@ -30,7 +33,7 @@ pub(super) struct Backfill {
     older: LockTable,
     /// When the next read begins. `None` while a read is in flight.
     read_at: Option<Time>,
-    /// When records last arrived.
+    /// When records last arrived, or when the first read was due.
     progress_at: Time,
     /// Why the last read failed, unless records have arrived since.
     failure: Option<String>,
@@ -42,8 +45,16 @@ impl Backfill {
     pub(super) fn new(locks: &LockTable, now: Time) -> Option<Box<Self>> {
         (!locks.is_complete()).then(|| {
             let (older, held) = (locks.older_part(), HeldAppends::default());
-            Box::new(Self { older, read_at: Some(now), progress_at: now, failure: None, held })
+            let start = now + START_DELAY;
+            Box::new(Self { older, read_at: Some(start), progress_at: start, failure: None, held })
         })
+    }
+
+    /// An append waits, so the first read is due now. A failed read keeps its delay.
+    pub(super) fn expedite(&mut self, now: Time) {
+        if self.failure.is_none() {
+            self.read_at = self.read_at.map(|read_at| read_at.min(now));
+        }
     }
 
     pub(super) fn on_records(&mut self, now: Time, run: &Run, done: bool) {

@@ -117,6 +117,7 @@ impl Serving {
             // The copy frees the connection's receive buffer, which may be much larger.
             let payload = Bytes::copy_from_slice(payload);
             held.push(HeldAppend { name, session, count, at, payload, oldest_mark });
+            backfill.expedite(at);
         } else {
             let mount = (self.partition, name.mount);
             refuse_appends(name.client, mount, payload, &AppendRefusal::Busy, |reply| {

@@ -35,7 +35,7 @@ pub(super) const REBUILD_READ_BYTES: u32 = 1 << 20;
 /// The number of records that are read before clients are served. It shrinks with the window, so that simulations reach
 /// the backfill with short logs.
 fn records_before_serving(window: LockWindow) -> u64 {
-    (window.records / 32).clamp(16, 1024)
+    (window.records / 128).clamp(16, 256)
 }
 
 impl PartitionServer {

@@ -25,7 +25,7 @@ fn write(lock: u64, computed_at: u64) -> Locks {
 
 /// A new server with this configuration has just begun to serve a log in which each record is a run, and has changed
 /// the lock of its own id.
-fn taken_over(configure: impl FnOnce(&mut PartitionConfig)) -> Result<World, Broken> {
+fn just_taken_over(configure: impl FnOnce(&mut PartitionConfig)) -> Result<World, Broken> {
     let mut world = World::new(WINDOW, 0, Planted::NONE);
     world.take_over()?;
     for id in 0..RECORDS {
@@ -37,6 +37,16 @@ fn taken_over(configure: impl FnOnce(&mut PartitionConfig)) -> Result<World, Bro
     world.drain()?;
     configure(Arc::make_mut(&mut world.config));
     world.take_over()?;
+    Ok(world)
+}
+
+/// The same, once the read of the first older part is in flight.
+fn taken_over(configure: impl FnOnce(&mut PartitionConfig)) -> Result<World, Broken> {
+    let mut world = just_taken_over(configure)?;
+    while world.rig.reads.is_empty() {
+        world.wait()?;
+        world.drain_without_reads()?;
+    }
     Ok(world)
 }
 
@@ -91,6 +101,17 @@ fn an_append_at_an_old_mark_holds_up_only_its_client_until_the_mark_is_read() ->
 
     world.drain()?;
     assert_eq!((world.held(), world.oracle.refused_so_far()), (Some(0), (1, 0)));
+    Ok(())
+}
+
+#[test]
+fn the_first_background_read_is_delayed_only_while_no_append_waits() -> Result<(), Broken> {
+    let mut world = just_taken_over(|_| {})?;
+    world.drain()?;
+    assert_eq!(world.measure().lock_changes, 16);
+    world.append(ONE, write(1000, 100))?;
+    world.drain()?;
+    assert_eq!(world.oracle.committed(), mark(RECORDS + 1), "no time has passed");
     Ok(())
 }
 
