@@ -118,6 +118,9 @@ pub trait ClientCallbacks: Send + Sync + 'static {
     ///
     /// The default returns `None`, which turns the check off. Workers then notice such a database only when an apply
     /// returns [`DatabaseWentBack`](crate::DatabaseWentBack).
+    ///
+    /// Callbacks that return a mark are treated as a marks table, in which a [`Rebuild`](crate::Rebuild) records its name:
+    /// it calls [`Self::feed_start`] and [`Self::follow`] for partition 2,147,483,647.
     fn stored_mark(
         &self,
         partition: PartitionId,

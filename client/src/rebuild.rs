@@ -7,7 +7,8 @@ use std::time::Duration;
 use thiserror::Error;
 use waltz_core_client::{ClientConfig, FeedStart, Partitions, Start};
 use waltz_protocol::cluster::MAX_CONSUMER_NAME;
-use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::codec::hash::stable_hash;
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{OperatorRefusal, OperatorRequest};
 use waltz_runtime::Runtime;
@@ -23,6 +24,8 @@ use crate::telemetry::Telemetry;
 
 /// Keeps a rebuild's name from being that of a service's, a worker's or the vault's consumer.
 const CONSUMER_PREFIX: &str = "rebuild.";
+/// No log has this partition. In a marks table, its row has a hash of the rebuild's name in the place of a log id.
+const OWNER_ROW: PartitionId = PartitionId(i32::MAX as u32);
 /// Each move of the hold is a write to the cluster metadata.
 const MOVE_HOLD_EVERY: Duration = Duration::from_secs(10);
 
@@ -39,8 +42,8 @@ impl RebuildOptions {
         Self { name: name.into(), adopts: false }
     }
 
-    /// Accepts a copy that this rebuild did not begin, such as a restored backup, or the old copy after a switch. Every
-    /// other process that applies to that copy must have the same `apply`.
+    /// Accepts a copy that this rebuild did not begin, such as a restored backup, or the old copy after a switch. Pass
+    /// it in every run. Every other process that applies to that copy must have the same `apply`.
     #[must_use]
     pub fn adopt(self, adopts: bool) -> Self {
         Self { adopts, ..self }
@@ -54,9 +57,9 @@ pub enum RebuildError {
     /// The name, the configuration or the callbacks don't suit a rebuild.
     #[error("{0}")]
     Invalid(String),
-    /// The rebuild is new, and its marks are not.
+    /// The marks were written by another client than this rebuild.
     #[error(
-        "the rebuild {name:?} is new, but its marks have already been used for partition {partition}. If they are the serving copy's, each copy would miss the transactions that the other applies: give the rebuild an empty marks table of its own. To continue an existing copy with that copy's own `apply`, use the option `adopt`"
+        "the marks of partition {partition} have already been used, and are not known to belong to the rebuild {name:?}. If they are the serving copy's, each copy would miss the transactions that the other applies: give the rebuild an empty marks table of its own. To continue an existing copy with that copy's own `apply`, use the option `adopt`"
     )]
     MarksInUse {
         /// The rebuild's name.
@@ -202,15 +205,17 @@ impl Rebuild {
         Ok(all.filter(|partition| chosen.contains(*partition)).collect())
     }
 
-    /// The hold is registered before a rebuild writes any mark. So marks without a hold were written by another client.
+    /// Refuses used marks unless they are this rebuild's, and records the owner of an unused marks table.
+    ///
+    /// The hold is registered before a rebuild writes any mark, so marks without a hold were written by another client.
+    /// A hold only proves that some marks are this rebuild's: a restart may name other ones.
     async fn check_marks(
         &self,
         callbacks: &dyn AnyCallbacks,
         partitions: &[PartitionId],
         RebuildOptions { name, adopts }: &RebuildOptions,
     ) -> Result<(), RebuildError> {
-        let hold = self.client.wait_for_consumer_marks(&self.consumer).await?;
-        let must_be_unused = !adopts && hold.partitions().next().is_none();
+        let mut used = None;
         for &partition in partitions {
             let stored = callbacks.feed_start(partition).await.map_err(RebuildError::Database)?;
             let FeedStart { start: Start::After(mark), log } = stored else {
@@ -218,11 +223,28 @@ impl Rebuild {
                     "the callbacks start at the end of the log, so they would rebuild nothing";
                 return Err(RebuildError::Invalid(problem.to_owned()));
             };
-            if must_be_unused && (mark != Mark::NONE || log.is_some()) {
-                return Err(RebuildError::MarksInUse { name: name.clone(), partition });
-            }
+            used = used.or((mark != Mark::NONE || log.is_some()).then_some(partition));
         }
-        Ok(())
+        let Some(&first) = partitions.first().filter(|_| !adopts) else { return Ok(()) };
+        let has_table =
+            callbacks.stored_mark(first).await.map_err(RebuildError::Database)?.is_some();
+        let in_use =
+            || RebuildError::MarksInUse { name: name.clone(), partition: used.unwrap_or(first) };
+        let hold = self.client.wait_for_consumer_marks(&self.consumer).await?;
+        if used.is_some() && hold.partitions().next().is_none() {
+            return Err(in_use());
+        }
+        if !has_table {
+            return Ok(());
+        }
+        let own = CreationId(stable_hash(name.bytes()));
+        match callbacks.feed_start(OWNER_ROW).await.map_err(RebuildError::Database)?.log {
+            Some(owner) if owner == own => Ok(()),
+            None if used.is_none() => {
+                callbacks.follow(OWNER_ROW, own).await.map_err(RebuildError::Database)
+            }
+            _ => Err(in_use()),
+        }
     }
 
     /// Moves the hold forwards or backwards: the copy may have been emptied or restored since the hold was set.

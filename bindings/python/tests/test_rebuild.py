@@ -79,6 +79,25 @@ def test_the_serving_marks_are_refused_and_the_old_copy_can_be_adopted(cluster, 
     assert (rows(file, "v1"), rows(file, "v2")) == (["a", "b"], [])
 
 
+def test_a_restart_with_the_marks_of_another_copy_is_refused(cluster, client, version, file):
+    with waltz.connect(cluster, callbacks=version("v1")) as serving:
+        serving.append(0, "a")
+    for name in "v2", "v3":
+        with waltz.rebuild(name, version(name), cluster) as rebuild:
+            caught_up(rebuild)
+    client.append(0, "b")
+    for marks in "v1_marks", "v3_marks":
+        with pytest.raises(waltz.Refused, match="marks table of its own"):
+            waltz.rebuild("v2", version("v2", marks=marks), cluster)
+    with waltz.rebuild("v2", version("v2"), cluster) as rebuild:
+        caught_up(rebuild)
+    assert rows(file, "v2") == ["a", "b"]
+    # Later versions have to recognize this row.
+    with contextlib.closing(sqlite3.connect(file)) as connection:
+        owner = connection.execute("SELECT * FROM v2_marks WHERE partition_id > 3").fetchall()
+    assert owner == [(2**31 - 1, 0, "6723bfdccc433651")]
+
+
 def test_sqlalchemy_rebuilds_with_both_kinds_of_engine(cluster, client, version, file):
     def insert(table, transaction, session):
         return session.execute(text(f"INSERT INTO {table} VALUES (:data)"), {"data": transaction.data.decode()})

@@ -26,7 +26,7 @@ def rebuild(
     Use the same `name` in each run for this copy, and for no other copy. Before anything is read, the consumer
     `rebuild.NAME` holds back retention. It stays until you remove it, so a rebuild can be killed and started again.
 
-    A new rebuild raises `Refused` if its marks have been used, because they may be the serving copy's. `adopt` accepts
+    A rebuild raises `Refused` if its marks belong to another copy, such as the serving one. `adopt` accepts
     them, for a restored backup or for the old copy after a switch. `connect` describes the other arguments.
     """
     client = Client(server, callbacks, lazy, threads, 0, settings, None)

@@ -39,7 +39,6 @@ pub(crate) trait AnyCallbacks: Send + Sync {
         fed: Fed<'a>,
         batch: &'a mut Vec<Transaction>,
     ) -> Boxed<'a, (usize, Done)>;
-    #[cfg_attr(not(feature = "workers"), expect(dead_code))]
     fn stored_mark(&self, _: PartitionId) -> Boxed<'_, Result<Option<Mark>, CallbackError>> {
         Box::pin(async { Ok(None) })
     }

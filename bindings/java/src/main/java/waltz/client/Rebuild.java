@@ -28,7 +28,7 @@ public final class Rebuild implements AutoCloseable {
     /**
      * Begins a copy, or continues the one that an earlier run of this name has begun.
      *
-     * @throws RefusedException if the rebuild is new and its marks have been used, as the serving copy's have
+     * @throws RefusedException if the marks belong to another copy, such as the serving one
      */
     public static Rebuild start(String name, WaltzClientCallbacks callbacks, WaltzClientConfig config) {
         return new Rebuild(name, false, callbacks, config);
