@@ -14,11 +14,11 @@ use waltz_sql::{Connection, SqlApply, SqlCallbacks};
 use super::EVENTS;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Row {
+pub(crate) struct Row {
     pub(super) partition: u32,
     pub(super) id: u64,
     pub(super) event: String,
-    pub(super) data: String,
+    pub(crate) data: String,
 }
 
 impl Row {
@@ -56,10 +56,10 @@ impl SqlApply<Sqlite> for Rows {
     }
 }
 
-pub(super) struct SqlCopy(SqlCallbacks<Sqlite, Rows>);
+pub(crate) struct SqlCopy(SqlCallbacks<Sqlite, Rows>);
 
 impl SqlCopy {
-    pub(super) async fn create(file: &Path) -> anyhow::Result<Self> {
+    pub(crate) async fn create(file: &Path) -> anyhow::Result<Self> {
         let options = SqliteConnectOptions::new().filename(file).create_if_missing(true);
         let pool = SqlitePool::connect_with(options.synchronous(SqliteSynchronous::Off)).await?;
         // Without a key, a transaction that is applied twice shows as two rows.
@@ -70,12 +70,12 @@ impl SqlCopy {
         Ok(Self(callbacks))
     }
 
-    pub(super) fn callbacks(&self) -> impl ClientCallbacks + use<> {
+    pub(crate) fn callbacks(&self) -> impl ClientCallbacks + use<> {
         self.0.clone()
     }
 
     /// All rows, by partition and id.
-    pub(super) async fn rows(&self) -> anyhow::Result<Vec<Row>> {
+    pub(crate) async fn rows(&self) -> anyhow::Result<Vec<Row>> {
         let select = sqlx::query_as("SELECT * FROM events ORDER BY partition_id, id");
         let rows: Vec<(u32, i64, String, String)> = select.fetch_all(self.0.pool()).await?;
         let row = |(partition, id, event, data)| Row { partition, id: id as u64, event, data };

@@ -2,6 +2,7 @@
 
 mod disasters;
 mod events;
+mod import;
 mod index;
 mod jobs;
 mod kafka;
@@ -61,6 +62,8 @@ pub(crate) enum Step {
     Seal,
     /// A log gets a named atomic group and an entity, and keeps them through a blackout and attempts to trim it.
     Events,
+    /// An import and a rebuild stop halfway, and continue after a blackout and an attempt to trim their log.
+    Import,
     /// A log gets a stored index, which loses files before a blackout, and is removed with the log.
     Index,
     /// A Kafka client reads a log.
@@ -110,6 +113,7 @@ impl Day {
             | Step::RemoveLiveWorker
             | Step::Blackout
             | Step::Readdress
+            | Step::Import
             | Step::Index
             | Step::Kafka
             | Step::Seal => true,
@@ -126,6 +130,7 @@ impl Day {
         match step {
             Step::Grow => self.grow().await,
             Step::Events => self.events().await,
+            Step::Import => self.import().await,
             Step::Index => self.index().await,
             Step::Jobs => self.jobs().await,
             Step::RemoveLiveWorker => self.remove_live_worker().await,
