@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use waltz_protocol::cluster::{
-    Cluster, KnownPartition, Locality, Log, LogSettings, OperatorRefusal, OperatorRequest,
-    PartitionMeta,
+    ArchiveHold, Cluster, HoldsChange, KnownPartition, Locality, Log, LogSettings, OperatorRefusal,
+    OperatorRequest, PartitionMeta,
 };
 use waltz_protocol::id::{
-    CreationId, Epoch, Generation, LogId, Member, NodeId, PartitionId, ReplicaSet, SetVersion,
-    StorageId,
+    ArchiveId, CreationId, Epoch, Generation, LogId, Member, NodeId, PartitionId, ReplicaSet,
+    SetVersion, StorageId,
 };
+use waltz_protocol::log::archiving::ARCHIVE_HOLD;
 
 use super::network::{HOST, Network};
 use super::{PARTITIONS, assignments, settled, three_nodes};
@@ -398,6 +399,30 @@ fn a_deleted_cluster_is_forgotten_and_no_other_is_made_of_its_disks() {
     assert_eq!(directory.assignment(PartitionId(0)), None);
     let again = operate(&mut network, 2, OperatorRequest::DeleteCluster);
     assert_eq!(again, Err(OperatorRefusal::NoCluster));
+}
+
+#[test]
+fn lost_metadata_accepts_no_second_id_for_the_archive() {
+    let mut network = three_nodes(28);
+    for node in [1, 2, 3] {
+        network.use_disk(NodeId(node));
+    }
+    network.run(SOON);
+    let claims = |archive| {
+        let (consumer, terms) = (ARCHIVE_HOLD.to_owned(), ArchiveHold { archive, is_whole: true });
+        let new_logs = HoldsChange::ArchiveNewLogs { consumer: consumer.clone(), archive };
+        [new_logs, HoldsChange::Archive { log: LogId::DEFAULT, consumer, terms }]
+            .map(|change| OperatorRequest::ChangeTerms { change })
+    };
+    for claim in claims(ArchiveId(1)) {
+        operate(&mut network, 2, claim).expect("it is the first id");
+    }
+    network.may_delete(|_| true);
+    operate(&mut network, 2, OperatorRequest::DeleteCluster).expect("there is one");
+    network.run(SOON);
+    for claim in claims(ArchiveId(2)) {
+        assert_eq!(operate(&mut network, 3, claim), Err(OperatorRefusal::NoCluster));
+    }
 }
 
 #[test]

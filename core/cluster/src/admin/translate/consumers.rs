@@ -77,6 +77,13 @@ pub(super) fn change_holds(
     change: HoldsChange,
 ) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
     match &change {
+        // The metadata chooses the id of a new archive. Once lost, it would accept a second id while the first one is
+        // still being written to the store.
+        HoldsChange::Archive { .. } | HoldsChange::ArchiveNewLogs { .. }
+            if directory.cluster().is_none() =>
+        {
+            Err(OperatorRefusal::NoCluster)
+        }
         HoldsChange::ArchiveNewLogs { consumer, archive } if consumer == ARCHIVE_HOLD => {
             system_consumers::claim(directory, *archive)
         }
