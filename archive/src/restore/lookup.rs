@@ -266,7 +266,10 @@ impl<'a> Around<'a> {
     async fn partition(&self, id: PartitionId) -> Result<StatePartition, ArchiveError> {
         let [then, next] = [&self.then, &self.next].map(|it| it.as_ref()?.partition(id));
         let newer = next.or(then).expect("one of the manifests has it");
-        let (state, time) = self.as_named(id, newer, then).await?;
+        let (mut state, time) = self.as_named(id, newer, then).await?;
+        // The partition has forked before its first manifest, so the time may be on a branch that no manifest describes.
+        state.is_end_unproven |=
+            then.is_none() && newer.lineage.names().any(|(_, shared)| shared == Some(state.end));
         let Some(older) = then.filter(|then| then.lineage.log() != newer.lineage.log()) else {
             return Ok(state);
         };

@@ -136,6 +136,22 @@ async fn a_restore_point_before_a_recovery_by_force_has_the_lost_records() {
 }
 
 #[tokio::test]
+async fn the_end_at_a_fork_before_the_first_manifest_of_a_log_is_unproven() {
+    let site = Site::new();
+    site.write(2, 0..6, 25).await;
+    site.write(3, 6..12, 105).await;
+    let lineage = Lineage::new(CreationId(3), vec![(CreationId(2), mark(6))]);
+    let forked = ManifestPartition { lineage, ..partition(3, 12) };
+    let default = || (0, partition(1, 0));
+    site.list(&[manifest(10, &[default()]), manifest(300, &[default(), (4, forked)])]).await;
+    for (time, end, is_unproven) in [(50, 3, false), (150, 6, true), (175, 8, false)] {
+        let state = site.state(at(time)).await.unwrap();
+        let last = &state.logs[1].partitions[3];
+        assert_eq!((last.end, last.is_end_unproven), (mark(end), is_unproven), "{time}");
+    }
+}
+
+#[tokio::test]
 async fn logs_are_there_from_their_first_record_until_they_are_deleted_or_pruned() {
     let site = Site::new();
     site.write(2, 0..3, 55).await;
