@@ -277,6 +277,8 @@ pub enum PlantedBug {
     GiveUpOnTrim,
     /// A server does not remove a lost member from a replica set of the maximum size, so it can't add a new one.
     NeverShrinkFullSet,
+    /// A disk that its node has replaced stays in the replica set for as long as another new replica is unreachable.
+    KeepReplacedDisk,
     /// Each report of damage starts another repair, even while one is in flight.
     RepairTwice,
     /// A lagging replica is sent the records that follow a trimmed change of the replica set.
@@ -365,7 +367,7 @@ pub enum PlantedBug {
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 171] = [
+    pub const ALL: [Self; 172] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -495,6 +497,7 @@ impl PlantedBug {
         Self::ForgetClosedRequest,
         Self::GiveUpOnTrim,
         Self::NeverShrinkFullSet,
+        Self::KeepReplacedDisk,
         Self::RepairTwice,
         Self::SendPastTrimmedChange,
         Self::SilentWhileFull,

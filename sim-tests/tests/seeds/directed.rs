@@ -25,6 +25,7 @@ pub(crate) fn test_of(bug: PlantedBug) -> Option<fn(Planted)> {
     Some(match bug {
         PlantedBug::LeaseForEver => an_expired_lease_unregisters_its_node,
         PlantedBug::NeverShrinkFullSet => a_full_replica_set_drops_a_lost_member_to_add_a_new_one,
+        PlantedBug::KeepReplacedDisk => a_replaced_disk_leaves_while_another_learner_is_away,
         PlantedBug::RepairTwice => damage_reported_during_a_repair_starts_no_second_one,
         PlantedBug::SendPastTrimmedChange => a_replica_behind_a_trimmed_set_change_starts_over,
         PlantedBug::SilentWhileFull => a_server_blocked_by_a_full_disk_learns_that_it_is_fenced,
@@ -46,6 +47,14 @@ fn a_full_replica_set_drops_a_lost_member_to_add_a_new_one(planted: Planted) {
                   aim s1 n1 n2 n3 n4 n5 n6 n9; link s1 n9; settle";
     let effects = play_sessions(8, planted, script.split("; "));
     assert_happens(&effects, "s1 commits v3 at 0 = n1 n2 n3 n4 n5 n6 n9");
+}
+
+fn a_replaced_disk_leaves_while_another_learner_is_away(planted: Planted) {
+    // n4 and n5 get new disks, and n5 never comes back.
+    let script = "open s1; settle; append s1 1; settle; swap n4; swap n5; \
+                  aim s1 n1 n2 n3 n4 n5; link s1 n4; settle";
+    let effects = play_sessions(5, planted, script.split("; "));
+    assert_happens(&effects, "s1 commits v2 at 0 = n1 n2 n3 n5 n4");
 }
 
 fn damage_reported_during_a_repair_starts_no_second_one(planted: Planted) {

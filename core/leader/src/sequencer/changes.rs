@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  target names a new replica ─▶ learner (copies, joins, is in no quorum) ─▶ caught up ─▶ add
-//!  target lacks a replica, nothing is to be added ─▶ remove
+//!  target lacks a replica, and nothing is to be added or its node's new disk was added ─▶ remove
 //! ```
 //!
 //! A change is a log entry between two records. As soon as it is appended, majorities are counted in the new set;
@@ -72,7 +72,12 @@ impl Sequencer {
                 self.added(&set, *member, &surplus).or_else(|| self.removed(&set, &surplus))
             }
             None if missing.is_empty() => self.removed(&set, &surplus),
-            None => None,
+            None if self.config.planted.has(PlantedBug::KeepReplacedDisk) => None,
+            // A learner may stay away for good. Meanwhile a replaced disk would only raise the quorum.
+            None => surplus
+                .iter()
+                .find(|old| self.is_replaced(&set, **old))
+                .map(|old| set.without(*old)),
         };
         let can_be = |set: &ReplicaSet| self.has_quorum_of(set);
         if let Some(replicas) = next.filter(can_be) {
@@ -219,6 +224,11 @@ impl Sequencer {
         self.replicas.get(&member.node).is_some_and(|progress| {
             progress.stage == Stage::Joined && progress.storage == Some(member.storage)
         })
+    }
+
+    /// Whether another disk of the member's node has joined, and is a member too.
+    fn is_replaced(&self, set: &ReplicaSet, old: Member) -> bool {
+        set.0.iter().any(|new| new.node == old.node && *new != old && self.is_joined(*new))
     }
 
     fn is_caught_up(&self, member: Member) -> bool {
