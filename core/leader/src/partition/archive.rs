@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use waltz_io::{ArchiveFailure, ArchiveRead, ArchiveTicket, Context};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, SessionId, TransactionId};
+use waltz_protocol::log::lineage::Lineage;
 use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::record::{Run, parse};
 use waltz_protocol::report::Level;
@@ -31,36 +32,55 @@ pub(super) struct Archive {
     pub(super) retry_at: Option<Time>,
     /// When a failure was last reported.
     reported: Option<Time>,
+    /// The identity that had the last read's records, unless that was the oldest one with them. It is tried first. The
+    /// archive of a restored log has none of its ancestors, and each miss costs several requests to the store.
+    preferred: Option<CreationId>,
 }
 
 /// A read of one of the identities under which a log is archived.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct InFlight {
     read: ArchiveRead,
     /// Where the gap ends if no identity has `read.first`, as far as earlier reads have shown.
     gap_end: Mark,
+    /// The other identities that may have `read.first`, as [`Lineage::names`] gives them. The last one is tried next.
+    untried: Vec<(CreationId, Option<Mark>)>,
 }
 
 impl Archive {
     pub(super) fn new() -> Self {
-        Self { in_flight: BTreeMap::new(), retry_at: None, reported: None }
+        Self { in_flight: BTreeMap::new(), retry_at: None, reported: None, preferred: None }
     }
 
-    /// Starts a read of the archived log `creation`. If `shared` is set, that log is an ancestor that matches the
-    /// partition's log only up to this mark, and the read stops there. The record after `to` must be readable, or
-    /// not committed yet.
+    /// Starts a read. The record after `to` must be readable, or not committed yet.
     pub(super) fn begin(
         &mut self,
         request: u64,
-        (creation, shared): (CreationId, Option<Mark>),
+        lineage: &Lineage,
         first: TransactionId,
         to: Mark,
         max_bytes: u32,
     ) -> ArchiveRead {
-        let (gap_end, to) = (to, shared.map_or(to, |shared| to.min(shared)));
-        let read = ArchiveRead { creation, first, to, max_bytes };
-        self.in_flight.insert(request, InFlight { read, gap_end });
-        read
+        let mut untried: Vec<_> =
+            lineage.names().filter(|(log, _)| lineage.has(*log, first)).collect();
+        untried.sort_by_key(|(log, _)| Some(*log) == self.preferred);
+        let read = ArchiveRead { creation: lineage.log(), first, to, max_bytes };
+        self.try_next(request, InFlight { read, gap_end: to, untried })
+            .expect("the current log has every record")
+    }
+
+    /// Continues a read with its next identity, if it has one. The read of an ancestor stops at the fork.
+    fn try_next(&mut self, request: u64, mut one: InFlight) -> Option<ArchiveRead> {
+        let (creation, shared) = one.untried.pop()?;
+        let to = shared.map_or(one.gap_end, |shared| one.gap_end.min(shared));
+        let read = ArchiveRead { creation, to, ..one.read };
+        self.in_flight.insert(request, InFlight { read, ..one });
+        Some(read)
+    }
+
+    /// Notes which identity has answered a read.
+    fn found(&mut self, lineage: &Lineage, read: &ArchiveRead) {
+        self.preferred = Some(read.creation).filter(|log| *log != lineage.first_with(read.first).0);
     }
 
     fn is_worth_a_report(&mut self, now: Time) -> bool {
@@ -88,7 +108,8 @@ impl PartitionServer {
         if serving.sequencer.session() != ticket.session {
             return;
         }
-        let Some(InFlight { read, gap_end }) = serving.archive.in_flight.remove(&ticket.request)
+        let Some(InFlight { read, gap_end, untried }) =
+            serving.archive.in_flight.remove(&ticket.request)
         else {
             let mut next = SequencerOutputs::new();
             serving.on_archive_page(ticket.request, result, &mut next, outputs);
@@ -102,6 +123,7 @@ impl PartitionServer {
         });
         let failure = match checked {
             Ok(Ok(run)) if run.first == read.first => {
+                serving.archive.found(serving.mounts.lineage(), &read);
                 serving.mounts.records(ticket.request, &run, true, &mut said);
                 None
             }
@@ -119,13 +141,9 @@ impl PartitionServer {
                     _ => gap_end,
                 };
                 // The archive may have been started after a fork, and hold the records under the log's later identity.
-                match serving.mounts.lineage().next_with(read.creation, read.first) {
-                    Some(name) => {
-                        let ArchiveRead { first, max_bytes, .. } = read;
-                        let read =
-                            serving.archive.begin(ticket.request, name, first, gap_end, max_bytes);
-                        outputs.send(serving.archive_message(ticket.request, read));
-                    }
+                match serving.archive.try_next(ticket.request, InFlight { read, gap_end, untried })
+                {
+                    Some(read) => outputs.send(serving.archive_message(ticket.request, read)),
                     None => serving.mounts.gap_in_archive(ticket.request, gap_end, &mut said),
                 }
                 None
@@ -207,6 +225,27 @@ mod tests {
     fn checked(read: &ArchiveRead, bytes: &[u8]) -> Result<Run, String> {
         let bytes = Bytes::copy_from_slice(bytes);
         check(PARTITION, SESSION, read, bytes)
+    }
+
+    #[test]
+    fn the_identity_that_had_the_last_records_is_tried_first_and_none_is_left_out() {
+        let ancestor = |log, shared| (CreationId(log), TransactionId(shared).mark());
+        let lineage = Lineage::new(CreationId(7), vec![ancestor(6, 20), ancestor(5, 10)]);
+        let tried = |archive: &mut Archive, first| {
+            let read =
+                archive.begin(1, &lineage, TransactionId(first), TransactionId(30).mark(), 1);
+            let reads = std::iter::successors(Some(read), |_| {
+                archive.in_flight.remove(&1).and_then(|one| archive.try_next(1, one))
+            });
+            reads.map(|read| (read.creation.0, read.to.count() - 1)).collect::<Vec<_>>()
+        };
+        let mut archive = Archive::new();
+        assert_eq!(tried(&mut archive, 0), [(5, 10), (6, 20), (7, 30)]);
+        archive.found(&lineage, &read(0, 30, 1));
+        assert_eq!(tried(&mut archive, 5), [(7, 30), (5, 10), (6, 20)]);
+        // Only the current log can have this record, which says nothing about older ones.
+        archive.found(&lineage, &read(25, 30, 1));
+        assert_eq!(tried(&mut archive, 15), [(6, 20), (7, 30)]);
     }
 
     #[test]

@@ -202,10 +202,10 @@ impl Serving {
                     self.sequencer.read(request, first, to, max_bytes, next);
                 }
                 MountsOutput::ReadArchive { request, first, to, max_bytes } => {
-                    let name = self.mounts.lineage().first_with(first);
                     // A read that reaches the log's start also finds the end of a gap.
                     let to = to.max(self.sequencer.start());
-                    let read = self.archive.begin(request, name, first, to, max_bytes);
+                    let read =
+                        self.archive.begin(request, self.mounts.lineage(), first, to, max_bytes);
                     outputs.send(self.archive_message(request, read));
                 }
                 MountsOutput::Confirm { round } => self.sequencer.confirm(round, next),
