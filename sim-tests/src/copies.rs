@@ -43,8 +43,10 @@ impl<'a> Copies<'a> {
 
     /// Picks a run on some disk. All records in its sectors have a valid copy elsewhere.
     pub(crate) fn pick(&self, random: &mut Random) -> Option<(Member, Place)> {
+        // A replica that is about to leave is never picked, but may have the last copy of a record in the same sector.
         let runs = self.runs();
-        let places: Vec<_> = runs.keys().collect();
+        let places: Vec<_> =
+            runs.keys().filter(|(disk, partition, _)| (self.lasts)(*partition, *disk)).collect();
         // Whether a run may be harmed is asked of the disks: of as few runs as it takes.
         let first = below(random, places.len())?;
         let mut places = places.iter().cycle().skip(first).take(places.len());
@@ -82,7 +84,7 @@ impl<'a> Copies<'a> {
     /// The records of replicas that are not as they were written.
     pub(crate) fn damaged(&self) -> Vec<String> {
         let damaged = |((disk, partition, _), ids): (&(Member, PartitionId, Place), &Vec<_>)| {
-            let log = self.log(*disk, *partition)?;
+            let log = self.log(*disk, *partition).filter(|_| (self.lasts)(*partition, *disk))?;
             let damaged: Vec<String> = ids
                 .iter()
                 .filter(|id| log.at(**id).is_some_and(|one| !self.is_there(*disk, log, **id, one)))
@@ -94,12 +96,12 @@ impl<'a> Copies<'a> {
         self.runs().iter().filter_map(damaged).collect()
     }
 
-    /// The runs of all replicas that count and are left.
+    /// The runs of all replicas that count.
     fn runs(&self) -> Runs {
         let mut runs = Runs::new();
         let partitions: BTreeSet<_> = self.logs.values().flat_map(BTreeMap::keys).collect();
         for partition in partitions {
-            for (disk, log) in self.replicas(*partition) {
+            for (disk, log) in Replicas::of(&self.logs, *partition).current() {
                 for (id, place) in log.records().filter_map(|(id, _)| Some((id, log.place(id)?))) {
                     runs.entry((disk, *partition, place)).or_default().push(id);
                 }
