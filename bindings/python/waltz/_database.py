@@ -11,7 +11,7 @@ from ._marks import Applied, Lease, Marks, MarksCallbacks, Mode, SkipRecords, di
 from ._native import Transaction, library
 from ._pool import Limits, Pool, Pooled
 from ._process import PerProcess
-from ._psycopg import execute_directly
+from ._psycopg import discard_reply, end_snapshot, execute_directly
 from ._statements import Statements
 
 Apply = Callable[[Transaction, Statements], object]
@@ -29,6 +29,7 @@ class _Connection:
         disable_autocommit(driver, self.dialect)
         self.joins_statements = joins_statements(connection)
         self.is_psycopg = self.joins_statements and hasattr(connection, "pgconn")
+        self.has_unread_reply = False
 
     def is_in_memory(self) -> bool:
         if self.dialect != "sqlite":
@@ -36,8 +37,15 @@ class _Connection:
         _, main = execute_on(self.outer, "PRAGMA database_list")
         return main is not None and not main[2]
 
+    def read_reply(self) -> None:
+        if self.has_unread_reply:
+            self.has_unread_reply = False
+            discard_reply(self.outer)
+
     def close(self) -> None:
-        self.outer.close()
+        # This may return the connection to the application's pool.
+        with contextlib.closing(self.outer):
+            self.read_reply()
 
 
 class _Lease(Lease):
@@ -52,6 +60,7 @@ class _Lease(Lease):
         self._connection, self._mode = self._pooled.connection.outer, mode
         self._is_psycopg = self._pooled.connection.is_psycopg
         self.statements = Statements(self._connection, self.guard)
+        self._pooled.connection.read_reply()
 
     def execute(self, sql: str) -> tuple[int, Sequence[Any] | None]:
         if self._is_psycopg:
@@ -62,7 +71,11 @@ class _Lease(Lease):
         finished(self._apply(transaction, self.statements), "apply")
 
     def commit(self) -> None:
-        self._connection.commit()
+        assert self._pooled is not None
+        if self._mode == "read" and self._is_psycopg and end_snapshot(self._connection):
+            self._pooled.connection.has_unread_reply = True
+        else:
+            self._connection.commit()
 
     def release(self, discard: bool) -> None:
         if self._pooled is None:
@@ -72,7 +85,8 @@ class _Lease(Lease):
             self._pool.clear()
         reusable = False
         try:
-            self._connection.rollback()
+            if not self._pooled.connection.has_unread_reply:
+                self._connection.rollback()
             reusable = not discard
         finally:
             self._pool.give_back(self._pooled, reusable=reusable)

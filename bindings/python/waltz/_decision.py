@@ -95,6 +95,9 @@ class Decision:
 
 def _copy(items: object) -> object:
     """Evaluates locks or conditions now: a list may be cleared, and a cursor closed, before the decision returns."""
+    # The checks against abstract classes are slow.
+    if type(items) is list:
+        return tuple(items)
     # The native library checks these types.
     if items is None or isinstance(items, tuple | str | bytes) or not isinstance(items, Iterable):
         return items
@@ -103,7 +106,7 @@ def _copy(items: object) -> object:
 
 def _with_additions(given: object, copy: Any) -> object:
     """The copy, and whatever the decision has added to its collection since. Neither may be dropped."""
-    if given is copy or not isinstance(given, Collection):
+    if given is copy or not (type(given) is list or isinstance(given, Collection)):
         return copy
     now = tuple(given)
     return copy if now == copy else (*copy, *(item for item in now if item not in copy))

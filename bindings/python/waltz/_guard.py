@@ -23,7 +23,7 @@ class Guard:
 
     def require_open(self) -> None:
         """Raises `DatabaseError` if the application may not use the transaction any more."""
-        if self.is_inherited:
+        if self._operation.inherited:
             raise DatabaseError("this database transaction belongs to the parent process: take a new snapshot")
         if self.is_over:
             raise DatabaseError("the database transaction of these statements is over")

@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from typing import Any
 
 # From libpq.
-_IDLE, _COMMAND_OK, _TUPLES_OK = 0, 1, 2
+_IDLE, _IN_TRANSACTION = 0, 2
+_COMMAND_OK, _TUPLES_OK = 1, 2
 
 
 def execute_directly(connection: Any, sql: str, *, in_transaction: bool) -> tuple[int, Sequence[Any] | None]:
@@ -19,7 +20,7 @@ def execute_directly(connection: Any, sql: str, *, in_transaction: bool) -> tupl
     else:
         libpq = connection.pgconn
         if in_transaction and libpq.transaction_status == _IDLE:
-            sql = f"BEGIN; {sql}"
+            sql = sql.replace("SET", "BEGIN", 1) if sql.startswith("SET TRANSACTION") else f"BEGIN; {sql}"
         result = libpq.exec_(sql.encode("ascii" if sql.isascii() else connection.info.encoding))
     if result.status == _COMMAND_OK:
         return result.command_tuples or 0, None
@@ -27,6 +28,29 @@ def execute_directly(connection: Any, sql: str, *, in_transaction: bool) -> tupl
         raise _error_of(result, connection)
     count = result.ntuples
     return count, [result.get_value(0, column) for column in range(result.nfields)] if count else None
+
+
+def end_snapshot(connection: Any) -> bool:
+    """Sends the COMMIT of a read-only transaction, on whose reply nothing depends. Returns false if it sends nothing.
+
+    Call `discard_reply` before the connection is used again.
+    """
+    libpq = connection.pgconn
+    if "gevent" in sys.modules or libpq.transaction_status != _IN_TRANSACTION or libpq.pipeline_status:
+        return False
+    libpq.send_query(b"COMMIT")
+    return True
+
+
+def discard_reply(connection: Any) -> None:
+    """Reads the reply to `end_snapshot`, which has usually arrived long ago."""
+    libpq = connection.pgconn
+    libpq.consume_input()
+    while not libpq.is_busy():
+        if libpq.get_result() is None:
+            return
+    # Unlike `get_result`, this waits without the GIL. It discards earlier replies first.
+    libpq.exec_(b"")
 
 
 def _on_cursor(connection: Any, sql: str, in_transaction: bool) -> Any:

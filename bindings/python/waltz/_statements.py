@@ -12,7 +12,7 @@ from ._guard import Guard, refused_call
 _RUN_SQL = frozenset({"execute", "executemany", "copy", "copy_expert", "stream"})
 _SQL_ARGUMENTS = ("query", "sql", "statement", "operation")
 # Errors of a statement can appear as late as in these methods. They also work after the transaction has ended.
-_READ_RESULTS = frozenset({"close", "fetchall", "fetchmany", "fetchone", "nextset", "scroll"})
+_READ_RESULTS = frozenset({"close", "fetchall", "fetchmany", "nextset", "scroll"})
 # `executescript` of `sqlite3` commits first, and `set_isolation_level` of `psycopg2` rolls back.
 _END_TRANSACTION = frozenset(
     {"autocommit", "begin", "close", "commit", "executescript", "reset", "rollback"}
@@ -33,7 +33,8 @@ class Statements:
     def execute(self, sql: Any, parameters: Any = None) -> Any:
         """Executes a statement and returns a guarded cursor. Use the driver's own parameter style."""
         cursor = self._cursor()
-        cursor._run(cursor._target.execute, *([sql] if parameters is None else [sql, parameters]))
+        self._guard.check(sql, cursor._target)
+        cursor._watch(cursor._target.execute, *([sql] if parameters is None else [sql, parameters]))
         return cursor
 
     def executemany(self, sql: Any, parameters: Iterable[Any]) -> Any:
@@ -141,6 +142,10 @@ class _Cursor(_Proxy):
         if self._connection is None:
             object.__setattr__(self, "_connection", _Connection(inner, self._guard))
         return self._connection
+
+    def fetchone(self) -> Any:
+        """Nearly every decision calls this, so it avoids the cost of `__getattr__`."""
+        return self._watch(self._target.fetchone)
 
     def _method(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
         if name == "executemany":

@@ -52,6 +52,33 @@ def test_a_batch_takes_three_round_trips_and_a_snapshot_begins_with_one(postgres
             assert rows.execute(f"SELECT {settings}").fetchone() == ("repeatable read", "on")
 
 
+def test_a_snapshot_ends_although_nobody_waits_for_its_commit(postgres, transactions, until):
+    with started(postgres.connect) as database:
+        with database.snapshot() as rows:
+            [backend] = rows.execute("SELECT pg_backend_pid()").fetchone()
+        until(lambda: postgres.execute(f"SELECT state FROM pg_stat_activity WHERE pid = {backend}") == [("idle",)])
+        with database.snapshot() as rows:
+            assert rows.execute("SELECT pg_backend_pid()").fetchone() == (backend,)
+        postgres.execute(f"SELECT pg_terminate_backend({backend})")
+        assert database.apply_some(transactions) == 3
+
+
+def test_a_borrowed_connection_is_returned_without_an_unread_reply(postgres):
+    states = []
+
+    def borrow():
+        connection = postgres.connect()
+        close = connection.close
+        connection.close = lambda: (states.append(connection.info.transaction_status.name), close())
+        return connection
+
+    with started(borrow, pool_idle=0) as database:
+        states.clear()
+        with database.snapshot() as rows:
+            rows.execute("SELECT 1")
+        assert states == ["IDLE"]
+
+
 def test_an_instance_that_lost_a_batch_does_not_claim_the_next(postgres, transactions):
     texts = []
     with started(postgres.connect) as applier, started(recording(postgres, texts)) as observer:
