@@ -91,6 +91,7 @@ pub struct Client {
     #[cfg_attr(not(feature = "workers"), expect(dead_code))]
     pub(crate) has_callbacks: bool,
     pub(crate) planted: Planted,
+    #[cfg_attr(not(feature = "workers"), expect(dead_code))]
     pub(crate) connect_timeout: Duration,
 }
 
