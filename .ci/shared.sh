@@ -62,6 +62,16 @@ need_release_program() {
   export WALTZ_TEST_PROGRAM
 }
 
+# Unpacks the commit in .ci/previous-release, and prints its folder.
+previous_release_sources() {
+  local commit sources
+  commit=$(cat .ci/previous-release)
+  sources=$PWD/target/previous-release/$commit
+  git cat-file -e "$commit^{commit}" || fail "this clone lacks the commit $commit; run git fetch --unshallow"
+  mkdir -p "$sources"
+  git archive "$commit" | tar -x -C "$sources" && echo "$sources"
+}
+
 # Runs one test program. With --workspace, its crates have the features of `cargo test --workspace`, so all parts share
 # that build.
 run_test_program() { cargo test --workspace --locked --test "$1" -- "${@:2}"; } # PROGRAM [ARGUMENT...]
