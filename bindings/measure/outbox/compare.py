@@ -29,8 +29,7 @@ HERE = Path(__file__).resolve().parent
 TARGET = HERE.parents[1] / "target"
 RELEASE = HERE.parents[2] / "target/release"
 CLASSES = f"{HERE.parents[1]}/conformance/consumers/java/target/dependency/*:{TARGET}/measure"
-# On two cores, the optimizing compiler would keep one of them busy for minutes.
-JAVA = ["java", "-XX:TieredStopAtLevel=1", "-cp", CLASSES]
+JAVA = ["java", "-cp", CLASSES]
 STACKS = ("Python", "Django", "Java", "Spring", "Rust")
 CALLERS, ACCOUNTS = 8, 10_000
 # The instances, the callers in each, and how many accounts pay.
@@ -79,8 +78,8 @@ def describe(way: str, results: list[Result], outbox: list[Result]) -> str:
 
 def compare(stack: str, command: list[str], postgres: Postgres, rounds: int, seconds: float) -> None:
     ways = ["outbox", "waltz", *(["bare"] if stack == "Python" else [])]
-    # A JVM has to compile its code first.
-    warm_up = 4 if command[0] == "java" else 0.5
+    # A JVM optimizes a method only after thousands of calls, and some run once for each batch.
+    warm_up_transfers = 50_000 if command[0] == "java" else 200
     instances: list[Instance] = []
     with contextlib.ExitStack() as running:
 
@@ -88,7 +87,9 @@ def compare(stack: str, command: list[str], postgres: Postgres, rounds: int, sec
             while len(instances) < count:
                 instances.append(running.enter_context(started(command)))
                 for way in ways:
-                    run(instances[-1:], way, CALLERS, ACCOUNTS, warm_up)
+                    left = warm_up_transfers
+                    while left > 0:
+                        left -= len(run(instances[-1:], way, CALLERS, ACCOUNTS, 0.5).micros)
 
         for name, (count, callers, payers) in LOADS.items():
             grow_to(count)
@@ -121,7 +122,7 @@ def main() -> None:
     parser.add_argument("--program", type=Path, default=RELEASE / "waltz")
     parser.add_argument("--rust", type=Path, default=RELEASE / "examples/transfers")
     parser.add_argument("--only", nargs="+", choices=STACKS, default=STACKS)
-    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--rounds", type=int, default=9)
     parser.add_argument("--seconds", type=float, default=1)
     given = parser.parse_args()
     # Each stack has a partition, and the bare script has the last one.
