@@ -1,4 +1,6 @@
-//! The clock of a test cluster: tokio's monotonic time, and a date that tests can move forward.
+//! The clock of a test cluster: tokio's monotonic time, and a date that follows it and that tests can move forward.
+//!
+//! With paused time, the system's date would fall behind the commit times, and clients would not see that a timer is due.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,12 +18,15 @@ const LONGEST_STEP: Duration = Duration::from_secs(1000 * 365 * 86_400);
 #[derive(Debug, Clone)]
 pub(super) struct TestClock {
     origin: Instant,
+    date_at_origin: Option<WallTime>,
     ahead_micros: Arc<AtomicU64>,
 }
 
 impl TestClock {
     pub(super) fn new() -> Self {
-        Self { origin: Instant::now(), ahead_micros: Arc::default() }
+        let origin = Instant::now();
+        let date_at_origin = TokioTimer::counting_from(origin).wall_time();
+        Self { origin, date_at_origin, ahead_micros: Arc::default() }
     }
 
     pub(super) fn advance(&self, by: Duration) {
@@ -29,17 +34,14 @@ impl TestClock {
     }
 
     pub(super) fn timer(&self) -> TestTimer {
-        TestTimer {
-            timer: TokioTimer::counting_from(self.origin),
-            ahead_micros: self.ahead_micros.clone(),
-        }
+        TestTimer { timer: TokioTimer::counting_from(self.origin), clock: self.clone() }
     }
 }
 
 #[derive(Debug)]
 pub(super) struct TestTimer {
     timer: TokioTimer,
-    ahead_micros: Arc<AtomicU64>,
+    clock: TestClock,
 }
 
 impl Timer for TestTimer {
@@ -48,9 +50,9 @@ impl Timer for TestTimer {
     }
 
     fn wall_time(&self) -> Option<WallTime> {
-        Some(WallTime(
-            self.timer.wall_time()?.0.saturating_add(self.ahead_micros.load(Ordering::Relaxed)),
-        ))
+        let elapsed = self.now().since(Time::ZERO).as_micros() as u64;
+        let ahead = elapsed.saturating_add(self.clock.ahead_micros.load(Ordering::Relaxed));
+        Some(WallTime(self.clock.date_at_origin?.0.saturating_add(ahead)))
     }
 
     fn poll_until(&mut self, cx: &mut Context<'_>, deadline: Option<Time>) -> Poll<()> {
