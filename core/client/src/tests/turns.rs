@@ -38,15 +38,14 @@ fn a_held_context_is_executed_again_after_its_predecessor_is_applied() {
 }
 
 #[test]
-fn a_context_that_conflicts_yields_its_turn_to_a_held_context() {
+fn a_context_that_conflicts_keeps_its_turn_until_it_is_applied() {
     let mut rig = two_of_three_at_one_lock();
     assert_eq!(rig.conflict(1, 1, 0, 0), ["c1 met 0"]);
     rig.feed(1, 1, 0, &[(OTHER, 0)]);
     assert_eq!(rig.turn([applied(1)]), ["execute c1 at 0"]);
-    assert_eq!(rig.turn([wrote(1, 7)]), ["execute c2 at 0"]);
-    assert_eq!(rig.turn([wrote(2, 7)]), ["#1 append m1 e1 [\"2@0\"]"]);
+    assert_eq!(rig.turn([wrote(1, 7)]), ["#1 append m1 e1 [\"2@0\"]"]);
     rig.feed(1, 1, 1, &[(ME, 2)]);
-    assert_eq!(rig.turn([applied(2)]), ["execute c1 at 1"]);
+    assert_eq!(rig.turn([applied(2)]), ["execute c2 at 1"]);
 }
 
 #[test]
