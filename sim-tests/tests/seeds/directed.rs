@@ -52,7 +52,7 @@ fn a_full_replica_set_drops_a_lost_member_to_add_a_new_one(planted: Planted) {
 fn a_replaced_disk_leaves_while_another_learner_is_away(planted: Planted) {
     // n4 gets a new disk. n6 is to replace n5, and never answers.
     let script = "open s1; settle; append s1 1; settle; swap n4; spare n6; \
-                  aim s1 n1 n2 n3 n4 n6; link s1 n4; settle";
+                  aim s1 n1 n2 n3 n4 n6; link s1 n4; settle; wait 1000; settle";
     let effects = play_sessions(5, planted, script.split("; "));
     assert_happens(&effects, "s1 commits v2 at 0 = n1 n2 n3 n5 n4");
 }

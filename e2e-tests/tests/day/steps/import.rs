@@ -18,13 +18,12 @@ impl Day {
         self.rebuild(&log, &copy).await?;
         self.blackout().await?;
         until(async || self.import_rows(&log, ROWS).await).await?;
-        let trim = format!("partition trim --log={log} --partition=0 --to={}", ROWS / 2 - 1);
-        until(async || {
-            let trimmed = self.site.admin(&trim).await;
-            ensure!(format!("{trimmed:?}").contains("rebuild.v2"), "the trim gives {trimmed:?}");
-            Ok(())
-        })
-        .await?;
+        let reader = self.site.reader(&log).await?;
+        let hold = until(async || Ok(reader.consumer_marks("rebuild.v2").await?)).await?;
+        reader.close().await;
+        let retaining =
+            hold.partitions().filter(|one| hold.mark(*one).count() <= (ROWS / 4).into());
+        ensure!(retaining.count() == 2, "the hold {hold:?} does not retain what the copy lacks");
         self.rebuild(&log, &copy).await?;
 
         let keys = copy.rows().await?.into_iter().map(|row| row.data.parse());

@@ -62,7 +62,7 @@ pub(crate) enum Step {
     Seal,
     /// A log gets a named atomic group and an entity, and keeps them through a blackout and attempts to trim it.
     Events,
-    /// An import and a rebuild stop halfway, and continue after a blackout and an attempt to trim their log.
+    /// An import and a rebuild stop halfway, and continue after a blackout.
     Import,
     /// A log gets a stored index, which loses files before a blackout, and is removed with the log.
     Index,
