@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import threading
+import time
 
 import pytest
 from sqlalchemy import create_engine, text
@@ -150,6 +151,8 @@ def test_no_job_starts_or_commits_without_its_row_after_the_database_went_back(c
         rows_at_start.append(job.transaction.id in applied(sqlite))
         if len(rows_at_start) == 1:
             sqlite.execute("UPDATE waltz_marks SET next_id = 0", "DELETE FROM applied")
+            # A worker starts jobs on a mark that it has read in the last 2 ms. The next job has to need a new one.
+            time.sleep(0.01)
         job.append("found" if job.transaction.id in applied(sqlite) else "missed", event="charged")
 
     def results():

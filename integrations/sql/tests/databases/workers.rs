@@ -92,6 +92,8 @@ async fn no_job_starts_or_commits_without_its_row_after_the_database_went_back<D
             // The database goes back between two jobs.
             service.client.flush().await.expect("everything is applied");
             DB::execute(&service.pool, GO_BACK).await;
+            // Jobs start on a mark that was read in the last 2 ms. The next job needs a new one.
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
         }
         let job = worker.next().await.expect("there is a backlog");
         assert!(service.has_row(&job).await, "job {} started without its row", job.id());

@@ -108,6 +108,8 @@ class DatabaseWithWorkersTest extends OnCluster {
                 rowsAtStart.add(numbers(APPLIED).contains(id));
                 if (rowsAtStart.size() == 1) {
                     commit("UPDATE waltz_marks SET next_id = 0", "DELETE FROM applied");
+                    // Jobs start on a mark that was read in the last 2 ms. The next job needs a new one.
+                    Thread.sleep(10);
                 }
                 result.set(new Draft(numbers(APPLIED).contains(id) ? "found" : "missed").event("charged"));
             });
