@@ -13,7 +13,7 @@ import tempfile
 import time
 import uuid
 from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ProcessPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -23,6 +23,7 @@ from compare import HERE, cluster
 
 import waltz
 
+PAGES_AHEAD = 3
 SOURCE = """
 CREATE TABLE customers AS
 SELECT id, 'Customer ' || id AS name, 'customer' || id || '@example.org' AS email,
@@ -43,17 +44,31 @@ def open_client(server: str, url: str, is_encrypted: bool) -> Iterator[tuple[wal
         if not is_encrypted:
             yield client, None
             return
-        keys = at_end.enter_context(contextlib.closing(waltz.SqlKeyStore(lambda: psycopg.connect(url))))
+        keys = at_end.enter_context(contextlib.closing(waltz.SqlKeyStore(lambda: psycopg.connect(url, autocommit=True))))
         yield client, waltz.Vault(client, keys)
+
+
+def encrypted(pages: Iterator[list[Any]], vault: waltz.Vault) -> Iterator[list[Any]]:
+    """Encrypts the next pages on other threads, so that the import does not wait for the key store."""
+
+    def encrypt(page: list[Any]) -> list[Any]:
+        emails = vault.encrypt_many((str(id), email) for id, _, email, _ in page)
+        return [(id, name, email, created) for (id, name, _, created), email in zip(page, emails, strict=True)]
+
+    with ThreadPoolExecutor(PAGES_AHEAD) as threads:
+        pending = []
+        for page in pages:
+            pending.append(threads.submit(encrypt, page))
+            if len(pending) > PAGES_AHEAD:
+                yield pending.pop(0).result()
+        yield from (one.result() for one in pending)
 
 
 def import_table(server: str, url: str, is_encrypted: bool) -> None:
     def rows(cursor: psycopg.ServerCursor[Any], vault: waltz.Vault | None) -> Iterator[waltz.Row]:
-        while page := cursor.fetchmany(2048):
-            emails = [email for _, _, email, _ in page]
-            if vault is not None:
-                emails = vault.encrypt_many((str(id), email) for id, _, email, _ in page)
-            for (id, name, _, created), email in zip(page, emails, strict=True):
+        pages = iter(lambda: cursor.fetchmany(2000), [])
+        for page in pages if vault is None else encrypted(pages, vault):
+            for id, name, email, created in page:
                 data = json.dumps({"id": id, "name": name, "email": email})
                 yield waltz.Row(
                     id, data, partition=0, event="registered", locks=[waltz.Lock("customer", id)], time=created
