@@ -44,7 +44,9 @@ def open_client(server: str, url: str, is_encrypted: bool) -> Iterator[tuple[wal
         if not is_encrypted:
             yield client, None
             return
-        keys = at_end.enter_context(contextlib.closing(waltz.SqlKeyStore(lambda: psycopg.connect(url, autocommit=True))))
+        keys = at_end.enter_context(
+            contextlib.closing(waltz.SqlKeyStore(lambda: psycopg.connect(url, autocommit=True)))
+        )
         yield client, waltz.Vault(client, keys)
 
 
