@@ -279,6 +279,8 @@ pub enum PlantedBug {
     NeverShrinkFullSet,
     /// A disk that its node has replaced stays in the replica set for as long as another new replica is unreachable.
     KeepReplacedDisk,
+    /// A node confirms that a server is silent if it does not dial that server, even while it receives its records.
+    ConfirmUnwatchedSilence,
     /// Each report of damage starts another repair, even while one is in flight.
     RepairTwice,
     /// A lagging replica is sent the records that follow a trimmed change of the replica set.
@@ -367,7 +369,7 @@ pub enum PlantedBug {
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 172] = [
+    pub const ALL: [Self; 173] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -498,6 +500,7 @@ impl PlantedBug {
         Self::GiveUpOnTrim,
         Self::NeverShrinkFullSet,
         Self::KeepReplacedDisk,
+        Self::ConfirmUnwatchedSilence,
         Self::RepairTwice,
         Self::SendPastTrimmedChange,
         Self::SilentWhileFull,

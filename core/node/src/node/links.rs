@@ -26,6 +26,7 @@ use waltz_protocol::access::{AccessConfig, Rights, Role, TokenHash};
 use waltz_protocol::cluster::Scope;
 use waltz_protocol::id::{ClientId, ClusterKey, NodeId, PartitionId};
 use waltz_protocol::net::{Address, ConnectionId};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::record::without_digests_and_groups;
 use waltz_protocol::report::Level;
 use waltz_protocol::text::repeats::Repeats;
@@ -118,7 +119,7 @@ enum State {
     /// Accepted; its hello has not come.
     Strange,
     /// Another node's, to ask us.
-    Node,
+    Node(NodeId),
     /// A client's.
     Client(ClientId),
 }
@@ -148,7 +149,7 @@ impl Link {
 
     /// Whether a version was agreed on.
     fn is_greeted(&self) -> bool {
-        matches!(self.state, State::Ours(_) | State::Node | State::Client(_))
+        matches!(self.state, State::Ours(_) | State::Node(_) | State::Client(_))
     }
 
     /// The message in a frame, and what comes along. A long one takes up much before anything can be
@@ -220,6 +221,7 @@ pub(super) struct Links {
     told_clock_at: Option<Time>,
     /// Why peers were not reached of late.
     troubles: Repeats<String>,
+    pub(super) planted: Planted,
 }
 
 impl Links {
@@ -251,6 +253,7 @@ impl Links {
             hears_again_since: Time::ZERO,
             clocks: Clocks::default(),
             told_clock_at: None,
+            planted: Planted::NONE,
             troubles: Repeats::default(),
         }
     }
@@ -280,7 +283,7 @@ impl Links {
                 State::Dialing(_) => {}
                 State::Greeting(_) | State::Strange => connections.strangers += 1,
                 State::Ours(_) => connections.peers += 1,
-                State::Node => connections.nodes += 1,
+                State::Node(_) => connections.nodes += 1,
                 State::Client(_) => connections.clients += 1,
             }
         }
@@ -289,7 +292,7 @@ impl Links {
 
     /// The oldest version in which any other node is talked to now.
     pub(super) fn oldest_node(&self) -> Option<Version> {
-        let is_node = |link: &&Link| matches!(link.state, State::Ours(_) | State::Node);
+        let is_node = |link: &&Link| matches!(link.state, State::Ours(_) | State::Node(_));
         self.links.values().filter(is_node).map(|link| link.version).min()
     }
 
@@ -443,7 +446,7 @@ impl Links {
             Ok(opened) => opened,
             Err(error) => return self.refuse(cx, conn, &error.to_string(), events),
         };
-        if let (State::Node, Message::ToReplica(to)) = (state, &message)
+        if let (State::Node(_), Message::ToReplica(to)) = (state, &message)
             && matches!(to.request, ReplicaRequest::Append { .. })
             && to.partition != PartitionId::RECORD
         {
@@ -466,7 +469,7 @@ impl Links {
             (State::Ours(Peer::Node(node)), Message::Clock { time }) => {
                 self.clocks.heard(cx.now, node, time);
             }
-            (State::Node, Message::AskHeard { node }) => self.tell_heard(cx, conn, node),
+            (State::Node(_), Message::AskHeard { node }) => self.tell_heard(cx, conn, node),
             (State::Ours(Peer::Node(_)), Message::Heard { node, silence_ms }) => {
                 self.on_heard(cx, node, silence_ms, events);
             }
@@ -574,7 +577,7 @@ fn origin(state: State, conn: ConnectionId, message: &Message) -> Option<Origin>
             Message::FromReplica(_) | Message::FromCoordinator(_) | Message::Council { .. },
         ) => Some(Origin::Peer(peer)),
         (
-            State::Node,
+            State::Node(_),
             Message::ToReplica(_) | Message::ToCoordinator(_) | Message::Council { .. },
         ) => Some(Origin::Node(conn)),
         _ => None,

@@ -160,13 +160,14 @@ impl Node {
             is_suspect: replicas.is_suspect(),
         };
         let agent = Agent::new(agent, &mut random).with_planted(config.planted);
-        let links = Links::new(
+        let mut links = Links::new(
             config.node,
             config.cluster,
             config.newest,
             config.links,
             config.access.clone(),
         );
+        links.planted = config.planted;
         let quorum = MetadataQuorumConfig {
             member: Member { node: config.node, storage },
             address: config.address.clone(),

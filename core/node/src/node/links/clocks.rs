@@ -29,7 +29,7 @@ impl Links {
         let is_due = |told| cx.now.since(told) >= EVERY;
         if self.clocks.own(cx.now).is_some() && self.told_clock_at.is_none_or(is_due) {
             self.told_clock_at = Some(cx.now);
-            let nodes = self.links.iter().filter(|(_, link)| link.state == State::Node);
+            let nodes = self.links.iter().filter(|(_, link)| matches!(link.state, State::Node(_)));
             for conn in nodes.map(|(conn, _)| *conn).collect::<Vec<_>>() {
                 self.tell_clock(cx, conn);
             }

@@ -29,19 +29,19 @@ impl Links {
             Ok(version) => {
                 let rights = self.rights(conn);
                 let state = match hello.who {
-                    Who::Node(_) => State::Node,
+                    Who::Node(node) => State::Node(node),
                     Who::Client(client) => State::Client(client),
                 };
                 self.links.insert(conn, Link::new(state, version, rights, cx.now));
                 if let Err(refusal) = self.may_greet(conn, hello.who) {
                     return self.turn_away(cx, conn, refusal, events);
                 }
-                if state == State::Node {
+                if matches!(state, State::Node(_)) {
                     cx.effects.push(Effect::LiftBounds { conn });
                 }
                 let welcome = Welcome { version, cluster: self.cluster, node: self.node };
                 self.send(cx, conn, &Message::Welcome(welcome));
-                if state == State::Node {
+                if matches!(state, State::Node(_)) {
                     self.tell_clock(cx, conn);
                 }
             }

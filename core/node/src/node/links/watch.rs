@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use waltz_io::Context;
 use waltz_protocol::id::NodeId;
 use waltz_protocol::net::ConnectionId;
+use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::Message;
 
@@ -281,14 +282,25 @@ impl Links {
 
     /// Another node wants to know how long this one has not heard a third.
     pub(super) fn tell_heard(&mut self, cx: &mut Context<'_>, conn: ConnectionId, node: NodeId) {
-        let wanted = self.wanted.get(&Peer::Node(node));
-        let link = wanted.filter(|one| one.up.is_some()).and_then(|one| one.link);
-        let heard = link.and_then(|link| self.links.get(&link)).map(|link| link.heard);
-        let heard = heard.or(wanted.map(|one| one.heard));
-        let silence = wanted.zip(heard).map(|(one, heard)| one.pulse.testify(cx.now.since(heard)));
-        let silence = silence.map(|silence| silence.as_millis());
+        let silence = self.silence_of(cx.now, node).map(|silence| silence.as_millis());
         let silence_ms = silence.map_or(u32::MAX, |ms| u32::try_from(ms).unwrap_or(u32::MAX));
         self.send(cx, conn, &Message::Heard { node, silence_ms });
+    }
+
+    /// The silence of a node as it is reported to others, or `None` without a connection to it.
+    fn silence_of(&self, now: Time, node: NodeId) -> Option<Duration> {
+        if let Some(wanted) = self.wanted.get(&Peer::Node(node)) {
+            let link = wanted.up.and(wanted.link).and_then(|conn| self.links.get(&conn));
+            let heard = link.map_or(wanted.heard, |link| link.heard);
+            return Some(wanted.pulse.testify(now.since(heard)));
+        }
+        if self.planted.has(PlantedBug::ConfirmUnwatchedSilence) {
+            return None;
+        }
+        // A node that only stores does not dial a node that only serves, but receives its pings.
+        let accepted = self.links.values().filter(|link| link.state == State::Node(node));
+        let heard = accepted.map(|link| link.heard).max()?;
+        Some(Pulse::new(now, self.times).testify(now.since(heard)))
     }
 
     /// Another node says how long it has not heard a third that this one has asked about.
@@ -347,7 +359,7 @@ impl Links {
 
     /// Tells all who may have to take over that this node stops.
     pub(in crate::node) fn take_leave(&mut self, cx: &mut Context<'_>) {
-        let nodes = self.links.iter().filter(|(_, link)| link.state == State::Node);
+        let nodes = self.links.iter().filter(|(_, link)| matches!(link.state, State::Node(_)));
         let told: Vec<_> = nodes.map(|(conn, _)| *conn).collect();
         for conn in told {
             self.send(cx, conn, &Message::Leaving);

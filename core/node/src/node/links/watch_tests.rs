@@ -145,6 +145,18 @@ fn silence_before_the_work_began_and_after_it_ended_is_judged_calmly() {
 }
 
 #[test]
+fn a_node_that_does_not_dial_a_server_reports_the_silence_of_the_accepted_connection() {
+    let mut watch = Watch::new();
+    watch.step(|links, cx, events| links.keep(cx, |peer| peer == Peer::Node(WITNESS), events));
+    assert_eq!(watch.testimony(), u32::MAX);
+    watch.work();
+    watch.pass(50, &[WITNESS], true);
+    assert_eq!(watch.testimony(), 50);
+    watch.pass(450, &[WITNESS], true);
+    assert_eq!(watch.testimony(), 500);
+}
+
+#[test]
 fn a_server_that_was_late_before_gets_more_time() {
     let mut watch = Watch::new();
     watch.work();
