@@ -39,6 +39,7 @@ mod handle;
 pub(crate) mod holds;
 mod idle;
 mod job;
+mod listing;
 mod log_clock;
 mod member;
 mod old_workers;

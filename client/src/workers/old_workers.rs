@@ -9,12 +9,10 @@ use std::time::Duration;
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::time::Time;
 
-use super::format::STATE_CONSUMER;
-use super::member::PAUSE;
+use super::listing::registered_workers;
 use super::store::Store;
 use super::{WorkerError, WorkerOptions};
 use crate::client::Client;
-use crate::error::ClientError;
 
 /// The workers are read again after this time, because an old process may have created another.
 const REFRESH: Duration = Duration::from_secs(5);
@@ -41,16 +39,8 @@ impl OldWorkers {
         if self.read_at.is_some_and(|then| began.since(then) < REFRESH) {
             return Ok(());
         }
-        let workers = loop {
-            match registered_workers(client).await {
-                Err(ClientError::TimedOut(_) | ClientError::UnknownNode(_))
-                    if client.clock().now().since(began) < FAILOVER => {}
-                workers => break workers?,
-            }
-            client.pause(PAUSE).await.map_err(ClientError::from)?;
-        };
         let mut by_event = BTreeMap::new();
-        for worker in workers {
+        for worker in registered_workers(client, FAILOVER).await? {
             if self.upgraded.contains(&worker) {
                 continue;
             }
@@ -70,34 +60,13 @@ impl OldWorkers {
     }
 }
 
-/// Lists the workers of each partition. Unlike [`Client::workers`], it fails if it would miss a partition.
-async fn registered_workers(client: &Client) -> Result<Vec<(PartitionId, String)>, ClientError> {
-    let view = client.cluster().await?;
-    let mut missing: BTreeSet<_> = view.partitions.iter().map(|one| one.partition).collect();
-    let servers: BTreeSet<_> = view.partitions.iter().filter_map(|one| one.owner).collect();
-    let mut workers = Vec::new();
-    for server in servers {
-        for served in client.status(Some(server)).await?.partitions {
-            missing.remove(&served.partition);
-            let names =
-                served.consumers.iter().filter_map(|(name, _)| name.strip_prefix(STATE_CONSUMER));
-            workers.extend(names.map(|name| (served.partition, name.to_owned())));
-        }
-    }
-    match missing.first() {
-        None => Ok(workers),
-        Some(partition) => {
-            Err(ClientError::TimedOut(format!("partition {partition} has no server")))
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use waltz_protocol::id::Mark;
 
     use super::super::checkpoint::Checkpoint;
     use super::super::definitions::Definitions;
+    use super::super::format::STATE_CONSUMER;
     use super::*;
     use crate::import::{ImportError, ImportOptions, ImportRow};
     use crate::testing::TestCluster;

@@ -1,6 +1,5 @@
 //! Lists workers and their jobs, from the log. No process of the worker needs to run.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 use std::time::SystemTime;
@@ -10,7 +9,7 @@ use waltz_protocol::id::{PartitionId, TransactionId};
 use waltz_protocol::time::WallTime;
 
 use super::admin::unknown;
-use super::format::{BACKLOG_CONSUMER, STATE_CONSUMER, system_time_of};
+use super::format::system_time_of;
 use super::queue::Queue;
 use super::store::Store;
 use super::{WorkerError, WorkerOptions};
@@ -321,30 +320,6 @@ fn unless_trimmed(
 }
 
 impl Client {
-    /// Returns the names of the log's workers, including those that have timers or messages but have never started.
-    ///
-    /// # Errors
-    /// When a server does not answer in time.
-    pub async fn workers(&self) -> Result<BTreeSet<String>, WorkerError> {
-        let servers: BTreeSet<_> =
-            self.cluster().await?.partitions.iter().filter_map(|one| one.owner).collect();
-        let mut names = BTreeSet::new();
-        for server in servers {
-            let consumers = self.consumers(Some(server)).await?;
-            names.extend(
-                consumers
-                    .iter()
-                    .filter_map(|one| {
-                        one.name
-                            .strip_prefix(BACKLOG_CONSUMER)
-                            .or(one.name.strip_prefix(STATE_CONSUMER))
-                    })
-                    .map(str::to_owned),
-            );
-        }
-        Ok(names)
-    }
-
     /// Reads a worker's state from the log. The partitions need not be mounted.
     ///
     /// # Errors

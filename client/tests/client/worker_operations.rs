@@ -5,7 +5,8 @@ use waltz_client::workers::{
     Job, JobError, JobState, Timer, Unpark, WorkerError, WorkerOptions, message,
 };
 use waltz_client::{
-    AppendRequest, Client, NoDatabase, OperatorRequest, PartitionId, PartitionLocalLock, Partitions,
+    AppendRequest, Client, NoDatabase, NodeId, OperatorRequest, PartitionId, PartitionLocalLock,
+    Partitions,
 };
 
 use crate::workers::{P, SECOND, done, expect, expect_none, options, order, results, start};
@@ -110,6 +111,23 @@ async fn every_job_is_listed_and_can_be_parked_or_discarded() {
     assert_eq!(job.complete(Some(done())).await, Err(JobError::Lost));
     expect(&worker, "a2").await.complete(None).await.unwrap();
     assert_eq!((client.worker_jobs("w", None, 10).await, results(&client).await), (Ok(vec![]), 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn workers_are_listed_while_their_partition_changes_its_server() {
+    let (cluster, client, _) = start(options()).await;
+    client.append(P, Timer::new("later", "t").after(9000 * SECOND, "due")).await.unwrap();
+    sleep(SECOND).await;
+    cluster.set_latency(SECOND / 1000);
+    for node in [1, 2, 3].map(NodeId) {
+        let prefer = |preferred| OperatorRequest::Prefer { node, partitions: vec![P], preferred };
+        client.operate(prefer(true)).await.unwrap();
+        let began = Instant::now();
+        while began.elapsed() < 2 * SECOND {
+            assert_eq!(Vec::from_iter(client.workers().await.unwrap()), ["later", "w"]);
+        }
+        client.operate(prefer(false)).await.unwrap();
+    }
 }
 
 #[tokio::test(start_paused = true)]
