@@ -71,6 +71,8 @@ struct State {
     founder_joins: bool,
     /// Nodes that never come back.
     dead: BTreeSet<u32>,
+    /// Nodes whose disk was replaced, so that they may know no address but the configured ones.
+    emptied: BTreeSet<u32>,
     violations: Vec<String>,
     /// The node that coordinated last, as far as was looked.
     coordinates: Arc<AtomicU32>,
@@ -237,6 +239,7 @@ impl Cluster {
 
     /// A node gets an empty disk, and is booted with it.
     pub(crate) fn replace_disk(&self, index: u32) {
+        self.lock().emptied.insert(index);
         self.lose_disk(index);
         of_process(&self.plan, index).for_each(|shard| self.world.disks().replace(&address(shard)));
         self.boot(index);

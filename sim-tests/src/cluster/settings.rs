@@ -46,6 +46,7 @@ impl Cluster {
         let cluster = ControllerConfig::new(shape.partitions, replicas, storages);
         let cluster = cluster.expect("a plan's cluster can be");
         let cluster = cluster.with_shards(of_process(&self.plan, index).count() as u32);
+        let was_emptied = self.lock().emptied.contains(&(index % SHARD_NUMBERS));
         let coordinator = match index {
             _ if self.plan.outside => {
                 let bootstrap = (index < SHARD_NUMBERS).then_some(cluster);
@@ -55,6 +56,10 @@ impl Cluster {
                 CoordinatorAt::Remote((1..shape.nodes).map(address).collect())
             }
             0 => CoordinatorAt::Here(cluster),
+            // The operator passes other addresses, as the node's error message asks.
+            _ if was_emptied && self.is_dead(0) => CoordinatorAt::Remote(
+                (1..shape.nodes).filter(|other| *other != index).map(address).collect(),
+            ),
             _ => CoordinatorAt::Remote(vec![address(0)]),
         };
         let (node, index) = (NodeId(index + 1), index % SHARD_NUMBERS);

@@ -1,6 +1,6 @@
 //! The operator of a cluster: it changes logs as the commands do, and notes each change in the ledger.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -160,7 +160,12 @@ impl Operator {
             writer.stop().await;
         }
         let (terminal, begun) = (self.site.terminal(), self.scene.now());
+        let was_listed = Cell::new(false);
         let delete = terminal.repeat("admin log delete", async |operator, _| {
+            // A node that lags behind does not list a new log either.
+            let is_listed = operator.client.logs().await?.iter().any(|(one, _)| *one == id);
+            ensure!(is_listed || was_listed.get(), "the node has not heard of the log yet");
+            was_listed.set(true);
             // It fails if an earlier attempt took effect, so only the result counts.
             let deleted = delete_log(operator, &shape.name, Some(TIMEOUT)).await;
             let is_gone = !Shape::of_all(&operator.client).await?.contains_key(&id);
