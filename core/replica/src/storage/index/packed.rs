@@ -181,10 +181,16 @@ impl PackedRuns {
 
     /// Asserts the invariants. Iterates over all runs.
     pub(super) fn assert_sound(&self) {
-        let bytes = self.iter().map(|run| run.bytes());
-        assert_eq!(self.stored_bytes, bytes.sum::<u64>(), "bytes of all bodies");
-        assert_eq!(self.last, self.iter().last(), "the last run");
-        assert!(self.iter().is_sorted_by(|one, next| one.first < next.first), "first ids ascend");
+        let (mut bytes, mut last) = (0, None);
+        for run in self.iter() {
+            bytes += run.bytes();
+            assert!(
+                last.replace(run).is_none_or(|last| last.first < run.first),
+                "first ids ascend"
+            );
+        }
+        assert_eq!(self.stored_bytes, bytes, "bytes of all bodies");
+        assert_eq!(self.last, last, "the last run");
         assert!(self.blocks.iter().all(|block| block.runs > 0), "no block is empty");
     }
 
