@@ -123,7 +123,15 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
                     sleep(PAUSE).await;
                 }
             };
-            join(send, client.carriers(database).run()).await;
+            let carry = async {
+                loop {
+                    // A record that the server can't read ends a feed, and its carrier with it.
+                    let (_, error) = client.carriers(database.clone()).run().await;
+                    assert!(error.to_string().contains("could not be read"), "carriers: {error}");
+                    sleep(PAUSE).await;
+                }
+            };
+            join(send, carry).await;
         }));
     };
     (0..databases.len()).for_each(start);

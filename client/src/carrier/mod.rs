@@ -155,6 +155,8 @@ impl<R: Recipient> Carrier<R> {
 
     /// Runs the carrier until a permanent error, and returns that error. Other failures are retried, and
     /// [`Self::progress`] reports them. Dropping the future stops the carrier without losing a delivery.
+    ///
+    /// A record that the server can't read ends the carrier too. It can be run again once the disk works.
     pub async fn run(self) -> CarrierError {
         self.progress.send_modify(|progress| progress.ended = None);
         let Err(error) = {
