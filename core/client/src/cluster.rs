@@ -1,5 +1,6 @@
 //! The client's routing table of nodes and partitions, merged from the views that nodes send. For each partition the
-//! newer generation wins, so a lagging node can't revert an assignment.
+//! newer generation wins, so a lagging node can't revert an assignment. An assignment expires once no connected node reports
+//! it, because a server may announce its failover and crash before the cluster metadata has recorded it.
 //!
 //! Nodes are dialled at the addresses that they advertise, with one exception. While the whole cluster is one process,
 //! the client keeps the host and port at which it has reached that process, such as a container's mapped port. The
@@ -8,17 +9,28 @@
 //! a load balancer, so it does not identify a node.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use waltz_protocol::id::{Generation, NodeId, PartitionId};
-use waltz_protocol::net::Address;
+use waltz_protocol::id::{Generation, NodeId, PartitionId, SetVersion};
+use waltz_protocol::net::{Address, ConnectionId};
+use waltz_protocol::time::Time;
 use waltz_protocol::wire::{ClusterView, NodeView, PartitionView};
 
 use super::config::Partitions;
+
+/// How long an assignment is kept while all connected nodes report other ones. They may only lag behind.
+const UNCONFIRMED: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Cluster {
     known: bool,
     partitions: BTreeMap<PartitionId, PartitionView>,
+    /// The latest view that was received on each open connection.
+    reported: BTreeMap<ConnectionId, BTreeMap<PartitionId, PartitionView>>,
+    /// Whether `reported` has changed since it was compared with `partitions`.
+    has_new_reports: bool,
+    /// The partitions for which all connected nodes report another assignment, and since when.
+    unconfirmed: BTreeMap<PartitionId, Time>,
     nodes: BTreeMap<NodeId, NodeView>,
     /// The node of the latest handshake, and the address that was dialled for it.
     reached: Option<(NodeId, Address)>,
@@ -47,18 +59,47 @@ impl Cluster {
         }
     }
 
-    pub(super) fn merge(&mut self, view: ClusterView) {
+    pub(super) fn merge(&mut self, conn: ConnectionId, view: ClusterView) {
         self.known = true;
         for node in view.nodes {
             self.nodes.insert(node.node, node);
         }
         self.update_routes();
+        let mut reported = BTreeMap::new();
         for new in view.partitions {
-            match self.partitions.get(&new.partition) {
-                Some(old) if (old.generation, old.version) > (new.generation, new.version) => {}
-                _ => {
-                    self.partitions.insert(new.partition, new);
-                }
+            if self.partitions.get(&new.partition).is_none_or(|old| rank(old) <= rank(&new)) {
+                self.partitions.insert(new.partition, new.clone());
+                self.unconfirmed.remove(&new.partition);
+            }
+            reported.insert(new.partition, new);
+        }
+        self.reported.insert(conn, reported);
+        self.has_new_reports = true;
+    }
+
+    /// Replaces each assignment that has been unconfirmed for too long with the newest one that a connected node reports.
+    /// It needs no timer of its own: the pings of an open connection wake the client.
+    pub(super) fn expire(&mut self, now: Time, is_open: impl Fn(ConnectionId) -> bool) {
+        let closed = self.reported.extract_if(.., |conn, _| !is_open(*conn)).count();
+        if !std::mem::take(&mut self.has_new_reports) && closed == 0 && self.unconfirmed.is_empty()
+        {
+            return;
+        }
+        let before = std::mem::take(&mut self.unconfirmed);
+        for (id, kept) in &mut self.partitions {
+            let reported = self.reported.values().filter_map(|view| view.get(id));
+            if reported
+                .clone()
+                .any(|one| (one.generation, one.owner) == (kept.generation, kept.owner))
+            {
+                continue;
+            }
+            let Some(newest) = reported.max_by_key(|one| rank(one)) else { continue };
+            let since = before.get(id).copied().unwrap_or(now);
+            if now.since(since) >= UNCONFIRMED {
+                kept.clone_from(newest);
+            } else {
+                self.unconfirmed.insert(*id, since);
             }
         }
     }
@@ -138,9 +179,14 @@ impl Cluster {
     }
 }
 
+/// Orders the views of a partition from old to new.
+fn rank(view: &PartitionView) -> (Generation, SetVersion) {
+    (view.generation, view.version)
+}
+
 #[cfg(test)]
 mod tests {
-    use waltz_protocol::id::{ReplicaSet, SetVersion};
+    use waltz_protocol::id::ReplicaSet;
 
     use super::*;
 
@@ -158,10 +204,12 @@ mod tests {
         };
         let mut cluster = Cluster::default();
         assert!(!cluster.is_known());
-        cluster.merge(view(2, 7));
-        cluster.merge(view(1, 8));
+        cluster.merge(ConnectionId::dialed(1), view(2, 7));
+        cluster.merge(ConnectionId::dialed(2), view(1, 8));
+        cluster.expire(Time::ZERO, |_| true);
+        cluster.expire(Time::ZERO + UNCONFIRMED, |_| true);
         assert_eq!(cluster.owner(PartitionId(0)), Some((NodeId(7), Generation(2))));
-        cluster.merge(view(3, 9));
+        cluster.merge(ConnectionId::dialed(2), view(3, 9));
         assert_eq!(cluster.owner(PartitionId(0)), Some((NodeId(9), Generation(3))));
         assert_eq!(cluster.view(), view(3, 9));
     }

@@ -111,7 +111,7 @@ impl Links {
         self.links.get(&conn).map_or(Version::OLDEST, |link| link.version)
     }
 
-    fn is_open(&self, conn: ConnectionId) -> bool {
+    pub(super) fn is_open(&self, conn: ConnectionId) -> bool {
         self.links.get(&conn).is_some_and(|link| matches!(link.state, LinkState::Open(_)))
     }
 

@@ -281,6 +281,8 @@ pub enum PlantedBug {
     KeepReplacedDisk,
     /// A node confirms that a server is silent if it does not dial that server, even while it receives its records.
     ConfirmUnwatchedSilence,
+    /// A client keeps routing to a server whose failover was never recorded, although no node names that server any more.
+    KeepUnrecordedRoute,
     /// Each report of damage starts another repair, even while one is in flight.
     RepairTwice,
     /// A lagging replica is sent the records that follow a trimmed change of the replica set.
@@ -369,7 +371,7 @@ pub enum PlantedBug {
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 173] = [
+    pub const ALL: [Self; 174] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -501,6 +503,7 @@ impl PlantedBug {
         Self::NeverShrinkFullSet,
         Self::KeepReplacedDisk,
         Self::ConfirmUnwatchedSilence,
+        Self::KeepUnrecordedRoute,
         Self::RepairTwice,
         Self::SendPastTrimmedChange,
         Self::SilentWhileFull,

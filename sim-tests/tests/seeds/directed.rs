@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use waltz_core::client::testing::{ME, view};
+use waltz_core::client::{Answer, CallId, ClientConfig, ClientEffect, ClientInput, ClientMachine};
 use waltz_core::cluster::{Agent, AgentConfig, Control, ControllerConfig, LEASE_TTL, Locality};
 use waltz_core::coordinator::{Coordinator, Key, LeaseId};
 use waltz_core::explorer::play_sessions;
@@ -15,7 +17,7 @@ use waltz_core::journal::Fold;
 use waltz_core::node::{CoordinatorAt, Node, NodeConfig, Recovered};
 use waltz_core::planted::{Planted, PlantedBug};
 use waltz_core::time::{Random, Time};
-use waltz_core::wire::{FromCoordinator, Message, ToCoordinator, Version, Welcome};
+use waltz_core::wire::{FromCoordinator, Message, ServerReply, ToCoordinator, Version, Welcome};
 use waltz_sim_tests::is_one_of_two_voters;
 
 const TICK: Duration = Duration::from_millis(10);
@@ -26,6 +28,7 @@ pub(crate) fn test_of(bug: PlantedBug) -> Option<fn(Planted)> {
         PlantedBug::LeaseForEver => an_expired_lease_unregisters_its_node,
         PlantedBug::NeverShrinkFullSet => a_full_replica_set_drops_a_lost_member_to_add_a_new_one,
         PlantedBug::KeepReplacedDisk => a_replaced_disk_leaves_while_another_learner_is_away,
+        PlantedBug::KeepUnrecordedRoute => a_client_forgets_a_failover_that_was_never_recorded,
         PlantedBug::RepairTwice => damage_reported_during_a_repair_starts_no_second_one,
         PlantedBug::SendPastTrimmedChange => a_replica_behind_a_trimmed_set_change_starts_over,
         PlantedBug::SilentWhileFull => a_server_blocked_by_a_full_disk_learns_that_it_is_fenced,
@@ -55,6 +58,45 @@ fn a_replaced_disk_leaves_while_another_learner_is_away(planted: Planted) {
                   aim s1 n1 n2 n3 n4 n6; link s1 n4; settle; wait 1000; settle";
     let effects = play_sessions(5, planted, script.split("; "));
     assert_happens(&effects, "s1 commits v2 at 0 = n1 n2 n3 n5 n4");
+}
+
+fn a_client_forgets_a_failover_that_was_never_recorded(planted: Planted) {
+    let mut config = ClientConfig::new(["n2"]);
+    config.planted = planted;
+    let mut client = ClientMachine::new(ME, config, 1);
+    let mut turn = |second, inputs: Vec<ClientInput>| {
+        let mut effects = Vec::new();
+        for input in inputs.into_iter().chain([ClientInput::EndOfTurn]) {
+            client.step(Time::ZERO + Duration::from_secs(second), input, &mut effects);
+        }
+        effects
+    };
+    let received = |conn, message: Message| ClientInput::Received { conn, frame: message.frame() };
+    let greeting = |conn, node, view| {
+        let welcome =
+            Welcome { version: Version::NEWEST, cluster: ClusterKey(1), node: NodeId(node) };
+        let view = Message::Server(ServerReply::Cluster(view));
+        vec![
+            ClientInput::Opened { conn },
+            received(conn, Message::Welcome(welcome)),
+            received(conn, view),
+        ]
+    };
+    // Node 2 announces that it has taken over, and crashes. Node 1 returns, and the metadata still names it.
+    let (second, first) = (ConnectionId::dialed(1), ConnectionId::dialed(2));
+    turn(0, Vec::new());
+    turn(0, greeting(second, 2, view(2, 2)));
+    turn(0, vec![ClientInput::Closed { conn: second, reason: "reset".to_owned() }]);
+    turn(0, greeting(first, 1, view(1, 1)));
+    for (time, expected) in [(2, view(2, 2)), (3, view(1, 1))] {
+        turn(time, vec![received(first, Message::Pong), ClientInput::Timer]);
+        let effects = turn(time, vec![ClientInput::Describe { call: CallId(time), formed: true }]);
+        let known = effects.into_iter().find_map(|effect| match effect {
+            ClientEffect::Answer { answer: Ok(Answer::Cluster(view)), .. } => Some(view),
+            _ => None,
+        });
+        assert_eq!(known, Some(expected), "after {time} s");
+    }
 }
 
 fn damage_reported_during_a_repair_starts_no_second_one(planted: Planted) {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use waltz_protocol::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId, TransactionId};
+use waltz_protocol::net::ConnectionId;
 use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
@@ -377,9 +378,9 @@ impl ClientMachine {
 
     // The cluster.
 
-    fn on_cluster(&mut self, view: ClusterView) {
+    fn on_cluster(&mut self, conn: ConnectionId, view: ClusterView) {
         let before = self.cluster.count();
-        self.cluster.merge(view);
+        self.cluster.merge(conn, view);
         if before == 0
             && let Some(unknown) = self.cluster.unknown_among(&self.chosen)
         {
@@ -443,6 +444,9 @@ impl ClientMachine {
     fn keep_in_step(&mut self) {
         if !std::mem::take(&mut self.stirred) {
             return;
+        }
+        if !self.base.config.planted.has(PlantedBug::KeepUnrecordedRoute) {
+            self.cluster.expire(self.base.now, |conn| self.links.is_open(conn));
         }
         let wanted: Vec<_> = (self.partitions.keys())
             .filter_map(|id| self.cluster.owner(*id).map(|(node, _)| node))

@@ -64,7 +64,7 @@ impl ClientMachine {
     ) -> Result<(), Violation> {
         let base = &mut self.base;
         match reply {
-            ServerReply::Cluster(view) => self.on_cluster(view),
+            ServerReply::Cluster(view) => self.on_cluster(conn, view),
             ServerReply::Fetched { call } => {
                 return self.requests.on_fetched(base, conn, call, payload);
             }
