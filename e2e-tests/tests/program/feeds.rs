@@ -101,7 +101,8 @@ fn a_reader_may_be_slow() {
     let node = Node::start(data.path(), &[]);
     let line = "x".repeat(64 << 10);
     let lines = format!("{line}\n").repeat(500);
-    assert!(node.run_with_input(["append", "--partition=0", "-"], lines).status.success());
+    let appended = node.run_with_input(["append", "--partition=0", "-"], lines);
+    assert!(appended.status.success(), "{}", String::from_utf8_lossy(&appended.stderr));
     let feed = r#""$0" feed --partition 0 --data --timeout 2s --server "$1" | (head -c 1; sleep 5; wc -l)"#;
     let read = Command::new("sh").args(["-c", feed, WALTZ, &node.address]).output().unwrap();
     assert_eq!(stdout(&read).trim_start_matches(|first: char| !first.is_ascii_digit()), "501\n");
