@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use waltz_client::tools::explain;
-use waltz_client::{Client, Lineage, Mark, NodeId, PartitionId, TransactionId};
+use waltz_client::{Client, Generation, Lineage, Mark, NodeId, PartitionId, TransactionId};
 use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
@@ -64,11 +64,16 @@ pub(crate) async fn run(
     statistics: &ArchiveStatistics,
 ) {
     let clock = client.clock();
-    let (mut written, mut report_at) = (Written::default(), None);
+    let (mut written, mut report_at, mut generation) = (Written::default(), None, None);
     loop {
         let mut pause = (lag / WITHIN_LAG).min(LONGEST_PAUSE);
-        if !serves_first_partition(&client, node).await {
-            (written, report_at) = (Written::default(), None);
+        let assigned = first_partition_generation(&client, node).await;
+        if std::mem::replace(&mut generation, assigned) != assigned {
+            // Another node may have served the partition, and written manifests, since the last round.
+            written = Written::default();
+        }
+        if assigned.is_none() {
+            report_at = None;
         } else if let Err(error) = written.renew(&client, &archive, lag).await {
             // Brief failures are part of every failover.
             if clock.now() >= *report_at.get_or_insert(clock.now() + lag.max(LONGEST_PAUSE)) {
@@ -87,11 +92,14 @@ pub(crate) async fn run(
     }
 }
 
-pub(crate) async fn serves_first_partition(client: &Client, node: NodeId) -> bool {
+/// The generation of the first partition's assignment, if this node serves it.
+pub(crate) async fn first_partition_generation(
+    client: &Client,
+    node: NodeId,
+) -> Option<Generation> {
     let view = client.cluster().await.unwrap_or_default();
-    view.partitions
-        .first()
-        .is_some_and(|first| first.partition == PartitionId(0) && first.owner == Some(node))
+    let first = view.partitions.first()?;
+    (first.partition == PartitionId(0) && first.owner == Some(node)).then_some(first.generation)
 }
 
 /// Leaves the reason why there is no newer restore point in the archive.
@@ -248,4 +256,55 @@ fn is_complete(manifest: &Manifest, now: &Census) -> bool {
         let trimmed = now.catalog.partition(id).map(|now| now.start);
         then.after <= now.archived.get(&id).copied().max(trimmed).unwrap_or(Mark::NONE)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+    use waltz_client::testing::{TestCluster, TestClusterConfig};
+    use waltz_client::{NoDatabase, OperatorRequest};
+    use waltz_core::cluster::ALL_LOGS;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_lost_the_first_partition_between_two_rounds_adds_a_manifest() {
+        const ROUND: Duration = Duration::from_secs(60);
+        let config =
+            TestClusterConfig { nodes: 3, replicas: 3, partitions: 1, ..Default::default() };
+        let cluster = TestCluster::start_with(config).unwrap();
+        let config = cluster.client_config().log(ALL_LOGS);
+        let client = cluster.connect(config, NoDatabase::newest()).await.unwrap();
+        client.flush().await.unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
+        let move_to = async |node| {
+            let prefer = |preferred| OperatorRequest::Prefer {
+                node,
+                partitions: vec![PartitionId(0)],
+                preferred,
+            };
+            client.operate(prefer(true)).await.unwrap();
+            sleep(ROUND / 5).await;
+            assert!(first_partition_generation(&client, node).await.is_some(), "{node} serves");
+            client.operate(prefer(false)).await.unwrap();
+        };
+        let manifests = async || archive.catalogs().await.unwrap().times.len();
+        move_to(NodeId(1)).await;
+        let steps = async {
+            sleep(ROUND + ROUND / 5).await;
+            assert_eq!(manifests().await, 1, "nothing has changed");
+            move_to(NodeId(2)).await;
+            move_to(NodeId(1)).await;
+            sleep(ROUND).await;
+            assert_eq!(manifests().await, 2, "node 2 may have recorded a change that was undone");
+        };
+        let statistics = ArchiveStatistics::default();
+        let publisher =
+            run((NodeId(1), ROUND * WITHIN_LAG), client.clone(), archive.clone(), &statistics);
+        tokio::select! {
+            () = publisher => unreachable!("it runs until it is dropped"),
+            () = steps => {}
+        }
+    }
 }

@@ -25,7 +25,7 @@ use waltz_runtime::Clock;
 
 use super::writer::{store, store_batch, wait_until_listed};
 use crate::format::batch::{BatchName, Section, Sections};
-use crate::manifest::publisher::serves_first_partition;
+use crate::manifest::publisher::first_partition_generation;
 use crate::store::batches::Batch;
 use crate::stream::StreamError;
 use crate::{
@@ -68,7 +68,7 @@ pub(super) async fn run(
         (batch_for / 4).clamp(config.lag, config.lag.saturating_mul(LAGS_BETWEEN_ROUNDS));
     loop {
         client.clock().sleep(interval).await;
-        if !serves_first_partition(client, config.node).await {
+        if first_partition_generation(client, config.node).await.is_none() {
             continue;
         }
         match compactor.round(batch_for).await {
