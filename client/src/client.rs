@@ -450,7 +450,7 @@ impl Client {
     pub async fn set_partitions(&self, partitions: Partitions) -> Result<(), ClientError> {
         // A client that mounted nothing may have connected before the cluster had partitions.
         if self.partitions() == 0 && partitions != Partitions::none() {
-            ask(&self.calls, Question::Describe { formed: true }).await?;
+            self.formed_cluster().await?;
         }
         ask(&self.calls, Question::Choose(partitions)).await?;
         Ok(())
@@ -611,7 +611,22 @@ impl Client {
     /// # Errors
     /// When no node answers in time.
     pub async fn cluster(&self) -> Result<ClusterView, ClientError> {
-        match ask(&self.calls, Question::Describe { formed: false }).await? {
+        self.describe(false).await
+    }
+
+    /// Waits until the log's partitions are known. A node without the cluster metadata reports none, so a result
+    /// about all partitions must not be computed from [`Self::cluster`].
+    pub(crate) async fn formed_cluster(&self) -> Result<ClusterView, ClientError> {
+        self.describe(true).await
+    }
+
+    /// Lists the log's partitions, once they are known.
+    pub(crate) async fn all_partitions(&self) -> Result<Vec<PartitionId>, ClientError> {
+        Ok(self.formed_cluster().await?.partitions.iter().map(|view| view.partition).collect())
+    }
+
+    async fn describe(&self, formed: bool) -> Result<ClusterView, ClientError> {
+        match ask(&self.calls, Question::Describe { formed }).await? {
             Answer::Cluster(view) => Ok(view),
             other => unreachable!("a description is a cluster, not {other:?}"),
         }

@@ -26,7 +26,7 @@ impl Client {
     /// # Errors
     /// When a partition has no server now, or its server does not answer in time.
     pub async fn consumer_marks(&self, consumer: &str) -> Result<Marks, ClientError> {
-        let view = self.cluster().await?;
+        let view = self.formed_cluster().await?;
         let mut unknown: BTreeSet<_> = view.partitions.iter().map(|one| one.partition).collect();
         let servers: BTreeSet<_> = view.partitions.iter().filter_map(|one| one.owner).collect();
         let mut marks = Marks::default();

@@ -15,7 +15,6 @@ use waltz_runtime::Runtime;
 
 use crate::callbacks::ClientCallbacks;
 use crate::catch_up::{CatchUp, RebuildProgress};
-use crate::channel::call::{Question, ask};
 use crate::classify::{Classify, ErrorKind};
 use crate::client::Client;
 use crate::erased::AnyCallbacks;
@@ -200,8 +199,7 @@ impl Rebuild {
 
     /// Waits until the cluster has partitions, and lists the chosen ones.
     async fn existing(&self, chosen: &Partitions) -> Result<Vec<PartitionId>, ClientError> {
-        ask(&self.client.calls, Question::Describe { formed: true }).await?;
-        let all = self.client.cluster().await?.partitions.into_iter().map(|view| view.partition);
+        let all = self.client.all_partitions().await?.into_iter();
         Ok(all.filter(|partition| chosen.contains(*partition)).collect())
     }
 

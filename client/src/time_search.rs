@@ -120,8 +120,7 @@ impl Client {
     }
 
     async fn every_partition(&self) -> Result<Vec<PartitionId>, FetchError> {
-        let view = self.cluster().await.map_err(|error| FetchError::Failed(error.to_string()))?;
-        Ok(view.partitions.iter().map(|view| view.partition).collect())
+        self.all_partitions().await.map_err(|error| FetchError::Failed(error.to_string()))
     }
 
     /// Returns the mark of a partition's last committed transaction. A quorum of replicas confirms it, so it includes

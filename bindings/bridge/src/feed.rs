@@ -67,25 +67,21 @@ impl Wanted {
     /// The end is where it is when this returns: what is appended afterwards is read.
     pub(crate) async fn open(self, client: Client, closing: Listener) -> Result<Reader, Fault> {
         let Self { partition, start, options } = self;
-        let mut marks = Marks::default();
-        for one in partition.map_or(0..client.partitions(), |it| it.0..it.0.saturating_add(1)) {
-            let one = PartitionId(one);
-            match &start {
-                Beginning::After(after) => marks.set(one, after.mark(one), after.log(one)),
-                Beginning::End => marks.set(one, client.end_of(one).await?, None),
-                Beginning::Time(time) => {
-                    marks.set(one, client.mark_before(one, *time).await?, None)
-                }
-            }
-        }
-        let source = match (partition, start) {
-            (Some(one), _) => {
-                let options = marks.log(one).into_iter().fold(options, FeedOptions::log);
-                Source::One(client.feed_with(one, marks.mark(one), options))
-            }
-            // They may name partitions that this client has not heard of yet.
-            (None, Beginning::After(after)) => Source::All(client.feed_all(after, options)),
-            (None, _) => Source::All(client.feed_all(marks, options)),
+        let source = if let Some(one) = partition {
+            let (mark, log) = match start {
+                Beginning::After(after) => (after.mark(one), after.log(one)),
+                Beginning::End => (client.end_of(one).await?, None),
+                Beginning::Time(time) => (client.mark_before(one, time).await?, None),
+            };
+            let options = log.into_iter().fold(options, FeedOptions::log);
+            Source::One(client.feed_with(one, mark, options))
+        } else {
+            let marks = match start {
+                Beginning::After(after) => after,
+                Beginning::End => client.end_marks().await?,
+                Beginning::Time(time) => client.marks_before(time).await?,
+            };
+            Source::All(client.feed_all(marks, options))
         };
         let state = Mutex::new(State { client, source, next: None });
         Ok(Reader { state, closed: Signal::new(), closing })

@@ -160,7 +160,7 @@ impl Client {
                 .map(|()| 1);
         }
         let (options, mut total) = (WorkerOptions::new(worker), None);
-        for partition in (0..self.partitions()).map(PartitionId) {
+        for partition in self.all_partitions().await? {
             'read: while let Some(inspected) = Inspected::read(self, &options, partition).await? {
                 let (count, mut mark) = (total.get_or_insert(0), inspected.queue.mark);
                 for steps in inspected.unparking(action).chunks(STEPS_PER_RECORD) {
@@ -233,7 +233,7 @@ impl Client {
     /// When there is no such worker, or its state can't be read or changed.
     pub async fn upgrade_worker(&self, worker: &str) -> Result<bool, WorkerError> {
         let (options, mut was_needed) = (WorkerOptions::new(worker), None);
-        for partition in (0..self.partitions()).map(PartitionId) {
+        for partition in self.all_partitions().await? {
             let store = Store::new(self, &options, partition);
             while let Some(queue) = store.load().await? {
                 *was_needed.get_or_insert(false) |= !queue.definitions.is_upgraded();

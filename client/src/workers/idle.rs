@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::id::Mark;
 
 use super::{JobState, JobStatus, WorkerError};
 use crate::client::Client;
@@ -49,7 +49,7 @@ impl Client {
 
     async fn ends(&self) -> Result<Vec<Mark>, WorkerError> {
         let mut ends = Vec::new();
-        for partition in (0..self.partitions()).map(PartitionId) {
+        for partition in self.all_partitions().await? {
             ends.push(self.end_of(partition).await?);
         }
         Ok(ends)

@@ -41,7 +41,7 @@ pub(super) async fn registered_workers(
 }
 
 async fn ask_servers(client: &Client) -> Result<Registrations, ClientError> {
-    let view = client.cluster().await?;
+    let view = client.formed_cluster().await?;
     let mut missing: BTreeSet<_> = view.partitions.iter().map(|one| one.partition).collect();
     let servers: BTreeSet<_> = view.partitions.iter().filter_map(|one| one.owner).collect();
     let mut workers = BTreeSet::new();

@@ -326,7 +326,7 @@ impl Client {
     /// When there is no such worker, or its state can't be read.
     pub async fn worker_status(&self, worker: &str) -> Result<WorkerStatus, WorkerError> {
         let (options, mut total) = (WorkerOptions::new(worker), None::<WorkerStatus>);
-        for partition in (0..self.partitions()).map(PartitionId) {
+        for partition in self.all_partitions().await? {
             if let Some(inspected) = Inspected::read(self, &options, partition).await? {
                 inspected.add_to(total.get_or_insert_default()).await?;
             }
@@ -355,7 +355,7 @@ impl Client {
     ) -> Result<Vec<JobStatus>, WorkerError> {
         let (options, mut all, mut exists) =
             (WorkerOptions::new(worker), Vec::<JobStatus>::new(), false);
-        for partition in (0..self.partitions()).map(PartitionId) {
+        for partition in self.all_partitions().await? {
             let Some(inspected) = Inspected::read(self, &options, partition).await? else {
                 continue;
             };

@@ -131,6 +131,27 @@ async fn workers_are_listed_while_their_partition_changes_its_server() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_without_the_metadata_does_not_make_workers_or_marks_look_empty() {
+    let (cluster, writer, _) = start(options()).await;
+    writer.append(P, Timer::new("later", "t").after(9000 * SECOND, "due")).await.unwrap();
+    sleep(SECOND).await;
+    for node in [1, 2, 3].map(NodeId) {
+        cluster.stop_node(node).await;
+    }
+    cluster.start_node(NodeId(1));
+    let config = cluster.client_config().partitions(Partitions::none());
+    let client = cluster.connect(config, NoDatabase::newest()).await.unwrap();
+    assert_eq!(client.cluster().await.unwrap().partitions, []);
+
+    let results = tokio::join!(client.workers(), client.end_marks(), client.consumer_marks("a"));
+    assert!(matches!(results, (Err(_), Err(_), Err(_))), "{results:?}");
+
+    cluster.start_node(NodeId(2));
+    cluster.start_node(NodeId(3));
+    assert_eq!(client.worker_jobs("later", None, 10).await.unwrap().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_timers_of_a_worker_that_never_started_are_retained_and_overdue() {
     let (cluster, client, _) = start(options()).await;
     client.append(P, Timer::new("later", "t").after(9000 * SECOND, "due")).await.unwrap();
