@@ -9,6 +9,7 @@ use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 use waltz_runtime::Clock;
 
+use crate::store::tombstones::highest;
 use crate::write::compaction::split_all;
 use crate::{Archive, ArchiveObject, IndexSource, LogName, ObjectSource};
 
@@ -70,8 +71,9 @@ impl Archive {
     /// When the store fails. The call can be repeated.
     pub async fn prune(&self, log: &DeletedLog, clock: &Clock) -> anyhow::Result<()> {
         self.give_up(log.id).await?;
-        self.remove_up_to(&log.objects.keys().map(|(folder, _)| (*folder, None)).collect(), clock)
-            .await
+        let tombstones = highest(log.objects.keys().map(|(folder, object)| (*folder, object.last)));
+        self.add_tombstones(&tombstones).await?;
+        self.remove_up_to(&tombstones.keys().map(|folder| (*folder, None)).collect(), clock).await
     }
 
     /// Removes the objects of each folder that end at a mark or before it, oldest first. Without a mark, all go.

@@ -18,6 +18,7 @@
 //! - `PREFIX/cluster/` contains the cluster's manifests (`manifest/mod.rs`).
 //! - `PREFIX/index/` contains the index of locks and events (`index/mod.rs`).
 //! - `PREFIX/batches/` contains recent records of many partitions in shared objects (`batch.rs`).
+//! - `PREFIX/pruned/` names the folders of pruned logs (`store/tombstones.rs`).
 //!
 //! `blocks.rs` describes format version 2. Version 1 is a record stream (`stream.rs`) with the fields below. In both
 //! versions, the fields must match the object's name.

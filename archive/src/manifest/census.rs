@@ -10,6 +10,7 @@ use waltz_client::{
 };
 use waltz_core::cluster::kafka::GROUP_PREFIX;
 use waltz_core::cluster::{DEFAULT_LOG, ENTITY_HOLD, is_system_consumer, listed_archive_hold};
+use waltz_core::id::SessionId;
 use waltz_core::wire::Version;
 
 use crate::{Manifest, ManifestLog, ManifestPartition};
@@ -89,6 +90,14 @@ impl Census {
         client: &Client,
         search: &mut HoldSearch,
     ) -> anyhow::Result<Option<Self>> {
+        Ok(Self::take_with_session(client, search).await?.map(|(census, _)| census))
+    }
+
+    /// Also returns the session of the first partition at the manifest's time, unless it changed during the census.
+    pub(crate) async fn take_with_session(
+        client: &Client,
+        search: &mut HoldSearch,
+    ) -> anyhow::Result<Option<(Self, Option<SessionId>)>> {
         let (named, known) = (client.logs().await?, client.lineages(None).await?);
         if known.source.is_some() {
             return Ok(None);
@@ -160,7 +169,9 @@ impl Census {
         if first.versions.values().max() >= Some(&Version::HOLDS) {
             search.add_missing(client, &holds, &mut logs).await?;
         }
-        Ok(Some(Self { catalog: Manifest::new(time, logs), archived }))
+        let [before, after] = served.each_ref().map(|all| all.get(&PartitionId(0))?.session);
+        let census = Self { catalog: Manifest::new(time, logs), archived };
+        Ok(Some((census, before.filter(|_| before == after))))
     }
 }
 

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use waltz_client::tools::explain;
-use waltz_client::{Client, Generation, Lineage, Mark, NodeId, PartitionId, TransactionId};
+use waltz_client::{Client, Lineage, Mark, NodeId, PartitionId, TransactionId};
+use waltz_core::id::SessionId;
 use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
@@ -40,9 +41,11 @@ impl Manifest {
     }
 }
 
-/// What one node has written since it serves the first partition.
+/// What one node has written during one session of the first partition. No other node takes a manifest during that
+/// session, so these are the archive's last ones.
 #[derive(Debug, Default)]
 struct Written {
+    session: Option<SessionId>,
     /// The last timestamped manifest.
     added: Option<Manifest>,
     /// The last one that was taken, whether or not it was stored.
@@ -64,17 +67,12 @@ pub(crate) async fn run(
     statistics: &ArchiveStatistics,
 ) {
     let clock = client.clock();
-    let (mut written, mut report_at, mut generation) = (Written::default(), None, None);
+    let (mut written, mut report_at) = (Written::default(), None);
     loop {
         let mut pause = (lag / WITHIN_LAG).min(LONGEST_PAUSE);
-        let assigned = first_partition_generation(&client, node).await;
-        if std::mem::replace(&mut generation, assigned) != assigned {
-            // Another node may have served the partition, and written manifests, since the last round.
-            written = Written::default();
-        }
-        if assigned.is_none() {
-            report_at = None;
-        } else if let Err(error) = written.renew(&client, &archive, lag).await {
+        if !serves_first_partition(&client, node).await {
+            (written, report_at) = (Written::default(), None);
+        } else if let Err(error) = written.renew(&client, &archive, (node, lag)).await {
             // Brief failures are part of every failover.
             if clock.now() >= *report_at.get_or_insert(clock.now() + lag.max(LONGEST_PAUSE)) {
                 report_at = Some(clock.now() + BETWEEN_REPORTS);
@@ -92,14 +90,10 @@ pub(crate) async fn run(
     }
 }
 
-/// The generation of the first partition's assignment, if this node serves it.
-pub(crate) async fn first_partition_generation(
-    client: &Client,
-    node: NodeId,
-) -> Option<Generation> {
+pub(crate) async fn serves_first_partition(client: &Client, node: NodeId) -> bool {
     let view = client.cluster().await.unwrap_or_default();
-    let first = view.partitions.first()?;
-    (first.partition == PartitionId(0) && first.owner == Some(node)).then_some(first.generation)
+    let first = view.partitions.first();
+    first.is_some_and(|first| first.partition == PartitionId(0) && first.owner == Some(node))
 }
 
 /// Leaves the reason why there is no newer restore point in the archive.
@@ -118,11 +112,19 @@ impl Written {
         &mut self,
         client: &Client,
         archive: &Archive,
-        lag: Duration,
+        (node, lag): (NodeId, Duration),
     ) -> anyhow::Result<()> {
-        let Some(mut census) = Census::take_with(client, &mut self.hold_search).await? else {
-            return Ok(());
-        };
+        let taken = Census::take_with_session(client, &mut self.hold_search).await?;
+        let Some((mut census, session)) = taken else { return Ok(()) };
+        anyhow::ensure!(
+            session.is_some_and(|session| session.server == node),
+            "partition 0 of the default log is changing its server"
+        );
+        if self.session != session {
+            // Another node may have served the partition, and written manifests, since the last round.
+            let Self { last_census, hold_search, .. } = std::mem::take(self);
+            *self = Self { session, last_census, hold_search, ..Self::default() };
+        }
         for log in census.catalog.logs.iter_mut().filter(|log| log.is_exempt) {
             for one in &mut log.partitions {
                 (one.start, one.before, one.after) = (Mark::NONE, Mark::NONE, Mark::NONE);
@@ -286,7 +288,7 @@ mod tests {
             };
             client.operate(prefer(true)).await.unwrap();
             sleep(ROUND / 5).await;
-            assert!(first_partition_generation(&client, node).await.is_some(), "{node} serves");
+            assert!(serves_first_partition(&client, node).await, "{node} serves");
             client.operate(prefer(false)).await.unwrap();
         };
         let manifests = async || archive.catalogs().await.unwrap().times.len();

@@ -19,6 +19,7 @@ mod s3;
 mod s3_tests;
 #[cfg(test)]
 mod tests;
+pub(crate) mod tombstones;
 
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};

@@ -153,7 +153,7 @@ impl Archive {
     async fn names(&self) -> Result<Names, ArchiveError> {
         let pick = |object: ObjectMeta| {
             let name = self.below(&object.location);
-            let is_own = ["batches/", "cluster/", "partition-", OWNER]
+            let is_own = ["batches/", "cluster/", "partition-", "pruned/", OWNER]
                 .iter()
                 .any(|start| name.starts_with(start));
             (is_own && name != NEWEST).then_some((name, object.size))

@@ -18,6 +18,7 @@ use waltz_core::time::WallTime;
 use crate::format::object::{ArchiveObject, LogName};
 use crate::manifest::{Manifest, ManifestLog, ManifestPartition};
 use crate::read::resolver::Resolver;
+use crate::store::tombstones::Tombstones;
 use crate::verify::finding::{Finding, Gap, GapCause};
 
 /// The objects in each folder of an archive, with their sizes in bytes.
@@ -226,7 +227,12 @@ impl Manifests {
     }
 
     /// The transactions that no object holds. `pruned`: the deleted logs whose objects were removed on purpose.
-    pub(crate) fn gaps(&self, objects: &Objects, pruned: &BTreeSet<LogId>) -> Vec<Gap> {
+    pub(crate) fn gaps(
+        &self,
+        objects: &Objects,
+        pruned: &BTreeSet<LogId>,
+        tombstones: &Tombstones,
+    ) -> Vec<Gap> {
         // A later log may have the number of a pruned one.
         let is_pruned = |one: &Timeline| pruned.contains(&one.log) && !self.still_exists(one);
         let folders: BTreeSet<_> = objects.keys().chain(self.timelines.keys()).collect();
@@ -234,6 +240,7 @@ impl Manifests {
             Some(timeline) if !is_pruned(timeline) => {
                 timeline.gaps(*folder, objects, self.horizon.is_some())
             }
+            _ if tombstones.contains_key(folder) => Vec::new(),
             _ => holes(*folder, objects),
         };
         folders.into_iter().flat_map(gaps).collect()

@@ -59,7 +59,7 @@ fn objects(names: &[(u64, Range<u64>)]) -> Objects {
 
 /// The gaps, if log 7 was pruned.
 fn gaps(manifests: &Manifests, names: &[(u64, Range<u64>)]) -> Vec<(u64, Range<u64>, GapCause)> {
-    let gaps = manifests.gaps(&objects(names), &[LogId(7)].into()).into_iter();
+    let gaps = manifests.gaps(&objects(names), &[LogId(7)].into(), &[].into()).into_iter();
     gaps.map(|gap| (gap.folder.creation.0, gap.ids.first.0..gap.ids.last.0 + 1, gap.cause))
         .collect()
 }

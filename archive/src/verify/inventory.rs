@@ -104,6 +104,11 @@ impl Inventory {
         }
         findings.extend(self.check_identity(archive).await?);
         findings.extend(self.gaps.iter().cloned().map(Finding::Gap));
+        for folder in archive.tombstones().await?.keys().filter(|it| self.logs.contains_key(it)) {
+            tracing::warn!(
+                "{folder} still has objects of a pruned log: run `waltz archive prune` again"
+            );
+        }
         Ok(findings)
     }
 
@@ -303,7 +308,8 @@ async fn list_objects(
     let list = async || {
         let objects = archive.logs().await?;
         // A log is marked as pruned before its objects are removed, so the markers are read last.
-        let gaps = manifests.gaps(&objects, &archive.catalogs().await?.pruned);
+        let (pruned, tombstones) = (archive.catalogs().await?.pruned, archive.tombstones().await?);
+        let gaps = manifests.gaps(&objects, &pruned, &tombstones);
         Ok::<_, ArchiveError>((objects, gaps))
     };
     let (mut listed, mut previous) = (list().await?, Vec::new());

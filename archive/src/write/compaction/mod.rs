@@ -25,7 +25,7 @@ use waltz_runtime::Clock;
 
 use super::writer::{store, store_batch, wait_until_listed};
 use crate::format::batch::{BatchName, Section, Sections};
-use crate::manifest::publisher::first_partition_generation;
+use crate::manifest::publisher::serves_first_partition;
 use crate::store::batches::Batch;
 use crate::stream::StreamError;
 use crate::{
@@ -48,6 +48,8 @@ struct Compactor<'a> {
     damaged: BTreeSet<BatchName>,
     /// The batches that are compacted and not removed yet. If the store refuses that, they are not written again.
     replaced: Vec<BatchName>,
+    /// The folders whose transactions were written since the tombstones were last listed.
+    written: BTreeSet<LogName>,
 }
 
 /// Runs until it is dropped, which is safe at any point.
@@ -57,21 +59,17 @@ pub(super) async fn run(
     archive: &Archive,
     statistics: &ArchiveStatistics,
 ) {
-    let mut compactor = Compactor {
-        archive,
-        clock: client.clock(),
-        config,
-        damaged: BTreeSet::new(),
-        replaced: Vec::new(),
-    };
+    let mut compactor = Compactor::new(archive, client.clock(), config);
     let interval =
         (batch_for / 4).clamp(config.lag, config.lag.saturating_mul(LAGS_BETWEEN_ROUNDS));
     loop {
         client.clock().sleep(interval).await;
-        if first_partition_generation(client, config.node).await.is_none() {
-            continue;
-        }
-        match compactor.round(batch_for).await {
+        let compacted = match serves_first_partition(client, config.node).await {
+            true => compactor.round(batch_for).await,
+            false => Ok(()),
+        };
+        // A round that failed may have written objects too.
+        match compactor.remove_pruned().await.and(compacted) {
             Err(error) if !is_overtaken(&error) => {
                 statistics.write_failed();
                 tracing::warn!("the archive's batches are not compacted: {}", explain(&error));
@@ -84,8 +82,7 @@ pub(super) async fn run(
 /// Splits all batches at once, for a command that removes some of their transactions.
 pub(crate) async fn split_all(archive: &Archive, clock: &Clock) -> anyhow::Result<()> {
     let config = ArchiverConfig::new(NodeId(0), Duration::from_secs(1));
-    let mut compactor =
-        Compactor { archive, clock, config, damaged: BTreeSet::new(), replaced: Vec::new() };
+    let mut compactor = Compactor::new(archive, clock, config);
     let mut attempts = 1..4;
     loop {
         match compactor.round(Duration::ZERO).await {
@@ -100,7 +97,28 @@ fn is_overtaken(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(ArchiveError::Missing { .. }))
 }
 
-impl Compactor<'_> {
+impl<'a> Compactor<'a> {
+    fn new(archive: &'a Archive, clock: &'a Clock, config: ArchiverConfig) -> Self {
+        let (damaged, replaced, written) = Default::default();
+        Self { archive, clock, config, damaged, replaced, written }
+    }
+
+    /// Removes what this compactor has written of logs that were pruned meanwhile.
+    async fn remove_pruned(&mut self) -> anyhow::Result<()> {
+        if self.written.is_empty() {
+            return Ok(());
+        }
+        let mut pruned = self.archive.tombstones().await?;
+        pruned.retain(|folder, _| self.written.contains(folder));
+        if !pruned.is_empty() {
+            let ends = pruned.into_iter().map(|(folder, last)| (folder, Some(last.mark())));
+            self.archive.confirm().await?;
+            self.archive.remove_up_to(&ends.collect(), self.clock).await?;
+        }
+        self.written.clear();
+        Ok(())
+    }
+
     async fn round(&mut self, batch_for: Duration) -> anyhow::Result<()> {
         self.remove(&[]).await?;
         let mut batches = self.archive.list_batches().await?.batches;
@@ -139,6 +157,7 @@ impl Compactor<'_> {
             });
             let count = sums.take_while(|sum| *sum <= self.config.sizes.bytes).count().max(1);
             let joined = self.join(&rest[..count]).await?;
+            self.written.extend(joined.keys().map(|(folder, _)| *folder));
             self.write(joined, plan).await?;
             rest = &rest[count..];
         }
