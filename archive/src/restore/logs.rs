@@ -8,7 +8,7 @@ use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
 use super::target::{AHEAD, Asker};
-use crate::{Archive, ArchiveError, Manifests, State, StateLog};
+use crate::{Archive, ArchiveError, ManifestLog, Manifests, State, StateLog};
 
 const UNCHANGED: LogChange = LogChange { name: None, partitions: None, settings: None };
 
@@ -81,8 +81,27 @@ async fn is_in_any(
     Ok(false)
 }
 
+/// Fails if the archive that a follower copies has another name or other settings for a log by now. Another follower
+/// may have applied them, and this one must not undo that. Call it after reading what the cluster has.
+async fn check_not_outdated(followed: Option<&Archive>, log: &StateLog) -> anyhow::Result<()> {
+    let Some(archive) = followed else { return Ok(()) };
+    let is_same = |now: &ManifestLog| {
+        (&now.name, &now.settings, now.is_exempt) == (&log.name, &log.settings, log.is_exempt)
+    };
+    ensure!(
+        archive.newest_catalog().await?.is_none_or(|now| now.log(log.id).is_some_and(is_same)),
+        "log {} has changed since that restore point; the next round copies a newer one",
+        log.name
+    );
+    Ok(())
+}
+
 /// Renames, creates and enlarges logs, and waits until all their partitions are there.
-pub(super) async fn make(asker: &Asker, wanted: &[StateLog]) -> anyhow::Result<()> {
+pub(super) async fn make(
+    asker: &Asker,
+    wanted: &[StateLog],
+    followed: Option<&Archive>,
+) -> anyhow::Result<()> {
     let (default, named) = wanted.split_first().expect("every cluster has the log default");
     let mut own: BTreeMap<LogId, Log> = asker.client.logs().await?.into_iter().collect();
     // Another follower may have overtaken this one since `delete_others`. Its names must stay.
@@ -95,6 +114,9 @@ pub(super) async fn make(asker: &Asker, wanted: &[StateLog]) -> anyhow::Result<(
             "log {} is newer than that restore point: {AHEAD}",
             log.name
         );
+    }
+    for log in named.iter().filter(|log| own.get(&log.id).is_some_and(|own| own.name != log.name)) {
+        check_not_outdated(followed, log).await?;
     }
     for (id, log) in &mut own {
         let name = log.name.clone();
@@ -145,20 +167,37 @@ async fn make_one(asker: &Asker, log: &StateLog, own: Option<&Log>) -> anyhow::R
 }
 
 /// Gives logs their settings. They come after the records, which older nodes would refuse beyond a quota.
-pub(super) async fn configure(asker: &Asker, wanted: &[StateLog]) -> anyhow::Result<()> {
+pub(super) async fn configure(
+    asker: &Asker,
+    wanted: &[StateLog],
+    followed: Option<&Archive>,
+) -> anyhow::Result<()> {
     let own: BTreeMap<LogId, Log> = asker.client.logs().await?.into_iter().collect();
     let holds = asker.client.terms().await?;
     for log in wanted {
         if holds.is_exempt(log.id) != log.is_exempt {
+            check_not_outdated(followed, log).await?;
             let change = HoldsChange::Exempt { log: log.id, is_exempt: log.is_exempt };
             asker.ask(OperatorRequest::ChangeTerms { change }).await?;
         }
         if log.id != LogId::DEFAULT
             && own.get(&log.id).is_none_or(|own| own.settings != log.settings)
         {
+            check_not_outdated(followed, log).await?;
             let change = LogChange { settings: Some(log.settings.clone()), ..UNCHANGED };
             asker.ask(OperatorRequest::AlterLog { name: log.name.clone(), change }).await?;
         }
     }
     Ok(())
+}
+
+/// The names of the logs that have another name or other settings in the cluster.
+pub(super) async fn differing(asker: &Asker, wanted: &[StateLog]) -> anyhow::Result<Vec<String>> {
+    let own: BTreeMap<LogId, Log> = asker.client.logs().await?.into_iter().collect();
+    let holds = asker.client.terms().await?;
+    let differs = |log: &&StateLog| {
+        let is_other = |own: &Log| own.name != log.name || own.settings != log.settings;
+        holds.is_exempt(log.id) != log.is_exempt || own.get(&log.id).is_some_and(is_other)
+    };
+    Ok(wanted.iter().filter(differs).map(|log| log.name.clone()).collect())
 }

@@ -3,6 +3,8 @@
 //! `point.rs` works out what the original had at a time, and `target.rs` brings the new cluster to that state.
 
 mod fallback;
+#[cfg(test)]
+mod follower_tests;
 pub(crate) mod gaps;
 mod handover;
 mod logs;
@@ -198,7 +200,22 @@ impl<'a> Restore<'a> {
             restored.stalled = stall.map(|stall| stall.reason);
         }
         self.target.open().await?;
+        if let Some(state) = newest {
+            self.warn_of_late_changes(state).await;
+        }
         Ok(restored)
+    }
+
+    /// Followers are fenced only when the cluster opens, so a delayed request may have changed a log just before.
+    async fn warn_of_late_changes(&self, state: &State) {
+        let problem = match logs::differing(&self.target.asker, &state.logs).await {
+            Ok(names) if names.is_empty() => return,
+            Ok(names) => format!("a follower has just changed these logs: {}", names.join(", ")),
+            Err(error) => format!("its logs can't be compared with the restore point: {error:#}"),
+        };
+        tracing::warn!(
+            "the cluster takes appends, but {problem}. Check their names and settings with `waltz admin log list`"
+        );
     }
 
     fn restored(&self) -> Restored {

@@ -217,10 +217,12 @@ impl Target {
         // A step that is sent again, as its answer got lost, is refused. A follower tries again in its next round
         // instead, so that it does not keep undoing the work of another follower with an outdated state.
         let limit = if self.is_following { Duration::ZERO } else { self.asker.timeout };
-        retry_for(self.clock(), limit, async || logs::make(&self.asker, &state.logs).await).await?;
+        let followed = self.is_following.then_some(archive);
+        let make = async || logs::make(&self.asker, &state.logs, followed).await;
+        retry_for(self.clock(), limit, make).await?;
         self.fill(state, archive.planted, progress).await?;
-        retry_for(self.clock(), limit, async || logs::configure(&self.asker, &state.logs).await)
-            .await
+        let configure = async || logs::configure(&self.asker, &state.logs, followed).await;
+        retry_for(self.clock(), limit, configure).await
     }
 
     /// Copies transactions and consumers into logs that exist. Consumers are registered before their transactions come,
