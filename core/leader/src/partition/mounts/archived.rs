@@ -4,6 +4,7 @@
 use waltz_protocol::id::{ClientId, Mark};
 use waltz_protocol::wire::{FetchRefusal, MountRefusal};
 
+use super::mount::Source;
 use super::reads::{Keeper, MountReadPurpose};
 use super::{Mounts, MountsOutputs};
 
@@ -11,6 +12,15 @@ impl Mounts {
     /// Whether there is an archive.
     pub(in crate::partition) fn has_archive(&self) -> bool {
         self.config.archive_reads > 0
+    }
+
+    /// The archive read in flight for a client's mount, if it begins after this mark. The client's next mount takes it
+    /// over. Clients mount again when a feed is silent, so they would never get the result of a slow read otherwise.
+    pub(super) fn archive_read_after(&self, client: ClientId, after: Mark) -> Option<Source> {
+        let source @ Source::Reading { request, from } = self.mounts.get(&client)?.source else {
+            return None;
+        };
+        (Keeper::asked(request) == Keeper::Archive && from == after.next()).then_some(source)
     }
 
     /// Moves queued storage reads of trimmed records to the archive's queue.

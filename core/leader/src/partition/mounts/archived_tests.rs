@@ -52,6 +52,25 @@ fn a_mount_ends_as_trimmed_if_the_archive_lacks_its_records() {
 }
 
 #[test]
+fn a_new_mount_takes_over_the_archive_read_only_at_the_same_mark() {
+    let remounted = |after| {
+        let mut rig = rig(2);
+        rig.mounts.mount(request(name(1, 1), 0, PLENTY), &mut MountsOutputs::new());
+        rig.mounts.mount(request(name(1, 2), after, PLENTY), &mut MountsOutputs::new());
+        rig
+    };
+    remounted(0).expect(
+        |m, out| m.records(ARCHIVED | 1, &run(0..2), true, out),
+        ["1: feed 0 x2", "archive read 2: 2 to 2, 1048368 bytes"],
+    );
+    for (after, mounted) in [(0, 0), (1, 1)] {
+        let mut rig = remounted(after);
+        rig.mounts.not_archived(ARCHIVED | 1, &mut MountsOutputs::new());
+        assert_eq!(rig.mounts.mounted(), mounted, "only the reader of transaction 0 is refused");
+    }
+}
+
+#[test]
 fn a_mount_survives_a_trim_past_its_position() {
     let mut rig = rig(1);
     rig.mounts.mount(request(name(1, 1), 3, PLENTY), &mut MountsOutputs::new());

@@ -313,6 +313,7 @@ impl Mounts {
     /// Handles a client's mount request.
     pub fn mount(&mut self, request: MountRequest, out: &mut MountsOutputs) {
         let MountRequest { name, after, mode, credit, log, .. } = request;
+        let source = self.archive_read_after(name.client, after).unwrap_or(Source::Any);
         if let Err(reason) = self.make_room(&request, out) {
             return self.refuse_mount(name.conn, name.mount, reason, out);
         }
@@ -328,7 +329,7 @@ impl Mounts {
             mode,
             credit: credit.into(),
             next: after.next(),
-            source: Source::Any,
+            source,
             status,
             held: 0,
             sequence: None,
