@@ -73,7 +73,7 @@ impl Request {
     /// The command that replays it, but for a rule broken on purpose.
     pub fn replay(&self) -> String {
         let seed = self.seed;
-        let mut command = format!("cargo run -p waltz-sim-tests --release -- --seed {seed}");
+        let mut command = format!("cargo run -p waltz-sim-tests --profile seeds -- --seed {seed}");
         if self.size == Size::Long {
             command.push_str(" --long");
         }

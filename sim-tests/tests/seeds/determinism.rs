@@ -21,7 +21,7 @@ fn a_seed_gives_the_same_trace_in_two_processes() {
 
 /// Every run of a seed on any machine gives the same trace. Whoever changes the protocol, the plan
 /// or the simulator pins the hashes anew, and says why:
-/// `cargo run -p waltz-sim-tests --release -- --pin > sim-tests/tests/pinned.txt`
+/// `cargo run -p waltz-sim-tests --profile seeds -- --pin > sim-tests/tests/pinned.txt`
 #[test]
 fn traces_match_their_pinned_hashes() {
     let found: String = PINNED
@@ -34,7 +34,7 @@ fn traces_match_their_pinned_hashes() {
         found,
         include_str!("../pinned.txt"),
         "traces (seed, hash, events) changed; if they should, pin them anew: \
-         cargo run -p waltz-sim-tests --release -- --pin > sim-tests/tests/pinned.txt"
+         cargo run -p waltz-sim-tests --profile seeds -- --pin > sim-tests/tests/pinned.txt"
     );
 }
 
