@@ -42,18 +42,21 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         Ok(())
     }
 
-    /// The uncompressed sizes of the candidates for compaction, newest first.
+    /// The uncompressed sizes of the candidates for compaction, newest first. They reach back to the oldest overlap,
+    /// which may lie behind a backlog of full objects.
     async fn newest_bytes(
         &self,
         followed: &mut Followed,
         log: LogName,
         listing: &Listing,
     ) -> Result<Vec<u64>, Failure> {
+        let objects = &listing.needed()[listing.needed().len().saturating_sub(NEWEST)..];
+        let overlap = objects.windows(2).position(|pair| pair[1].first <= pair[0].last);
+        let at_least = overlap.map_or(0, |index| objects.len() - index);
         let mut newest = Vec::new();
-        for object in
-            listing.needed().iter().rev().take(NEWEST).map(|ids| ArchiveObject::from(*ids))
-        {
-            if newest.iter().sum::<u64>() > 8 * self.config.sizes.bytes {
+        for object in objects.iter().rev().map(|ids| ArchiveObject::from(*ids)) {
+            if newest.len() >= at_least && newest.iter().sum::<u64>() > 8 * self.config.sizes.bytes
+            {
                 break;
             }
             let bytes = match followed.bytes.get(&object) {
@@ -127,4 +130,45 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
 fn agree(log: LogName, one: &VerifiedObject, other: &VerifiedObject) -> Result<(), Failure> {
     let id = one.piece().last;
     check_own(log, other, id, one.attempt(id)).map_err(of_store)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use waltz_client::testing::TestCluster;
+    use waltz_client::{NoDatabase, NodeId};
+    use waltz_core::time::Time;
+    use waltz_runtime_tokio::TokioRuntime;
+
+    use super::*;
+    use crate::testing::{LOG, record, test_object};
+    use crate::{Archive, ArchiverConfig};
+
+    #[tokio::test(start_paused = true)]
+    async fn an_overlap_behind_many_full_objects_is_merged() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = Archive::open(directory.path().to_str().unwrap()).unwrap();
+        let full = (1..40).map(|number| 10 * number..10 * number + 10);
+        for (object, bytes) in [0..7, 5..10].into_iter().chain(full).map(test_object) {
+            store.write(LOG, object, bytes).await.unwrap();
+        }
+        let cluster = TestCluster::start();
+        let client = cluster.client(NoDatabase::newest()).await;
+        client.flush().await.unwrap();
+        let status = client.status(None).await.unwrap().partitions.remove(0);
+        let mut config = ArchiverConfig::new(NodeId(1), Duration::from_secs(1));
+        config.sizes.bytes = 10 * record(0).len() as u64;
+        let (runtime, (packer, statistics)) = (TokioRuntime::current(), Default::default());
+        let archiver = Archiver { config, runtime, client, store, packer, statistics };
+
+        let mut followed = Followed::new(status, Time::ZERO);
+        for _ in 0..2 {
+            let objects = archiver.store.list(LOG, followed.settled).await.unwrap();
+            let listing = Listing::new(objects.into_iter().map(Into::into), config.planted);
+            assert!(archiver.compact_objects(&mut followed, LOG, &listing).await.is_ok());
+        }
+        let objects = archiver.store.pieces(LOG).await.unwrap();
+        assert_eq!(objects.keys().map(ArchiveObject::count).sum::<u64>(), 400);
+    }
 }
