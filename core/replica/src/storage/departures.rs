@@ -135,11 +135,15 @@ impl Storage {
 
     /// Whether this disk's replica was emptied because its partition moved to a set of `version` or later. Such a
     /// replica has no vote.
+    ///
+    /// Emptying leaves a single set. A replica with more sets has a log that never had a record. It keeps its vote,
+    /// because the change that removes it may not be committed.
     pub(super) fn has_left(&self, partition: PartitionId, version: SetVersion) -> bool {
         let member = self.member();
         let replica = self.hosted.get(&partition).map(|hosted| &hosted.replica);
         replica.is_some_and(|replica| {
-            has_departed(replica, member) && version <= replica.summary().set().version
+            has_departed(replica, member)
+                && matches!(&replica.summary().sets[..], [set] if version <= set.version)
         })
     }
 

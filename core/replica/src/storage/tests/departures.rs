@@ -120,6 +120,21 @@ fn a_moved_replica_is_emptied_after_a_period_without_requests() {
 }
 
 #[test]
+fn a_replica_of_an_empty_log_still_votes_after_it_has_stored_its_own_removal() {
+    let mut rig = Rig::new();
+    rig.begin(1, &[], Mark::NONE);
+    let removal = SetChange { replicas: set(0, &[2, 3]).replicas, ..changed(&rig) };
+    rig.ask(1, ReplicaRequest::Change(removal.clone()), Bytes::new());
+    rig.sync_all();
+
+    let mut replies = rig.ask(2, open(), Bytes::new());
+    replies.extend(rig.sync_all());
+    let answer = replies.remove(0).message.answer;
+    let ReplicaAnswer::Opened { log, .. } = answer else { panic!("{answer:?}") };
+    assert_eq!(log.set(), &removal);
+}
+
+#[test]
 fn replicas_that_may_be_needed_keep_their_records() {
     let forked = SetVersion(3).forked(0).expect("it can fork");
     let cases = [
