@@ -318,16 +318,16 @@ impl MetadataQuorum {
     }
 
     /// Handles the replica set in this node's own replica of the metadata log. If the coordinator failed during a change
-    /// of the voters, only that replica shows that this node has become a voter and may have to succeed it.
-    pub fn on_replicated_set(&mut self, log: CreationId, set: &SetChange) {
+    /// of the voters, only that replica shows that this node has become a voter and may have to succeed it. The
+    /// replica has no addresses, so the voters are stored with those that this node knows now.
+    pub fn on_replicated_set(&mut self, cx: &mut Context<'_>, log: CreationId, set: &SetChange) {
         let Some(known) = self.voters.as_ref().filter(|_| self.role == Role::Follower) else {
             return;
         };
         let replicated = Voters::unlocated(log, set);
         if replicated.follow(known) && !self.config.planted.has(PlantedBug::IgnoreReplicatedVoters)
         {
-            self.voters = Some(replicated.located(|node| self.address(node).cloned()));
-            self.locate_members();
+            self.adopt_voters(cx, replicated.located(|node| self.address(node).cloned()));
         }
     }
 

@@ -1,11 +1,14 @@
 //! Tests parts of the metadata quorum in isolation: the entries of its log, and leader discovery.
 
 use bytes::Bytes;
-use waltz_cluster::coordinator::Coordinator;
+use waltz_io::Tickets;
 use waltz_protocol::coordinator::{Change, LeaseId, Revision, Snapshot, Versioned};
+use waltz_protocol::id::{ReplicaSet, SetVersion, StorageId};
 use waltz_protocol::record::RecordView;
+use waltz_protocol::time::Random;
 
 use super::entries::{Entry, Fold, changes_in};
+use super::*;
 
 fn data(entry: &Entry, sequence: u64) -> Bytes {
     let record = entry.record(sequence);
@@ -93,4 +96,33 @@ fn what_does_not_follow_is_refused() {
     for bytes in [&b""[..], b"\x02", b"\x01\x09"] {
         fold.take(bytes).expect_err("no entry is like that");
     }
+}
+
+#[test]
+fn voters_that_only_the_replica_names_keep_their_addresses_after_a_restart() {
+    let member = |node| Member { node: NodeId(node), storage: StorageId(node.into()) };
+    let address = |node: u32| Address(format!("n{node}"));
+    let log = CreationId(7);
+    let first = SetChange::initial(SetVersion::FIRST, ReplicaSet(vec![member(1)]));
+    let grown = SetChange::initial(SetVersion(2), ReplicaSet([1, 2, 3].map(member).into()));
+    let config = MetadataQuorumConfig {
+        member: member(2),
+        address: address(2),
+        seeds: vec![address(1)],
+        founds: false,
+        writes: true,
+        newest: Version::HOLDS,
+        sequencer: Arc::new(SequencerConfig::new(NodeId(2))),
+        planted: Planted::NONE,
+    };
+    let start = |notes, set| MetadataQuorum::new(config.clone(), notes, Some((log, set, None)));
+    let (random, tickets, effects) =
+        (&mut Random::new(1), &mut Tickets::default(), &mut Vec::new());
+    let mut cx = Context { now: Time::ZERO, time: None, random, tickets, effects };
+
+    let mut quorum = start(Coordinator::default(), first);
+    quorum.on_address(NodeId(3), address(3), &mut MetadataQuorumOutputs::new());
+    quorum.on_replicated_set(&mut cx, log, &grown);
+    let restarted = start(quorum.journalled().clone(), grown);
+    assert_eq!(restarted.address(NodeId(3)), Some(&address(3)));
 }

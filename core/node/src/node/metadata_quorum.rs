@@ -40,7 +40,7 @@ impl Body {
 
     pub(super) fn on_quorum_timer(&mut self, cx: &mut Context<'_>) {
         if let Some(replica) = self.storage.replica(PartitionId::RECORD) {
-            self.quorum.on_replicated_set(replica.creation(), replica.summary().set());
+            self.quorum.on_replicated_set(cx, replica.creation(), replica.summary().set());
         }
         self.with_quorum(cx, MetadataQuorum::on_timer);
     }
