@@ -132,13 +132,10 @@ impl<'a> Copies<'a> {
         log.at(id) == Some(stored) && body.is_some_and(|body| leads_to(&body, &stored.bytes))
     }
 
-    /// Whether a log has this record, and it is on the disk: found there, or its bytes.
+    /// Whether a log has this record, and it is intact on the disk, even if that is behind a damaged one.
     fn is_there(&self, disk: Member, log: &DiskLog, id: TransactionId, stored: &Stored) -> bool {
         let body = self.body(disk, log, id);
-        log.at(id) == Some(stored)
-            && body.is_some_and(|body| {
-                leads_to(&body, &stored.bytes) || contains(&body, &stored.bytes)
-            })
+        log.at(id) == Some(stored) && body.is_some_and(|body| contains(&body, &stored.bytes))
     }
 
     /// The run with this record as it is on the disk now.
@@ -166,8 +163,9 @@ fn leads_to(run: &[u8], record: &[u8]) -> bool {
     parse(run).map_while(Result::ok).any(|next| next.to_plain() == record)
 }
 
-fn contains(bytes: &[u8], part: &[u8]) -> bool {
-    bytes.windows(part.len()).any(|window| window == part)
+/// Whether a run has this record intact at any offset, by itself or in a bundle.
+fn contains(run: &[u8], record: &[u8]) -> bool {
+    (0..run.len()).any(|offset| leads_to(&run[offset..], record))
 }
 
 fn below(random: &mut Random, bound: usize) -> Option<usize> {

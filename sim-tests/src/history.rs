@@ -297,11 +297,14 @@ impl JournalHistory {
 
 impl DiskHistory {
     /// Whether replicas have written nothing to a disk since this state, except writes that were then in flight.
-    /// Cluster metadata does not count, because only a disk that does not store it yet is rolled back.
+    /// Cluster metadata does not count, because only a disk that does not store it yet is rolled back. Nor do
+    /// further copies of a record, which a node also writes by itself to free a segment.
     fn may_become(&self, later: &Self) -> bool {
         let pending = self.pending.iter().map(|(_, entry)| &entry.head);
-        let is_replica =
-            |head: &&EntryHead| head.partition().is_some_and(|one| one != PartitionId::RECORD);
+        let is_replica = |head: &&EntryHead| {
+            head.partition().is_some_and(|one| one != PartitionId::RECORD)
+                && !matches!(head, EntryHead::Repair { .. })
+        };
         let mut known = self.durable.iter().chain(pending).filter(is_replica);
         later.durable.iter().filter(is_replica).all(|head| known.next() == Some(head))
     }

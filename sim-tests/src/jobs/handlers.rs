@@ -23,10 +23,12 @@ use super::releases::{ATTEMPTS, Deployment, NEWEST, PROCESSES, WORKER};
 use super::{PARTITIONS, PAUSE, tally};
 use crate::workloads::{Stage, service_host};
 
+const ENDED: &str = "the process ended";
+const STUCK: &str = "still run";
 /// The label `handler` of each awkward kind of job, and the errors that it may be parked with.
 const AWKWARD: [(&str, &[&str]); 3] = [
-    ("hangs", &["did not finish", "still run"]),
-    ("kills", &["the process ended"]),
+    ("hangs", &["did not finish", STUCK]),
+    ("kills", &[ENDED]),
     ("conflicts", &["conflict", "did not finish"]),
 ];
 /// How many pauses each phase gets once the faults are over.
@@ -164,17 +166,21 @@ async fn supervise(deployment: &Deployment, calm_at: Time, mut random: Random) -
     }
 }
 
-/// Returns the parked jobs, if each is awkward and has the error of its kind.
-async fn parked_jobs(client: &Client) -> anyhow::Result<Vec<ParkedJob>> {
+/// Returns the parked jobs, if each is awkward and has the error of its kind. An outage can also make its
+/// handlers stuck, or outlast its process. Those errors count only if the deployment has seen that happen.
+async fn parked_jobs(deployment: &Deployment, client: &Client) -> anyhow::Result<Vec<ParkedJob>> {
     let parked =
         client.worker_status(WORKER).await.map(|status| status.parked_jobs).unwrap_or_default();
     for job in &parked {
         let Ok(transaction) = client.fetch(job.partition, job.id).await else {
             return Ok(Vec::new());
         };
+        let (state, place) = (deployment.state(), (job.partition.0, job.id.0));
+        let ended = state.final_attempts.contains(&(place, job.attempts)).then_some(ENDED);
+        let stuck = state.stuck_twice.contains(&place).then_some(STUCK);
         let is_reason = |(handler, errors): &(&str, &[&str])| {
             transaction.label("handler") == Some(handler)
-                && errors.iter().any(|error| job.error.contains(error))
+                && errors.iter().chain(&ended).chain(&stuck).any(|error| job.error.contains(error))
         };
         ensure!(
             AWKWARD.iter().any(is_reason),
@@ -185,8 +191,8 @@ async fn parked_jobs(client: &Client) -> anyhow::Result<Vec<ParkedJob>> {
     Ok(parked)
 }
 
-async fn discard_parked(client: &Client) -> anyhow::Result<()> {
-    for job in parked_jobs(client).await? {
+async fn discard_parked(deployment: &Deployment, client: &Client) -> anyhow::Result<()> {
+    for job in parked_jobs(deployment, client).await? {
         // After an error the job is listed again.
         let _ = client.unpark(WORKER, Some((job.partition, job.id)), Unpark::Discard).await;
     }
@@ -194,18 +200,23 @@ async fn discard_parked(client: &Client) -> anyhow::Result<()> {
 }
 
 /// Waits until the backlog is only so many parked jobs. Without any, it discards those that get parked.
-async fn drain(client: &Client, ledger: &mut Ledger, parked: usize) -> anyhow::Result<()> {
+async fn drain(
+    deployment: &Deployment,
+    client: &Client,
+    ledger: &mut Ledger,
+    parked: usize,
+) -> anyhow::Result<()> {
     for _ in 0..ROUNDS / 5 {
         sleep(5 * PAUSE).await;
         if parked == 0 {
-            discard_parked(client).await?;
+            discard_parked(deployment, client).await?;
         }
         if client
             .worker_status(WORKER)
             .await
             .is_ok_and(|it| it.has_started && (it.backlog, it.parked) == (parked, parked))
         {
-            parked_jobs(client).await?;
+            parked_jobs(deployment, client).await?;
             ledger.read(client).await?;
             ensure!(
                 ledger.unfinished.is_empty(),
@@ -243,7 +254,7 @@ pub(super) async fn perform(stage: &Stage) -> anyhow::Result<u64> {
             let operate = async {
                 loop {
                     sleep(10 * PAUSE).await;
-                    discard_parked(client).await?;
+                    discard_parked(deployment, client).await?;
                 }
             };
             if let Either::Right((violation, _)) =
@@ -255,7 +266,7 @@ pub(super) async fn perform(stage: &Stage) -> anyhow::Result<u64> {
             let _ = whole.wait_for(Option::is_some).await;
             deployment.state().is_closing.fill(true);
             let mut ledger = Ledger::default();
-            drain(client, &mut ledger, 0).await?;
+            drain(deployment, client, &mut ledger, 0).await?;
             let awkward = AWKWARD.map(|(handler, _)| job("order", handler, handler));
             let ordinary = (0..20).map(|customer| job("order", &customer.to_string(), "works"));
             let group = awkward
@@ -264,7 +275,7 @@ pub(super) async fn perform(stage: &Stage) -> anyhow::Result<u64> {
                 .reduce(AppendRequest::followed_by)
                 .context("no job")?;
             client.append(any_partition(&mut random), group.retries(u32::MAX)).await?;
-            drain(client, &mut ledger, AWKWARD.len()).await?;
+            drain(deployment, client, &mut ledger, AWKWARD.len()).await?;
             Ok(ledger.results)
         };
         match select(pin!(audit), pin!(supervisor)).await {

@@ -42,6 +42,25 @@ pub(super) struct State {
     pub(super) kills: BTreeMap<String, u32>,
     /// The id of each job, by its partition and transaction.
     ids: BTreeMap<(u32, u64), String>,
+    /// The last attempt that each running process has begun.
+    last_attempts: [Option<Attempt>; PROCESSES],
+    /// The same for the processes that have ended.
+    pub(super) final_attempts: Vec<Attempt>,
+    /// For each process, how many handlers of a job wait for their rival's append.
+    waiting: [BTreeMap<(u32, u64), u32>; PROCESSES],
+    /// The jobs of which two handlers in one process have waited at once, as in a long outage.
+    pub(super) stuck_twice: Vec<(u32, u64)>,
+}
+
+/// A job's partition and transaction, and the number of one of its attempts.
+type Attempt = ((u32, u64), u32);
+
+impl State {
+    fn count_waiting(&mut self, process: usize, job: (u32, u64), change: i32) {
+        let count = self.waiting[process].entry(job).or_default();
+        *count = count.saturating_add_signed(change);
+        self.stuck_twice.extend((*count >= 2).then_some(job));
+    }
 }
 
 fn options(release: usize) -> WorkerOptions {
@@ -63,6 +82,9 @@ impl Deployment {
         let mut state = self.state();
         (state.ended[process], state.is_closing[process]) = (false, false);
         state.started = state.started.max(release);
+        let last = state.last_attempts[process].take();
+        state.final_attempts.extend(last);
+        state.waiting[process].clear();
         drop(state);
         let this = self.clone();
         drop(self.world.start(&service_host(process as u32), move |host| async move {
@@ -98,6 +120,7 @@ impl Deployment {
                     "release 0 gets a job for {event:?}"
                 );
                 let place = (job.transaction().partition().0, job.transaction().id().0);
+                self.state().last_attempts[process] = Some((place, job.attempt()));
                 let earlier = self.state().ids.insert(place, job.id());
                 assert!(earlier.is_none_or(|id| id == job.id()), "the id of {job:?} has changed");
                 if job.transaction().label("handler") == Some("hangs") {
@@ -137,10 +160,12 @@ impl Deployment {
             }
             Some("conflicts") => {
                 let lock = LockId::new("stock", transaction.id().0);
-                match client
-                    .append(transaction.partition(), AppendRequest::new("").append_lock(lock))
-                    .await
-                {
+                let place = (transaction.partition().0, transaction.id().0);
+                self.state().count_waiting(process, place, 1);
+                let rival = AppendRequest::new("").append_lock(lock);
+                let appended = client.append(transaction.partition(), rival).await;
+                self.state().count_waiting(process, place, -1);
+                match appended {
                     Ok(_) => drop(job.complete(Some(result.write_lock(lock)))),
                     Err(_) => drop(job.fail("the rival's append has failed before any conflict")),
                 }
