@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Once};
 use std::time::Duration;
 
 use futures_util::future::select;
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, Semaphore, oneshot};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::time::{Time, WallTime};
@@ -44,7 +44,9 @@ pub(super) struct Engine {
     /// Signals changes of the tasks, their partitions and their problems.
     changed: Notify,
     /// Ends all tasks at once.
-    stopped: watch::Sender<bool>,
+    /// Has no permits, and is closed to stop the tasks. A watch channel would wake them in a random order, which a
+    /// simulation can't repeat.
+    stopped: Arc<Semaphore>,
 }
 
 /// A partition whose state is loaded.
@@ -137,7 +139,7 @@ impl State {
 
 impl Engine {
     pub(super) fn start(client: Client, options: WorkerOptions) -> Arc<Self> {
-        let (name, stopped) = (Name::new(&options.name), watch::Sender::new(false));
+        let (name, stopped) = (Name::new(&options.name), Arc::new(Semaphore::new(0)));
         let (state, jobs, changed) = Default::default();
         let companion = Companion::of(&client);
         let engine = Arc::new(Self {
@@ -232,11 +234,10 @@ impl Engine {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let mut stopped = self.stopped.subscribe();
+        let stopped = self.stopped.clone();
         // A closed client drops the task.
         let _ = self.client.calls.send(Call::Spawn(Box::pin(async move {
-            select(pin!(async { drop(stopped.wait_for(|stopped| *stopped).await) }), pin!(task))
-                .await;
+            select(pin!(async { drop(stopped.acquire().await) }), pin!(task)).await;
         })));
     }
 }
@@ -283,6 +284,6 @@ pub(super) struct StopOnDrop(pub(super) Arc<Engine>);
 impl Drop for StopOnDrop {
     fn drop(&mut self) {
         self.0.begin_to_close();
-        self.0.stopped.send_replace(true);
+        self.0.stopped.close();
     }
 }
