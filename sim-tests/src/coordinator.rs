@@ -37,6 +37,8 @@ struct Lines {
     /// The newest port of each node.
     ports: BTreeMap<u32, ConnectionId>,
     cut: BTreeSet<u32>,
+    /// Whether all messages take the usual time.
+    is_prompt: bool,
 }
 
 impl Outside {
@@ -63,7 +65,14 @@ impl Outside {
             self.machine.cut(port.id(), true);
         }
         let (random, timer) = (self.world.random(), self.world.timer());
-        SimPort { port, random, timer, up: Way::default(), down: Way::default() }
+        SimPort {
+            outside: self.clone(),
+            port,
+            random,
+            timer,
+            up: Way::default(),
+            down: Way::default(),
+        }
     }
 
     /// Cuts a node's connection, or lets it connect again.
@@ -73,6 +82,11 @@ impl Outside {
         if let Some(port) = lines.ports.get(&index).filter(|_| changes) {
             self.machine.cut(*port, is_cut);
         }
+    }
+
+    /// Stops delaying messages. Two slow ones in a row can make a node doubt its lease.
+    pub(crate) fn make_prompt(&self) {
+        self.lock().is_prompt = true;
     }
 
     /// What it says of a partition.
@@ -103,6 +117,7 @@ impl Outside {
 
 /// A node's way to the coordinator.
 pub(crate) struct SimPort {
+    outside: Outside,
     port: MemoryPort<TrueTimer>,
     random: Random,
     timer: TrueTimer,
@@ -136,7 +151,8 @@ impl<M> Way<M> {
 
 impl SimPort {
     fn arrival(&mut self) -> Time {
-        let is_slow = self.random.bits().is_multiple_of(SLOW_ONES);
+        let is_slow =
+            self.random.bits().is_multiple_of(SLOW_ONES) && !self.outside.lock().is_prompt;
         let (low, high) = if is_slow { SLOW } else { USUAL };
         let (low, high) = (Duration::from_micros(low), Duration::from_micros(high));
         self.timer.now() + self.random.between(low, high)

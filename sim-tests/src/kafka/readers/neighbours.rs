@@ -33,6 +33,9 @@ async fn next_group(connection: &mut Connection, numbers: &mut u32) -> Result<St
 }
 
 pub(super) async fn check(site: &Site) {
+    if let Some(coordinator) = site.stage.cluster.outside() {
+        coordinator.make_prompt();
+    }
     site.create_log(NOISY, 30, 4000).await;
     sleep(SETTLING).await;
     if let Err(code) = share_listener(site).await {
