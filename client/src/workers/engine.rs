@@ -43,9 +43,8 @@ pub(super) struct Engine {
     pub(super) jobs: Notify,
     /// Signals changes of the tasks, their partitions and their problems.
     changed: Notify,
-    /// Ends all tasks at once.
-    /// Has no permits, and is closed to stop the tasks. A watch channel would wake them in a random order, which a
-    /// simulation can't repeat.
+    /// A semaphore without permits; closing it ends all tasks. A watch channel would wake them in a random order,
+    /// which a simulation can't repeat.
     stopped: Arc<Semaphore>,
 }
 

@@ -166,8 +166,8 @@ async fn supervise(deployment: &Deployment, calm_at: Time, mut random: Random) -
     }
 }
 
-/// Returns the parked jobs, if each is awkward and has the error of its kind. An outage can also make its
-/// handlers stuck, or outlast its process. Those errors count only if the deployment has seen that happen.
+/// Returns the parked jobs, if each is awkward and has the error of its kind. During an outage, a job's
+/// handlers can also get stuck, or its process can end. The check accepts those errors only if it recorded the event.
 async fn parked_jobs(deployment: &Deployment, client: &Client) -> anyhow::Result<Vec<ParkedJob>> {
     let parked =
         client.worker_status(WORKER).await.map(|status| status.parked_jobs).unwrap_or_default();
