@@ -165,7 +165,8 @@ impl Archive {
             self.prune(log, clock).await?;
         }
         self.begin_with(&expiry.first).await?;
-        self.remove_up_to(&expiry.ends, clock).await
+        self.remove_up_to(&expiry.ends, clock).await?;
+        self.finish_prunes(clock).await
     }
 }
 

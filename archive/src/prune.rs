@@ -76,6 +76,31 @@ impl Archive {
         self.remove_up_to(&tombstones.keys().map(|folder| (*folder, None)).collect(), clock).await
     }
 
+    /// Removes the objects that an interrupted or concurrent compaction has left of pruned logs. It finds them by their
+    /// tombstones, which outlive the manifests that name the logs.
+    ///
+    /// # Errors
+    /// When the store fails. The call can be repeated.
+    pub async fn finish_prunes(&self, clock: &Clock) -> anyhow::Result<()> {
+        self.remove_pruned(&self.logs().await?.into_keys().collect(), clock).await
+    }
+
+    /// Removes the objects of these folders that a tombstone covers.
+    pub(crate) async fn remove_pruned(
+        &self,
+        folders: &BTreeSet<LogName>,
+        clock: &Clock,
+    ) -> anyhow::Result<()> {
+        let mut pruned = self.tombstones().await?;
+        pruned.retain(|folder, _| folders.contains(folder));
+        if pruned.is_empty() {
+            return Ok(());
+        }
+        let ends = pruned.into_iter().map(|(folder, last)| (folder, Some(last.mark())));
+        self.confirm().await?;
+        self.remove_up_to(&ends.collect(), clock).await
+    }
+
     /// Removes the objects of each folder that end at a mark or before it, oldest first. Without a mark, all go.
     pub(crate) async fn remove_up_to(
         &self,

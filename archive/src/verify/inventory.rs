@@ -106,7 +106,7 @@ impl Inventory {
         findings.extend(self.gaps.iter().cloned().map(Finding::Gap));
         for folder in archive.tombstones().await?.keys().filter(|it| self.logs.contains_key(it)) {
             tracing::warn!(
-                "{folder} still has objects of a pruned log: run `waltz archive prune` again"
+                "{folder} still has objects of a pruned log: run `waltz archive prune --yes` again"
             );
         }
         Ok(findings)

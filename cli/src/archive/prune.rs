@@ -40,10 +40,10 @@ struct Pruned<'a> {
 
 pub(super) async fn run(args: &PruneArgs) -> anyhow::Result<Exit> {
     let (archive, now) = (Archive::open(&args.archive.url)?, wall_time(SystemTime::now()));
-    let mut output = Output::aside();
+    let (mut output, clock) = (Output::aside(), Clock::of(TokioRuntime::current()));
     for log in archive.deleted_logs(now, args.grace).await? {
         if args.yes {
-            archive.prune(&log, &Clock::of(TokioRuntime::current())).await?;
+            archive.prune(&log, &clock).await?;
         }
         let (objects, bytes) = (log.objects.len(), log.objects.values().sum());
         let (log, deleted) = (&log.name, shown_moment(log.deleted));
@@ -59,5 +59,8 @@ pub(super) async fn run(args: &PruneArgs) -> anyhow::Result<Exit> {
         }
     }
     output.flush()?;
+    if args.yes {
+        archive.finish_prunes(&clock).await?;
+    }
     Ok(Exit::Success)
 }

@@ -322,6 +322,39 @@ fn a_deleted_log_is_restored_until_it_is_pruned_after_its_time_of_grace() {
 }
 
 #[test]
+fn a_prune_removes_objects_that_a_compaction_stored_again_after_their_log_expired() {
+    let site = Site::new();
+    let (node, archive) = (site.archiving("old"), site.archive("old"));
+    for name in ["orders", "drafts"] {
+        done(node.run(["admin", "log", "create", name, "--partitions=2"]));
+        order(&node, name, name);
+    }
+    site.until_whole("old", 2);
+    done(node.run(["admin", "log", "delete", "drafts", "--yes"]));
+    site.until_whole("old", 1);
+    order(&node, "orders", "later");
+    site.until_whole("old", 2);
+    drop(node);
+    let paths = fs::read_dir(format!("{archive}/batches")).unwrap().map(|it| it.unwrap().path());
+    let batches: Vec<_> = paths.map(|path| (fs::read(&path).unwrap(), path)).collect();
+    let folders = || json_lines(&waltz(["archive", "list", &archive, "--json"])).len();
+    done(waltz(["archive", "expire", &archive, "--before=0s", "--yes"]));
+    assert_eq!(folders(), 1);
+
+    for (bytes, path) in batches {
+        fs::write(path, bytes).unwrap();
+    }
+    assert_fails(&waltz(["archive", "verify", &archive]), 0, "still has objects of a pruned log");
+    done(waltz(["archive", "prune", &archive, "--grace=0s"]));
+    assert_eq!(folders(), 2);
+    done(waltz(["archive", "prune", &archive, "--grace=0s", "--yes"]));
+    assert_eq!(folders(), 1);
+    let new = site.plain("new");
+    done(new.run(["restore", &archive]));
+    assert_eq!(orders(&new, "orders").len(), 2);
+}
+
+#[test]
 fn a_log_that_needs_no_archive_is_trimmed_without_it_and_comes_back_empty() {
     let site = Site::new();
     let (old, archive) = (site.archiving("old"), site.archive("old"));

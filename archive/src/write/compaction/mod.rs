@@ -105,17 +105,10 @@ impl<'a> Compactor<'a> {
 
     /// Removes what this compactor has written of logs that were pruned meanwhile.
     async fn remove_pruned(&mut self) -> anyhow::Result<()> {
-        if self.written.is_empty() {
-            return Ok(());
+        if !self.written.is_empty() {
+            self.archive.remove_pruned(&self.written, self.clock).await?;
+            self.written.clear();
         }
-        let mut pruned = self.archive.tombstones().await?;
-        pruned.retain(|folder, _| self.written.contains(folder));
-        if !pruned.is_empty() {
-            let ends = pruned.into_iter().map(|(folder, last)| (folder, Some(last.mark())));
-            self.archive.confirm().await?;
-            self.archive.remove_up_to(&ends.collect(), self.clock).await?;
-        }
-        self.written.clear();
         Ok(())
     }
 
