@@ -11,12 +11,26 @@ fn first_violation(simulation: Simulation, runs: u64, planted: Planted) -> Optio
     (0..runs).find_map(|seed| simulation.run(seed, planted).err())
 }
 
+/// All violations of so many runs without a planted bug, which are divided among the cores.
+fn violations(simulation: Simulation, runs: u64) -> Vec<Violation> {
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    let share = |core| {
+        let seeds = (0..runs).skip(core).step_by(cores);
+        Vec::from_iter(seeds.filter_map(|seed| simulation.run(seed, Planted::NONE).err()))
+    };
+    thread::scope(|scope| {
+        let threads: Vec<_> = (0..cores).map(|core| scope.spawn(move || share(core))).collect();
+        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+    })
+}
+
 fn assert_nothing_is_broken(times: u64) {
-    if let Some(violation) = first_violation(Simulation::Sessions, 1_000 * times, Planted::NONE) {
-        panic!("{}\n{violation}", sessions_story(violation.seed).0.join("\n"));
+    let found = violations(Simulation::Sessions, 1_000 * times);
+    if let Some(first) = found.first() {
+        panic!("{}\n{found:#?}", sessions_story(first.seed).0.join("\n"));
     }
     for simulation in Simulation::ALL.into_iter().filter(|it| *it != Simulation::Sessions) {
-        assert_eq!(first_violation(simulation, 400 * times, Planted::NONE), None, "{simulation}");
+        assert_eq!(violations(simulation, 400 * times), [], "{simulation}");
     }
 }
 

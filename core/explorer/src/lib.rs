@@ -82,6 +82,7 @@ impl Simulation {
             | ReplaceInOneStep
             | ChangeBeforeCommitted
             | CountLearner
+            | CountEmptied
             | DropDonor
             | TrimUncommitted => Some(Self::Sessions),
             FeedGap | SkipUnarchived | ForgetUnarchived | ReadyWithoutDrain | ReadyWithoutRound

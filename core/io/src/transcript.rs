@@ -51,7 +51,10 @@ fn damaged_text(ranges: &[IdRange]) -> String {
 
 /// Formats a session by its epoch, such as `s3`.
 pub fn short(session: &SessionId) -> String {
-    format!("s{}", session.epoch.0)
+    match session.emptied_at() {
+        Some(version) => format!("emptied at v{}", version.0),
+        None => format!("s{}", session.epoch.0),
+    }
 }
 
 /// `first..last`, both included.

@@ -251,6 +251,21 @@ pub struct SessionId {
     pub nonce: u64,
 }
 
+impl SessionId {
+    /// What a replica stores and reports as its last joined session after it has discarded its log, while the replica
+    /// set had this version. It is lower than the id of any session, because epochs start at 1.
+    #[doc(hidden)]
+    pub fn emptied(version: SetVersion) -> Self {
+        Self { epoch: Epoch(0), server: NodeId(0), nonce: version.0 }
+    }
+
+    /// The inverse of [`Self::emptied`]. `None` for the id of a session.
+    #[doc(hidden)]
+    pub fn emptied_at(self) -> Option<SetVersion> {
+        Some(SetVersion(self.nonce)).filter(|version| self == Self::emptied(*version))
+    }
+}
+
 impl fmt::Display for SessionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}.{:08x}", self.epoch, self.server.short(), self.nonce as u32)

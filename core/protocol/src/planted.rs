@@ -61,6 +61,8 @@ pub enum PlantedBug {
     DropDonor,
     /// A server counts replicas that the set does not name.
     CountLearner,
+    /// A server counts the vote of an emptied replica in a replica set from before it was emptied.
+    CountEmptied,
     /// A replica trims beyond what it knows to be committed. (A correct server never asks for it: it shows where one is
     /// made to lie.)
     TrimUncommitted,
@@ -371,7 +373,7 @@ pub enum PlantedBug {
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 174] = [
+    pub const ALL: [Self; 175] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -394,6 +396,7 @@ impl PlantedBug {
         Self::ChangeBeforeCommitted,
         Self::DropDonor,
         Self::CountLearner,
+        Self::CountEmptied,
         Self::TrimUncommitted,
         Self::TrimUnconsumed,
         Self::ForgetLocks,

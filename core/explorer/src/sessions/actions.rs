@@ -1,5 +1,6 @@
 //! The actions of the replication simulation, their probabilities, and the random choice of their targets.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use waltz_protocol::id::{Mark, NodeId, ReplicaSet, TransactionId};
@@ -55,6 +56,8 @@ pub(super) enum Action {
     Prepare,
     /// A session is told which replicas there should be.
     Aim,
+    /// The nodes outside the committed replica set empty their replicas.
+    Empty,
     /// What is old is wanted no more.
     Trim,
     /// A node looks for corruption.
@@ -70,7 +73,7 @@ pub(super) enum Action {
 }
 
 /// How often each is tried, beside the others.
-pub(super) const WEIGHTS: [(Action, u64); 27] = [
+pub(super) const WEIGHTS: [(Action, u64); 28] = [
     (Action::Request, 300),
     (Action::Answer, 300),
     (Action::Sync, 150),
@@ -92,6 +95,7 @@ pub(super) const WEIGHTS: [(Action, u64); 27] = [
     (Action::Lapse, 12),
     (Action::Prepare, 12),
     (Action::Aim, 12),
+    (Action::Empty, 24),
     (Action::Trim, 6),
     (Action::Wake, 20),
     (Action::Corrupt, 6),
@@ -125,6 +129,7 @@ impl Run {
             | Action::Prepare
             | Action::Aim
             | Action::Trim => return self.use_session(action),
+            Action::Empty => return self.empty(),
             Action::Attend => return self.attend(),
             Action::Lapse => return self.lapse(),
             Action::Corrupt => return self.corrupt(),
@@ -291,6 +296,28 @@ impl Run {
             }
             _ => {}
         }
+    }
+
+    /// Sometimes a session then adds the emptied replicas again, and a new session begins before they have caught up.
+    fn empty(&mut self) -> Option<()> {
+        let set = self.oracle.set().clone();
+        let outside = self.nodes_where(|cluster, node| {
+            let rig = &cluster.nodes[&node];
+            let has_records = rig.replica().is_some_and(|it| it.summary().start < it.last());
+            has_records && !set.replicas.contains(rig.member)
+        });
+        outside.first()?;
+        outside.iter().for_each(|node| self.cluster.empty(*node, &set));
+        if let Some(epoch) = self.session().filter(|_| self.below(2) == 0) {
+            let members = outside.iter().map(|node| self.cluster.nodes[node].member);
+            let target = members.fold(set.replicas, |target, member| target.with(member));
+            self.cluster.aim(epoch, Some(target));
+            let adding = Turn { whose: Whose::Session(epoch), nodes: outside.clone() };
+            let voters = outside.into_iter().chain([self.node()]).collect::<BTreeSet<_>>();
+            self.agenda =
+                [adding, Turn { whose: Whose::New, nodes: Vec::from_iter(voters) }].into();
+        }
+        Some(())
     }
 
     /// A session's last records reach one replica only, and may not be durable there; then a higher

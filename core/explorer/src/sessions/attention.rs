@@ -59,7 +59,7 @@ impl Run {
 
     /// As many of the replica set's nodes as make a majority, all of a kind if there are so many.
     pub(super) fn majority(&mut self, is_wanted: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
-        let mut others: Vec<_> = self.oracle.replicas().nodes().collect();
+        let mut others: Vec<_> = self.oracle.set().replicas.nodes().collect();
         let quorum = others.len() / 2 + 1;
         let mut nodes: Vec<_> = others.extract_if(.., |node| is_wanted(*node)).collect();
         while nodes.len() > quorum {

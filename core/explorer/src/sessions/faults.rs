@@ -43,7 +43,7 @@ impl Trouble {
             Action::Corrupt => self == Self::Corruption,
             Action::Smear => self == Self::Smear,
             Action::Lapse | Action::Prepare => self == Self::Lapse,
-            Action::Aim => self == Self::Moves,
+            Action::Aim | Action::Empty => self == Self::Moves,
             _ => true,
         }
     }

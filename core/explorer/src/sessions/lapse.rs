@@ -114,7 +114,8 @@ impl Run {
     /// with it: in the first, those that the session is connected to.
     fn halves(&mut self, epoch: u64) -> (Vec<NodeId>, Vec<NodeId>) {
         let node = self.troubled;
-        let mut near: Vec<_> = self.oracle.replicas().nodes().filter(|it| *it != node).collect();
+        let mut near: Vec<_> =
+            self.oracle.set().replicas.nodes().filter(|it| *it != node).collect();
         near.sort_by_key(|node| !self.cluster.is_linked(epoch, *node));
         let far = near.split_off(near.len() / 2);
         (near, far)
@@ -123,7 +124,7 @@ impl Run {
     /// Brings a replica set of three to where a lapse does most harm.
     pub(super) fn prepare(&mut self, epoch: u64) -> Option<()> {
         let node = self.troubled;
-        let others: Vec<_> = self.oracle.replicas().nodes().filter(|it| *it != node).collect();
+        let others: Vec<_> = self.oracle.set().replicas.nodes().filter(|it| *it != node).collect();
         let first = self.one_of(&others).filter(|_| others.len() == 2)?;
         let second = others.into_iter().find(|it| *it != first)?;
         match self.lapse {

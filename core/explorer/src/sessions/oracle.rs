@@ -159,8 +159,8 @@ impl Oracle {
     }
 
     /// The newest replica set that is committed.
-    pub(crate) fn replicas(&self) -> &ReplicaSet {
-        &self.set.replicas
+    pub(crate) fn set(&self) -> &SetChange {
+        &self.set
     }
 
     /// The highest id anyone said to be committed.

@@ -1,9 +1,12 @@
 //! Injects faults into the test cluster: lost connections, power cuts, and corrupt, failing or full disks.
 
+use std::time::Duration;
+
 use waltz_io::Caller;
 use waltz_protocol::id::{Member, NodeId, StorageId, TransactionId};
+use waltz_protocol::log::SetChange;
 use waltz_protocol::net::ConnectionId;
-use waltz_replica::storage::testing::Rig;
+use waltz_replica::storage::testing::{CREATION, Rig};
 
 use super::cluster::{Cluster, Connection};
 
@@ -83,6 +86,16 @@ impl Cluster {
     pub(crate) fn suspect(&mut self, node: NodeId, count: usize) {
         self.rig(node).restart_suspect(count);
         self.disconnect(node);
+    }
+
+    /// A node finds this set in the cluster metadata, and hears from no session until it has emptied its replica.
+    pub(crate) fn empty(&mut self, node: NodeId, set: &SetChange) {
+        let recorded = SetChange::initial(set.version, set.replicas.clone());
+        self.at(node, |rig| {
+            rig.compare_sets(|_| Some((CREATION, recorded.clone())));
+            rig.now = rig.now + Duration::from_secs(10);
+            rig.empty_departed(true)
+        });
     }
 
     /// A bit of a stored record flips.

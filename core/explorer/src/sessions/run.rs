@@ -211,6 +211,9 @@ impl Run {
         let nodes = self.nodes();
         for _ in 0..6 {
             for epoch in self.cluster.sessions.keys().copied().collect::<Vec<_>>() {
+                // All replicas of the first set may have been emptied.
+                let set = self.oracle.set();
+                self.cluster.with(epoch, |sequencer, outputs| sequencer.on_newer_set(set, outputs));
                 for node in &nodes {
                     if self.cluster.sessions.contains_key(&epoch)
                         && !self.cluster.is_linked(epoch, *node)

@@ -25,6 +25,7 @@
 //! > aim s1 n1 n3 n4         these should be the replicas (their present disks)
 //! > trim s1 5               records up to here are wanted no more
 //! > spare n4                a node that is no replica
+//! > empty n3 s1             a node empties its replica, because the set of this session does not name it
 //! > rot n2 3                a bit of a stored record flips
 //! > full n2 / room n2       a node's disk has no room for records / has room again
 //! > suspect n2 4            a crash, after which only four entries can be read
@@ -88,6 +89,10 @@ pub(super) fn obey(cluster: &mut Cluster, command: &str) {
         }
         ["trim", session, id] => cluster.trim(epoch(session), Mark::at(TransactionId(number(id)))),
         ["spare", node] => cluster.add_spare(node_of(node)),
+        ["empty", node, session] => {
+            let set = cluster.sessions[&epoch(session)].set().clone();
+            cluster.empty(node_of(node), &set);
+        }
         ["rot", node, id] => cluster.corrupt(node_of(node), TransactionId(number(id))),
         [space @ ("full" | "room"), node] => cluster.fill(node_of(node), space == "full"),
         ["suspect", node, count] => cluster.suspect(node_of(node), number(count) as usize),

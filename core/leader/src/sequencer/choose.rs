@@ -16,7 +16,8 @@ use waltz_protocol::wire::MAX_RANGES;
 pub(super) struct Vote {
     /// The id of the disk that made the promise.
     pub(super) storage: StorageId,
-    /// The last session that the replica joined (the "last normal view" of Viewstamped Replication).
+    /// The last session that the replica joined (the "last normal view" of Viewstamped Replication), or
+    /// [`SessionId::emptied`].
     pub(super) normal: Option<SessionId>,
     /// The replica's log, including records that it can't read.
     pub(super) log: LogSummary,
@@ -123,8 +124,8 @@ pub(super) fn choose(
             true => hint.clone(),
             false => log.set().replicas.clone(),
         };
-        let answered = set.0.iter().filter(|member| has_voted(votes, member)).count();
-        if answered < quorum(&set, planted) {
+        let has_voted = |member: &&Member| vote_in(log.set(), votes, member, planted).is_some();
+        if set.0.iter().filter(has_voted).count() < quorum(&set, planted) {
             return Choice::Undecided { ask: set };
         }
         let agreed = |vote: &Vote| best.log.common(&vote.log).map_or(best.log.start, |at| at.last);
@@ -137,11 +138,10 @@ pub(super) fn choose(
             return Choice::Log { source, log };
         };
         let known = votes.values().any(|vote| vote.low_water.includes(id));
-        let may_have = |member: &&Member| {
-            let vote = votes.get(&member.node).filter(|vote| vote.storage == member.storage);
-            vote.is_none_or(|vote| agreed(vote).includes(id))
-        };
         let may_have_committed = |set: &SetChange| {
+            let may_have = |member: &&Member| {
+                vote_in(set, votes, member, planted).is_none_or(|vote| agreed(vote).includes(id))
+            };
             set.replicas.0.iter().filter(may_have).count() >= quorum(&set.replicas, planted)
         };
         // A commit of the record was counted against the replica set in effect at its position, or a later set.
@@ -174,6 +174,18 @@ pub(super) fn known_up_to(votes: &Votes, log: &LogSummary) -> Mark {
     let known = votes.values().map(|vote| vote.low_water).max().unwrap_or(Mark::NONE);
     let split = votes.values().filter(|vote| vote.low_water > common(vote)).map(common).min();
     known.min(split.unwrap_or(log.last)).min(log.last)
+}
+
+/// A member's vote, if it counts in `set`. An emptied replica has forgotten what it acknowledged in the sets up to then.
+fn vote_in<'a>(
+    set: &SetChange,
+    votes: &'a Votes,
+    member: &Member,
+    planted: Planted,
+) -> Option<&'a Vote> {
+    let vote = votes.get(&member.node).filter(|vote| vote.storage == member.storage)?;
+    let emptied_at = vote.normal.and_then(SessionId::emptied_at);
+    (emptied_at < Some(set.version) || planted.has(PlantedBug::CountEmptied)).then_some(vote)
 }
 
 fn has_voted(votes: &Votes, member: &Member) -> bool {

@@ -293,6 +293,7 @@ impl Sequencer {
             ReplicaAnswer::Opened { storage, normal, log, low_water, damaged } => {
                 let vote = Vote { storage, normal, log, low_water, damaged };
                 self.on_opened(now, node, vote, outputs);
+                self.reopen_foreign(outputs);
             }
             ReplicaAnswer::Fenced { promise } => {
                 let reason = format!("{node} has promised {promise}");
@@ -302,6 +303,7 @@ impl Sequencer {
             ReplicaAnswer::Unknown if self.learner(node).is_some() => self.rest(now, node),
             ReplicaAnswer::Unknown => {
                 self.progress(node).stage = Stage::Foreign;
+                self.reopen_foreign(outputs);
                 self.drive(outputs);
             }
             ReplicaAnswer::Suspect { last } => self.on_suspect(now, node, last, outputs),

@@ -89,6 +89,8 @@ pub(super) struct Progress {
     pub(super) speaks: Version,
     /// Whether it has promised this session.
     pub(super) promised: bool,
+    /// The version of the replica set in the last `Open` that it was sent.
+    pub(super) opened_with: SetVersion,
     /// The disk that made the promise. Membership is checked for this disk, not just for the node.
     pub(super) storage: Option<StorageId>,
     /// The mark up to which the replica's log matched the chosen log when it promised.
@@ -131,6 +133,7 @@ impl Progress {
             stage: Stage::Unreachable,
             speaks: Version::RELEASED,
             promised: false,
+            opened_with: SetVersion::FIRST,
             storage: None,
             agreed: Mark::NONE,
             goal: Position::default(),

@@ -21,12 +21,33 @@ impl Sequencer {
             progress.stage = Stage::Resuming;
             self.ask(node, ReplicaRequest::Resume, Bytes::new(), outputs);
         } else {
-            progress.stage = Stage::Opening;
-            let set = self.set();
-            let (version, replicas) = (set.version, set.replicas.clone());
-            let learner = self.learner(node);
-            let open = ReplicaRequest::Open { version, replicas, learner };
-            self.ask(node, open, Bytes::new(), outputs);
+            self.open(node, self.set().version, outputs);
+        }
+    }
+
+    fn open(&mut self, node: NodeId, version: SetVersion, outputs: &mut SequencerOutputs) {
+        let progress = self.progress(node);
+        (progress.stage, progress.opened_with) = (Stage::Opening, version);
+        let (replicas, learner) = (self.set().replicas.clone(), self.learner(node));
+        self.ask(node, ReplicaRequest::Open { version, replicas, learner }, Bytes::new(), outputs);
+    }
+
+    /// Asks the nodes without a replica again, if a newer set names them than the one that they were asked with. An
+    /// emptied replica answers only for a set from after it was emptied.
+    pub(super) fn reopen_foreign(&mut self, outputs: &mut SequencerOutputs) {
+        let sets = match &self.phase {
+            Phase::Opening { votes } => votes.values().map(|vote| vote.log.set()).collect(),
+            Phase::Chosen { .. } | Phase::Open { .. } => vec![self.set()],
+            Phase::Over => return,
+        };
+        let foreign = self.replicas.iter().filter(|(_, progress)| progress.stage == Stage::Foreign);
+        let outdated = foreign.filter_map(|(node, progress)| {
+            let naming = sets.iter().filter(|set| set.replicas.nodes().any(|named| named == *node));
+            let newest = naming.map(|set| set.version).max()?;
+            (newest > progress.opened_with).then_some((*node, newest))
+        });
+        for (node, version) in outdated.collect::<Vec<_>>() {
+            self.open(node, version, outputs);
         }
     }
 

@@ -145,7 +145,13 @@ impl Sequencer {
             }
             // A joined replica still counts for new records, and its repair is retried later.
             ReadPurpose::Repair(damaged) if self.progress(damaged).stage == Stage::Joined => {
-                self.progress(damaged).repairing = false;
+                let start = self.start();
+                let progress = self.progress(damaged);
+                progress.repairing = false;
+                // During the read, the replica may have reported the damage that the trim has left.
+                if is_trimmed && progress.damaged.iter().all(|range| !start.includes(range.first)) {
+                    self.repair(damaged, outputs);
+                }
             }
             ReadPurpose::CatchUp(laggard) | ReadPurpose::Repair(laggard) => self.rest(now, laggard),
         }

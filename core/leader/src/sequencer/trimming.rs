@@ -75,17 +75,17 @@ impl Sequencer {
 
     /// Sends a joined replica the log's start, preceded by the committed mark if necessary, because a replica trims
     /// only what it knows to be committed. A replica that is unreachable, or lacks records up to the start, is told
-    /// when it returns or has them. A replica that waits for disk space before it can join trims by its own low-water
-    /// mark.
+    /// when it returns or has them. A session has no committed mark until it is open, so it tells its joined replicas
+    /// only then. A replica that waits for disk space before it can join trims by its own low-water mark.
     pub(super) fn tell_start(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
         let (start, committed) = (self.start(), self.committed());
         let progress = self.progress(node);
         let is_behind = progress.trimmed < start && progress.last >= start;
-        let has_joined = progress.stage == Stage::Joined;
+        let can_commit = progress.stage == Stage::Joined && start <= committed;
         let needs_room = progress.waits_for_room() && progress.speaks >= Version::STANDING;
-        if is_behind && (has_joined || needs_room) {
+        if is_behind && (can_commit || needs_room) {
             progress.trimmed = start;
-            if has_joined && progress.told < start {
+            if can_commit && progress.told < start {
                 let committed = committed.min(progress.last);
                 progress.told = committed;
                 self.ask(node, ReplicaRequest::Commit { committed }, Bytes::new(), outputs);

@@ -87,7 +87,7 @@ fn replica((partition, replica): (PartitionId, &Replica)) -> ReplicaInspection {
         partition,
         creation: replica.creation(),
         promise: replica.promise(),
-        normal: replica.normal(),
+        normal: replica.normal().filter(|normal| normal.emptied_at().is_none()),
         start: summary.start,
         last: replica.last(),
         low_water: replica.low_water(),

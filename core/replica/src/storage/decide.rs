@@ -96,6 +96,11 @@ impl Hosted {
         self.replica.join(session)
     }
 
+    /// Forgets the chosen log, because the replica's log is no longer a prefix of it.
+    pub(super) fn forget_adopted(&mut self) {
+        self.adopted = None;
+    }
+
     /// The recipient of notices about disk space and quotas: the promised session, if it is connected.
     pub(super) fn told(&self) -> Option<Asker> {
         let (to, session) = (self.server?, self.replica.promise()?);

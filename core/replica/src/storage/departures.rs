@@ -3,7 +3,11 @@
 //! - The replica of a deleted log is removed once no operation on it is in flight. Nothing remains, because log ids are
 //!   never reused.
 //! - A replica that moved to another disk is emptied once the cluster metadata has the newer set, and no request has
-//!   come for a while. The newer set and the promise remain, so that a server with the outdated set gets no vote.
+//!   come for a while. The newer set and the promise remain.
+//!
+//! An emptied replica has forgotten records that it acknowledged, although the older sets still name its disk. So it is
+//! marked as emptied until it has copied the log and joined a session again. Meanwhile its vote counts only in later
+//! sets.
 //!
 //! No journal entry records that a replica is gone; the next checkpoint just omits it. A replay from before that
 //! checkpoint recreates the replica without records, and it is removed again.
@@ -20,8 +24,9 @@ use waltz_io::journal::{Entry, EntryHead};
 use waltz_protocol::id::{CreationId, Member, PartitionId, SetVersion};
 use waltz_protocol::log::{LogSummary, SetChange};
 use waltz_protocol::time::Time;
+use waltz_protocol::wire::ReplicaRequest;
 
-use super::{Owner, Replica, Storage, StorageReply};
+use super::{Asker, Owner, Replica, Storage, StorageReply};
 
 /// How long a replica must receive no requests before it is emptied. The local view of the cluster metadata may be
 /// stale by up to one lease, and a server that wants the replica back will have contacted it within that time.
@@ -101,10 +106,8 @@ impl Storage {
         let has_records = |replica: &Replica| replica.summary().start < replica.last();
         let kept = self.hosted.iter().filter(|(_, hosted)| has_records(&hosted.replica));
         for (&partition, hosted) in kept.filter(|(one, _)| **one != PartitionId::RECORD) {
-            let own = hosted.replica.summary().set().version;
             let is_left = |(creation, set): &(CreationId, SetChange)| {
-                let is_newer = set.version >= own && set.version.fork() == own.fork();
-                *creation == hosted.replica.creation() && is_newer
+                *creation == hosted.replica.creation() && supersedes(set, &hosted.replica)
             };
             if let Some((_, set)) = elsewhere(partition).filter(is_left) {
                 let since = before.remove(&partition).map_or(now, |(_, since)| since);
@@ -126,37 +129,78 @@ impl Storage {
         for partition in due.map(|(partition, _)| *partition).collect::<Vec<_>>() {
             if !is_current || self.suspect {
                 self.departures.on_request(cx.now, partition);
-            } else if let Some((set, _)) = self.departures.elsewhere.remove(&partition) {
+            } else if let Some((set, _)) = self.departures.elsewhere.remove(&partition)
+                // A session may have added the replica again, in a set that the cluster metadata does not have yet.
+                && self.hosted.get(&partition).is_some_and(|hosted| supersedes(&set, &hosted.replica))
+            {
                 self.empty(cx, partition, LogSummary::new(set));
                 self.weigh(cx, partition, replies);
             }
         }
     }
 
-    /// Whether this disk's replica was emptied because its partition moved to a set of `version` or later. Such a
-    /// replica has no vote.
-    ///
-    /// Emptying leaves a single set. A replica with more sets has a log that never had a record. It keeps its vote,
-    /// because the change that removes it may not be committed.
-    pub(super) fn has_left(&self, partition: PartitionId, version: SetVersion) -> bool {
+    /// Prepares an emptied replica for a session that opens it or has it adopt a log. Returns false if the session
+    /// neither adds the replica again nor knows a newer set. Servers up to 0.1.2 would count its vote in any set.
+    pub(super) fn readmit(
+        &mut self,
+        cx: &mut Context<'_>,
+        Asker { partition, session, .. }: Asker,
+        creation: CreationId,
+        request: &ReplicaRequest,
+    ) -> bool {
         let member = self.member();
+        let votes_in = match request {
+            ReplicaRequest::Open { version, learner, .. } if *learner != Some(member) => {
+                Some(*version)
+            }
+            ReplicaRequest::Open { .. } | ReplicaRequest::Adopt { .. } => None,
+            _ => return true,
+        };
         let replica = self.hosted.get(&partition).map(|hosted| &hosted.replica);
-        replica.is_some_and(|replica| {
-            has_departed(replica, member)
-                && matches!(&replica.summary().sets[..], [set] if version <= set.version)
-        })
+        let is_asked =
+            |replica: &&Replica| replica.creation() == creation && is_emptied(replica, member);
+        let Some(replica) = replica.filter(is_asked) else { return true };
+        let set = replica.summary().set().clone();
+        if votes_in.is_some_and(|version| version <= set.version) {
+            return false;
+        }
+        // Versions up to 0.1.2 don't mark a replica as emptied. `Create` marks a replica that they have emptied, and
+        // lets them replay a second `Join` of one session after a downgrade. It makes them forget the promise.
+        if let Some(session) = replica.promise().filter(|promise| *promise <= session) {
+            for head in [
+                EntryHead::Create { partition, creation, set },
+                EntryHead::Promise { partition, session },
+            ] {
+                self.record(cx, Entry { head, body: Bytes::new() });
+            }
+        }
+        true
     }
 
     fn empty(&mut self, cx: &mut Context<'_>, partition: PartitionId, base: LogSummary) {
-        let bytes = self.hosted[&partition].replica.journal_bytes();
-        self.checkpoints.gave_up(bytes, self.moves.segment_bytes());
+        let Some(hosted) = self.hosted.get_mut(&partition) else { return };
+        hosted.forget_adopted();
+        self.checkpoints.gave_up(hosted.replica.journal_bytes(), self.moves.segment_bytes());
         let head = EntryHead::Reset { partition, base };
         self.record(cx, Entry { head, body: Bytes::new() });
     }
 }
 
-/// Whether a replica is empty, has joined a session before, and is not in its own replica set. A learner of an empty
-/// log also matches, which is harmless because it can be created again.
+/// Whether `set` is the replica's newest set, or a later one of the same fork.
+fn supersedes(set: &SetChange, replica: &Replica) -> bool {
+    let own = replica.summary().set().version;
+    set.version >= own && set.version.fork() == own.fork()
+}
+
+/// Whether a replica was emptied, and has copied nothing since. Without the mark, its sets tell it from the replica of
+/// a log that never had a record: that one still has the partition's first set.
+fn is_emptied(replica: &Replica, member: Member) -> bool {
+    let [set] = &replica.summary().sets[..] else { return false };
+    has_departed(replica, member)
+        && (replica.emptied_at().is_some() || set.version > SetVersion::FIRST)
+}
+
+/// Whether a replica is empty, has joined a session before, and is not in its own replica set.
 pub(super) fn has_departed(replica: &Replica, member: Member) -> bool {
     let summary = replica.summary();
     summary.last.id().is_none()

@@ -146,7 +146,7 @@ impl Storage {
     }
 
     /// Sends the replica's unreadable ranges to the partition's server, even if there are none.
-    fn tell_server(&mut self, partition: PartitionId, replies: &mut Vec<StorageReply>) {
+    pub(super) fn tell_server(&mut self, partition: PartitionId, replies: &mut Vec<StorageReply>) {
         let hosted = &self.hosted[&partition];
         if let Some(server) = hosted.concerned() {
             let ranges = named_ranges(&hosted.unrepaired());

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use waltz_io::journal::{EntryHead, Place};
-use waltz_protocol::id::PartitionId;
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
+use waltz_protocol::log::SetChange;
 
 use super::decide::Hosted;
 use super::inconsistency::Inconsistency;
@@ -36,14 +37,7 @@ impl Storage {
     pub(super) fn fold(&mut self, head: &EntryHead, body: Body) -> Result<(), ReplayError> {
         match head {
             EntryHead::Create { partition, creation, set } => {
-                // A replica without records may be created again, because it may have been removed or moved away since.
-                let is_kept = |replica: &Replica| replica.summary().start < replica.last();
-                if self.hosted.get(partition).is_some_and(|hosted| is_kept(&hosted.replica)) {
-                    return Err(Inconsistency::Created.at(*partition));
-                }
-                let replica = Replica::new(*partition, *creation, set.clone());
-                self.hosted.insert(*partition, Box::new(Hosted::new(replica)));
-                Ok(())
+                self.create(*partition, *creation, set.clone())
             }
             EntryHead::Promise { partition, session } => {
                 self.hosted_mut(*partition)?.promise(*session)
@@ -78,6 +72,30 @@ impl Storage {
             | EntryHead::Checkpoint { .. }
             | EntryHead::CheckpointEnd { .. } => Ok(()),
         }
+    }
+
+    /// A replica without records may be created again, because it may have been emptied or removed since.
+    fn create(
+        &mut self,
+        partition: PartitionId,
+        creation: CreationId,
+        set: SetChange,
+    ) -> Result<(), ReplayError> {
+        let is_emptied = |replica: &Replica| {
+            (replica.creation(), replica.last()) == (creation, Mark::NONE)
+                && replica.normal().is_some()
+        };
+        match self.hosted.get_mut(&partition).map(|hosted| &mut hosted.replica) {
+            Some(replica) if replica.summary().start < replica.last() => {
+                return Err(Inconsistency::Created.at(partition));
+            }
+            Some(replica) if is_emptied(replica) => replica.recreate(set),
+            _ => {
+                let replica = Replica::new(partition, creation, set);
+                self.hosted.insert(partition, Box::new(Hosted::new(replica)));
+            }
+        }
+        Ok(())
     }
 
     fn hosted_mut(&mut self, partition: PartitionId) -> Result<&mut Hosted, ReplayError> {

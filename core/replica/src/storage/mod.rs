@@ -50,7 +50,7 @@ use checkpoint::{Checkpoints, Replay};
 pub use checkpoint::{NoCheckpoint, Replayed};
 pub use config::{CheckpointConfig, ScrubConfig, SpaceConfig, StorageConfig};
 use decide::{Decision, DecisionContext, Hosted};
-use departures::{Departures, has_departed};
+use departures::Departures;
 pub use inconsistency::{Inconsistency, ReplayError};
 use index::Body;
 pub use measure::{StorageMeasurements, StoredReplica};
@@ -222,12 +222,11 @@ impl Storage {
             replies.push(asker.reply(ReplicaAnswer::Suspect { last }));
             return;
         }
-        let mut has_left = false;
         if let ReplicaRequest::Open { version, replicas, learner } = &request {
             let set = SetChange::initial(*version, replicas.clone());
             self.create_if_named(cx, partition, creation, set, *learner);
-            has_left = self.has_left(partition, *version);
         }
+        let has_left = !self.readmit(cx, asker, creation, &request);
         let is_full = self.is_full_for(partition);
         let context =
             DecisionContext { storage: self.member().storage, is_full, planted: self.planted };
@@ -256,6 +255,8 @@ impl Storage {
         self.departures.on_request(cx.now, partition);
         let resumes = matches!(request, ReplicaRequest::Resume);
         let begins = resumes || matches!(request, ReplicaRequest::Open { .. });
+        let may_trim_damage =
+            matches!(request, ReplicaRequest::Trim { .. }) && !hosted.replica.is_whole();
         let committed = request.committed();
         let (kept, stored) = (hosted.replica.journal_bytes(), hosted.replica.stored_bytes());
         match hosted.decide(session, request, payload, context) {
@@ -289,6 +290,10 @@ impl Storage {
         if resumes {
             // Damage may have been found while the server was disconnected.
             self.tell_damage(partition, replies);
+        }
+        if may_trim_damage {
+            // Otherwise the server would keep trying to repair records that no replica has any more.
+            self.tell_server(partition, replies);
         }
         if begins {
             self.tell_space(asker, replies);
@@ -363,8 +368,7 @@ impl Storage {
         self.hosted.get(&partition).is_some_and(|hosted| hosted.has_caught_up())
     }
 
-    /// Creates a missing replica if `set` or `learner` names both this node and this disk. A replica that has moved
-    /// away is created again only as a learner.
+    /// Creates a missing replica if `set` or `learner` names both this node and this disk.
     fn create_if_named(
         &mut self,
         cx: &mut Context<'_>,
@@ -374,13 +378,8 @@ impl Storage {
         learner: Option<Member>,
     ) {
         let member = self.member();
-        let learns = learner == Some(member);
-        let named = set.replicas.contains(member) || learns;
-        let is_there = self.hosted.get(&partition).is_some_and(|hosted| {
-            let replica = &hosted.replica;
-            !(learns && replica.creation() == creation && has_departed(replica, member))
-        });
-        if is_there || !named || !set.replicas.is_sound() {
+        let named = set.replicas.contains(member) || learner == Some(member);
+        if self.hosted.contains_key(&partition) || !named || !set.replicas.is_sound() {
             return;
         }
         let head = EntryHead::Create { partition, creation, set };

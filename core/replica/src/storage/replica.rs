@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use waltz_io::Ticket;
 use waltz_io::journal::Place;
 use waltz_protocol::id::{
-    CreationId, IdRange, Mark, PartitionId, Position, SessionId, TransactionId,
+    CreationId, IdRange, Mark, PartitionId, Position, SessionId, SetVersion, TransactionId,
 };
 use waltz_protocol::log::{LogSummary, SetChange};
 use waltz_protocol::planted::{Planted, PlantedBug};
@@ -94,9 +94,26 @@ impl Replica {
         self.promise
     }
 
-    /// The last session joined.
+    /// The last session joined, or [`SessionId::emptied`] if the replica has discarded its log since.
     pub fn normal(&self) -> Option<SessionId> {
         self.normal
+    }
+
+    /// The version of the replica set when this replica discarded its log, unless it has joined a session since.
+    pub(super) fn emptied_at(&self) -> Option<SetVersion> {
+        self.normal?.emptied_at()
+    }
+
+    /// Notes that the replica has forgotten what it acknowledged in the replica sets up to `version`.
+    fn mark_emptied(&mut self, version: SetVersion) {
+        let version = self.emptied_at().map_or(version, |before| before.max(version));
+        self.normal = self.normal.map(|_| SessionId::emptied(version));
+    }
+
+    /// Applies a `Create` entry to an emptied replica, which keeps its promise.
+    pub(super) fn recreate(&mut self, set: SetChange) {
+        self.mark_emptied(self.summary.sets[0].version);
+        self.summary = LogSummary::new(set);
     }
 
     /// Which sessions wrote which part of the log, and where it ends.
@@ -223,7 +240,8 @@ impl Replica {
     }
 
     pub(super) fn promise_session(&mut self, session: SessionId) -> Result<(), ReplayError> {
-        if Some(session) <= self.promise {
+        // The `Create` of an emptied replica is followed by a promise that need not be higher.
+        if Some(session) <= self.promise && self.emptied_at().is_none() {
             return Err(self.inconsistent(Inconsistency::Promise(session, named(self.promise))));
         }
         self.promise = Some(session);
@@ -296,6 +314,13 @@ impl Replica {
         let is_base = base.is_sound() && base.start == base.last;
         if !is_base || base.latest_session() > self.promise {
             return Err(self.inconsistent(Inconsistency::Reset { start: base.start }));
+        }
+        let version = base.set().version;
+        if base.last == Mark::NONE
+            && self.last() > Mark::NONE
+            && version >= self.summary.set().version
+        {
+            self.mark_emptied(version);
         }
         self.low_water = base.start;
         self.summary = base;

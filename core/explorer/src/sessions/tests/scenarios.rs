@@ -75,6 +75,10 @@ transcripts! {
     trimmed_while_repaired
     full_disks
     trimmed_while_full
+    trimmed_while_opening
+    damage_trimmed
+    emptied_does_not_vote
+    emptied_votes_in_later_set
     overtaken_while_full
 }
 

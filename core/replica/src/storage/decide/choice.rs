@@ -19,6 +19,7 @@ impl Hosted {
     /// nothing: it reports how much of the chosen log it has, and continues from there.
     ///
     /// A session may send its chosen log again, possibly extended. A shorter one is a delayed message, and is refused.
+    /// So is a log from before the replica was emptied, which may lack records that the replica had acknowledged.
     pub(super) fn on_adopt(
         &mut self,
         session: SessionId,
@@ -29,7 +30,9 @@ impl Hosted {
         if !chosen.is_sound() || latest > Some(session) {
             return Err(Refusal::Unsound);
         }
-        if self.adopted.as_ref().is_some_and(|before| goal < before.position()) {
+        if self.adopted.as_ref().is_some_and(|before| goal < before.position())
+            || Some(goal.version) < self.replica.emptied_at()
+        {
             return Err(Refusal::Late);
         }
         if self.has_given_up(&chosen) {
@@ -81,7 +84,8 @@ impl Hosted {
         chosen: LogSummary,
     ) -> Result<Decision, Refusal> {
         let (low_water, start) = (self.replica.low_water(), chosen.start);
-        let fresh = self.replica.last() == Mark::NONE && self.replica.normal().is_none();
+        let has_joined = self.replica.normal().is_some() && self.replica.emptied_at().is_none();
+        let fresh = self.replica.last() == Mark::NONE && !has_joined;
         let has_more = low_water > start || !fresh && start == Mark::NONE;
         if has_more && !self.is_given_up(&chosen) {
             return Err(Refusal::BelowLowWater { keep: start, low_water });

@@ -18,6 +18,9 @@ impl Hosted {
         session: SessionId,
         change: SetChange,
     ) -> Result<Decision, Refusal> {
+        if self.adopted.is_none() {
+            self.check_joined(session)?;
+        }
         let own = self.replica.summary();
         let at = change.position();
         if let Some(known) = own.set_at(change.version) {

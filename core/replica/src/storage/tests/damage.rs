@@ -162,6 +162,8 @@ fn truncations_trims_and_resets_clear_the_damage_of_removed_records() {
          > s1 trim 3
            journal trim to 3
          > sync
+           -> s1 can't read 2..8
+           -> s1 can't read 4..8
          > s2 open
            journal promise s2
          > s2 adopt trimmed to 3, s1@0 to 6

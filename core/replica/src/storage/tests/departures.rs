@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use waltz_protocol::id::{CreationId, Mark, PartitionId, ReplicaSet, SetVersion, TransactionId};
+use waltz_protocol::id::{
+    CreationId, Mark, PartitionId, ReplicaSet, SessionId, SetVersion, TransactionId,
+};
 use waltz_protocol::log::SetChange;
 use waltz_protocol::wire::{ReplicaAnswer, ReplicaRequest};
 
-use crate::storage::testing::{CREATION, PARTITION, Rig, append, member, open, run};
-use crate::storage::{CheckpointConfig, SpaceConfig};
+use crate::storage::checkpoint::ReplicaState;
+use crate::storage::testing::{CREATION, PARTITION, Rig, append, member, open, run, session};
+use crate::storage::{CheckpointConfig, Replica, SpaceConfig};
 
 /// A node whose log has three runs.
 fn rig() -> Rig {
@@ -104,19 +107,79 @@ fn a_moved_replica_is_emptied_after_a_period_without_requests() {
         rig.restart();
     }
     // A server with the outdated set gets no vote. A server that adds the replica again finds it empty.
-    let answer = |rig: &mut Rig, request| {
-        let mut replies = rig.ask(2, request, Bytes::new());
-        replies.extend(rig.sync_all());
-        replies.remove(0).message.answer
-    };
+    let answer = |rig: &mut Rig, request| first_answer(rig, 2, request);
     assert_eq!(answer(&mut rig, open()), ReplicaAnswer::Unknown);
     assert_eq!(answer(&mut rig, open_in(&elsewhere, false)), ReplicaAnswer::Unknown);
     let opened = answer(&mut rig, open_in(&elsewhere, true));
-    let ReplicaAnswer::Opened { normal: None, log, .. } = opened else { panic!("{opened:?}") };
-    assert_eq!(log.last, Mark::NONE);
+    let ReplicaAnswer::Opened { normal, log, .. } = opened else { panic!("{opened:?}") };
+    assert_eq!((normal, log.last), (Some(SessionId::emptied(elsewhere.version)), Mark::NONE));
     let state = rig.replica().cloned();
     rig.restart();
     assert_eq!(rig.replica(), state.as_ref(), "it can be replayed");
+}
+
+/// Empties the replica, because the cluster metadata has this set.
+fn empty(rig: &mut Rig, recorded: &SetChange) {
+    rig.compare_sets(|_| Some((CREATION, recorded.clone())));
+    rig.now = rig.now + Duration::from_secs(10);
+    rig.empty_departed(true);
+    settle(rig);
+}
+
+fn first_answer(rig: &mut Rig, epoch: u64, request: ReplicaRequest) -> ReplicaAnswer {
+    let mut replies = rig.ask(epoch, request, Bytes::new());
+    replies.extend(rig.sync_all());
+    replies.remove(0).message.answer
+}
+
+#[test]
+fn an_emptied_replica_keeps_its_promise_and_its_mark_wherever_a_crash_interrupts_its_return() {
+    let (mut rig, elsewhere) = (rig(), set(3, &[2, 3, 4]));
+    first_answer(&mut rig, 5, open());
+    empty(&mut rig, &elsewhere);
+    rig.ask(5, open_in(&elsewhere, true), Bytes::new());
+    for durable in rig.durable..=rig.journal.len() {
+        let mut crashed = rig.clone();
+        crashed.durable = durable;
+        crashed.restart();
+        let answer = first_answer(&mut crashed, 4, open_in(&elsewhere, true));
+        assert_eq!(answer, ReplicaAnswer::Fenced { promise: session(5) });
+        assert_eq!(crashed.replica().unwrap().emptied_at(), Some(elsewhere.version));
+    }
+}
+
+#[test]
+fn a_replica_that_an_earlier_version_has_emptied_is_marked_when_it_returns() {
+    let (mut rig, elsewhere) = (rig(), set(3, &[2, 3, 4]));
+    empty(&mut rig, &elsewhere);
+    // The checkpoints of versions up to 0.1.2 have the last session that the replica had joined.
+    let replica = &mut rig.storage.hosted.get_mut(&PARTITION).unwrap().replica;
+    *replica = Replica::restored(ReplicaState { normal: Some(session(1)), ..replica.state() });
+
+    assert_eq!(first_answer(&mut rig, 2, open()), ReplicaAnswer::Unknown);
+    let opened = first_answer(&mut rig, 2, open_in(&elsewhere, true));
+    let ReplicaAnswer::Opened { normal, .. } = opened else { panic!("{opened:?}") };
+    assert_eq!(normal, Some(SessionId::emptied(elsewhere.version)));
+}
+
+#[test]
+fn an_emptied_replica_refuses_a_delayed_adopt_from_before_its_removal() {
+    let mut rig = rig();
+    let chosen = rig.replica().unwrap().summary().base();
+    empty(&mut rig, &set(3, &[2, 3, 4]));
+    let emptied = rig.replica().cloned();
+    first_answer(&mut rig, 1, ReplicaRequest::Adopt { chosen });
+    assert_eq!(rig.replica(), emptied.as_ref());
+}
+
+#[test]
+fn a_replica_that_stores_a_newer_set_during_its_quiet_period_keeps_its_records() {
+    let mut rig = rig();
+    rig.compare_sets(|_| Some((CREATION, set(0, &[2]))));
+    rig.ask(1, ReplicaRequest::Change(changed(&rig)), Bytes::new());
+    rig.now = rig.now + Duration::from_secs(100);
+    rig.empty_departed(true);
+    assert_eq!(rig.replica().unwrap().places().count(), 3);
 }
 
 #[test]
@@ -127,9 +190,7 @@ fn a_replica_of_an_empty_log_still_votes_after_it_has_stored_its_own_removal() {
     rig.ask(1, ReplicaRequest::Change(removal.clone()), Bytes::new());
     rig.sync_all();
 
-    let mut replies = rig.ask(2, open(), Bytes::new());
-    replies.extend(rig.sync_all());
-    let answer = replies.remove(0).message.answer;
+    let answer = first_answer(&mut rig, 2, open());
     let ReplicaAnswer::Opened { log, .. } = answer else { panic!("{answer:?}") };
     assert_eq!(log.set(), &removal);
 }
@@ -159,6 +220,6 @@ fn replicas_that_may_be_needed_keep_their_records() {
 /// The next change of the replica set, made by the joined session.
 fn changed(rig: &Rig) -> SetChange {
     let own = rig.replica().unwrap().summary();
-    let session = Some(crate::storage::testing::session(1));
+    let session = Some(session(1));
     SetChange { session, at: own.last, ..set(own.set().version.next().0, &[1, 2]) }
 }
