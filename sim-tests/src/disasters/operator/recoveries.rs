@@ -38,11 +38,13 @@ impl Operator {
         let lost: Vec<_> = (0..self.nodes).filter(|index| !survivors.contains(index)).collect();
         lost.iter().for_each(|index| self.cluster.crash(*index, Crash::Power));
         sleep(LEASES * pace.slowness()).await;
+        let mut have_returned = false;
         if let Some(entry) = voter.or(self.outside.then_some(survivors[0])) {
             self.recover_in_parts(entry, &survivors, left(&view.partitions[0])).await;
             self.terminal.recover(&Vec::from_iter(lost.iter().map(|index| node(*index).0))).await?;
             self.pause(LEASES).await;
-            if self.below(3) == 0 {
+            have_returned = self.below(3) == 0;
+            if have_returned {
                 // Nobody is up who knows that they were given up.
                 survivors.iter().for_each(|index| self.cluster.crash(*index, Crash::Power));
                 lost.iter().for_each(|index| self.cluster.boot(*index));
@@ -55,9 +57,10 @@ impl Operator {
         }
         for index in lost {
             self.pause(LEASES).await;
-            match self.below(2) {
-                0 => self.cluster.boot(index),
-                _ => self.cluster.replace_disk(index),
+            // Nodes that have returned may be a majority of the metadata voters again, so they keep their disks.
+            match self.below(2) == 0 || have_returned && !self.outside {
+                true => self.cluster.boot(index),
+                false => self.cluster.replace_disk(index),
             }
         }
         Ok(())
