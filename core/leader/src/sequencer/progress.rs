@@ -208,12 +208,9 @@ impl Progress {
         assert!(self.stage != Stage::Joined || self.storage.is_some(), "a disk joins, not a node");
     }
 
-    /// Whether the replica has acknowledged everything sent to it, and no catch-up read or repair is in flight.
+    /// Whether the replica has acknowledged everything sent to it, and no catch-up read is in flight.
     pub(super) fn has_nothing_in_flight(&self) -> bool {
-        self.sent == self.last
-            && self.sent_version == self.version
-            && !self.reading
-            && !self.repairing
+        self.sent == self.last && self.sent_version == self.version && !self.reading
     }
 
     /// Whether it can't join before its disk has space for the records that it lacks.

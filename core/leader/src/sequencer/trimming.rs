@@ -58,6 +58,9 @@ impl Sequencer {
         let progress = self.progress(node);
         let is_left_behind = progress.sent < start;
         if is_left_behind && progress.has_nothing_in_flight() {
+            // The replica discards its records, so they need no repair.
+            progress.forget_reads();
+            self.reads.end_for(node);
             self.adopt(node, outputs);
         }
         is_left_behind

@@ -77,6 +77,7 @@ transcripts! {
     trimmed_while_full
     trimmed_while_opening
     damage_trimmed
+    left_behind_while_repaired
     emptied_does_not_vote
     emptied_votes_in_later_set
     overtaken_while_full
