@@ -63,11 +63,12 @@ pub(super) async fn store<S: ObjectSource>(
     VerifiedObject::check(log, object, &found).map_err(|source| store.damaged(log, object, source))
 }
 
-/// Waits until a listing from `from` on covers a new object. Readers find objects only by listing them.
+/// Waits until a listing covers a new object, because readers find objects only by listing them. The first listing
+/// begins at `from`.
 pub(super) async fn wait_until_listed<S: ObjectSource>(
     store: &S,
     (log, object): (LogName, ArchiveObject),
-    from: TransactionId,
+    mut from: TransactionId,
     (clock, pause): (&Clock, Duration),
 ) -> Result<(), Unlisted<S::Error>> {
     for _ in 0..LISTINGS {
@@ -75,6 +76,8 @@ pub(super) async fn wait_until_listed<S: ObjectSource>(
         if listed.link(object.first).is_some_and(|link| link.last >= object.last) {
             return Ok(());
         }
+        // Another writer may have merged the object into one that begins earlier.
+        from = TransactionId::FIRST;
         clock.sleep(pause).await;
     }
     Err(Unlisted::Absent(log, object))

@@ -65,6 +65,20 @@ async fn a_section_that_contradicts_an_object_fails_restore_and_verification() {
     );
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_object_counts_as_listed_if_another_writer_has_merged_it_into_a_larger_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
+    let (merged, bytes) = test_object(2..9);
+    store(&archive, (LOG, merged), &bytes).await.unwrap();
+    let waiting = (&Clock::of(TokioRuntime::current()), Duration::from_secs(1));
+    for (ids, is_covered) in [(4..6, true), (8..10, false)] {
+        let (object, _) = test_object(ids);
+        let listed = wait_until_listed(&archive, (LOG, object), object.first, waiting).await;
+        assert_eq!(listed.is_ok(), is_covered, "{object}");
+    }
+}
+
 const KEPT: LogName = LogName { creation: CreationId(1), ..LOG };
 
 /// Stores a batch with sections of `LOG` and `KEPT`. Returns `LOG` as a deleted log.
