@@ -111,7 +111,8 @@ impl Ledger {
     }
 
     /// A follower excludes a log from its own archive while the original does, and may trim it meanwhile. So that archive
-    /// can have a gap, and before the gap transactions that the cluster no longer shows.
+    /// can have a gap, and before the gap transactions that the cluster no longer shows. It can also begin after
+    /// transactions that a node still serves from its cache.
     pub(super) fn inherit_exclusions(&mut self, original: &Self) {
         let mut deleted = original.logs.iter().filter(|(id, _)| !self.logs.contains_key(id));
         self.has_earlier_gaps = deleted.any(|(_, log)| log.was_excluded());
@@ -121,11 +122,15 @@ impl Ledger {
                 for (key, append) in
                     original.appends.iter().filter(|((partition, _), _)| partition.log() == *id)
                 {
-                    self.appends.entry(*key).or_insert(Append {
+                    let own = self.appends.entry(*key).or_insert(Append {
                         span: *append.span.start()..=NEVER,
                         given_up: None,
                         ..*append
                     });
+                    let later = original.logs[id].shapes(&(*append.span.start()..=NEVER));
+                    if later.into_iter().flatten().any(|shape| shape.is_excluded) {
+                        own.span = *own.span.start()..=NEVER;
+                    }
                 }
             }
         }
@@ -304,6 +309,23 @@ mod tests {
         let check = |ids| {
             let image = Image { logs: [(COPY, log_of(ids))].into(), ..Image::default() };
             ledger.check_log(COPY, &image, &Expected::within(WallTime(30)..=WallTime(30)))
+        };
+        assert!(check(0..=9).is_ok() && check(5..=9).is_ok());
+        assert!(check(6..=9).is_err());
+    }
+
+    #[test]
+    fn the_archive_of_a_follower_must_have_what_was_appended_after_an_exclusion() {
+        let (mut original, mut follower) = (Ledger::default(), Ledger::default());
+        original.add_restored(ORIGINAL, &log_of(0..=9), None);
+        follower.add_restored(ORIGINAL, &log_of(0..=9), None);
+        for (time, is_excluded) in [(WallTime(2), true), (WallTime(5), false)] {
+            original.change(ORIGINAL, time..=time, Some(Shape { is_excluded, ..Shape::default() }));
+        }
+        follower.inherit_exclusions(&original);
+        let check = |ids| {
+            let image = Image { logs: [(ORIGINAL, log_of(ids))].into(), ..Image::default() };
+            follower.check_log(ORIGINAL, &image, &Expected::within(WallTime(30)..=WallTime(30)))
         };
         assert!(check(0..=9).is_ok() && check(5..=9).is_ok());
         assert!(check(6..=9).is_err());
