@@ -11,7 +11,7 @@ use waltz_protocol::planted::{Planted, PlantedBug};
 
 use super::checkpoint::{IndexPart, ReplicaState};
 use super::inconsistency::{Inconsistency, ReplayError};
-use super::index::{Body, Extent, RunIndex, StoredRun};
+use super::index::{Body, RunIndex, StoredRun};
 use super::named;
 use super::ranges::RangeMap;
 
@@ -212,6 +212,14 @@ impl Replica {
         left
     }
 
+    /// The ids that the log reads from this stored run: those that were not trimmed, truncated or written again.
+    pub(super) fn ids_in(&self, run: StoredRun) -> Vec<IdRange> {
+        let first = run.first.max(self.summary.start.next());
+        let to = Mark::before(TransactionId(run.first.0 + u64::from(run.count)));
+        let extents = self.index.extents(first, to, self.last());
+        extents.filter(|extent| extent.run == run).map(|extent| extent.ids).collect()
+    }
+
     /// Updates the known damage after `run` was read; `lost` has its unreadable ids. If the known damage changed,
     /// returns the lost ids that the log still reads from this run, which excludes records that were truncated or
     /// repaired meanwhile.
@@ -223,10 +231,7 @@ impl Replica {
         }
         let before = self.damage.clone();
         let mut needed = Vec::new();
-        let first = run.first.max(self.summary.start.next());
-        let to = Mark::before(TransactionId(run.first.0 + u64::from(run.count)));
-        let extents = self.index.extents(first, to, self.last());
-        for Extent { ids, .. } in extents.filter(|extent| extent.run == run) {
+        for ids in self.ids_in(run) {
             self.damage.remove(ids);
             for range in lost {
                 let (first, last) = (range.first.max(ids.first), range.last.min(ids.last));

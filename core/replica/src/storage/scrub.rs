@@ -98,7 +98,14 @@ impl Scrub {
         if self.in_flight.is_some() {
             return;
         }
-        let probe = self.probes.pop_front().map(|(partition, wanted)| Examination {
+        // A run that has left the log since its probe was queued may be in a released segment.
+        let is_in_log = |(partition, wanted): &(PartitionId, Wanted)| {
+            hosted
+                .get(partition)
+                .is_some_and(|one| !one.replica.ids_in(wanted.extent.run).is_empty())
+        };
+        let probe = std::iter::from_fn(|| self.probes.pop_front()).find(is_in_log);
+        let probe = probe.map(|(partition, wanted)| Examination {
             partition,
             wanted: vec![wanted],
             is_paced: false,

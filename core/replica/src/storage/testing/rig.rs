@@ -174,11 +174,13 @@ impl Rig {
         self.sync(usize::MAX)
     }
 
-    /// Completes the oldest read with the journal's current contents.
+    /// Completes the oldest read with the journal's current contents. It fails if a segment was released meanwhile.
     pub fn finish_read(&mut self) -> Vec<StorageReply> {
+        if self.reads.front().is_some_and(|(_, places)| self.is_released(places)) {
+            return self.fail_read("the segment was released");
+        }
         let (ticket, places) = self.reads.pop_front().expect("a read is in flight");
         let body = |place: &Place| {
-            assert!(place.segment >= self.released, "nothing is read that was given up");
             let written = &self.journal[(place.offset / self.spacing) as usize];
             let whole = written.place.expect("a place of the journal");
             let begin = (place.offset - whole.offset) as usize;
@@ -331,6 +333,10 @@ impl Rig {
         storage
     }
 
+    fn is_released(&self, places: &[Place]) -> bool {
+        places.iter().any(|place| place.segment < self.released)
+    }
+
     fn segment(&self, index: usize) -> u32 {
         (index / self.segment_entries) as u32 + 1
     }
@@ -363,7 +369,10 @@ impl Rig {
         for effect in effects {
             match effect {
                 Effect::Append { entry, ticket } => self.write(entry, ticket),
-                Effect::Read { ticket, places } => self.reads.push_back((ticket, places)),
+                Effect::Read { ticket, places } => {
+                    assert!(!self.is_released(&places), "nothing is read that was given up");
+                    self.reads.push_back((ticket, places));
+                }
                 Effect::Index(job) => self.index.jobs.push_back(job),
                 Effect::Release { below } => self.released = below,
                 Effect::ReplayFrom { segment } => self.replay_from = Some(segment),

@@ -1,7 +1,12 @@
 //! Tests that corruption is detected, reported and repaired, and that a replica never serves corrupt records or hides
 //! them in its vote.
 
+use bytes::Bytes;
+use waltz_protocol::id::{Mark, TransactionId};
+use waltz_protocol::wire::ReplicaRequest;
+
 use super::script::check;
+use crate::storage::testing::Rig;
 
 #[test]
 fn corruption_found_by_a_read_is_reported_to_the_server() {
@@ -306,4 +311,20 @@ fn a_repaired_body_stays_repaired_after_a_restart() {
            -> s1 records 4..4 of s1, more comes
            -> s1 records 5..5 of s1",
     );
+}
+
+#[test]
+fn runs_that_were_trimmed_during_a_failed_read_are_not_probed() {
+    let (mut rig, last) = (Rig::new(), Mark::at(TransactionId(5)));
+    rig.begin(1, &[2, 2, 2], last);
+    let read =
+        ReplicaRequest::Read { request: 1, first: TransactionId(0), to: last, max_bytes: 10_000 };
+    rig.ask(1, read, Bytes::new());
+    rig.ask(1, ReplicaRequest::Trim { start: Mark::at(TransactionId(3)) }, Bytes::new());
+    rig.fail_read("input/output error");
+
+    let kept: Vec<_> = rig.replica().unwrap().places().map(|(_, place)| place).collect();
+    assert_eq!(rig.reads[0].1, kept);
+    rig.finish_read();
+    assert!(rig.reads.is_empty() && rig.replica().unwrap().is_whole());
 }
