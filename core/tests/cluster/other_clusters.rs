@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use waltz_core::cluster::{ControllerConfig, Log, LogSettings, OperatorRefusal};
 use waltz_core::id::{LogId, Mark, NodeId};
+use waltz_core::io::Address;
 use waltz_core::node::CoordinatorAt;
 use waltz_core::planted::Planted;
 use waltz_core::wire::OperatorRequest;
@@ -82,6 +83,35 @@ fn a_node_with_a_cluster_of_its_own_joins_no_other_whichever_comes_up_first() {
         assert!(is_told(&rig, "the data directory belongs to cluster"), "{:?}", rig.reports);
         assert!(rig.is_running(0) && !rig.is_running(1), "{:?}", rig.reports);
         create(&mut rig, 0, "orders").expect("nothing of the other cluster is here");
+    }
+}
+
+#[test]
+fn two_clusters_with_the_same_node_id_may_swap_their_addresses() {
+    for pause in [Duration::ZERO, FORMED] {
+        let mut rig = Rig::with(2, 1, |config| {
+            let shape = ControllerConfig::new(1, 1, 1).expect("one node is enough");
+            (config.node, config.coordinator) = (NodeId(1), CoordinatorAt::Here(shape));
+        });
+        rig.run(FORMED);
+        let names = ["orders", "payments"];
+        for (index, name) in names.into_iter().enumerate() {
+            create(&mut rig, index, name).expect("it is new");
+            rig.kill(index);
+            rig.tune(index, |config| config.address = Address(format!("node-{}", 1 - index)));
+        }
+        rig.restart(0);
+        if !pause.is_zero() {
+            rig.run(pause);
+        }
+        rig.restart(1);
+        rig.run(FORMED);
+        for (index, name) in names.into_iter().enumerate() {
+            assert!(rig.is_running(index), "{pause:?}: {:?}", rig.reports);
+            let exists = OperatorRefusal::LogExists { name: name.to_owned() };
+            assert_eq!(create(&mut rig, index, name), Err(exists));
+            assert!(rig.partition_as_told_by(index).open, "{pause:?}: {:?}", rig.reports);
+        }
     }
 }
 

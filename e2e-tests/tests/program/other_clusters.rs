@@ -72,6 +72,22 @@ async fn a_majority_goes_on_when_an_emptied_node_has_founded_a_cluster_before_it
     assert_eq!(read(&addresses[1]), ["before", "after"]);
 }
 
+#[test]
+fn a_node_restarts_although_another_cluster_has_taken_its_former_address() {
+    let directory = tempfile::tempdir().unwrap();
+    let [own, other] = ["own", "other"].map(|name| directory.path().join(name));
+    let mut first = Node::start(&own, &["--partitions=1"]);
+    append(&first.address, "before");
+    first.kill();
+    let other = Node::start(&other, &["--partitions=1", &format!("--listen={}", first.address)]);
+    append(&other.address, "theirs");
+
+    let moved = Node::start(&own, &[]);
+    append(&moved.address, "after");
+    assert_eq!(read(&moved.address), ["before", "after"]);
+    assert_eq!(read(&other.address), ["theirs"]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_a_cluster_of_its_own_joins_no_other() {
     let directory = tempfile::tempdir().unwrap();

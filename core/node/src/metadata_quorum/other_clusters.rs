@@ -4,7 +4,7 @@
 //! with another id. So a cluster is unaffected if a node of another cluster appears at one of its addresses.
 //!
 //! A node that is its cluster's only voter stops if it was configured to join the other cluster, or if that cluster
-//! lists it as a voter. It was then started with the wrong data directory, or has bootstrapped a new cluster in an
+//! dials it as a voter. It was then started with the wrong data directory, or has bootstrapped a new cluster in an
 //! empty one.
 
 use waltz_cluster::metadata::{MetadataEntry, Name};
@@ -78,17 +78,24 @@ impl MetadataQuorum {
                  node with an empty data directory to join that cluster, or without \
                  --coordinator to continue with its own"
             ),
-            _ => {
-                let text = format!(
-                    "the node at {address} belongs to another cluster of this name, {theirs}, \
-                     and is ignored; to add that node to this cluster, start it with an empty \
-                     data directory and --coordinator {}",
-                    self.config.address
-                );
-                return out.push(MetadataQuorumOutput::Complain(text));
-            }
+            _ => return self.ignore_other_cluster(address, voters, out),
         };
         out.push(MetadataQuorumOutput::Stop(reason));
+    }
+
+    /// Reports that a node of another cluster, which has these voters, is ignored.
+    pub(crate) fn ignore_other_cluster(
+        &self,
+        address: &Address,
+        voters: &Voters,
+        out: &mut MetadataQuorumOutputs,
+    ) {
+        out.push(MetadataQuorumOutput::Complain(format!(
+            "the node at {address} belongs to another cluster of this name, {}, and is ignored; \
+             to add that node to this cluster, start it with an empty data directory and \
+             --coordinator {}",
+            voters.log, self.config.address
+        )));
     }
 
     /// Whether this node has founded a cluster by itself, is now told to join other nodes, and has not reached them.

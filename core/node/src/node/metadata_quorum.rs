@@ -198,8 +198,15 @@ impl Body {
         let is_wanted =
             matches!(peer, Peer::Seed(_)) || asked.is_some_and(|one| self.quorum.is_seed(one));
         self.with_quorum(cx, |quorum, _, out| {
-            quorum.on_stranger((address, voters), is_wanted, out);
+            match is_wanted {
+                true => quorum.on_stranger((address, voters), true, out),
+                // The two nodes may have swapped addresses, so these voters can list this address without meaning this node.
+                false => quorum.ignore_other_cluster(address, voters, out),
+            }
         });
+        if peer == Peer::DuplicateId {
+            self.on_duplicate_gone();
+        }
         if peer == Peer::Coordinator && !self.quorum.is_hosting() && !self.stopped {
             self.agent.on_disconnected();
             self.with_quorum(cx, |quorum, cx, out| quorum.on_elsewhere(cx, None, out));

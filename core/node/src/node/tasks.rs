@@ -294,13 +294,13 @@ impl Body {
                     }
                 }
             }
-            (Origin::Peer(peer), Message::Council { node, address, .. }) if self.is_here(node) => {
-                self.on_duplicate(cx, peer, &address);
-            }
             (Origin::Peer(peer), Message::Council { address, seats: Some(voters), .. })
                 if self.quorum.is_strange(&voters) =>
             {
                 self.on_strange_answer(cx, peer, &address, &voters);
+            }
+            (Origin::Peer(peer), Message::Council { node, address, .. }) if self.is_here(node) => {
+                self.on_duplicate(cx, peer, &address);
             }
             (Origin::Peer(_), Message::Council { node, address, seats: voters }) => {
                 self.on_introduced(cx, node, address, voters.as_ref());
