@@ -28,6 +28,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes};
 use waltz_core::codec::crc::crc32c;
 use waltz_core::id::TransactionId;
+use waltz_core::log::archiving::MAX_MERGED_BYTES;
 use waltz_core::record::{Encoding, RecordView, Run, RunWriter, parse, said_extent};
 use waltz_core::time::WallTime;
 use zstd::bulk::Decompressor;
@@ -45,6 +46,7 @@ const FIXED_BYTES: usize = 36;
 const ENTRY_BYTES: usize = 24;
 /// The limit on an object's uncompressed records. A larger size means corruption, and nothing is allocated for it.
 const MAX_OBJECT_BYTES: usize = 4 * PIECE_BYTES;
+const _: () = assert!(MAX_MERGED_BYTES <= MAX_OBJECT_BYTES as u64);
 /// An object's index always fits in this many leading bytes.
 pub(crate) const HEAD_BYTES: u64 = 32 << 10;
 const _: () = assert!((MAX_OBJECT_BYTES / BLOCK_BYTES + 3) * ENTRY_BYTES < HEAD_BYTES as usize);

@@ -25,6 +25,9 @@ pub const ARCHIVE_HOLD: &str = "__waltz.archive";
 /// The name that [`ARCHIVE_HOLD`] had up to protocol 13. Listings still use it, unless an application does.
 pub const ARCHIVE_CONSUMER: &str = "archive";
 
+/// Two overlapping objects stay apart if their records have more bytes than this. Readers refuse much larger objects.
+pub const MAX_MERGED_BYTES: u64 = 96 << 20;
+
 /// The size thresholds for writing and compacting archive objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ObjectSizes {
@@ -89,8 +92,7 @@ impl Listing {
         let known = &self.needed[self.needed.len() - newest.len()..];
         let pairs = known.windows(2).rev().zip(newest.windows(2));
         let mut overlapping = pairs.filter(|(pair, _)| pair[1].first <= pair[0].last);
-        // A full object may exceed the size limit by one record.
-        if let Some((pair, _)) = overlapping.find(|(_, two)| two[0] + two[1] <= 3 * sizes.bytes) {
+        if let Some((pair, _)) = overlapping.find(|(_, two)| two[0] + two[1] <= MAX_MERGED_BYTES) {
             return pair;
         }
         let (mut joined, mut total) = (0, 0);
@@ -163,6 +165,14 @@ mod tests {
             most = most.max(objects.len());
         }
         assert!(most <= 40 && written <= 8 * minutes, "{most} objects, {written} bytes");
+    }
+
+    #[test]
+    fn overlapping_objects_are_merged_whenever_readers_accept_the_result() {
+        let listed = listing([(68, 106), (92, 107)]);
+        let sizes = ObjectSizes { bytes: 4 << 10, joined: 3 };
+        assert_eq!(listed.to_join(&[8744, 7889], sizes), listed.needed());
+        assert_eq!(listed.to_join(&[8744, MAX_MERGED_BYTES], sizes), []);
     }
 
     fn objects() -> impl Strategy<Value = Vec<(u64, u64)>> {
