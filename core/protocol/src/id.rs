@@ -474,6 +474,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_stored_flag_of_an_emptied_replica_keeps_its_meaning() {
+        let stored = SessionId { epoch: Epoch(0), server: NodeId(0), nonce: 7 };
+        assert_eq!(stored.emptied_at(), Some(SetVersion(7)));
+        assert_eq!(SessionId { epoch: Epoch(1), ..stored }.emptied_at(), None);
+    }
+
+    #[test]
     fn a_fork_is_greater_than_all_sets_before_it_and_counts_from_0() {
         let before = SetVersion(17);
         let [one, other] = [0, 5].map(|random| before.forked(random).expect("there is room"));

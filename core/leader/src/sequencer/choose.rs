@@ -124,8 +124,8 @@ pub(super) fn choose(
             true => hint.clone(),
             false => log.set().replicas.clone(),
         };
-        let has_voted = |member: &&Member| vote_in(log.set(), votes, member, planted).is_some();
-        if set.0.iter().filter(has_voted).count() < quorum(&set, planted) {
+        let counts = |member: &&Member| vote_in(log.set(), votes, member, planted).is_some();
+        if set.0.iter().filter(counts).count() < quorum(&set, planted) {
             return Choice::Undecided { ask: set };
         }
         let agreed = |vote: &Vote| best.log.common(&vote.log).map_or(best.log.start, |at| at.last);

@@ -6,7 +6,7 @@
 //!   come for a while. The newer set and the promise remain.
 //!
 //! An emptied replica has forgotten records that it acknowledged, although the older sets still name its disk. So it is
-//! marked as emptied until it has copied the log and joined a session again. Meanwhile its vote counts only in later
+//! flagged as emptied until it has copied the log and joined a session again. Meanwhile its vote counts only in later
 //! sets.
 //!
 //! No journal entry records that a replica is gone; the next checkpoint just omits it. A replay from before that
@@ -164,7 +164,7 @@ impl Storage {
         if votes_in.is_some_and(|version| version <= set.version) {
             return false;
         }
-        // Versions up to 0.1.2 don't mark a replica as emptied. `Create` marks a replica that they have emptied, and
+        // Versions up to 0.1.2 don't flag a replica as emptied. `Create` flags a replica that they have emptied, and
         // lets them replay a second `Join` of one session after a downgrade. It makes them forget the promise.
         if let Some(session) = replica.promise().filter(|promise| *promise <= session) {
             for head in [
@@ -192,7 +192,7 @@ fn supersedes(set: &SetChange, replica: &Replica) -> bool {
     set.version >= own && set.version.fork() == own.fork()
 }
 
-/// Whether a replica was emptied, and has copied nothing since. Without the mark, its sets tell it from the replica of
+/// Whether a replica was emptied, and has copied nothing since. Without the flag, its sets tell it from the replica of
 /// a log that never had a record: that one still has the partition's first set.
 fn is_emptied(replica: &Replica, member: Member) -> bool {
     let [set] = &replica.summary().sets[..] else { return false };

@@ -81,7 +81,7 @@ impl Storage {
         creation: CreationId,
         set: SetChange,
     ) -> Result<(), ReplayError> {
-        let is_emptied = |replica: &Replica| {
+        let is_returning = |replica: &Replica| {
             (replica.creation(), replica.last()) == (creation, Mark::NONE)
                 && replica.normal().is_some()
         };
@@ -89,7 +89,7 @@ impl Storage {
             Some(replica) if replica.summary().start < replica.last() => {
                 return Err(Inconsistency::Created.at(partition));
             }
-            Some(replica) if is_emptied(replica) => replica.recreate(set),
+            Some(replica) if is_returning(replica) => replica.recreate(set),
             _ => {
                 let replica = Replica::new(partition, creation, set);
                 self.hosted.insert(partition, Box::new(Hosted::new(replica)));

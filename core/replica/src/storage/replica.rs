@@ -105,14 +105,14 @@ impl Replica {
     }
 
     /// Notes that the replica has forgotten what it acknowledged in the replica sets up to `version`.
-    fn mark_emptied(&mut self, version: SetVersion) {
+    fn flag_emptied(&mut self, version: SetVersion) {
         let version = self.emptied_at().map_or(version, |before| before.max(version));
         self.normal = self.normal.map(|_| SessionId::emptied(version));
     }
 
     /// Applies a `Create` entry to an emptied replica, which keeps its promise.
     pub(super) fn recreate(&mut self, set: SetChange) {
-        self.mark_emptied(self.summary.sets[0].version);
+        self.flag_emptied(self.summary.sets[0].version);
         self.summary = LogSummary::new(set);
     }
 
@@ -325,7 +325,7 @@ impl Replica {
             && self.last() > Mark::NONE
             && version >= self.summary.set().version
         {
-            self.mark_emptied(version);
+            self.flag_emptied(version);
         }
         self.low_water = base.start;
         self.summary = base;

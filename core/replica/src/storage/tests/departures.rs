@@ -133,7 +133,7 @@ fn first_answer(rig: &mut Rig, epoch: u64, request: ReplicaRequest) -> ReplicaAn
 }
 
 #[test]
-fn an_emptied_replica_keeps_its_promise_and_its_mark_wherever_a_crash_interrupts_its_return() {
+fn an_emptied_replica_keeps_its_promise_and_its_flag_wherever_a_crash_interrupts_its_return() {
     let (mut rig, elsewhere) = (rig(), set(3, &[2, 3, 4]));
     first_answer(&mut rig, 5, open());
     empty(&mut rig, &elsewhere);
@@ -149,7 +149,7 @@ fn an_emptied_replica_keeps_its_promise_and_its_mark_wherever_a_crash_interrupts
 }
 
 #[test]
-fn a_replica_that_an_earlier_version_has_emptied_is_marked_when_it_returns() {
+fn a_replica_that_an_earlier_version_has_emptied_is_flagged_when_it_returns() {
     let (mut rig, elsewhere) = (rig(), set(3, &[2, 3, 4]));
     empty(&mut rig, &elsewhere);
     // The checkpoints of versions up to 0.1.2 have the last session that the replica had joined.
