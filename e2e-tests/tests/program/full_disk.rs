@@ -4,9 +4,9 @@
 //! tests cover the same cases without privileges.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::Write;
 use std::path::Path;
-use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
@@ -204,12 +204,15 @@ fn a_node_that_starts_again_and_again_keeps_a_short_journal() {
     let data = tempfile::tempdir().unwrap();
     let settings = [("WALTZ_STORAGE__SLACK", "256M"), ("WALTZ_STORAGE__CHECKPOINT_EVERY", "32M")];
     let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let start = || Node::start_in(&settings, data.path(), &["--partitions=1"], Stdio::null());
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let start = || {
+        let log = File::create(&log).unwrap();
+        Node::start_in(&settings, data.path(), &["--partitions=1"], log.into())
+    };
+    let logged = || std::fs::read_to_string(&log).unwrap();
     for id in 0..STARTS {
-        assert_eq!(
-            stdout(&start().run(["append", "--partition=0", "--data=x"])),
-            format!("0:{id}\n")
-        );
+        let appended = start().run(["append", "--partition=0", "--data=x", "--timeout=60s"]);
+        assert_eq!(stdout(&appended), format!("0:{id}\n"), "{appended:?}\n{}", logged());
     }
     let (node, began) = (start(), Instant::now());
     loop {
@@ -221,5 +224,6 @@ fn a_node_that_starts_again_and_again_keeps_a_short_journal() {
         assert!(began.elapsed() < Duration::from_secs(60), "the journal takes {used} MiB");
         std::thread::sleep(Duration::from_millis(50));
     }
-    assert_eq!(fed(&node.run(["feed", "--partition=0", "--data", "--json"])).len() as u64, STARTS);
+    let read = node.run(["feed", "--partition=0", "--data", "--json"]);
+    assert_eq!(fed(&read).len() as u64, STARTS, "{read:?}\n{}", logged());
 }
