@@ -42,11 +42,19 @@ struct Request {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum What {
-    Fetch { partition: PartitionId, id: TransactionId, waiters: Vec<CallId> },
+    Fetch { partition: PartitionId, id: TransactionId, waiters: Vec<Waiter> },
     Search { call: CallId, partition: PartitionId, search: Search, reads_archive: bool },
     AskNode { call: CallId, node: Option<NodeId>, question: NodeQuestion },
     Mark { partition: PartitionId, purpose: MarkPurpose },
     Operate { call: CallId, request: OperatorRequest },
+}
+
+/// A call that waits for a fetch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Waiter {
+    call: CallId,
+    /// Whether the call began while the request was in flight. The record may have been committed in between.
+    is_late: bool,
 }
 
 /// Why a quorum-confirmed mark was requested.
@@ -75,13 +83,14 @@ impl Requests {
         id: TransactionId,
     ) {
         if let Some(number) = self.fetches.get(&(partition, id))
-            && let Some(Request { what: What::Fetch { waiters, .. }, .. }) =
+            && let Some(Request { what: What::Fetch { waiters, .. }, sent, .. }) =
                 self.requests.get_mut(number)
         {
-            waiters.push(call);
+            waiters.push(Waiter { call, is_late: sent.is_some() });
             return;
         }
-        let number = self.add(base, What::Fetch { partition, id, waiters: vec![call] });
+        let waiters = vec![Waiter { call, is_late: false }];
+        let number = self.add(base, What::Fetch { partition, id, waiters });
         self.fetches.insert((partition, id), number);
     }
 
@@ -344,8 +353,13 @@ impl Requests {
         match self.requests.remove(&number)?.what {
             What::Fetch { partition, id, waiters } => {
                 self.fetches.remove(&(partition, id));
-                for call in waiters {
-                    base.answer(call, answer.clone());
+                for Waiter { call, is_late } in waiters {
+                    match answer {
+                        Err(Unanswered::Refused(FetchRefusal::NotCommitted)) if is_late => {
+                            self.fetch(base, call, partition, id);
+                        }
+                        _ => base.answer(call, answer.clone()),
+                    }
                 }
                 None
             }

@@ -28,6 +28,17 @@ fn concurrent_fetches_of_one_record_share_one_request() {
 }
 
 #[test]
+fn a_fetch_is_not_told_that_a_record_was_uncommitted_before_its_call() {
+    let mut rig = Rig::ready();
+    let refused = |call| ServerReply::FetchRefused { call, reason: FetchRefusal::NotCommitted };
+    let told = |call| format!("c{call} unanswered: the transaction is not committed");
+    rig.turn([fetch(1, 4)]);
+    assert_eq!(rig.turn([fetch(2, 4), fetch(3, 4)]), NOTHING);
+    assert_eq!(rig.reply(1, refused(1)), [&told(1), "#1 fetch 2: 4"]);
+    assert_eq!(rig.reply(1, refused(2)), [told(2), told(3)]);
+}
+
+#[test]
 fn a_fetch_reply_with_the_wrong_record_closes_the_connection() {
     let mut rig = Rig::ready();
     rig.turn([fetch(1, 4)]);
