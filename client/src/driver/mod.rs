@@ -32,7 +32,7 @@ use waltz_core_client::{
     Failure, FeedStart, InDoubt, NotApplied, Partitions, Unanswered,
 };
 use waltz_protocol::cluster::{ALL_LOGS, DEFAULT_LOG};
-use waltz_protocol::id::{ClientId, Mark, PartitionId, TransactionId};
+use waltz_protocol::id::{ClientId, LogId, Mark, PartitionId, TransactionId};
 use waltz_protocol::report::{Level, Report};
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::FeedMode;
@@ -76,6 +76,7 @@ pub(crate) fn start<R: Runtime>(
     let machine = handles.shared.monitor.share(machine);
     let driver = Driver {
         config,
+        confirmed_log: None,
         net: runtime.net(),
         timer: runtime.timer(),
         wake: None,
@@ -125,6 +126,8 @@ struct Driver<R: Runtime> {
     runtime: R,
     callbacks: Arc<dyn AnyCallbacks>,
     config: ClientConfig,
+    /// The log that the machines of feeds and companions inherit, because its name may have changed.
+    confirmed_log: Option<LogId>,
     net: R::Net,
     timer: R::Timer,
     wake: Option<Time>,
@@ -299,6 +302,7 @@ impl<R: Runtime> Driver<R> {
         if let Some(log) = machine.log_number() {
             let _ = self.shared.log.set(log);
         }
+        self.confirmed_log = machine.confirmed_log();
         if machine.is_spent() {
             self.shared.spent.store(true, Ordering::Release);
         }
@@ -567,13 +571,15 @@ impl<R: Runtime> Driver<R> {
         };
         let mode = if headers { FeedMode::Headers } else { FeedMode::Records };
         let config = self.config.clone().partitions(partitions).feed(mode);
+        let confirmed_log = self.confirmed_log.filter(|_| of.is_none());
         let log = of.or(config.log.clone());
         let credit_bytes = begun.credit_bytes.unwrap_or(config.credit_bytes);
         let (needs_labels, ends_when_turned_away) = (begun.needs_labels, true);
         let config =
             ClientConfig { log, ends_when_turned_away, needs_labels, credit_bytes, ..config };
         let id = ClientId(self.runtime.random());
-        let machine = ClientMachine::new(id, config.clone(), self.runtime.random());
+        let machine = ClientMachine::new(id, config.clone(), self.runtime.random())
+            .with_confirmed_log(confirmed_log);
         let telemetry = Telemetry::silent();
         let shared = Shared::new(config.max_pending, config.max_pending_bytes, telemetry);
         let handles = Handles { calls, weak: weak.clone(), shared, hand_on_errors: true };

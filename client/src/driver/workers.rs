@@ -47,8 +47,9 @@ impl Client {
 impl<R: Runtime> Driver<R> {
     pub(super) fn start_companion(&self, id: ClientId, handles: Handles) {
         let config = self.config.clone().partitions(Partitions::none());
-        let machine =
-            ClientMachine::new(id, config.clone(), self.runtime.random()).append_only(true);
+        let machine = ClientMachine::new(id, config.clone(), self.runtime.random())
+            .append_only(true)
+            .with_confirmed_log(self.confirmed_log);
         start(self.runtime.clone(), machine, config, Arc::new(NoDatabase::newest()), handles);
     }
 

@@ -104,6 +104,26 @@ async fn a_deleted_log_is_not_taken_for_a_new_one_of_its_name() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_feeds_of_a_client_read_its_own_log_after_another_log_got_the_name() {
+    let cluster = TestCluster::start();
+    let operator = cluster.client(NoDatabase::newest()).await;
+    operator.operate(log("orders", 1)).await.expect("it is made");
+    let old = client_of(&cluster, "orders").await;
+    old.append(P, AppendRequest::new("old")).await.expect("it is committed");
+    let change = LogChange { name: Some("sales".to_owned()), partitions: None, settings: None };
+    let rename = OperatorRequest::AlterLog { name: "orders".to_owned(), change };
+    operator.operate(rename).await.expect("it is renamed");
+    tokio::time::sleep(NAME_FREE).await;
+    operator.operate(log("orders", 1)).await.expect("its name is free");
+    let new = client_of(&cluster, "orders").await;
+    new.append(P, AppendRequest::new("new")).await.expect("it is committed");
+
+    let first = old.feed(P, Mark::NONE).next().await.expect("it has one").expect("it is read");
+    assert_eq!(first.bytes().await.expect("it has data"), "old");
+    assert_eq!(read(&old, "orders", P).await, ["new"], "this feed names its log");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_log_that_is_not_there_is_told_soon() {
     let cluster = TestCluster::start();
     let begun = tokio::time::Instant::now();

@@ -22,6 +22,8 @@ pub(super) struct Base {
     pub(super) cluster: Option<ClusterKey>,
     /// The id of the client's log, once a node has reported it. The client never switches to another log of that name.
     pub(super) log: Option<LogId>,
+    /// Whether a partition's server has served that log. Until then the id may come from a node with outdated metadata.
+    pub(super) is_log_confirmed: bool,
     /// Whether the application ignores the records of the feed.
     pub(super) is_append_only: bool,
     /// Whether the application has no callbacks, so that its feed may continue after a gap. This stays set when
@@ -45,6 +47,7 @@ impl Base {
             config,
             cluster,
             log: None,
+            is_log_confirmed: false,
             is_append_only: false,
             skips_trimmed: false,
             random,

@@ -235,7 +235,8 @@ pub enum Failure {
         /// The log's name.
         log: String,
     },
-    /// The client's log was renamed, and the client is configured to stop in that case (`log_while_named`).
+    /// The client's log was renamed, and the client is configured to stop in that case (`log_while_named`), or another
+    /// log got the name before the client first used it.
     #[error("log {log} was renamed; a new log with that name is a different log")]
     LogRenamed {
         /// The log's former name.

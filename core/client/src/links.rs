@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use waltz_protocol::access::AccessRefusal;
 use waltz_protocol::cluster::{ALL_LOGS, ALL_LOGS_OF_COPY, DEFAULT_LOG, WHILE_NAMED};
-use waltz_protocol::id::NodeId;
+use waltz_protocol::id::{LogId, NodeId};
 use waltz_protocol::net::{Address, ConnectionId};
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
@@ -63,6 +63,18 @@ struct Link {
     pinged: bool,
     /// The negotiated protocol version. It is valid once the connection is open.
     version: Version,
+    name: NameCheck,
+}
+
+/// Whether a node resolves the name of the client's log as the first node did. `machine/log.rs` has the rule.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum NameCheck {
+    /// The node was not asked, or knows no other log with the name.
+    Passed,
+    /// The node's next `Log` reply is the answer.
+    Asked,
+    /// The node knows another log with the name.
+    Failed,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,6 +125,11 @@ impl Links {
 
     pub(super) fn is_open(&self, conn: ConnectionId) -> bool {
         self.links.get(&conn).is_some_and(|link| matches!(link.state, LinkState::Open(_)))
+    }
+
+    /// Whether this connection's node has said that the name of the client's log belongs to another log.
+    pub(super) fn disputes_name(&self, conn: ConnectionId) -> bool {
+        self.links.get(&conn).is_some_and(|link| link.name == NameCheck::Failed)
     }
 
     /// The last connection error, for error messages.
@@ -249,7 +266,8 @@ impl Links {
         base.push(ClientEffect::Connect { conn, address: address.clone() });
         let state = LinkState::Dialing;
         let (heard, version) = (base.now, Version::OLDEST);
-        self.links.insert(conn, Link { address, expected, state, heard, pinged: false, version });
+        let (pinged, name) = (false, NameCheck::Passed);
+        self.links.insert(conn, Link { address, expected, state, heard, pinged, version, name });
         base.wake_by(base.now + SILENCE);
         conn
     }
@@ -299,6 +317,13 @@ impl Links {
                 // A temporary refusal is not passed on. The client retries, also at other nodes, and reports the
                 // problem if it lasts too long.
                 Incoming::Lost((!refusal.passes()).then_some(refusal))
+            }
+            (LinkState::Open(_), Message::Server(ServerReply::Log { result }))
+                if link.name == NameCheck::Asked =>
+            {
+                let is_other = result.is_ok_and(|log| Some(log) != base.log);
+                link.name = if is_other { NameCheck::Failed } else { NameCheck::Passed };
+                Incoming::Nothing
             }
             (LinkState::Open(node), Message::Server(reply)) => {
                 if let ServerReply::Cluster(_) = reply {
@@ -384,6 +409,11 @@ impl Links {
                 // Servers of older versions continue to serve a log after it is renamed.
                 let insists = base.config.log_while_named && welcome.version >= Version::IDENTITIES;
                 let name = if insists { format!("{WHILE_NAMED}{name}") } else { name };
+                let is_named = base.log.is_some_and(|log| log != LogId::DEFAULT);
+                if is_named && !insists && !base.is_log_confirmed {
+                    link.name = NameCheck::Asked;
+                    base.ask(conn, ClientRequest::UseLog { name: name.clone(), id: None });
+                }
                 base.ask(conn, ClientRequest::UseLog { name, id: base.log });
             } else if name != ALL_LOGS && name != DEFAULT_LOG {
                 let text = format!("{} runs a version without named logs", welcome.node);

@@ -7,6 +7,7 @@ mod connections;
 mod doubts;
 mod feeding;
 mod followed;
+mod logs;
 mod mounting;
 mod order;
 mod questions;
