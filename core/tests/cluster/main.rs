@@ -14,6 +14,7 @@ mod log_rates;
 mod logs;
 mod measurements;
 mod moved;
+mod older_voters;
 mod operations;
 mod operators;
 mod other_clusters;

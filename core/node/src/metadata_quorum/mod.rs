@@ -415,6 +415,10 @@ impl MetadataQuorum {
             Some(version) => self.reachable.insert(node, version),
             None => self.reachable.remove(&node),
         };
+        // A change of the voters may have begun before any connection showed that a node is too old for it.
+        if self.is_hosting() && version.is_some_and(|version| version < Version::COUNCIL) {
+            self.with_sequencer(cx, out, |sequencer, said| sequencer.aim(None, said));
+        }
         self.on_link(cx, node, version, out);
     }
 
