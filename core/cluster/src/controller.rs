@@ -48,6 +48,9 @@ pub const USUAL_REPLICAS: u32 = 3;
 /// than they wait until they dial a node again.
 const HOLD_OFF: Duration = Duration::from_millis(250);
 
+/// The wait before a log's name is reused is counted in steps, so that a clock jump shortens it by one step at most.
+const NAME_STEP: Duration = Duration::from_millis(200);
+
 /// When a node's agent runs the controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Control {
@@ -142,8 +145,8 @@ pub(super) struct Controller {
     begins_at: Option<Time>,
     /// Until when no cluster is made, nor disks chosen for new partitions of one.
     holds_off_until: Option<Time>,
-    /// When each name that a log gave up can be used again.
-    freed_at: BTreeMap<String, Time>,
+    /// For each name that a log gave up: when the current step of its wait ends, and how much is left after that.
+    freed_at: BTreeMap<String, (Time, Duration)>,
     healing: Healing,
 }
 
@@ -180,7 +183,7 @@ impl Controller {
 
     pub(super) fn deadline(&self) -> Option<Time> {
         let healing = self.healing.deadline();
-        let freed_at = self.freed_at.values().min().copied();
+        let freed_at = self.freed_at.values().map(|(at, _)| *at).min();
         [self.settles_at, self.holds_off_until, freed_at, healing].into_iter().flatten().min()
     }
 
@@ -244,8 +247,7 @@ impl Controller {
         grown.or_else(shifted).into_iter().collect()
     }
 
-    /// The logs once more, without the names that no node can take for another log's any more: who has not
-    /// heard of the change has no lease by now, and serves nothing.
+    /// Releases former names for reuse, once a node that has not heard of their change can no longer have a lease.
     fn free_names(&mut self, now: Time, logs: &Logs, planted: Planted) -> Option<Logs> {
         let kept_back = match planted.has(PlantedBug::ReuseLogName) {
             true => Duration::ZERO,
@@ -254,10 +256,14 @@ impl Controller {
         let names = logs.former_names();
         self.freed_at.retain(|name, _| names.contains(name));
         for name in names {
-            self.freed_at.entry(name.clone()).or_insert(now + kept_back);
+            self.freed_at.entry(name.clone()).or_insert((now, kept_back));
         }
         let mut free = BTreeSet::new();
-        for (name, at) in self.freed_at.iter_mut().filter(|(_, at)| **at <= now) {
+        for (name, (at, left)) in self.freed_at.iter_mut().filter(|(_, (at, _))| *at <= now) {
+            if !left.is_zero() {
+                (*at, *left) = (now + NAME_STEP, left.saturating_sub(NAME_STEP));
+                continue;
+            }
             free.insert(name.clone());
             // Should this change come to nothing, it is made again then.
             *at = now + SETTLE;

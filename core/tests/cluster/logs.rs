@@ -43,3 +43,20 @@ fn a_node_rests_when_its_cluster_is_deleted_while_a_name_is_kept_back() {
     rig.run(Duration::from_secs(10));
     assert_eq!(rig.inspect(0).cluster, None);
 }
+
+#[test]
+fn a_clock_jump_does_not_free_a_name_early() {
+    let mut rig = Rig::new(1);
+    rig.run(Duration::from_secs(5));
+    let (name, settings) = ("orders".to_owned(), LogSettings::default());
+    let log = Log { name: name.clone(), partitions: 1, replicas: 1, settings };
+    let create = OperatorRequest::CreateLog { log };
+    assert_eq!(rig.operate(0, create.clone()), Ok(()));
+    assert_eq!(rig.operate(0, OperatorRequest::DeleteLog { name, id: LogId(1) }), Ok(()));
+
+    rig.now = rig.now + Duration::from_secs(10);
+    rig.run(Duration::from_secs(3));
+    assert!(rig.operate(0, create.clone()).is_err(), "only 3.5 seconds have really passed");
+    rig.run(Duration::from_secs(2));
+    assert_eq!(rig.operate(0, create), Ok(()));
+}
