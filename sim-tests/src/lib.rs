@@ -47,6 +47,7 @@ mod recordings;
 mod remains;
 mod replicas;
 mod restores;
+mod reused_names;
 mod run;
 mod scribe;
 mod shards;

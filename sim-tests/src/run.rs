@@ -268,12 +268,14 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         || plan.jobs
         || plan.carriers
         || plan.imports
+        || plan.reused_names
     {
         let (committed, mut violations) = match plan.copying {
             true => Box::pin(copying::perform(&stage)).await,
             false if plan.jobs => Box::pin(crate::jobs::perform(&stage)).await,
             false if plan.carriers => Box::pin(crate::carriers::perform(&stage)).await,
             false if plan.imports => Box::pin(crate::imports::perform(&stage)).await,
+            false if plan.reused_names => Box::pin(crate::reused_names::perform(&stage)).await,
             false if plan.kafka => Box::pin(crate::kafka::perform(&stage)).await,
             false if plan.entities => Box::pin(crate::entities::perform(&stage)).await,
             false => Box::pin(crate::databases::perform(&stage)).await,

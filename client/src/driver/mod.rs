@@ -29,10 +29,10 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
 use waltz_core_client::{
     Answer, Attachment, CallId, ClientConfig, ClientEffect, ClientInput, ClientMachine, Ending,
-    Failure, FeedStart, InDoubt, NotApplied, Partitions, Unanswered,
+    Failure, FeedStart, InDoubt, NotApplied, Partitions, ResolvedLog, Unanswered,
 };
 use waltz_protocol::cluster::{ALL_LOGS, DEFAULT_LOG};
-use waltz_protocol::id::{ClientId, LogId, Mark, PartitionId, TransactionId};
+use waltz_protocol::id::{ClientId, Mark, PartitionId, TransactionId};
 use waltz_protocol::report::{Level, Report};
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::FeedMode;
@@ -76,7 +76,7 @@ pub(crate) fn start<R: Runtime>(
     let machine = handles.shared.monitor.share(machine);
     let driver = Driver {
         config,
-        confirmed_log: None,
+        resolved_log: None,
         net: runtime.net(),
         timer: runtime.timer(),
         wake: None,
@@ -127,7 +127,7 @@ struct Driver<R: Runtime> {
     callbacks: Arc<dyn AnyCallbacks>,
     config: ClientConfig,
     /// The log that the machines of feeds and companions inherit, because its name may have changed.
-    confirmed_log: Option<LogId>,
+    resolved_log: Option<ResolvedLog>,
     net: R::Net,
     timer: R::Timer,
     wake: Option<Time>,
@@ -302,7 +302,7 @@ impl<R: Runtime> Driver<R> {
         if let Some(log) = machine.log_number() {
             let _ = self.shared.log.set(log);
         }
-        self.confirmed_log = machine.confirmed_log();
+        self.resolved_log = machine.resolved_log();
         if machine.is_spent() {
             self.shared.spent.store(true, Ordering::Release);
         }
@@ -571,7 +571,7 @@ impl<R: Runtime> Driver<R> {
         };
         let mode = if headers { FeedMode::Headers } else { FeedMode::Records };
         let config = self.config.clone().partitions(partitions).feed(mode);
-        let confirmed_log = self.confirmed_log.filter(|_| of.is_none());
+        let resolved_log = self.resolved_log.filter(|_| of.is_none());
         let log = of.or(config.log.clone());
         let credit_bytes = begun.credit_bytes.unwrap_or(config.credit_bytes);
         let (needs_labels, ends_when_turned_away) = (begun.needs_labels, true);
@@ -579,7 +579,7 @@ impl<R: Runtime> Driver<R> {
             ClientConfig { log, ends_when_turned_away, needs_labels, credit_bytes, ..config };
         let id = ClientId(self.runtime.random());
         let machine = ClientMachine::new(id, config.clone(), self.runtime.random())
-            .with_confirmed_log(confirmed_log);
+            .with_resolved_log(resolved_log);
         let telemetry = Telemetry::silent();
         let shared = Shared::new(config.max_pending, config.max_pending_bytes, telemetry);
         let handles = Handles { calls, weak: weak.clone(), shared, hand_on_errors: true };

@@ -49,7 +49,7 @@ impl<R: Runtime> Driver<R> {
         let config = self.config.clone().partitions(Partitions::none());
         let machine = ClientMachine::new(id, config.clone(), self.runtime.random())
             .append_only(true)
-            .with_confirmed_log(self.confirmed_log);
+            .with_resolved_log(self.resolved_log);
         start(self.runtime.clone(), machine, config, Arc::new(NoDatabase::newest()), handles);
     }
 

@@ -22,7 +22,7 @@ pub(super) struct Base {
     pub(super) cluster: Option<ClusterKey>,
     /// The id of the client's log, once a node has reported it. The client never switches to another log of that name.
     pub(super) log: Option<LogId>,
-    /// Whether a partition's server has served that log. Until then the id may come from a node with outdated metadata.
+    /// Whether a node with a lease has confirmed that id. Until then it may come from outdated metadata.
     pub(super) is_log_confirmed: bool,
     /// Whether the application ignores the records of the feed.
     pub(super) is_append_only: bool,
@@ -55,6 +55,12 @@ impl Base {
             effects: Vec::new(),
             alarm: None,
         }
+    }
+
+    /// Whether the client needs the id of its log confirmed. Nodes keep checking the name for `log_while_named`.
+    pub(super) fn awaits_log_confirmation(&self) -> bool {
+        let is_named = self.log.is_some_and(|log| log != LogId::DEFAULT);
+        is_named && !self.is_log_confirmed && !self.config.log_while_named
     }
 
     /// Converts a partition's number within the client's log to its cluster-wide id.

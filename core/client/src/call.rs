@@ -236,7 +236,7 @@ pub enum Failure {
         log: String,
     },
     /// The client's log was renamed, and the client is configured to stop in that case (`log_while_named`), or another
-    /// log got the name before the client first used it.
+    /// log already had the name when a node with outdated metadata resolved it.
     #[error("log {log} was renamed; a new log with that name is a different log")]
     LogRenamed {
         /// The log's former name.

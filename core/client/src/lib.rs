@@ -39,7 +39,7 @@ pub use call::{
 };
 pub use config::{ClientConfig, Partitions, Token};
 pub use io::{Attachment, ClientEffect, ClientInput, NodeQuestion, NotApplied};
-pub use machine::ClientMachine;
+pub use machine::{ClientMachine, ResolvedLog};
 pub use partition::{Obstacle, PartitionProgress};
 
 #[cfg(any(test, feature = "planted-bugs"))]

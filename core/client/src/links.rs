@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use waltz_protocol::access::AccessRefusal;
-use waltz_protocol::cluster::{ALL_LOGS, ALL_LOGS_OF_COPY, DEFAULT_LOG, WHILE_NAMED};
-use waltz_protocol::id::{LogId, NodeId};
+use waltz_protocol::cluster::{ALL_LOGS, ALL_LOGS_OF_COPY, CONFIRM_NAME, DEFAULT_LOG, WHILE_NAMED};
+use waltz_protocol::id::NodeId;
 use waltz_protocol::net::{Address, ConnectionId};
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
@@ -63,18 +63,8 @@ struct Link {
     pinged: bool,
     /// The negotiated protocol version. It is valid once the connection is open.
     version: Version,
-    name: NameCheck,
-}
-
-/// Whether a node resolves the name of the client's log as the first node did. `machine/log.rs` has the rule.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum NameCheck {
-    /// The node was not asked, or knows no other log with the name.
-    Passed,
-    /// The node's next `Log` reply is the answer.
-    Asked,
-    /// The node knows another log with the name.
-    Failed,
+    /// Whether the node was asked for the client's log by name alone, and has not answered yet.
+    is_resolving: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -127,14 +117,19 @@ impl Links {
         self.links.get(&conn).is_some_and(|link| matches!(link.state, LinkState::Open(_)))
     }
 
-    /// Whether this connection's node has said that the name of the client's log belongs to another log.
-    pub(super) fn disputes_name(&self, conn: ConnectionId) -> bool {
-        self.links.get(&conn).is_some_and(|link| link.name == NameCheck::Failed)
+    /// Notes that a node has reported a log's id. Returns whether it had been asked by name alone.
+    pub(super) fn finish_resolving(&mut self, conn: ConnectionId) -> bool {
+        self.links.get_mut(&conn).is_some_and(|link| std::mem::take(&mut link.is_resolving))
     }
 
     /// The last connection error, for error messages.
     pub(super) fn problem(&self) -> String {
         self.problem.clone().unwrap_or_else(|| "no node has answered yet".to_owned())
+    }
+
+    /// Sets the cause that calls report when they time out.
+    pub(super) fn set_problem(&mut self, problem: String) {
+        self.problem = Some(problem);
     }
 
     /// Dials a home and the `wanted` nodes if they have no connection, and closes unneeded connections. Returns the
@@ -266,8 +261,9 @@ impl Links {
         base.push(ClientEffect::Connect { conn, address: address.clone() });
         let state = LinkState::Dialing;
         let (heard, version) = (base.now, Version::OLDEST);
-        let (pinged, name) = (false, NameCheck::Passed);
-        self.links.insert(conn, Link { address, expected, state, heard, pinged, version, name });
+        let (pinged, is_resolving) = (false, false);
+        let link = Link { address, expected, state, heard, pinged, version, is_resolving };
+        self.links.insert(conn, link);
         base.wake_by(base.now + SILENCE);
         conn
     }
@@ -317,13 +313,6 @@ impl Links {
                 // A temporary refusal is not passed on. The client retries, also at other nodes, and reports the
                 // problem if it lasts too long.
                 Incoming::Lost((!refusal.passes()).then_some(refusal))
-            }
-            (LinkState::Open(_), Message::Server(ServerReply::Log { result }))
-                if link.name == NameCheck::Asked =>
-            {
-                let is_other = result.is_ok_and(|log| Some(log) != base.log);
-                link.name = if is_other { NameCheck::Failed } else { NameCheck::Passed };
-                Incoming::Nothing
             }
             (LinkState::Open(node), Message::Server(reply)) => {
                 if let ServerReply::Cluster(_) = reply {
@@ -408,12 +397,12 @@ impl Links {
             if welcome.version >= Version::LOGS {
                 // Servers of older versions continue to serve a log after it is renamed.
                 let insists = base.config.log_while_named && welcome.version >= Version::IDENTITIES;
-                let name = if insists { format!("{WHILE_NAMED}{name}") } else { name };
-                let is_named = base.log.is_some_and(|log| log != LogId::DEFAULT);
-                if is_named && !insists && !base.is_log_confirmed {
-                    link.name = NameCheck::Asked;
-                    base.ask(conn, ClientRequest::UseLog { name: name.clone(), id: None });
+                if insists {
+                    name.insert(0, WHILE_NAMED);
+                } else if base.awaits_log_confirmation() {
+                    name.insert(0, CONFIRM_NAME);
                 }
+                link.is_resolving = base.log.is_none();
                 base.ask(conn, ClientRequest::UseLog { name, id: base.log });
             } else if name != ALL_LOGS && name != DEFAULT_LOG {
                 let text = format!("{} runs a version without named logs", welcome.node);

@@ -369,11 +369,17 @@ pub enum PlantedBug {
     ImportIgnoresTrim,
     /// A worker runs its handler for imported events.
     ImportedEventIsJob,
+    /// A node without a lease confirms that a name belongs to a log.
+    ConfirmNameWithoutLease,
+    /// A node without a lease serves reads of a named log without a quorum round.
+    ReadWithoutLease,
+    /// A node without a lease queues an admin request for a log whose name it has not confirmed.
+    EditUnconfirmedLog,
 }
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 175] = [
+    pub const ALL: [Self; 178] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -549,6 +555,9 @@ impl PlantedBug {
         Self::ImportTrustsFilter,
         Self::ImportIgnoresTrim,
         Self::ImportedEventIsJob,
+        Self::ConfirmNameWithoutLease,
+        Self::ReadWithoutLease,
+        Self::EditUnconfirmedLog,
     ];
 }
 

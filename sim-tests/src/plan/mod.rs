@@ -159,6 +159,8 @@ pub struct Plan {
     pub retention: RetentionConfig,
     /// Whether named logs are made and deleted meanwhile.
     pub logs: bool,
+    /// Whether a log's name is reused while a node is cut off, in place of the workload.
+    pub reused_names: bool,
     /// Whether an operator recovers, restores, deletes and renames, how soon one after the other, and nothing
     /// else happens.
     pub(crate) disasters: Option<Pace>,
@@ -230,6 +232,7 @@ impl Plan {
             imports: false,
             retention: retention::draw(seed, is_trimmed),
             logs: false,
+            reused_names: false,
             disasters: None,
             past: Past::of(seed),
             shards: false,

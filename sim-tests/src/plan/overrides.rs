@@ -82,8 +82,8 @@ pub struct Overrides {
     /// Whether nothing fails: 0 for a storm, 1 for clients that do as in a storm, 2 for some that never
     /// pause.
     pub calm: Option<u32>,
-    /// Named logs are made and deleted meanwhile. Nothing loses a disk then: who looks after lost ones knows
-    /// the partitions of the log `default` alone.
+    /// 1: named logs are created and deleted meanwhile. 2: a name is reused while a node is cut off, in place of the
+    /// workload. No disk is lost in either, because the simulated operator repairs only the log `default`.
     pub logs: Option<u32>,
     /// Clients read by locks and events, and append with conditions: 1 or 0.
     pub histories: Option<u32>,
@@ -154,6 +154,9 @@ impl Overrides {
             plan.faults
                 .retain(|fault, _| !UNFIT.contains(fault) && !UNFIT_FOR_LOGS.contains(fault));
             (plan.old, plan.archive, plan.retention) = (false, false, RetentionConfig::default());
+        }
+        if self.logs == Some(2) {
+            crate::reused_names::prepare(plan);
         }
         if self.shards.is_some_and(|shards| shards != 0) {
             (plan.shards, plan.old) = (true, false);

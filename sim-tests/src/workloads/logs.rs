@@ -215,7 +215,7 @@ fn renamed(name: &str) -> String {
 }
 
 /// What a log holds by now.
-async fn read(client: &Client, name: &str) -> Vec<String> {
+pub(crate) async fn read(client: &Client, name: &str) -> Vec<String> {
     'again: loop {
         let mut feed = client.log(name).feed_with(P, Mark::NONE, FeedOptions::new().until_now());
         let mut read = Vec::new();

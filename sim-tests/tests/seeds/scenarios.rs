@@ -171,6 +171,11 @@ fn clients_never_confuse_logs_that_are_created_and_deleted() {
 }
 
 #[test]
+fn a_node_that_is_cut_off_leads_no_client_to_the_earlier_log_of_a_name() {
+    assert_passes("logs=2,calm=0", 4, 0..100);
+}
+
+#[test]
 fn an_application_stays_whole_through_the_operators_procedures() {
     assert_passes("product=1", 6, 0..60);
 }

@@ -1,23 +1,29 @@
 //! Handles a node's reply about the client's named log: its id, or that it is unknown, deleted or renamed.
 //!
 //! The first node that answers resolves the name, and the client keeps that id. A node that is cut off from the
-//! coordinator may answer with a log that had the name earlier. A partition's server is replaced when it is cut off,
-//! so the id is confirmed once a server has served the log. Until then the client asks every further node to resolve
-//! the name too, and fails if a server names another log.
+//! coordinator may answer with a log that had the name earlier. So the client asks every node that it connects to for
+//! a confirmation, until a node with a lease gives it, or reports another log. The client uses the log meanwhile,
+//! because no node has a lease while the coordinator is down.
 
 use std::time::Duration;
 
-use waltz_protocol::cluster::LogRefusal;
+use waltz_protocol::cluster::{CONFIRM_NAME, LogRefusal};
 use waltz_protocol::id::LogId;
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::wire::ServerReply;
+use waltz_protocol::wire::ClientRequest;
 
 use super::{ClientMachine, Describe, Early};
 use crate::call::{Failure, Unanswered};
-use crate::partition::Violation;
 
 /// The time that is allowed for every node to learn of a newly created log.
 const NEW_LOG: Duration = Duration::from_secs(1);
+
+/// The log that a client has resolved its name to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ResolvedLog {
+    id: LogId,
+    is_confirmed: bool,
+}
 
 impl ClientMachine {
     /// The id of the client's named log, once a node has reported it.
@@ -25,15 +31,17 @@ impl ClientMachine {
         self.base.log
     }
 
-    /// The id of the log that this client keeps using whatever its name becomes, once a server has confirmed it.
-    pub fn confirmed_log(&self) -> Option<LogId> {
-        self.base.log.filter(|_| self.base.is_log_confirmed && !self.base.config.log_while_named)
+    /// The log that this client keeps using whatever its name becomes, once a node has reported it.
+    pub fn resolved_log(&self) -> Option<ResolvedLog> {
+        let id = self.base.log.filter(|_| !self.base.config.log_while_named)?;
+        Some(ResolvedLog { id, is_confirmed: self.base.is_log_confirmed })
     }
 
-    /// Makes a new client use the [`Self::confirmed_log`] of another client, instead of resolving the name again.
+    /// Makes a new client use the [`Self::resolved_log`] of another client, instead of resolving the name again.
     #[must_use]
-    pub fn with_confirmed_log(mut self, log: Option<LogId>) -> Self {
-        (self.base.log, self.base.is_log_confirmed) = (log, log.is_some());
+    pub fn with_resolved_log(mut self, log: Option<ResolvedLog>) -> Self {
+        self.base.log = log.map(|log| log.id);
+        self.base.is_log_confirmed = log.is_some_and(|log| log.is_confirmed);
         self
     }
 
@@ -56,7 +64,21 @@ impl ClientMachine {
             Ok(log) => {
                 self.base.log = Some(log);
                 self.missed_since = None;
+                let was_resolving = self.links.finish_resolving(conn);
+                if !self.base.awaits_log_confirmation() {
+                    return;
+                }
+                if was_resolving {
+                    let name = format!("{CONFIRM_NAME}{name}");
+                    return self.base.ask(conn, ClientRequest::UseLog { name, id: Some(log) });
+                }
+                self.base.is_log_confirmed = true;
                 return;
+            }
+            // Another node confirmed the id before the rename. A new connection asks for the log by its id alone.
+            Err(LogRefusal::Renamed) if self.base.is_log_confirmed => {
+                self.links.fail(&mut self.base, conn, format!("log {name} was renamed"));
+                return self.lost(conn);
             }
             Err(LogRefusal::Deleted) => self.lose_log(&Failure::LogDeleted { log: name.clone() }),
             Err(LogRefusal::Renamed) => self.lose_log(&Failure::LogRenamed { log: name.clone() }),
@@ -82,34 +104,10 @@ impl ClientMachine {
         }
     }
 
-    /// Confirms the id of the log if this reply serves it. Fails if the reply's server knows another log by the name.
-    pub(super) fn confirm_log(
-        &mut self,
-        conn: ConnectionId,
-        reply: &ServerReply,
-    ) -> Result<(), Violation> {
-        let confirms = match reply {
-            _ if self.base.is_log_confirmed => return Ok(()),
-            // A replaced server accepts mounts too, but they never become ready.
-            ServerReply::Mounted { .. } | ServerReply::MountedLog { .. } => false,
-            ServerReply::Ready { .. } | ServerReply::Fetched { .. } | ServerReply::Found { .. } => {
-                true
-            }
-            _ => return Ok(()),
-        };
-        if self.links.disputes_name(conn) {
-            let failure =
-                Failure::LogRenamed { log: self.base.config.log.clone().unwrap_or_default() };
-            self.lose_log(&failure);
-            return Err(Violation(failure.to_string()));
-        }
-        self.base.is_log_confirmed = confirms;
-        Ok(())
-    }
-
     /// Fails all partitions permanently, because their log is gone.
     fn lose_log(&mut self, failure: &Failure) {
         self.spent = true;
+        self.links.set_problem(failure.to_string());
         for partition in self.partitions.values_mut() {
             partition.end_for_good(&mut self.base, failure);
         }

@@ -7,6 +7,7 @@ mod replies;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub use log::ResolvedLog;
 use waltz_protocol::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::planted::PlantedBug;

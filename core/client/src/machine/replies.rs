@@ -62,7 +62,6 @@ impl ClientMachine {
         reply: ServerReply,
         payload: Bytes,
     ) -> Result<(), Violation> {
-        self.confirm_log(conn, &reply)?;
         let base = &mut self.base;
         match reply {
             ServerReply::Cluster(view) => self.on_cluster(conn, view),

@@ -220,6 +220,13 @@ impl PartitionServer {
         self.settle(cx, said, outputs);
     }
 
+    /// Sets whether the following reads in this session wait for a quorum round, so that a deposed server serves none.
+    pub fn set_confirms_reads(&mut self, confirms_reads: bool) {
+        if let State::Serving(serving) = &mut self.state {
+            serving.mounts.set_confirms_reads(confirms_reads);
+        }
+    }
+
     /// Handles a client's request for this partition.
     pub fn on_request(
         &mut self,

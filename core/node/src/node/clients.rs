@@ -178,7 +178,9 @@ impl Body {
             return self.post(cx, outputs.letters);
         }
         if is_served {
+            let confirms_reads = self.confirms_reads(cx.now, partition.log());
             self.with_partition(cx, partition, |server, cx, out| {
+                server.set_confirms_reads(confirms_reads);
                 server.on_request(cx, conn, client, request, payload, out);
             });
             return;

@@ -1,11 +1,10 @@
-//! A node's handling of named logs: binds client connections to a log, notifies clients of changes, passes deletions
-//! and quotas to the storage, and updates the on-disk copy of the metadata.
+//! A node's handling of named logs: notifies clients of changes, passes deletions and quotas to the storage, and
+//! updates the on-disk copy of the metadata.
 
 use std::collections::BTreeMap;
 
 use waltz_io::Context;
-use waltz_protocol::cluster::{ALL_LOGS_OF_COPY, LogRefusal, Scope, WHILE_NAMED};
-use waltz_protocol::id::LogId;
+use waltz_protocol::cluster::{LogRefusal, Scope};
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply, Version};
 
@@ -13,36 +12,6 @@ use super::Body;
 use super::directory::hint;
 
 impl Body {
-    /// A client uses another log from now on.
-    pub(super) fn use_log(
-        &mut self,
-        cx: &mut Context<'_>,
-        conn: ConnectionId,
-        name: &str,
-        id: Option<LogId>,
-    ) {
-        let insisted = name.strip_prefix(WHILE_NAMED);
-        let directory = self.agent.directory();
-        let scope = directory.scope(insisted.unwrap_or(name), id).and_then(|scope| {
-            // Either this node or another one has not heard of the new name yet.
-            let is_it = insisted.is_none_or(|name| directory.log_name(scope) == Some(name));
-            is_it.then_some(scope).ok_or(LogRefusal::Unknown)
-        });
-        if scope == Err(LogRefusal::Unknown) && !self.agent.is_current(cx.now) {
-            let reason =
-                "this node's list of logs may be out of date; another node may know the log";
-            return self.with_links(|links, events| links.close(cx, conn, reason, events));
-        }
-        self.operators.set_restore(conn, name == ALL_LOGS_OF_COPY);
-        self.links.insist(conn, insisted.filter(|_| scope.is_ok()));
-        self.links.set_scope(conn, scope.unwrap_or(Scope::Nothing));
-        let result = scope.map(|scope| match scope {
-            Scope::Log(log) => log,
-            Scope::All | Scope::Nothing => LogId::DEFAULT,
-        });
-        self.links.send(cx, conn, &Message::Server(ServerReply::Log { result }));
-    }
-
     /// Tells clients how the cluster is, if what they see of it has changed, and those whose log was
     /// deleted, or renamed where they insist on the name, that it was.
     pub(super) fn tell_clients(&mut self, cx: &mut Context<'_>) {
@@ -57,10 +26,8 @@ impl Body {
             if let Scope::Log(log) = scope
                 && directory.logs().is_deleted(log)
             {
-                let result = Err(LogRefusal::Deleted);
                 for conn in clients {
-                    self.links.set_scope(conn, Scope::Nothing);
-                    self.links.send(cx, conn, &Message::Server(ServerReply::Log { result }));
+                    self.refuse_log(cx, conn, LogRefusal::Deleted);
                 }
                 continue;
             }
@@ -73,6 +40,7 @@ impl Body {
                 self.told.insert(scope, view);
             }
         }
+        self.confirm_names(cx);
     }
 
     /// Notes on the disk which logs there are, should the metadata be lost.
@@ -83,22 +51,6 @@ impl Body {
         }
         if let Some(copy) = self.agent.recollection(known) {
             self.quorum.remember(cx, copy);
-        }
-    }
-
-    /// From here on nothing of a client comes to a log that it wants under its former name only: another log
-    /// may get that name.
-    fn leave_renamed(&mut self, cx: &mut Context<'_>) {
-        let is_left = |conn: &ConnectionId| {
-            let (directory, scope) = (self.agent.directory(), self.links.scope(*conn));
-            let is_there = matches!(scope, Scope::Log(log) if !directory.logs().is_deleted(log));
-            is_there && self.links.wants_other_name(*conn, directory.log_name(scope))
-        };
-        let left: Vec<_> = self.watchers.iter().copied().filter(is_left).collect();
-        for conn in left {
-            let result = Err(LogRefusal::Renamed);
-            self.links.set_scope(conn, Scope::Nothing);
-            self.links.send(cx, conn, &Message::Server(ServerReply::Log { result }));
         }
     }
 

@@ -23,6 +23,7 @@ mod holds;
 mod inspecting;
 mod kafka;
 mod links;
+mod log_names;
 mod log_rates;
 mod logs;
 mod lost_nodes;
@@ -102,6 +103,8 @@ struct Body {
     recent: RecentRecords,
     /// Clients that are told when the cluster changes.
     watchers: BTreeSet<ConnectionId>,
+    /// The log names that clients have asked this node to confirm.
+    unconfirmed_names: BTreeMap<ConnectionId, String>,
     /// What they were told last, by what they see.
     told: BTreeMap<Scope, ClusterView>,
     log_rates: LogRates,
@@ -194,6 +197,7 @@ impl Node {
             touched: BTreeSet::new(),
             recent: RecentRecords::default(),
             watchers: BTreeSet::new(),
+            unconfirmed_names: BTreeMap::new(),
             told: BTreeMap::new(),
             log_rates: LogRates::default(),
             names: LogNames::default(),
@@ -401,6 +405,9 @@ impl Body {
         self.settle(cx);
         let touched: Vec<_> = self.touched.iter().copied().collect();
         let is_current = self.agent.is_current(cx.now);
+        if is_current {
+            self.confirm_names(cx);
+        }
         for partition in &touched {
             self.with_partition(cx, *partition, |server, cx, out| {
                 server.flush(cx, out);

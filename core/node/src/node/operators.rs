@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use waltz_cluster::admin::{edits_of, edits_of_restore};
-use waltz_cluster::metadata::{Edit, EditId};
+use waltz_cluster::metadata::{Edit, EditId, Name};
 use waltz_io::Context;
 use waltz_protocol::cluster::CopyStep;
 use waltz_protocol::cluster::kafka::KafkaQuestion;
+use waltz_protocol::id::LogId;
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply, Version};
@@ -57,11 +58,14 @@ struct PendingRequest {
     left: VecDeque<VecDeque<Edit>>,
     /// On their way, all of one step.
     waiting: BTreeSet<EditId>,
+    /// A log and its name, which are checked before the first step. `waiting` then holds a read of the list of logs.
+    name_in_doubt: Option<(String, LogId)>,
 }
 
 impl PendingRequest {
     fn new(steps: Vec<Vec<Edit>>) -> Self {
-        Self { left: steps.into_iter().map(VecDeque::from).collect(), waiting: BTreeSet::new() }
+        let left = steps.into_iter().map(VecDeque::from).collect();
+        Self { left, waiting: BTreeSet::new(), name_in_doubt: None }
     }
 
     /// The next part that may go.
@@ -98,14 +102,38 @@ impl Body {
             true => edits_of_restore,
             false => edits_of,
         };
+        let name_in_doubt = self.name_in_doubt(cx.now, conn, &request);
         let allowed = self.check_version(&request);
         let recovered = allowed.and_then(|()| self.recover_record(cx, &request));
         match recovered.and_then(|()| edits_of(self.agent.directory(), request)) {
             Ok(steps) => {
-                self.operators.pending.insert((conn, call), PendingRequest::new(steps));
+                let pending = PendingRequest::new(steps);
+                if let Some(name) = name_in_doubt {
+                    return self.read_logs_first(cx, (conn, call), pending, name);
+                }
+                self.operators.pending.insert((conn, call), pending);
                 self.go_on(cx, (conn, call));
             }
             Err(refusal) => self.tell_operator(cx, (conn, call), Err(refusal)),
+        }
+    }
+
+    /// Holds a request back until the coordinator has confirmed this node's list of logs.
+    fn read_logs_first(
+        &mut self,
+        cx: &mut Context<'_>,
+        asked: Asked,
+        mut pending: PendingRequest,
+        (name, log): (String, LogId),
+    ) {
+        match self.agent.read(Name::Logs, log, cx.now + ELECTION_TIMEOUT) {
+            Ok(read) => {
+                pending.waiting.insert(read);
+                pending.name_in_doubt = Some((name, log));
+                self.operators.edits.insert(read, asked);
+                self.operators.pending.insert(asked, pending);
+            }
+            Err(refusal) => self.tell_operator(cx, asked, Err(refusal)),
         }
     }
 
@@ -132,7 +160,8 @@ impl Body {
         let Some(asked) = self.operators.edits.remove(&edit) else { return };
         let Some(pending) = self.operators.pending.get_mut(&asked) else { return };
         pending.waiting.remove(&edit);
-        match result {
+        let name = pending.name_in_doubt.take();
+        match result.and_then(|()| name.map_or(Ok(()), |(name, log)| self.check_name(&name, log))) {
             Ok(()) => self.go_on(cx, asked),
             Err(refusal) => self.end_request(cx, asked, Err(refusal)),
         }

@@ -318,6 +318,7 @@ impl Body {
         self.storage.on_closed(Caller::Peer(conn));
         self.quorum.on_closed(Caller::Peer(conn));
         self.watchers.remove(&conn);
+        self.unconfirmed_names.remove(&conn);
         self.forget_operator(conn);
         for server in self.partitions.values_mut() {
             server.on_gone(conn);

@@ -29,6 +29,8 @@ pub const ALL_LOGS_OF_COPY: &str = "*copy";
 pub const STAGING_PREFIX: &str = "restoring~";
 /// What a client puts before the name of a log that it wants only while the log is called so.
 pub const WHILE_NAMED: char = '=';
+/// What a client puts before the name of a log to have a node with a lease confirm that the name belongs to its id.
+pub const CONFIRM_NAME: char = '?';
 
 /// A named log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

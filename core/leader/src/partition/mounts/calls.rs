@@ -1,24 +1,38 @@
 //! Handles client requests for a partition's current high-water mark and for single records.
 
 use waltz_io::outputs::OutboundMessage;
-use waltz_protocol::id::TransactionId;
+use waltz_protocol::id::{Mark, TransactionId};
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::record::Run;
 use waltz_protocol::wire::{FetchRefusal, ServerReply};
 
 use super::reads::{Fetch, Keeper, MountReadPurpose};
-use super::rounds::CurrentCall;
+use super::rounds::RoundCall;
 use super::{Mounts, MountsOutput, MountsOutputs};
 
 impl Mounts {
     /// Handles a request for the high-water mark. It is answered after a quorum round that starts after the request.
     pub fn current(&mut self, conn: ConnectionId, call: u64, out: &mut MountsOutputs) {
+        self.await_round(RoundCall { conn, call, record: None }, out);
+    }
+
+    fn await_round(&mut self, call: RoundCall, out: &mut MountsOutputs) {
         if self.rounds.calls() >= self.config.calls {
-            out.send(refused(conn, call, FetchRefusal::Failed(TOO_MANY.into())));
+            out.send(refused(call.conn, call.call, FetchRefusal::Failed(TOO_MANY.into())));
             return;
         }
-        self.rounds.add_call(CurrentCall { conn, call });
+        self.rounds.add_call(call);
         self.begin_round(out);
+    }
+
+    /// Serves a call whose quorum round has confirmed `mark`.
+    pub(super) fn confirm_call(&mut self, call: RoundCall, mark: Mark, out: &mut MountsOutputs) {
+        let RoundCall { conn, call, record } = call;
+        if let Some(id) = record {
+            return self.serve_fetch(Fetch { conn, call, id }, out);
+        }
+        self.clients_of(conn).into_iter().for_each(|client| self.expedite(client));
+        out.send(OutboundMessage::reply(conn, ServerReply::Current { call, mark }));
     }
 
     /// A client asks for one committed record.
@@ -29,7 +43,14 @@ impl Mounts {
         id: TransactionId,
         out: &mut MountsOutputs,
     ) {
-        let fetch = Fetch { conn, call, id };
+        match self.confirms_reads {
+            true => self.await_round(RoundCall { conn, call, record: Some(id) }, out),
+            false => self.serve_fetch(Fetch { conn, call, id }, out),
+        }
+    }
+
+    fn serve_fetch(&mut self, fetch: Fetch, out: &mut MountsOutputs) {
+        let Fetch { conn, call, id } = fetch;
         if self.start.includes(id) && !self.has_archive() {
             self.refuse_call(conn, call, FetchRefusal::Trimmed { start: self.start }, out);
         } else if !self.committed.includes(id) {
@@ -92,7 +113,7 @@ impl Mounts {
     /// Refuses all pending calls with `NotOwner`, because the session has ended.
     pub(super) fn end_calls(self, out: &mut MountsOutputs) {
         let fetches = self.reads.fetches().map(|fetch| (fetch.conn, fetch.call));
-        let waiting = self.rounds.into_calls().map(|current| (current.conn, current.call));
+        let waiting = self.rounds.into_calls().map(|waiting| (waiting.conn, waiting.call));
         for (conn, call) in fetches.chain(waiting) {
             out.send(refused(conn, call, FetchRefusal::NotOwner));
         }

@@ -206,6 +206,8 @@ pub struct Mounts {
     pacing: Pacing,
     /// Whether any client has asked for receipts.
     has_receipts: bool,
+    /// Whether fetches and the feeds of new mounts wait for a quorum round.
+    confirms_reads: bool,
     /// Feed reads served from memory.
     tail_hits: u64,
     /// Feed reads that missed the in-memory cache.
@@ -243,6 +245,7 @@ impl Mounts {
             unsettled: Unsettled::default(),
             pacing: Pacing::default(),
             has_receipts: false,
+            confirms_reads: false,
             tail_hits: 0,
             tail_misses: 0,
             planted: Planted::NONE,
@@ -276,6 +279,11 @@ impl Mounts {
     #[must_use]
     pub fn with_planted(self, planted: Planted) -> Self {
         Self { planted, ..self }
+    }
+
+    /// Sets whether later fetches and the feeds of later mounts wait for a quorum round.
+    pub(super) fn set_confirms_reads(&mut self, confirms_reads: bool) {
+        self.confirms_reads = confirms_reads;
     }
 
     /// How many clients are mounted.
@@ -321,7 +329,7 @@ impl Mounts {
         let numbered = self.unsettled.take(name.client);
         let status = match self.planted.has(PlantedBug::ReadyWithoutRound) {
             true => MountStatus::Confirmed { target: numbered.max(self.committed) },
-            false => MountStatus::Unconfirmed { round, after },
+            false => MountStatus::Unconfirmed { round, after, delays_feed: self.confirms_reads },
         };
         let mount = Mount {
             id: name.mount,
@@ -464,11 +472,7 @@ impl Mounts {
         };
         self.verdicts.confirmed(round, out);
         for call in calls {
-            self.clients_of(call.conn).into_iter().for_each(|client| self.expedite(client));
-            out.send(OutboundMessage::reply(
-                call.conn,
-                ServerReply::Current { call: call.call, mark },
-            ));
+            self.confirm_call(call, mark, out);
         }
         for client in clients {
             self.confirm_mount(client, mark, out);

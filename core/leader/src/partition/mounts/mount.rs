@@ -28,6 +28,8 @@ pub(super) enum MountStatus {
         round: u64,
         /// What the client says it has applied.
         after: Mark,
+        /// Whether the feed waits for the round too.
+        delays_feed: bool,
     },
     /// Confirmed; ready when everything up to here has been fed.
     Confirmed { target: Mark },
@@ -74,13 +76,17 @@ impl Mount {
         self.gets_receipts && self.numbered > committed
     }
 
-    /// How many bytes may be sent now. `None` if there is no credit, or the feed waits for a read or to skip its
-    /// backlog.
+    /// How many bytes may be sent now. `None` if there is no credit, or the feed waits for a read or for its
+    /// quorum round.
     pub(super) fn room(&self) -> Option<usize> {
         let credit = usize::try_from(self.credit).ok().filter(|credit| *credit > 0)?;
-        let will_skip = self.skip == Skip::OthersAndBacklog
-            && matches!(self.status, MountStatus::Unconfirmed { .. });
-        (self.source == Source::Any && !will_skip).then_some(credit)
+        let awaits_round = match self.status {
+            MountStatus::Unconfirmed { delays_feed, .. } => {
+                delays_feed || self.skip == Skip::OthersAndBacklog
+            }
+            MountStatus::Confirmed { .. } | MountStatus::Ready => false,
+        };
+        (self.source == Source::Any && !awaits_round).then_some(credit)
     }
 
     /// Returns the part of `run` that can be sent next. It must start at the feed's position, and credit limits its

@@ -4,14 +4,16 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use waltz_protocol::id::ClientId;
+use waltz_protocol::id::{ClientId, TransactionId};
 use waltz_protocol::net::ConnectionId;
 
-/// A request for the high-water mark that waits for a quorum round.
+/// A client's request that waits for a quorum round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct CurrentCall {
+pub(super) struct RoundCall {
     pub(super) conn: ConnectionId,
     pub(super) call: u64,
+    /// The record to fetch. `None` asks for the high-water mark.
+    pub(super) record: Option<TransactionId>,
 }
 
 /// The quorum rounds, and the mounts and calls that wait for each.
@@ -24,7 +26,7 @@ pub(super) struct Rounds {
     wanted: u64,
     mounts: BTreeSet<(u64, ClientId)>,
     /// Sorted by round.
-    calls: Vec<(u64, CurrentCall)>,
+    calls: Vec<(u64, RoundCall)>,
 }
 
 impl Rounds {
@@ -51,7 +53,7 @@ impl Rounds {
     }
 
     /// Makes a call wait for the next round.
-    pub(super) fn add_call(&mut self, call: CurrentCall) {
+    pub(super) fn add_call(&mut self, call: RoundCall) {
         self.calls.push((self.next(), call));
     }
 
@@ -83,7 +85,7 @@ impl Rounds {
     }
 
     /// Completes a round, and returns the mounts and calls that waited for it. `None` if this round is not in flight.
-    pub(super) fn succeeded(&mut self, round: u64) -> Option<(Vec<ClientId>, Vec<CurrentCall>)> {
+    pub(super) fn succeeded(&mut self, round: u64) -> Option<(Vec<ClientId>, Vec<RoundCall>)> {
         if !self.in_flight || round != self.begun {
             return None;
         }
@@ -96,7 +98,7 @@ impl Rounds {
     }
 
     /// Returns all waiting calls.
-    pub(super) fn into_calls(self) -> impl Iterator<Item = CurrentCall> {
+    pub(super) fn into_calls(self) -> impl Iterator<Item = RoundCall> {
         self.calls.into_iter().map(|(_, call)| call)
     }
 }

@@ -26,8 +26,8 @@ impl Links {
         };
     }
 
-    /// Whether a client has no use for its log now that this is its name.
-    pub(in crate::node) fn wants_other_name(&self, conn: ConnectionId, name: Option<&str>) -> bool {
-        self.insisted.get(&conn).is_some_and(|wanted| Some(wanted.as_str()) != name)
+    /// The name that a client requires its log to keep.
+    pub(in crate::node) fn insisted(&self, conn: ConnectionId) -> Option<&String> {
+        self.insisted.get(&conn)
     }
 }
