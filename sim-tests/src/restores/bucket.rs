@@ -64,9 +64,19 @@ impl Folder {
         self.archive.reopened()
     }
 
-    /// An empty folder to which this archive is moved.
+    /// An empty folder to which this archive is moved. It must get all restore points that are published so far.
     pub(super) fn new_place(&self, scene: &Scene) -> Self {
-        Self::in_bucket(scene, scene.unique("moved"), self.bucket.clone())
+        let published = Arc::new(Mutex::new(self.published()));
+        let bucket = Bucket { published, ..Bucket::clone(&self.bucket) };
+        Self::in_bucket(scene, scene.unique("moved"), Arc::new(bucket))
+    }
+
+    /// Adds the restore points that `source` got while it moved here, up to the one that the move has published. A
+    /// delayed write may add a later one to the closed archive, but not to this one.
+    pub(super) fn inherit_points(&self, source: &Self) {
+        let mut published = self.bucket.published.lock().expect("a panic ends the run");
+        let newest = published.last().copied();
+        published.extend(source.published().into_iter().filter(|time| Some(*time) <= newest));
     }
 
     /// Opens the archive for a process whose view of the store is behind that of the others.

@@ -72,6 +72,7 @@ impl Operator {
             Focus::Mixed | Focus::Takeovers | Focus::Product | Focus::Vault => self.folder().open(),
         };
         source.move_to(&target.open(), &|_, _| {}).await?;
+        target.inherit_points(self.folder());
         self.site.folder = Some(target);
         for node in 0..self.site.hosts.len() {
             self.scene.pause_up_to(1_000).await;

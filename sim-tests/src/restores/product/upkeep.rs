@@ -92,6 +92,7 @@ impl Product {
         self.verify().await?;
         let target = self.folder().new_place(&self.scene);
         self.folder().open().move_to(&target.open(), &|_, _| {}).await?;
+        target.inherit_points(self.folder());
         self.site.folder = Some(target);
         self.site.boot(0);
         self.drain_servers(&[2, 3]).await?;
