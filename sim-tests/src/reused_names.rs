@@ -11,6 +11,7 @@ use waltz_client::{
     AppendRequest, Client, ClientConfig, Log, LogChange, LogSettings, Mark, NoDatabase,
     OperatorRequest, PartitionId, Partitions, TransactionId,
 };
+use waltz_core::coordinator::LEASE_GRACE;
 use waltz_core::io::Address;
 use waltz_core::time::Random;
 use waltz_runtime::Runtime;
@@ -72,7 +73,13 @@ impl<R: Runtime + Clone> Scenario<R> {
         let (other, is_isolated) = ((stale + 1) % nodes, random.bits().is_multiple_of(3));
         self.cut_off(stale, is_isolated);
         self.rename(other).await;
-        self.create(other, 2).await.append(P, AppendRequest::new("new")).await?;
+        // If no log gets the name, all nodes behave like one that has not learned of the new log yet.
+        let is_reused = !random.bits().is_multiple_of(4);
+        if is_reused {
+            self.create(other, 2).await.append(P, AppendRequest::new("new")).await?;
+        } else {
+            sleep(LEASE_GRACE).await;
+        }
 
         let reconnect = async {
             sleep(random.between(Duration::ZERO, LONGEST_CUT)).await;
@@ -88,7 +95,8 @@ impl<R: Runtime + Clone> Scenario<R> {
             let consumers = early.consumers(Some(node.node)).await?;
             ensure!(consumers.is_empty(), "the renamed log has the consumers {consumers:?}");
         }
-        Ok((old.len() + read(&early, NAME).await.len()) as u64)
+        let new = if is_reused { read(&early, NAME).await.len() } else { 0 };
+        Ok((old.len() + new) as u64)
     }
 
     /// A new client reads the log while no node has a lease.

@@ -235,8 +235,8 @@ pub enum Failure {
         /// The log's name.
         log: String,
     },
-    /// The client's log was renamed, and the client is configured to stop in that case (`log_while_named`), or another
-    /// log already had the name when a node with outdated metadata resolved it.
+    /// The client's log was renamed, and the client is configured to stop in that case (`log_while_named`), or got the
+    /// log under its former name from a node with outdated metadata.
     #[error("log {log} was renamed; a new log with that name is a different log")]
     LogRenamed {
         /// The log's former name.

@@ -2,8 +2,8 @@
 //!
 //! The first node that answers resolves the name, and the client keeps that id. A node that is cut off from the
 //! coordinator may answer with a log that had the name earlier. So the client asks every node that it connects to for
-//! a confirmation, until a node with a lease gives it, or reports another log. The client uses the log meanwhile,
-//! because no node has a lease while the coordinator is down.
+//! a confirmation, until a node with a lease gives it. No node has one while the coordinator is down, so the client
+//! uses the log meanwhile, but only while it has the name.
 
 use std::time::Duration;
 
@@ -83,16 +83,20 @@ impl ClientMachine {
             Err(LogRefusal::Deleted) => self.lose_log(&Failure::LogDeleted { log: name.clone() }),
             Err(LogRefusal::Renamed) => self.lose_log(&Failure::LogRenamed { log: name.clone() }),
             Err(LogRefusal::Unknown) => {
-                // A lagging node may not know of a new log yet, so the client tries another node.
-                let why = Unanswered::NoLog(name.clone()).to_string();
-                self.links.fail(&mut self.base, conn, why);
-                self.lost(conn);
                 let since = *self.missed_since.get_or_insert(self.base.now);
-                if self.base.now.since(since) < NEW_LOG {
-                    return;
-                }
-                if self.base.config.log_while_named && self.base.log.is_some() {
+                let is_final = self.base.now.since(since) >= NEW_LOG;
+                let needs_name = self.base.awaits_log_confirmation()
+                    || self.base.config.log_while_named && self.base.log.is_some();
+                if is_final && needs_name {
                     self.lose_log(&Failure::LogRenamed { log: name.clone() });
+                } else {
+                    // A lagging node may not know of a new log yet, so the client tries another node.
+                    let why = Unanswered::NoLog(name.clone()).to_string();
+                    self.links.fail(&mut self.base, conn, why);
+                    self.lost(conn);
+                }
+                if !is_final {
+                    return;
                 }
             }
         }

@@ -1,5 +1,7 @@
 //! Tests a client whose nodes resolve the name of its log differently.
 
+use std::time::Duration;
+
 use waltz_protocol::cluster::LogRefusal;
 use waltz_protocol::id::{LogId, Mark};
 use waltz_protocol::wire::ServerReply;
@@ -43,6 +45,16 @@ fn a_client_that_is_already_served_fails_if_another_log_had_the_name() {
     let told = rig.reply(1, ServerReply::Log { result: Err(LogRefusal::Renamed) });
     assert!(told.iter().any(|one| one.contains("was renamed")), "{told:?}");
     assert!(rig.machine.is_spent());
+}
+
+#[test]
+fn an_unconfirmed_client_fails_if_nodes_keep_denying_the_name() {
+    let (mut rig, denial) = (unconfirmed(), ServerReply::Log { result: Err(LogRefusal::Unknown) });
+    rig.reply(1, denial.clone());
+    assert!(!rig.machine.is_spent(), "the node may be lagging");
+    rig.after(Duration::from_secs(1));
+    let told = rig.reply(2, denial);
+    assert!(told.iter().any(|one| one.contains("was renamed")), "{told:?}");
 }
 
 #[test]

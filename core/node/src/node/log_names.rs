@@ -3,7 +3,7 @@
 //! A name is reused only after every lease that predates its release has ended, so a node with a lease never resolves
 //! it to the earlier log. A node without a lease may. It still serves clients, because the coordinator may be down, but
 //! it delays the confirmation of the name and admin requests, and serves reads only after a quorum round. If it is the
-//! node that is cut off, it has been deposed, and its clients move on to a node that reports the other log.
+//! node that is cut off, it has been deposed, and its clients move on to a node that knows of the change.
 
 use waltz_io::Context;
 use waltz_protocol::cluster::{ALL_LOGS_OF_COPY, CONFIRM_NAME, LogRefusal, Scope, WHILE_NAMED};
@@ -24,7 +24,8 @@ impl Body {
         name: &str,
         id: Option<LogId>,
     ) {
-        let insisted = name.strip_prefix(WHILE_NAMED);
+        let to_confirm = name.strip_prefix(CONFIRM_NAME).filter(|_| id.is_some());
+        let insisted = to_confirm.or(name.strip_prefix(WHILE_NAMED));
         let directory = self.agent.directory();
         let scope = directory.scope(insisted.unwrap_or(name), id).and_then(|scope| {
             // Either this node or another one has not heard of the new name yet.
@@ -32,14 +33,17 @@ impl Body {
             is_it.then_some(scope).ok_or(LogRefusal::Unknown)
         });
         if scope == Err(LogRefusal::Unknown) && !self.agent.is_current(cx.now) {
-            return self.send_to_other_node(cx, conn);
+            let reason =
+                "this node's list of logs may be out of date; another node may know the log";
+            return self.with_links(|links, events| links.close(cx, conn, reason, events));
         }
         self.operators.set_restore(conn, name == ALL_LOGS_OF_COPY);
         self.links.insist(conn, insisted.filter(|_| scope.is_ok()));
         self.links.set_scope(conn, scope.unwrap_or(Scope::Nothing));
         self.unconfirmed_names.remove(&conn);
-        if let Some(name) = name.strip_prefix(CONFIRM_NAME).filter(|_| scope.is_ok()) {
-            return self.confirm_name(cx, conn, name.to_owned());
+        if to_confirm.is_some() && scope.is_ok() {
+            self.unconfirmed_names.insert(conn);
+            return self.confirm_names(cx);
         }
         let result = scope.map(|scope| match scope {
             Scope::Log(log) => log,
@@ -48,28 +52,18 @@ impl Body {
         self.links.send(cx, conn, &Message::Server(ServerReply::Log { result }));
     }
 
-    /// Answers the requests for confirmation that this node can decide by now.
+    /// Confirms the names that clients have asked about, if this node has a lease. Those clients then keep their logs
+    /// through a rename.
     pub(super) fn confirm_names(&mut self, cx: &mut Context<'_>) {
-        for (conn, name) in std::mem::take(&mut self.unconfirmed_names) {
-            self.confirm_name(cx, conn, name);
-        }
-    }
-
-    /// Tells a client whether `name` belongs to the log that it uses, or keeps the question for later.
-    fn confirm_name(&mut self, cx: &mut Context<'_>, conn: ConnectionId, name: String) {
-        let Scope::Log(log) = self.links.scope(conn) else { return };
-        let is_current = self.agent.is_current(cx.now)
+        let may_confirm = self.agent.is_current(cx.now)
             || self.config.planted.has(PlantedBug::ConfirmNameWithoutLease);
-        let is_same = self.agent.directory().logs().find(&name).map(|(named, _)| named == log);
-        match (is_same, is_current) {
-            (Some(true), true) => {
+        while may_confirm && let Some(conn) = self.unconfirmed_names.pop_first() {
+            let Scope::Log(log) = self.links.scope(conn) else { continue };
+            let name = self.agent.directory().log_name(Scope::Log(log));
+            // Otherwise `tell_clients` reports the rename or the deletion.
+            if name == self.links.insisted(conn).map(String::as_str) {
+                self.links.insist(conn, None);
                 self.links.send(cx, conn, &Message::Server(ServerReply::Log { result: Ok(log) }));
-            }
-            (Some(false), true) => self.refuse_log(cx, conn, LogRefusal::Renamed),
-            (Some(false), false) => self.send_to_other_node(cx, conn),
-            // If no log has the name, this node may be about to learn that the client's log has got it.
-            (Some(true), false) | (None, _) => {
-                self.unconfirmed_names.insert(conn, name);
             }
         }
     }
@@ -98,16 +92,17 @@ impl Body {
         if is_trusted || !is_about_log {
             return None;
         }
-        let name = self.unconfirmed_names.get(&conn).or(self.links.insisted(conn))?;
+        let name = self.links.insisted(conn)?;
         Some((name.clone(), self.links.scope(conn).log()?))
     }
 
-    /// Refuses an admin request for `log` if another log has its name.
+    /// Refuses an admin request for `log` if it no longer has this name.
     pub(super) fn check_name(&self, name: &str, log: LogId) -> Result<(), OperatorRefusal> {
-        if self.agent.directory().logs().find(name).is_none_or(|(named, _)| named == log) {
+        if self.agent.directory().log_name(Scope::Log(log)) == Some(name) {
             return Ok(());
         }
-        let reason = format!("another log is now called {name}; connect again to use that log");
+        let reason =
+            format!("log {name} was renamed or deleted; check with `waltz admin log list`");
         Err(OperatorRefusal::Refused { reason })
     }
 
@@ -120,7 +115,7 @@ impl Body {
             is_there
                 && self.links.insisted(*conn).is_some_and(|wanted| Some(wanted.as_str()) != name)
         };
-        let left: Vec<_> = self.watchers.iter().copied().filter(is_left).collect();
+        let left: Vec<_> = self.links.clients().filter(is_left).collect();
         for conn in left {
             self.refuse_log(cx, conn, LogRefusal::Renamed);
         }
@@ -130,10 +125,5 @@ impl Body {
     pub(super) fn refuse_log(&mut self, cx: &mut Context<'_>, conn: ConnectionId, why: LogRefusal) {
         self.links.set_scope(conn, Scope::Nothing);
         self.links.send(cx, conn, &Message::Server(ServerReply::Log { result: Err(why) }));
-    }
-
-    fn send_to_other_node(&mut self, cx: &mut Context<'_>, conn: ConnectionId) {
-        let reason = "this node's list of logs may be out of date; another node may know the log";
-        self.with_links(|links, events| links.close(cx, conn, reason, events));
     }
 }

@@ -40,7 +40,6 @@ impl Body {
                 self.told.insert(scope, view);
             }
         }
-        self.confirm_names(cx);
     }
 
     /// Notes on the disk which logs there are, should the metadata be lost.

@@ -103,8 +103,8 @@ struct Body {
     recent: RecentRecords,
     /// Clients that are told when the cluster changes.
     watchers: BTreeSet<ConnectionId>,
-    /// The log names that clients have asked this node to confirm.
-    unconfirmed_names: BTreeMap<ConnectionId, String>,
+    /// The clients that wait for this node to confirm the name of their log.
+    unconfirmed_names: BTreeSet<ConnectionId>,
     /// What they were told last, by what they see.
     told: BTreeMap<Scope, ClusterView>,
     log_rates: LogRates,
@@ -197,7 +197,7 @@ impl Node {
             touched: BTreeSet::new(),
             recent: RecentRecords::default(),
             watchers: BTreeSet::new(),
-            unconfirmed_names: BTreeMap::new(),
+            unconfirmed_names: BTreeSet::new(),
             told: BTreeMap::new(),
             log_rates: LogRates::default(),
             names: LogNames::default(),
@@ -403,11 +403,9 @@ impl Body {
     fn on_end_of_turn(&mut self, cx: &mut Context<'_>) {
         self.register_use(cx);
         self.settle(cx);
+        self.confirm_names(cx);
         let touched: Vec<_> = self.touched.iter().copied().collect();
         let is_current = self.agent.is_current(cx.now);
-        if is_current {
-            self.confirm_names(cx);
-        }
         for partition in &touched {
             self.with_partition(cx, *partition, |server, cx, out| {
                 server.flush(cx, out);

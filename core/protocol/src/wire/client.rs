@@ -33,9 +33,8 @@
 //! node sends `Log` again when the log is deleted, or renamed if the client requires the name.
 //!
 //! A node without a lease may resolve a name to a log that had it earlier. The client therefore repeats `UseLog` with
-//! the id, and with `CONFIRM_NAME` before the name. The node selects the log at once, but answers only when it has a
-//! lease: with the id, or with `Renamed` if another log has the name. Nodes before 0.1.3 ignore a name that comes with
-//! an id, and answer at once.
+//! the id, and with `CONFIRM_NAME` before the name. The node serves the log only while it has that name, until it has a
+//! lease and answers with the id. Nodes before 0.1.3 ignore such a name, and answer at once.
 //!
 //! `Operate` is answered once the request is in the cluster metadata, and `Status` shows its progress. `ForgetNode` and
 //! `RestoreCluster` change several keys, and can be repeated after an interruption.
