@@ -230,6 +230,12 @@ async fn find_starts(
                     Chain::new(archive, id, if known.is_some() { &one.lineage } else { &own });
                 chain.list(TransactionId::FIRST).await?;
                 one.start = one.start.min(chain.objects.start().unwrap_or(one.start));
+                if *chain.lineage() != one.lineage {
+                    // The log may have forked instead. Then the objects of its ancestors lead up to its start.
+                    let mut chain = Chain::new(archive, id, &one.lineage);
+                    chain.list(TransactionId::FIRST).await?;
+                    one.start = chain.objects.whole_after(one.start);
+                }
             }
         }
     }
@@ -265,9 +271,35 @@ mod tests {
     use tokio::time::sleep;
     use waltz_client::testing::{TestCluster, TestClusterConfig};
     use waltz_client::{NoDatabase, OperatorRequest};
-    use waltz_core::cluster::ALL_LOGS;
+    use waltz_core::cluster::{ALL_LOGS, LogSettings};
+    use waltz_core::id::{CreationId, LogId};
 
     use super::*;
+    use crate::testing::{LOG, test_object};
+    use crate::{ManifestLog, ManifestPartition};
+
+    #[tokio::test]
+    async fn a_first_manifest_starts_with_the_objects_of_ancestors_that_lead_up_to_the_log() {
+        let directory = tempfile::tempdir().unwrap();
+        let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
+        for (object, bytes) in [0..6, 6..21].map(test_object) {
+            archive.write(LOG, object, bytes).await.unwrap();
+        }
+        let mark = |count| Mark::before(TransactionId(count));
+        // A log that has forked, and one that was restored without the transactions before a gap.
+        for (start, expected) in [(mark(21), Mark::NONE), (mark(25), mark(25))] {
+            let (end, consumers) = (mark(30), [].into());
+            let lineage = Lineage::new(CreationId(1), vec![(LOG.creation, end)]);
+            let one = ManifestPartition { lineage, start, before: end, after: end, consumers };
+            let partitions = vec![one; LOG.partition.0 as usize + 1];
+            let (name, settings) = ("default".to_owned(), LogSettings::default());
+            let log =
+                ManifestLog { id: LogId::DEFAULT, name, settings, is_exempt: false, partitions };
+            let mut manifest = Manifest::new(WallTime(1), vec![log]);
+            find_starts(&archive, &mut manifest, None).await.unwrap();
+            assert_eq!(manifest.partition(LOG.partition).unwrap().start, expected);
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_lost_the_first_partition_between_two_rounds_adds_a_manifest() {
