@@ -52,8 +52,8 @@ impl Body {
         self.links.send(cx, conn, &Message::Server(ServerReply::Log { result }));
     }
 
-    /// Confirms the names that clients have asked about, if this node has a lease. Those clients then keep their logs
-    /// through a rename.
+    /// Answers pending `CONFIRM_NAME` requests if this node has a lease. A later rename does not unbind a connection
+    /// whose name was confirmed.
     pub(super) fn confirm_names(&mut self, cx: &mut Context<'_>) {
         let may_confirm = self.agent.is_current(cx.now)
             || self.config.planted.has(PlantedBug::ConfirmNameWithoutLease);
