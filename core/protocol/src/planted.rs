@@ -375,11 +375,23 @@ pub enum PlantedBug {
     ReadWithoutLease,
     /// A node without a lease queues an admin request for a log whose name it has not confirmed.
     EditUnconfirmedLog,
+    /// A batch commits although a migration has rewritten a table since its snapshot.
+    ApplyToRewrittenTable,
+    /// A decision counts although a migration has rewritten a table since its snapshot.
+    DecideOnRewrittenTable,
+    /// A client does not read the stored mark of a partition that has nothing to apply.
+    TrustQuietPartition,
+    /// An instance that is frozen inside a batch keeps its locks in the database.
+    WaitForFrozenInstance,
+    /// A recovery by force that continues from the archive discards the records of a survivor.
+    RecoveryDiscardsSurvivor,
+    /// A log's deletion waits for the archive without stopping appends first.
+    DeleteWhileAppending,
 }
 
 impl PlantedBug {
     /// Every rule that can be broken.
-    pub const ALL: [Self; 178] = [
+    pub const ALL: [Self; 184] = [
         Self::AcknowledgeBeforeSync,
         Self::PromiseBeforeSync,
         Self::JoinBeforeSync,
@@ -558,6 +570,12 @@ impl PlantedBug {
         Self::ConfirmNameWithoutLease,
         Self::ReadWithoutLease,
         Self::EditUnconfirmedLog,
+        Self::ApplyToRewrittenTable,
+        Self::DecideOnRewrittenTable,
+        Self::TrustQuietPartition,
+        Self::WaitForFrozenInstance,
+        Self::RecoveryDiscardsSurvivor,
+        Self::DeleteWhileAppending,
     ];
 }
 
