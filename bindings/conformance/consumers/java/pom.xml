@@ -10,7 +10,7 @@
 
   <groupId>waltz</groupId>
   <artifactId>waltz-conformance</artifactId>
-  <version>0.1.3</version>
+  <version>0.1.4</version>
   <description>The Java consumers of the conformance suite</description>
 
   <dependencies>
