@@ -1,6 +1,7 @@
 //! Classifies the client's errors by how a caller should react. HTTP statuses, exit codes, and the exceptions of
 //! Python and Java are derived from these kinds.
 
+use crate::stall::StaleUntilDeadline;
 use crate::{
     AccessRefusal, AppendError, AppendRefusal, ClientError, Conflict, ConnectError, FeedError,
     FetchError, InDoubt, Mark, OnceError, OperateError, OperatorRefusal, PartitionId, RecordError,
@@ -108,6 +109,7 @@ impl Classify for OnceError {
 impl Classify for SubmitError {
     fn kind(&self) -> ErrorKind {
         match self {
+            Self::Context(cause) if cause.is::<StaleUntilDeadline>() => ErrorKind::TimedOut,
             Self::Context(cause) => {
                 cause.downcast_ref().map_or(ErrorKind::Application, OnceError::kind)
             }

@@ -185,6 +185,8 @@ impl Client {
 
     /// Closes the client and all its clones. Pending calls end in doubt if they were sent, and fail otherwise. Call
     /// [`Self::flush`] first to wait for their outcomes.
+    ///
+    /// It waits up to 10 s for running contexts and callbacks, and then drops their futures.
     pub fn close(self) -> impl Future<Output = ()> + Send + 'static {
         let (done, closed) = oneshot::channel();
         let sent = self.calls.send(Call::Close { done });

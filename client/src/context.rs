@@ -13,6 +13,7 @@ use waltz_protocol::query::Query;
 use waltz_protocol::record::ReservedLabel;
 
 use crate::error::{CallbackError, SubmitError};
+use crate::final_checks::{Checking, FinalChecks};
 use crate::request_name::RequestName;
 use crate::serializer::Serializer;
 
@@ -32,7 +33,8 @@ pub trait TransactionContext: Send + 'static {
     /// gives [`Outcome::Ignored`](crate::Outcome::Ignored).
     ///
     /// # Errors
-    /// An error fails the submission, except for [`DatabaseWentBack`](crate::DatabaseWentBack).
+    /// An error fails the submission, except for [`DatabaseWentBack`](crate::DatabaseWentBack) and
+    /// [`StaleSnapshot`](crate::StaleSnapshot).
     fn execute(
         &mut self,
         builder: &mut TransactionBuilder,
@@ -141,6 +143,7 @@ pub struct TransactionBuilder {
     /// The draft stores its conditions only as hashes, which can't be searched for.
     unless: Option<Query>,
     pub(crate) names: Vec<RequestName>,
+    pub(crate) checks: FinalChecks,
     pub(crate) draft: Draft,
 }
 
@@ -163,6 +166,7 @@ impl TransactionBuilder {
             reserved_label: None,
             unless: None,
             names: Vec::new(),
+            checks: FinalChecks::default(),
             draft,
         }
     }
@@ -197,6 +201,20 @@ impl TransactionBuilder {
     /// [`DatabaseWentBack`](crate::DatabaseWentBack) from [`TransactionContext::execute`].
     pub fn computed_at(&mut self, mark: Mark) -> &mut Self {
         self.computed_at = self.computed_at.into_iter().chain([mark]).min();
+        self
+    }
+
+    /// Adds a check that the client awaits after this execution, whether the context builds a transaction, declines or
+    /// fails. The check gets the context's error, if there is one. All checks run, in order, and the first error of a
+    /// check replaces the context's outcome. A database integration returns [`StaleSnapshot`](crate::StaleSnapshot)
+    /// here if the context's reads can't be trusted.
+    ///
+    /// A decision on entities reads no database, and fails if it adds a check.
+    pub fn check_afterwards(
+        &mut self,
+        check: impl FnOnce(Option<&CallbackError>) -> Checking + Send + 'static,
+    ) -> &mut Self {
+        self.checks.add(Box::new(check));
         self
     }
 
@@ -313,6 +331,7 @@ pub(crate) async fn compute<C: TransactionContext>(
 ) -> (Result<Option<Built>, CallbackError>, Vec<RequestName>) {
     let mut builder = TransactionBuilder::new(partition, at);
     let wanted = context.execute(&mut builder).await;
+    let wanted = builder.checks.run(wanted).await;
     let names = std::mem::take(&mut builder.names);
     names.iter().for_each(|name| _ = builder.write_lock(name.lock));
     (wanted.and_then(|wanted| wanted.then(|| builder.finish()).transpose()), names)

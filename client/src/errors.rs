@@ -21,4 +21,4 @@ pub use crate::rebuild::RebuildError;
 #[cfg(any(feature = "json", feature = "postcard"))]
 pub use crate::serializer::FormatError;
 pub use crate::settings::SettingsError;
-pub use crate::stall::{DatabaseWentBack, NotYetKnown};
+pub use crate::stall::{DatabaseWentBack, NotYetKnown, StaleSnapshot};

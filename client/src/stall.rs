@@ -1,5 +1,5 @@
-//! The errors with which an application reports that its code (`NotYetKnown`) or its database (`DatabaseWentBack`) is
-//! out of date, and the list of stalled partitions.
+//! The errors with which an application reports that its code (`NotYetKnown`), its database (`DatabaseWentBack`) or its
+//! snapshot (`StaleSnapshot`) is out of date, and the list of stalled partitions.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -58,6 +58,28 @@ impl DatabaseWentBack {
         Self(what.into())
     }
 }
+
+/// Return this error from a context or a job's handler if its reads can't be trusted, for example because a migration has
+/// rewritten a table since the snapshot, or the connection was lost.
+///
+/// The context is executed again after a short pause, and the feed is not restarted. It fails with this error once it
+/// has used up its [retries](crate::SubmitOptions::retries) or its [timeout](crate::SubmitOptions::timeout), which here
+/// defaults to [`ClientConfig::mount_timeout`](crate::ClientConfig::mount_timeout). A job runs again as after a conflict.
+#[derive(Debug, Error)]
+#[error("{0}")]
+pub struct StaleSnapshot(#[source] CallbackError);
+
+impl StaleSnapshot {
+    /// Creates the error from what has invalidated the snapshot.
+    pub fn new(cause: impl Into<CallbackError>) -> Self {
+        Self(cause.into())
+    }
+}
+
+/// The error of a context whose deadline has passed after a [`StaleSnapshot`].
+#[derive(Debug, Error)]
+#[error("the deadline of the submission passed, and its last snapshot was stale: {0}")]
+pub(crate) struct StaleUntilDeadline(#[source] pub(crate) CallbackError);
 
 /// Whether an error is of a type, or was caused by one.
 pub(crate) fn is_caused_by<E: Error + 'static>(error: &CallbackError) -> bool {

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use futures_util::future::{Either, select};
 use tokio::sync::{mpsc, oneshot};
 use waltz_client::{
-    CallbackError, DatabaseWentBack, FeedStart, Mark, NotYetKnown, RequestName, Start,
+    CallbackError, DatabaseWentBack, FeedStart, Mark, NotYetKnown, RequestName, StaleSnapshot,
+    Start,
 };
 
 use crate::call::Call;
@@ -46,6 +47,18 @@ impl Answer {
     }
 }
 
+/// Takes the kind and the message of an application's exception.
+pub(crate) fn take_error(arguments: &mut Arguments) -> Result<CallbackError, Fault> {
+    let kind = arguments.optional(|it| it.text("a kind"))?;
+    let message = arguments.text("a message")?;
+    Ok(match kind.as_deref() {
+        Some("not_yet_known") => NotYetKnown::new(message).into(),
+        Some("went_back") => DatabaseWentBack::new(message).into(),
+        Some("stale") => StaleSnapshot::new(message).into(),
+        _ => Fault::of_application(message).into(),
+    })
+}
+
 /// Takes the answer to one task. Without one, the task fails when this is dropped.
 pub(crate) struct Asker(Mutex<Option<(oneshot::Sender<Answer>, Vec<RequestName>)>>);
 
@@ -70,12 +83,7 @@ impl Target for Asker {
                 Answer::Append(Draft::take(&mut arguments)?, at)
             }
             "fail" => {
-                let (kind, message) = (arguments.text("a kind")?, arguments.text("a message")?);
-                let error = match kind.as_str() {
-                    "not_yet_known" => NotYetKnown::new(message).into(),
-                    "went_back" => DatabaseWentBack::new(message).into(),
-                    _ => Fault::of_application(message).into(),
-                };
+                let error = take_error(&mut arguments)?;
                 Answer::Failed(arguments.number("a count")?, error)
             }
             _ => return Err(Fault::unknown(name)),

@@ -16,6 +16,7 @@ use tracing::dispatcher::{self, WeakDispatch};
 use waltz_client::Client;
 use waltz_client::workers::{self, JobError, WorkerOptions, WorkerStart};
 
+use crate::asking::take_error;
 use crate::call::{Call, Ended};
 use crate::draft::{Draft, take_request_name};
 use crate::engine::locked;
@@ -241,8 +242,8 @@ impl Target for Job {
                     }
                 }
                 "fail" => {
-                    let (_kind, message) = (given.value(), given.text("a message")?);
-                    let outcome = job()?.fail(message).now_or_never();
+                    let error = take_error(&mut given)?;
+                    let outcome = job()?.fail_with(error).now_or_never();
                     return Ok(Call::answer(outcome != Some(Err(JobError::Lost))));
                 }
                 _ => return Err(Fault::unknown(name)),

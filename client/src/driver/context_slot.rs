@@ -1,13 +1,19 @@
 //! `ContextSlot`, which stores a submitted context between executions. A context is either in its slot or moved into
 //! the one task that is running its code. The next execution or callback is deferred until that task returns it.
 
+use std::future::poll_fn;
+use std::time::Duration;
+
 use tracing::{Instrument, Span};
-use waltz_core_client::{self as client, CallId, ClientMachine, Conflict, Ending, Failure};
+use waltz_core_client::{
+    self as client, CallId, CallLimits, ClientMachine, Conflict, Ending, Failure,
+};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::time::Time;
 use waltz_runtime::{Runtime, Timer};
 
 use super::execution::{self, Due, Executed};
+use super::stale::StaleExecutions;
 use super::worker::{Committed, Owned};
 use super::{Driver, Event, Slot, in_words};
 use crate::channel::call::Submitted;
@@ -15,7 +21,7 @@ use crate::channel::waiter::{End, Waiter};
 use crate::erased::{AnyContext, Ran, tell};
 use crate::error::{AppendError, CallbackError, Outcome, SubmitError};
 use crate::request_name::{Repeated, RequestName};
-use crate::stall::{DatabaseWentBack, is_caused_by};
+use crate::stall::{DatabaseWentBack, StaleSnapshot, StaleUntilDeadline, is_caused_by};
 use crate::telemetry::Count;
 
 /// A submitted context that has not ended.
@@ -28,6 +34,10 @@ pub(crate) struct ContextSlot {
     context: Option<Box<dyn AnyContext>>,
     next: Option<Next>,
     error: Option<CallbackError>,
+    limits: CallLimits,
+    /// The high-water mark of its latest execution.
+    executed_at: Mark,
+    stale: Option<StaleExecutions>,
     /// When its caller stops waiting for a committed transaction to be applied.
     pub(super) apply_deadline: Option<Time>,
     pub(super) waiter: Waiter,
@@ -43,12 +53,25 @@ impl ContextSlot {
     pub(crate) fn new(
         partition: PartitionId,
         since: Time,
+        limits: CallLimits,
         apply_deadline: Option<Time>,
         submitted: Submitted,
     ) -> Self {
         let Submitted { context, waiter, span } = submitted;
         let context = Some(context);
-        Self { partition, since, span, context, next: None, error: None, apply_deadline, waiter }
+        Self {
+            partition,
+            since,
+            span,
+            context,
+            next: None,
+            error: None,
+            limits,
+            executed_at: Mark::NONE,
+            stale: None,
+            apply_deadline,
+            waiter,
+        }
     }
 
     pub(crate) fn partition(&self) -> PartitionId {
@@ -70,7 +93,7 @@ impl ContextSlot {
 
     /// Tells the context and whoever waits for it how it ended.
     fn end(self, ending: Ending) {
-        let Self { partition, context, error, mut waiter, span, .. } = self;
+        let Self { partition, context, error, stale, mut waiter, span, .. } = self;
         let _entered = span.enter();
         let mut context = context;
         let outcome = match ending {
@@ -87,6 +110,7 @@ impl ContextSlot {
             Ending::Failed(failure) => {
                 let error = match (failure, error) {
                     (Failure::Context, Some(error)) => SubmitError::Context(error),
+                    (Failure::Deadline, _) => deadline_error(stale),
                     (failure, _) => SubmitError::new(partition, failure),
                 };
                 tracing::debug!(%error, "failed");
@@ -100,6 +124,13 @@ impl ContextSlot {
             }
         };
         waiter.end(End::Context(Box::new(outcome)));
+    }
+}
+
+fn deadline_error(stale: Option<StaleExecutions>) -> SubmitError {
+    match stale {
+        Some(stale) => SubmitError::Context(StaleUntilDeadline(stale.last_error).into()),
+        None => SubmitError::Deadline,
     }
 }
 
@@ -121,8 +152,21 @@ impl<R: Runtime> Driver<R> {
         };
         self.tally.add(Count::Executions, 1);
         let span = tracing::debug_span!(parent: &slot.span, "waltz.execute", %at);
-        let partition = slot.partition;
-        self.due.push(Due { call, context, partition, at, span });
+        slot.executed_at = at;
+        let (partition, interrupt) = (slot.partition, self.interrupt.clone());
+        self.due.push(Due { call, context, partition, at, span, interrupt });
+    }
+
+    /// Executes a context again after a pause. It stays in its slot, so it can end meanwhile.
+    fn execute_later(&self, call: CallId, at: Mark, pause: Duration) {
+        let Some(events) = self.sender.as_ref().map(|events| events.downgrade()) else { return };
+        let mut timer = self.runtime.timer();
+        let due = Some(timer.now() + pause);
+        self.runtime.spawn(async move {
+            poll_fn(|cx| timer.poll_until(cx, due)).await;
+            // A driver that is gone has ended every context.
+            let _ = events.upgrade().map(|events| events.send(Event::ExecuteAgain { call, at }));
+        });
     }
 
     /// Executes what has become due.
@@ -171,11 +215,23 @@ impl<R: Runtime> Driver<R> {
             Ran::Failed(error) if is_caused_by::<DatabaseWentBack>(&error) => {
                 client::Executed::WentBack(in_words(&error))
             }
+            Ran::Failed(error) if is_caused_by::<StaleSnapshot>(&error) => {
+                slot.span.in_scope(|| tracing::debug!(%error, "stale snapshot"));
+                let (now, at) = (self.timer.now(), slot.executed_at);
+                let stale = StaleExecutions::after(slot.stale.take(), error, now);
+                if let Some(pause) = stale.next_pause(slot.limits, self.config.mount_timeout, now) {
+                    slot.stale = Some(stale);
+                    return self.execute_later(call, at, pause);
+                }
+                slot.error = Some(stale.last_error);
+                client::Executed::Failed
+            }
             Ran::Failed(error) => {
                 slot.error = Some(error);
                 client::Executed::Failed
             }
         };
+        slot.stale = None;
         #[cfg(feature = "workers")]
         if let client::Executed::Append { draft, .. } = &result {
             self.register_holds(partition, draft);
@@ -244,7 +300,8 @@ impl<R: Runtime> Driver<R> {
                 && self.overdue < self.config.max_pending
             {
                 self.overdue += 1;
-                slot.waiter.end(End::Context(Box::new(Outcome::Failed(SubmitError::Deadline))));
+                let outcome = Outcome::Failed(deadline_error(slot.stale.take()));
+                slot.waiter.end(End::Context(Box::new(outcome)));
             }
             slot.next = Some(Next::End(ending));
             self.slots.insert(call, Slot::Context(slot));

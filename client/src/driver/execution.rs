@@ -18,6 +18,7 @@ use waltz_runtime::{Runtime, Timer};
 
 use super::Event;
 use crate::erased::{AnyContext, Execution, Ran, said_by};
+use crate::interrupt::Interrupt;
 
 /// How many contexts share a task at most. One that computes for long holds up those behind it.
 const CONTEXTS_PER_TASK: usize = 32;
@@ -29,6 +30,7 @@ pub(crate) struct Due {
     pub(super) partition: PartitionId,
     pub(super) at: Mark,
     pub(super) span: Span,
+    pub(super) interrupt: Interrupt,
 }
 
 /// A context that was executed.
@@ -100,8 +102,8 @@ struct Running {
 
 impl Running {
     fn new(due: Due, began: Time) -> Self {
-        let Due { call, context, partition, at, span } = due;
-        Self { call, execution: context.execute(partition, at), span, began }
+        let Due { call, context, partition, at, span, interrupt } = due;
+        Self { call, execution: context.execute(partition, at, interrupt), span, began }
     }
 
     /// Runs the application's code. A panic of it ends the context as failed.

@@ -10,6 +10,7 @@ mod execution;
 mod order;
 mod seeker;
 mod slots;
+mod stale;
 mod worker;
 #[cfg(feature = "workers")]
 mod workers;
@@ -44,12 +45,15 @@ use crate::channel::queue::{CallReceiver, WeakCallSender};
 use crate::client::Client;
 use crate::erased::{AnyCallbacks, AnyContext};
 use crate::error::{AppendError, CallbackError, ClientEnd, FeedError};
+use crate::interrupt::Interrupt;
 use crate::shared::{Shared, SharedMachine};
 use crate::telemetry::{Count, Tally, Telemetry};
 use crate::transaction::Loader;
 
 /// How many calls and events are taken in at once.
 const PER_TURN: usize = 1024;
+/// How long a closing client waits for contexts and callbacks before it interrupts them.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The driver's ends of what it shares with handles.
 pub(crate) struct Handles {
@@ -90,6 +94,8 @@ pub(crate) fn start<R: Runtime>(
         callbacks,
         loader,
         closers: Vec::new(),
+        interrupt: Interrupt::new(),
+        interrupt_at: None,
         panicked: None,
         due: Vec::new(),
         order: SubmitOrder::default(),
@@ -111,6 +117,7 @@ pub(crate) enum Event {
     Followed { attachment: Attachment, result: Result<(), String> },
     Applied { attachment: Attachment, mark: Mark, failure: Option<NotApplied> },
     Executed(Vec<Executed>),
+    ExecuteAgain { call: CallId, at: Mark },
     Back { call: CallId, context: Box<dyn AnyContext> },
     CallbacksPanicked { partition: PartitionId },
 }
@@ -143,6 +150,9 @@ struct Driver<R: Runtime> {
     hands_on_errors: bool,
     loader: Option<Loader>,
     closers: Vec<oneshot::Sender<()>>,
+    interrupt: Interrupt,
+    /// When a closing client raises `interrupt`.
+    interrupt_at: Option<Time>,
     /// The first partition whose callbacks panicked.
     panicked: Option<PartitionId>,
     /// Contexts to be executed at the end of the turn.
@@ -225,7 +235,8 @@ impl<R: Runtime> Driver<R> {
             ready = true;
         }
         let apply_deadline = self.apply_deadlines.first().map(|(deadline, _)| *deadline);
-        if self.timer.poll_until(cx, self.wake.into_iter().chain(apply_deadline).min()).is_ready() {
+        let wake = [self.wake, apply_deadline, self.interrupt_at].into_iter().flatten().min();
+        if self.timer.poll_until(cx, wake).is_ready() {
             self.wake = None;
             turn.timer = true;
             ready = true;
@@ -274,6 +285,7 @@ impl<R: Runtime> Driver<R> {
                         self.step_results(machine, now, effects);
                     }
                 }
+                Event::ExecuteAgain { call, at } => self.execute(call, at),
                 Event::Back { call, context } => self.back(call, context),
                 Event::CallbacksPanicked { partition } => {
                     tracing::error!(%partition, "the callbacks panicked; closing the client");
@@ -290,6 +302,12 @@ impl<R: Runtime> Driver<R> {
         if std::mem::take(&mut turn.timer) {
             machine.step(now, ClientInput::Timer, effects);
             self.expire_queued_commits(machine, now);
+            if self.interrupt_at.take_if(|due| *due <= now).is_some() {
+                tracing::warn!(
+                    "interrupting the contexts and callbacks that still run {CLOSE_TIMEOUT:?} after the client began to close"
+                );
+                self.interrupt.raise();
+            }
         }
         if std::mem::take(&mut turn.abandoned) {
             self.close(machine, now, effects);
@@ -354,8 +372,8 @@ impl<R: Runtime> Driver<R> {
                 let timeout = limits.timeout.filter(|_| options.timeout_covers_apply);
                 let deadline = timeout.map(|timeout| now + timeout);
                 self.apply_deadlines.extend(deadline.map(|deadline| (deadline, call)));
-                let slot =
-                    Slot::Context(Box::new(ContextSlot::new(partition, now, deadline, submission)));
+                let slot = ContextSlot::new(partition, now, limits, deadline, submission);
+                let slot = Slot::Context(Box::new(slot));
                 (call, slot, ClientInput::Submit { call, partition, patience: limits })
             }
             Call::Ask { question: Question::Seek(in_doubt), done } => {
@@ -409,6 +427,7 @@ impl<R: Runtime> Driver<R> {
     /// Ends everything: calls made from now on fail, those made before are ended by the machine.
     fn close(&mut self, machine: &mut ClientMachine, now: Time, effects: &mut Vec<ClientEffect>) {
         let Some(mut calls) = self.calls.take() else { return };
+        self.interrupt_at = Some(now + CLOSE_TIMEOUT);
         for call in calls.close() {
             self.take_call(machine, now, call, effects);
         }
@@ -627,7 +646,7 @@ impl<R: Runtime> Driver<R> {
                 events.clone(),
                 self.runtime.timer(),
             );
-            self.runtime.spawn(worker.run(receiver));
+            self.runtime.spawn(worker.run(receiver, self.interrupt.clone()));
             sender
         });
         // A worker that is gone has panicked and said so; the client is about to close.

@@ -24,6 +24,7 @@ use crate::channel::permits::Taken;
 use crate::channel::waiter::{End, Waiter};
 use crate::erased::{AnyCallbacks, Fed};
 use crate::error::FeedError;
+use crate::interrupt::Interrupt;
 use crate::shared::Shared;
 use crate::stall::not_applied;
 use crate::telemetry::{Count, PartitionTelemetry, Telemetry};
@@ -118,8 +119,19 @@ impl<T: Timer> Worker<T> {
         }
     }
 
-    pub(crate) async fn run(mut self, mut works: UnboundedReceiver<Work>) {
+    pub(crate) async fn run(mut self, mut works: UnboundedReceiver<Work>, interrupt: Interrupt) {
         let _guard = PanicGuard { partition: self.partition, events: self.events.clone() };
+        interrupt.run(pin!(self.serve(&mut works))).await;
+        // After an interrupt, the callers of queued batches still have to learn of their commits.
+        while let Ok(work) = works.try_recv() {
+            if let Work::Apply { owned, .. } | Work::Skip { owned, .. } = work {
+                self.committed.extend(owned);
+            }
+        }
+        self.detach();
+    }
+
+    async fn serve(&mut self, works: &mut UnboundedReceiver<Work>) {
         while let Some(work) = works.recv().await {
             match work {
                 Work::Begin { attachment } => self.begin(attachment).await,
@@ -150,7 +162,6 @@ impl<T: Timer> Worker<T> {
                 Work::Detach => self.detach(),
             }
         }
-        self.detach();
     }
 
     async fn begin(&mut self, attachment: Attachment) {

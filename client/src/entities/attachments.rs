@@ -54,6 +54,10 @@ impl Attachments {
         mut builder: TransactionBuilder,
         subject: &Subject,
     ) -> Result<Option<Self>, EntityError> {
+        if !builder.checks.take().is_empty() {
+            let reason = "it calls `check_afterwards`, which only a submitted context can use";
+            return Err(EntityError::Invalid(reason.to_owned()));
+        }
         let names = std::mem::take(&mut builder.names);
         let built = builder.finish().map_err(|error| EntityError::Invalid(error.to_string()))?;
         Ok((built.draft != subject.blank() || !names.is_empty()).then_some(Self { built, names }))

@@ -146,7 +146,7 @@ where
         };
         if let Some(builder) = builder.as_mut().filter(|_| result.is_err()) {
             let discarded = std::mem::replace(builder, subject.builder());
-            builder.names = discarded.names;
+            (builder.names, builder.checks) = (discarded.names, discarded.checks);
         }
         *latest = Some(result);
         Proposal { changes, builder }

@@ -2,13 +2,14 @@
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 
 use waltz_core_client::{Conflict, Draft, InDoubt};
 use waltz_protocol::id::{Mark, PartitionId};
 
 use crate::context::{Built, TransactionContext, compute};
 use crate::error::{CallbackError, SubmitError};
+use crate::interrupt::Interrupt;
 use crate::request_name::RequestName;
 
 /// A context that computes; it comes back with what came of that.
@@ -32,7 +33,12 @@ pub(crate) enum Ran {
 /// A context without its type.
 pub(crate) trait AnyContext: Send {
     /// Computes the context's transaction at a mark of its partition.
-    fn execute(self: Box<Self>, partition: PartitionId, at: Mark) -> Pin<Box<dyn Execution>>;
+    fn execute(
+        self: Box<Self>,
+        partition: PartitionId,
+        at: Mark,
+        interrupt: Interrupt,
+    ) -> Pin<Box<dyn Execution>>;
     fn on_completion(&mut self, committed: bool);
     fn on_application(&mut self);
     fn on_exception(&mut self, error: &SubmitError);
@@ -55,9 +61,16 @@ pub(crate) fn said_by(panic: &(dyn Any + Send)) -> &str {
 }
 
 impl<C: TransactionContext> AnyContext for C {
-    fn execute(mut self: Box<Self>, partition: PartitionId, at: Mark) -> Pin<Box<dyn Execution>> {
+    fn execute(
+        mut self: Box<Self>,
+        partition: PartitionId,
+        at: Mark,
+        interrupt: Interrupt,
+    ) -> Pin<Box<dyn Execution>> {
         Box::pin(async move {
-            let (built, names) = compute(&mut *self, partition, at).await;
+            let computed = interrupt.run(pin!(compute(&mut *self, partition, at))).await;
+            let (built, names) =
+                computed.unwrap_or_else(|| (Err(SubmitError::Closed.into()), Vec::new()));
             let ran = match built {
                 Ok(Some(Built { draft, computed_at: at, .. })) => Ran::Append { draft, at },
                 Ok(None) => Ran::Ignored,

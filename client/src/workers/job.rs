@@ -25,6 +25,7 @@ use crate::entities::staging::Staging;
 use crate::entities::{Entities, Entity};
 use crate::error::CallbackError;
 use crate::request_name::RequestName;
+use crate::stall::{StaleSnapshot, is_caused_by};
 use crate::taps::locked;
 use crate::transaction::Transaction;
 
@@ -231,6 +232,14 @@ impl Job {
     /// permanently, so keep secrets and personal data out of it.
     pub fn fail(mut self, error: impl fmt::Display) -> Completion {
         self.handle.finish(Outcome::Failed(error.to_string()))
+    }
+
+    /// Like [`Self::fail`], except that a [`StaleSnapshot`] runs the job again as a conflict does.
+    pub fn fail_with(mut self, error: CallbackError) -> Completion {
+        match is_caused_by::<StaleSnapshot>(&error) {
+            true => self.handle.finish(Outcome::Stale(error.to_string())),
+            false => self.fail(error),
+        }
     }
 }
 

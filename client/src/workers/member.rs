@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::time::Duration;
 
 pub(super) use attempts::{Assignment, Outcome, Output, Ticket};
-use attempts::{Attempt, Finished};
+use attempts::{Attempt, Finished, Rerun};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
@@ -96,7 +96,7 @@ pub(super) struct Member {
     result_bytes: usize,
     /// The mark at which a result of this member was last committed.
     last_result: Mark,
-    /// How many conflicts in a row the results of each job have had.
+    /// How many conflicts and stale snapshots in a row each job has had.
     conflicts: BTreeMap<TransactionId, u32>,
     /// The newest eviction, and how many of the next jobs it may have interrupted.
     after_eviction: (Mark, usize),
@@ -465,7 +465,9 @@ impl Member {
                     Err(JobError::InDoubt)
                 }
                 Err(AppendError::Conflict { id, .. }) if is_conditional => {
-                    results.into_iter().for_each(|result| self.conflict(result, id, now));
+                    for result in results {
+                        self.run_again(result, Rerun::Conflict(id), now);
+                    }
                     continue;
                 }
                 Err(error) => {

@@ -176,7 +176,7 @@ impl Worker {
     }
 
     /// Runs up to `concurrency` handlers at a time in the calling task, until the worker or its client is closed. A
-    /// handler returns the result for [`Job::complete`], or an error for [`Job::fail`]. It is dropped at its timeout.
+    /// handler returns the result for [`Job::complete`], or an error for [`Job::fail_with`]. It is dropped at its timeout.
     pub async fn run(
         &self,
         concurrency: usize,
@@ -194,7 +194,7 @@ impl Worker {
                     Ok(result) => drop(job.complete(result)),
                     Err(error) => {
                         tracing::warn!(job = job.id(), attempt = job.attempt(), %error, "a job has failed");
-                        drop(job.fail(error));
+                        drop(job.fail_with(error));
                     }
                 }
             }

@@ -119,3 +119,16 @@ async fn a_timeout_that_covers_apply_ends_a_commit_in_or_behind_a_batch_that_han
     assert!(listeners.iter().all(|told| *told.borrow() == "applied"));
     assert_eq!(client.pending(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn closing_interrupts_a_context_and_a_batch_that_hang() {
+    let cluster = TestCluster::start();
+    let client = mounted(&cluster, Gated::new(Mode::Hangs)).await;
+    let (context, told) = slow(pending);
+    let (hanging, committed) = (client.submit(context), client.submit(slow(|| async {}).0));
+    sleep(SECOND).await;
+    timeout(15 * SECOND, client.close()).await.expect("closing has a bound");
+    assert!(matches!(hanging.await, Outcome::Failed(SubmitError::Closed)));
+    assert_eq!(*told.borrow(), "failed");
+    assert!(matches!(committed.await, Outcome::Committed(_)));
+}

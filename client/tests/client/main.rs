@@ -34,6 +34,7 @@ mod readme;
 mod rebuild;
 mod released;
 mod request_names;
+mod stale_snapshots;
 mod statements;
 mod test_cluster;
 mod trace_context;

@@ -52,10 +52,19 @@ pub(in crate::workers) struct Assignment {
 pub(in crate::workers) enum Outcome {
     Done(Box<Output>),
     Failed(String),
+    /// The handler's reads can't be trusted.
+    Stale(String),
     /// No retry can help.
     Hopeless(String),
     /// The previous attempt ran alone, and its process died.
     Crashed,
+}
+
+/// Why a job runs again without a failed attempt.
+#[derive(Debug)]
+pub(super) enum Rerun {
+    Conflict(TransactionId),
+    Stale(String),
 }
 
 /// What a handler has produced.
@@ -271,6 +280,12 @@ impl Member {
                 }
                 Finished { check, ..self.failure(attempt, error, true) }
             }
+            Outcome::Stale(error) => {
+                let (step, output) = (Step::Done(attempt.job), Output::default());
+                let discarded = Finished { attempt, step, note: None, output, check };
+                self.run_again(discarded, Rerun::Stale(error), now);
+                return true;
+            }
             Outcome::Hopeless(error) => self.failure(attempt, error, false),
             Outcome::Crashed => {
                 let error = "the process ended while this job was the only one that it ran";
@@ -305,21 +320,30 @@ impl Member {
         self.fail(attempt, error);
     }
 
-    /// Runs a job again after a short wait, or fails the attempt if its results keep conflicting.
-    pub(super) fn conflict(&mut self, result: Finished, rival: TransactionId, now: Time) {
+    /// Runs a job again after a short wait, or fails the attempt if that has happened too often in a row.
+    pub(super) fn run_again(&mut self, result: Finished, cause: Rerun, now: Time) {
+        let ending = Err(match &cause {
+            Rerun::Conflict(rival) => JobError::Conflict(*rival),
+            Rerun::Stale(error) => JobError::Stale(error.clone()),
+        });
         let job = result.attempt.job;
         self.conflicts.retain(|job, _| self.queue.backlog.contains(*job));
         if !self.queue.backlog.contains(job) {
             self.note_cancelled(job);
-            return self.settle(result, Err(JobError::Conflict(rival)));
+            return self.settle(result, ending);
         }
         let count = self.conflicts.remove(&job).unwrap_or(0) + 1;
         if count >= MOST_CONFLICTS && !self.queue.planted.has(PlantedBug::ConflictForEver) {
             self.result_bytes -= result.output.bytes();
-            self.settled.push((result.attempt.ticket, Err(JobError::Conflict(rival))));
-            let error = format!(
-                "its result had {count} conflicts in a row, the last with transaction {rival}"
-            );
+            self.settled.push((result.attempt.ticket, ending));
+            let error = match cause {
+                Rerun::Conflict(rival) => format!(
+                    "its result had {count} conflicts in a row, the last with transaction {rival}"
+                ),
+                Rerun::Stale(error) => {
+                    format!("its snapshot was still stale after {count} runs: {error}")
+                }
+            };
             return self.fail(result.attempt, error);
         }
         self.conflicts.insert(job, count);
@@ -328,7 +352,7 @@ impl Member {
                 LONGEST_CONFLICT_WAIT.min(Duration::from_millis(1 << (count - 2).min(16)));
             self.queue.backlog.postpone(job, now + self.random.between(longest / 2, longest));
         }
-        self.settle(result, Err(JobError::Conflict(rival)));
+        self.settle(result, ending);
     }
 
     pub(super) fn note_cancelled(&mut self, job: TransactionId) {
