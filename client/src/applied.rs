@@ -58,6 +58,10 @@ impl Client {
     /// Waits until this client's application has applied a transaction, whichever client appended it. Reads of the
     /// application's database then see its effects. Called from the partition's own callbacks, it can only time out.
     ///
+    /// If the transaction was applied before this call and the partition is idle, the
+    /// [stored mark](crate::ClientCallbacks::stored_mark) is read again, in case the database has lost it. That read is
+    /// awaited for at most 2 s.
+    ///
     /// ```
     /// # use std::time::Duration;
     /// # use waltz_client::{Client, PartitionId, TransactionId, WaitError};
@@ -75,11 +79,16 @@ impl Client {
         id: TransactionId,
         timeout: Duration,
     ) -> Result<(), WaitError> {
+        let began = self.clock.now();
+        if self.is_applied(partition, id) {
+            self.check_briefly(partition, timeout).await;
+        }
         // Checked first, so that only partitions that exist get a signal.
         if let Wait::Applied = self.check_wait(partition, id)? {
             return Ok(());
         }
         let signal = self.shared.progress.lock().entry(partition).or_default().clone();
+        let timeout = timeout.saturating_sub(self.clock.now().since(began));
         let (mut timer, mut is_late) = (pin!(self.pause(timeout)), false);
         loop {
             let mut progress = pin!(signal.notified());
@@ -101,6 +110,8 @@ impl Client {
     }
 
     fn check_wait(&self, partition: PartitionId, id: TransactionId) -> Result<Wait, WaitError> {
+        // Read before the mark: a restart of the feed lowers the mark first, and then ends the doubt.
+        let doubt = self.shared.mark_checks.doubt(partition).map(Obstacle::Stalled);
         let progress = self.shared.inspect(|machine| machine.progress(partition));
         let progress = progress.map_err(|_| WaitError::Closed)?;
         let progress = progress.ok_or(WaitError::NotMounted(partition))?;
@@ -109,8 +120,13 @@ impl Client {
             Some(Obstacle::Ended(failure)) => {
                 Err(WaitError::FeedEnded(Unanswered::Broken(partition, failure).into()))
             }
-            _ if progress.received.is_some() && self.is_applied(partition, id) => Ok(Wait::Applied),
-            obstacle => Ok(Wait::Pending(obstacle)),
+            _ if doubt.is_none()
+                && progress.received.is_some()
+                && self.is_applied(partition, id) =>
+            {
+                Ok(Wait::Applied)
+            }
+            obstacle => Ok(Wait::Pending(obstacle.or(doubt))),
         }
     }
 

@@ -113,10 +113,12 @@ pub trait ClientCallbacks: Send + Sync + 'static {
         }
     }
 
-    /// Reads the mark that the database has now, without changing anything. A worker asks for it before it starts a job
-    /// and before it commits the result, so that it notices a database that has gone back. Calls are coalesced.
+    /// Reads the mark that the database has now, without changing anything. If it is older than what was applied, the
+    /// client restarts the feed from [`Self::feed_start`]. It is called every few seconds for a quiet partition, by
+    /// [`flush`](crate::Client::flush) and [`wait_until_applied`](crate::Client::wait_until_applied), and before and after
+    /// a job. Calls are coalesced.
     ///
-    /// The default returns `None`, which turns the check off. Workers then notice such a database only when an apply
+    /// The default returns `None`, which turns the check off. The client then notices a loss only when an apply
     /// returns [`DatabaseWentBack`](crate::DatabaseWentBack).
     ///
     /// Callbacks that return a mark are treated as a marks table, in which a [`Rebuild`](crate::Rebuild) records its name:

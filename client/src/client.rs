@@ -250,14 +250,14 @@ impl Client {
     }
 
     /// Waits until all earlier submissions and appends are decided, and all transactions committed by then are applied,
-    /// in every mounted partition.
+    /// in every mounted partition. It then reads the [stored marks](ClientCallbacks::stored_mark). If the database has
+    /// lost transactions, it waits until they are applied again.
     ///
     /// # Errors
-    /// When a partition's feed has ended, or when a partition stays unreachable or keeps failing to apply for
-    /// [`ClientConfig::mount_timeout`].
+    /// When a partition's feed has ended, or when a partition stays unreachable, keeps failing to apply or can't read its
+    /// mark for [`ClientConfig::mount_timeout`].
     pub async fn flush(&self) -> Result<(), ClientError> {
-        ask(&self.calls, Question::Flush).await?;
-        Ok(())
+        self.flush_and_check().await
     }
 
     /// Determines whether an attempt that ended in doubt was committed. The attempt may come from this client, another

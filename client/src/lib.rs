@@ -140,6 +140,7 @@ mod imported;
 mod interrupt;
 mod kafka;
 pub mod legacy;
+mod mark_checks;
 mod marks;
 mod named;
 mod newest;

@@ -11,6 +11,7 @@ use waltz_protocol::id::{ClusterKey, LogId, Mark, PartitionId, TransactionId};
 
 use crate::channel::permits::{CallPermits, Taken};
 use crate::error::ClientEnd;
+use crate::mark_checks::MarkChecks;
 use crate::stall::Stalls;
 use crate::telemetry::Telemetry;
 use crate::watches::Watches;
@@ -30,6 +31,7 @@ pub(crate) struct Shared {
     pub(crate) marks: HighWaterMarks,
     /// What is not applied of them.
     pub(crate) standstills: Stalls,
+    pub(crate) mark_checks: MarkChecks,
     /// Wakes tasks that wait for a transaction to be applied.
     pub(crate) progress: ProgressSignals,
     pub(crate) monitor: Monitor,
@@ -61,6 +63,7 @@ impl Shared {
             spent: AtomicBool::new(false),
             marks: HighWaterMarks::default(),
             standstills: Stalls::default(),
+            mark_checks: MarkChecks::default(),
             progress: ProgressSignals::default(),
             monitor: Monitor::default(),
             watches: Arc::default(),

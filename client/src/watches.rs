@@ -36,16 +36,6 @@ pub(crate) struct FeedPlace {
     pub(crate) is_behind: bool,
 }
 
-/// The outcome of comparing the database's stored mark with what was applied.
-#[cfg(feature = "workers")]
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Checked {
-    /// If the database has gone back, the partition's [`FeedPlace`] says so.
-    Done,
-    Unsupported,
-    Failed,
-}
-
 /// The changes of a lock since they were last taken.
 #[derive(Debug, Default)]
 pub(crate) struct Changed {

@@ -44,8 +44,7 @@ pub(crate) enum Call {
     #[cfg(feature = "workers")]
     Companion(waltz_protocol::id::ClientId, Box<crate::driver::Handles>),
     /// Compares the database's stored mark with what was applied.
-    #[cfg(feature = "workers")]
-    CheckDatabase(PartitionId, oneshot::Sender<crate::watches::Checked>),
+    CheckDatabase(PartitionId, crate::mark_checks::CheckRequest),
     /// A feed with a machine of its own.
     Feed(Box<Begun>),
     Ask {

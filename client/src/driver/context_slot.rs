@@ -213,10 +213,12 @@ impl<R: Runtime> Driver<R> {
             Ran::Append { draft, at } => client::Executed::Append { draft, at },
             Ran::Ignored => client::Executed::Ignored,
             Ran::Failed(error) if is_caused_by::<DatabaseWentBack>(&error) => {
+                self.shared.mark_checks.went_back();
                 client::Executed::WentBack(in_words(&error))
             }
             Ran::Failed(error) if is_caused_by::<StaleSnapshot>(&error) => {
                 slot.span.in_scope(|| tracing::debug!(%error, "stale snapshot"));
+                self.shared.mark_checks.check_all();
                 let (now, at) = (self.timer.now(), slot.executed_at);
                 let stale = StaleExecutions::after(slot.stale.take(), error, now);
                 if let Some(pause) = stale.next_pause(slot.limits, self.config.mount_timeout, now) {

@@ -17,6 +17,7 @@ mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
@@ -34,10 +35,11 @@ use waltz_core_client::{
 };
 use waltz_protocol::cluster::{ALL_LOGS, DEFAULT_LOG};
 use waltz_protocol::id::{ClientId, Mark, PartitionId, TransactionId};
+use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::report::{Level, Report};
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::FeedMode;
-use waltz_runtime::{Net, NetEvent, Runtime, Timer};
+use waltz_runtime::{Clock, Net, NetEvent, Runtime, Timer};
 use worker::{Committed, Owned, Work, Worker};
 
 use crate::channel::call::{Appended, Begun, Call, Question};
@@ -46,6 +48,7 @@ use crate::client::Client;
 use crate::erased::{AnyCallbacks, AnyContext};
 use crate::error::{AppendError, CallbackError, ClientEnd, FeedError};
 use crate::interrupt::Interrupt;
+use crate::mark_checks;
 use crate::shared::{Shared, SharedMachine};
 use crate::telemetry::{Count, Tally, Telemetry};
 use crate::transaction::Loader;
@@ -107,6 +110,7 @@ pub(crate) fn start<R: Runtime>(
         weak: handles.weak,
         runtime: runtime.clone(),
     };
+    driver.start_mark_checks();
     let end = End { shared: driver.shared.clone(), why: ClientEnd::Abandoned };
     runtime.spawn(driver.run(machine, end));
 }
@@ -200,6 +204,21 @@ impl<R: Runtime> Driver<R> {
         Some(Client::of_parts(ClientId(0), calls, shared, &self.runtime, &self.config, false))
     }
 
+    /// Whether the callbacks are an application's, and not those of a feed or of a client that only appends.
+    fn has_application(&self) -> bool {
+        !self.hands_on_errors && !self.callbacks.is_append_only()
+    }
+
+    fn start_mark_checks(&self) {
+        if !self.has_application() || self.config.planted.has(PlantedBug::TrustQuietPartition) {
+            return;
+        }
+        let (clock, interrupt) = (Clock::of(self.runtime.clone()), self.interrupt.clone());
+        self.shared.mark_checks.enable(clock.clone(), self.config.mount_timeout);
+        let checks = mark_checks::background::run(self.shared.clone(), self.weak.clone(), clock);
+        self.runtime.spawn(async move { _ = interrupt.run(pin!(checks)).await });
+    }
+
     async fn run(mut self, machine: SharedMachine, mut end: End) {
         let mut turn = Turn::default();
         let mut effects = Vec::new();
@@ -215,6 +234,8 @@ impl<R: Runtime> Driver<R> {
         }
         debug_assert!(self.slots.is_empty(), "every call ends before its client does");
         end.why = self.panicked.map_or(ClientEnd::Closed, ClientEnd::Panicked);
+        // Only the background checks are still running.
+        self.interrupt.raise();
         drop(end);
         for closer in self.closers {
             // Whoever asked may not wait any more.
@@ -398,9 +419,8 @@ impl<R: Runtime> Driver<R> {
                 self.start_companion(id, *handles);
                 return None;
             }
-            #[cfg(feature = "workers")]
-            Call::CheckDatabase(partition, done) => {
-                self.work(partition, Work::Check(done));
+            Call::CheckDatabase(partition, request) => {
+                self.work(partition, Work::Check(request));
                 return None;
             }
             Call::Feed(begun) => {
@@ -636,6 +656,7 @@ impl<R: Runtime> Driver<R> {
 
     fn work(&mut self, partition: PartitionId, work: Work) {
         let Some(events) = &self.sender else { return };
+        let has_application = self.has_application();
         let worker = self.workers.entry(partition).or_insert_with(|| {
             let (sender, receiver) = mpsc::unbounded_channel();
             let worker = Worker::new(
@@ -645,6 +666,7 @@ impl<R: Runtime> Driver<R> {
                 self.loader.clone(),
                 events.clone(),
                 self.runtime.timer(),
+                has_application,
             );
             self.runtime.spawn(worker.run(receiver, self.interrupt.clone()));
             sender

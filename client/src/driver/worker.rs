@@ -9,6 +9,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use waltz_core_client::{Attachment, FeedStart, LogFork, NotApplied, Start};
@@ -25,12 +26,14 @@ use crate::channel::waiter::{End, Waiter};
 use crate::erased::{AnyCallbacks, Fed};
 use crate::error::FeedError;
 use crate::interrupt::Interrupt;
+use crate::mark_checks::{Access, CheckRequest, Checked, Stamp};
 use crate::shared::Shared;
-use crate::stall::not_applied;
+use crate::stall::{DatabaseWentBack, is_caused_by, not_applied};
 use crate::telemetry::{Count, PartitionTelemetry, Telemetry};
 use crate::transaction::{Loader, Transaction};
-#[cfg(feature = "workers")]
-use crate::watches::Checked;
+
+/// A batch that takes this long is logged, and again whenever its time has doubled.
+const SLOW_BATCH: Duration = Duration::from_secs(10);
 
 pub(crate) enum Work {
     Begin {
@@ -55,8 +58,7 @@ pub(crate) enum Work {
         fork: LogFork,
     },
     /// Compares the database's stored mark with what was applied.
-    #[cfg(feature = "workers")]
-    Check(tokio::sync::oneshot::Sender<Checked>),
+    Check(CheckRequest),
     /// More was applied than is left after a fork.
     Forked(LogFork),
     /// The feed has ended for good.
@@ -79,6 +81,17 @@ pub(crate) enum Owned {
     Context(Box<ContextSlot>),
 }
 
+/// The state of the partition's feed, as far as mark checks depend on it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Feed {
+    Stopped,
+    Running(Attachment),
+    /// It has not started at the database's mark, so a restart would skip transactions.
+    FromNewest,
+    /// The database went back. A batch that is already queued would leave a gap.
+    Rewinding,
+}
+
 pub(crate) struct Worker<T: Timer> {
     partition: PartitionId,
     callbacks: Arc<dyn AnyCallbacks>,
@@ -91,6 +104,11 @@ pub(crate) struct Worker<T: Timer> {
     telemetry: PartitionTelemetry,
     /// Whether the next transaction was given, and not applied.
     stands_still: bool,
+    feed: Feed,
+    /// When the last check of this feed began, and its outcome.
+    last_check: Option<(Stamp, Checked)>,
+    /// False for a stream, whose batches wait for its reader.
+    logs_slow_batches: bool,
     timer: T,
 }
 
@@ -102,6 +120,7 @@ impl<T: Timer> Worker<T> {
         loader: Option<Loader>,
         events: UnboundedSender<Event>,
         timer: T,
+        logs_slow_batches: bool,
     ) -> Self {
         let (committed, batch) = (VecDeque::new(), Vec::new());
         let telemetry = shared.telemetry.partition(partition);
@@ -115,6 +134,9 @@ impl<T: Timer> Worker<T> {
             batch,
             telemetry,
             stands_still: false,
+            feed: Feed::Stopped,
+            last_check: None,
+            logs_slow_batches,
             timer,
         }
     }
@@ -147,48 +169,116 @@ impl<T: Timer> Worker<T> {
                     let result = result.map_err(|error| in_words(&error));
                     self.tell(Event::Followed { attachment, result });
                 }
-                #[cfg(feature = "workers")]
-                Work::Check(done) => _ = done.send(self.check().await),
+                Work::Check(request) => self.answer(request).await,
                 Work::Forked(fork) => self.callbacks.on_fork(self.partition, &fork),
                 Work::Apply { attachment, runs, owned } => {
                     self.committed.extend(owned);
-                    self.apply(attachment, &runs).await;
+                    if self.feed != Feed::Rewinding {
+                        self.apply(attachment, &runs).await;
+                    }
                 }
                 Work::Skip { attachment, upto, owned } => {
                     self.committed.extend(owned);
                     self.skip(attachment, upto);
                 }
-                Work::End(error) => self.callbacks.on_feed_end(self.partition, &error),
+                Work::End(error) => {
+                    self.feed = Feed::Stopped;
+                    self.callbacks.on_feed_end(self.partition, &error);
+                }
                 Work::Detach => self.detach(),
             }
         }
     }
 
     async fn begin(&mut self, attachment: Attachment) {
+        let checks = &self.shared.mark_checks;
+        let began = checks.begin(self.partition, Access::Start);
         let start = self.callbacks.feed_start(self.partition).await;
-        if let Ok(FeedStart { start: Start::After(mark), .. }) = &start {
-            self.telemetry.high_water_mark.set(mark.count() as f64);
+        checks.end(self.partition, start.is_ok().then_some(began));
+        match &start {
+            Ok(FeedStart { start: Start::After(mark), .. }) => {
+                self.feed = Feed::Running(attachment);
+                self.telemetry.high_water_mark.set(mark.count() as f64);
+            }
+            Ok(FeedStart { start: Start::Newest, .. }) => {
+                self.feed = Feed::FromNewest;
+                checks.unsupported(self.partition);
+            }
+            Err(_) => {}
         }
         self.shared.watches.follow(self.partition, start.as_ref().ok().and_then(|start| start.log));
         self.tell(Event::Began { attachment, start: start.map_err(|error| in_words(&error)) });
     }
 
-    #[cfg(feature = "workers")]
+    async fn answer(&mut self, CheckRequest { since, done }: CheckRequest) {
+        let outcome = match self.last_check {
+            Some((began, outcome)) if began > since => outcome,
+            _ if done.is_closed() => return,
+            _ => self.check().await,
+        };
+        // Whoever asked may not wait any more.
+        let _ = done.send(outcome);
+    }
+
+    /// Compares the database's stored mark with what was applied, and has the feed restarted if the database is behind.
     async fn check(&mut self) -> Checked {
-        let (partition, shared) = (self.partition, &self.shared);
-        match self.callbacks.stored_mark(partition).await {
-            Ok(None) => Checked::Unsupported,
+        let (partition, shared) = (self.partition, self.shared.clone());
+        let (Feed::Running(attachment), Some(applied)) = (self.feed, shared.marks.of(partition))
+        else {
+            return if self.feed == Feed::FromNewest {
+                Checked::Unsupported
+            } else {
+                Checked::Done
+            };
+        };
+        let checks = &shared.mark_checks;
+        let began = checks.begin(partition, Access::Check { began: self.timer.now() });
+        let stored = self.callbacks.stored_mark(partition).await;
+        let is_current = matches!(stored, Ok(Some(stored)) if stored >= applied);
+        let outcome = match stored {
+            Ok(Some(_)) if is_current => Checked::Done,
             Ok(Some(stored)) => {
-                if shared.marks.of(partition) > Some(stored) {
-                    shared.watches.went_back(partition);
-                }
+                self.rewind(
+                    attachment,
+                    applied,
+                    format!("its mark is {stored}, but {applied} was applied"),
+                );
                 Checked::Done
             }
+            Err(error) if is_caused_by::<DatabaseWentBack>(&error) => {
+                self.rewind(attachment, applied, in_words(&error));
+                Checked::Done
+            }
+            Ok(None) => {
+                checks.unsupported(partition);
+                Checked::Unsupported
+            }
             Err(error) => {
-                tracing::warn!(%partition, %error, "jobs wait, because the database's mark can't be read");
+                if !matches!(self.last_check, Some((_, Checked::Failed)))
+                    && shared.inspect(|_| ()).is_ok()
+                {
+                    tracing::warn!(%partition, %error, "flushes and jobs wait, because the database's mark can't be read");
+                }
+                checks.failed(partition, in_words(&error));
                 Checked::Failed
             }
-        }
+        };
+        checks.end(partition, is_current.then_some(began));
+        shared.progress.notify(partition);
+        self.last_check = Some((began, outcome));
+        outcome
+    }
+
+    /// Reports a database that went back to the machine, as a failed batch does.
+    fn rewind(&mut self, attachment: Attachment, mark: Mark, reason: String) {
+        self.went_back();
+        self.tell(Event::Applied { attachment, mark, failure: Some(NotApplied::WentBack(reason)) });
+    }
+
+    fn went_back(&mut self) {
+        self.feed = Feed::Rewinding;
+        self.shared.watches.went_back(self.partition);
+        self.shared.mark_checks.went_back();
     }
 
     async fn apply(&mut self, attachment: Attachment, runs: &[Run]) {
@@ -198,13 +288,22 @@ impl<T: Timer> Worker<T> {
             committed.complete();
         }
         let began = self.timer.now();
+        let stamp = self.shared.mark_checks.begin(self.partition, Access::Apply);
+        let mut warn_at = self.logs_slow_batches.then(|| began + SLOW_BATCH);
         let fed = Fed { partition: self.partition, runs, loader: self.loader.as_ref() };
         let (applied, result) = {
             let mut applying = pin!(self.callbacks.apply(fed, &mut self.batch));
             poll_fn(|cx| {
                 let applied = applying.as_mut().poll(cx);
-                if applied.is_pending() {
-                    report_overdue(&mut self.committed, &self.shared, &mut self.timer, cx);
+                while applied.is_pending()
+                    && let Poll::Ready(now) =
+                        poll_deadlines(&self.committed, warn_at, &mut self.timer, cx)
+                {
+                    report_overdue(&mut self.committed, &self.shared, now);
+                    if warn_at.is_some_and(|due| due <= now) {
+                        warn_of_slow_batch(&self.shared, self.partition, first, now - began);
+                        warn_at = Some(now + (now - began));
+                    }
                 }
                 applied
             })
@@ -220,9 +319,14 @@ impl<T: Timer> Worker<T> {
         self.shared.watches.applied(self.partition, &runs, self.loader.is_none());
         self.shared.marks.store(self.partition, mark);
         let failure = result.as_ref().err().map(not_applied);
-        if matches!(failure, Some(NotApplied::WentBack(_))) {
-            self.shared.watches.went_back(self.partition);
+        match failure {
+            Some(NotApplied::WentBack(_)) => self.went_back(),
+            Some(NotApplied::Failed(_)) if !self.stands_still => {
+                self.shared.mark_checks.check_all()
+            }
+            _ => {}
         }
+        self.shared.mark_checks.end(self.partition, failure.is_none().then_some(stamp));
         #[cfg(feature = "workers")]
         self.shared.taps.applied(
             self.partition,
@@ -313,6 +417,7 @@ impl<T: Timer> Worker<T> {
             committed.complete();
             committed.report(&self.shared, now);
         }
+        (self.feed, self.last_check) = (Feed::Stopped, None);
         self.shared.marks.remove(self.partition);
         self.shared.watches.detached(self.partition);
         self.stand_still(Mark::NONE, None);
@@ -324,20 +429,37 @@ impl<T: Timer> Worker<T> {
     }
 }
 
-/// Tells the callers whose deadline passes while their batch is applied, and wakes the task at the next deadline.
-fn report_overdue(
-    committed: &mut VecDeque<Committed>,
-    shared: &Shared,
+/// Returns the time once a caller's deadline or `warn_at` has passed.
+fn poll_deadlines(
+    committed: &VecDeque<Committed>,
+    warn_at: Option<Time>,
     timer: &mut impl Timer,
     cx: &mut Context<'_>,
-) {
-    while let Some(deadline) = committed.iter().filter_map(Committed::deadline).min()
-        && let Poll::Ready(()) = timer.poll_until(cx, Some(deadline))
-    {
-        let now = timer.now().max(deadline);
-        let is_due = |one: &&mut Committed| one.deadline().is_some_and(|deadline| deadline <= now);
-        committed.iter_mut().filter(is_due).for_each(|one| one.report(shared, now));
+) -> Poll<Time> {
+    match committed.iter().filter_map(Committed::deadline).chain(warn_at).min() {
+        Some(next) => timer.poll_until(cx, Some(next)).map(|()| timer.now().max(next)),
+        None => Poll::Pending,
     }
+}
+
+/// Tells the callers whose deadline has passed while their batch is applied.
+fn report_overdue(committed: &mut VecDeque<Committed>, shared: &Shared, now: Time) {
+    let is_due = |one: &&mut Committed| one.deadline().is_some_and(|deadline| deadline <= now);
+    committed.iter_mut().filter(is_due).for_each(|one| one.report(shared, now));
+}
+
+fn warn_of_slow_batch(
+    shared: &Shared,
+    partition: PartitionId,
+    first: TransactionId,
+    took: Duration,
+) {
+    let text = format!(
+        "the batch from transaction {first} on is still being applied after {} s; check whether it waits for a lock or a connection",
+        took.as_secs()
+    );
+    tracing::warn!(%partition, "{text}");
+    shared.telemetry.say(|| format!("partition {partition}: {text}"));
 }
 
 /// Callbacks that panic end the worker; what is committed is told all the same.

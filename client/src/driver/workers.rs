@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use tokio::sync::oneshot;
 use waltz_core_client::{ClientMachine, Draft, Partitions};
 use waltz_protocol::id::{ClientId, PartitionId};
 use waltz_runtime::{Runtime, Timer};
@@ -14,7 +13,6 @@ use crate::channel::queue::call_queue;
 use crate::client::Client;
 use crate::shared::Shared;
 use crate::telemetry::Telemetry;
-use crate::watches::Checked;
 use crate::workers::holds;
 
 /// The limits of a companion's pending calls and their bytes. Workers bound their own appends far below these.
@@ -34,13 +32,6 @@ impl Client {
         // If this client is closed, so is the new one.
         let _ = self.calls.send(Call::Companion(id, Box::new(handles)));
         Self { id, calls, shared, has_callbacks: false, ..self.clone() }
-    }
-
-    pub(crate) async fn check_database(&self, partition: PartitionId) -> Checked {
-        let (done, checked) = oneshot::channel();
-        // A call that comes too late is dropped, which closes its channel.
-        drop(self.calls.send(Call::CheckDatabase(partition, done)));
-        checked.await.unwrap_or(Checked::Failed)
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use waltz_core_client::{Answer, NodeQuestion};
+use waltz_core_client::{Answer, NodeQuestion, Obstacle};
 
 use super::{Health, PartitionHealth};
 use crate::channel::call::{Call, Question};
@@ -32,7 +32,8 @@ pub(super) fn health_of(shared: &Shared) -> Health {
     let partitions = partitions.into_iter().map(|(id, progress)| {
         let applied = progress.received.and(shared.marks.of(id));
         let end = progress.received.max(applied).max(ends.get(&id).copied());
-        (id, PartitionHealth::new(progress.obstacle, applied, end))
+        let doubt = || shared.mark_checks.doubt(id).map(Obstacle::Stalled);
+        (id, PartitionHealth::new(progress.obstacle.or_else(doubt), applied, end))
     });
     let connection_problem = problem.map(|problem| format!("no node is reachable: {problem}"));
     #[cfg(feature = "workers")]

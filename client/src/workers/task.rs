@@ -24,8 +24,9 @@ use super::roster::mix;
 use super::store::Store;
 use super::{WorkerError, relay};
 use crate::error::{AppendError, FeedError};
+use crate::mark_checks::Checked;
 use crate::taps::Tap;
-use crate::watches::{Checked, FeedPlace};
+use crate::watches::FeedPlace;
 
 /// The wait after an error.
 const RETRY: Duration = Duration::from_secs(1);

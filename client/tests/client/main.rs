@@ -25,6 +25,7 @@ mod in_doubt;
 mod keys;
 mod labels;
 mod logs;
+mod mark_checks;
 mod metrics;
 mod newest;
 mod order;

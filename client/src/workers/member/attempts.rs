@@ -12,8 +12,9 @@ use waltz_protocol::time::Time;
 
 use super::{Member, PAUSE};
 use crate::context::AppendRequest;
+use crate::mark_checks::Checked;
 use crate::transaction::Transaction;
-use crate::watches::{Checked, FeedPlace};
+use crate::watches::FeedPlace;
 use crate::workers::JobError;
 use crate::workers::backlog::Entry;
 use crate::workers::claims::{Claim, Note, Watch};
@@ -367,8 +368,6 @@ impl Member {
             let attempts = self.running.values().chain(self.finished.iter().map(|it| &it.attempt));
             self.notices.extend(attempts.map(|attempt| (attempt.job, text.to_owned())));
             self.give_up_unsent();
-            // The client restarts its feed when it fails to apply the next transaction.
-            self.owes_heartbeat = true;
         }
     }
 
