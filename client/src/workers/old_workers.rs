@@ -93,6 +93,25 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_process_that_keeps_format_1_leaves_the_upgrade_to_an_operator() {
+        let cluster = TestCluster::start();
+        let client = cluster.client(NoDatabase::newest()).await;
+        let open = async |options| {
+            let options = WorkerOptions { keeps_first_format: true, ..options };
+            Store::new(&client, &options, P).open().await.map(drop)
+        };
+        open(options()).await.unwrap();
+        for changed in [options().event("refund"), options().version(1)] {
+            let error = open(changed).await.unwrap_err().to_string();
+            assert!(error.contains("WALTZ_WORKER_FORMAT=1"), "{error}");
+        }
+        let records = client.history(P, &crate::Query::new()).await.unwrap().transactions;
+        assert_eq!(Vec::from_iter(records.iter().map(|it| it.data_at_hand()[0])), [1, 1]);
+        assert_eq!(client.upgrade_worker("charge").await, Ok(true));
+        open(options().event("refund")).await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn the_events_of_an_old_worker_are_imported_only_as_jobs_or_after_its_upgrade() {
         let cluster = TestCluster::start();
         let client = cluster.client(NoDatabase::newest()).await;

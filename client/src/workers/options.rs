@@ -12,6 +12,20 @@ use super::format::is_reserved;
 /// The longest name that fits into the names of a worker's consumers.
 const LONGEST_NAME: usize = 48;
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
+/// The environment variable that keeps workers in format 1. It does not begin with `WALTZ_CLIENT_`, because older versions
+/// refuse unknown variables with that prefix.
+pub(super) const FORMAT_VARIABLE: &str = "WALTZ_WORKER_FORMAT";
+
+/// Whether the environment asks for workers that version 0.1.2 can run.
+pub(super) fn wants_first_format() -> Result<bool, WorkerError> {
+    match std::env::var_os(FORMAT_VARIABLE).unwrap_or_default().to_string_lossy().trim() {
+        "1" => Ok(true),
+        "" | "2" => Ok(false),
+        other => Err(WorkerError::Invalid(format!(
+            "{FORMAT_VARIABLE} is {other:?}; set it to 1 for workers that version 0.1.2 can run, or to 2"
+        ))),
+    }
+}
 
 /// The first event that a new worker handles. An existing worker continues where it was. Timers and messages are never
 /// skipped, nor are the events of partitions that are added later.
@@ -60,6 +74,8 @@ pub struct WorkerOptions {
     pub(super) lease: Duration,
     pub(super) window: usize,
     pub(super) report_every: Duration,
+    /// Whether this process leaves the start of format 2 to `waltz worker upgrade`.
+    pub(super) keeps_first_format: bool,
 }
 
 impl WorkerOptions {
@@ -79,6 +95,7 @@ impl WorkerOptions {
             lease: Duration::from_secs(3),
             window: 1 << 13,
             report_every: Duration::from_secs(5),
+            keeps_first_format: false,
         }
     }
 

@@ -17,6 +17,7 @@ use super::format::{
     self, BACKLOG_CONSUMER, CHECKPOINT, CheckpointHead, Name, Progress, STATE_CONSUMER, Step,
 };
 use super::member::{PAUSE, is_unfit};
+use super::options::FORMAT_VARIABLE;
 use super::queue::{Queue, Scan};
 use super::{WorkerError, WorkerOptions, WorkerStart};
 use crate::client::Client;
@@ -198,6 +199,13 @@ impl<'a> Store<'a> {
                     self.define(&queue, own.clone()).await?;
                 }
                 Relation::Current | Relation::Outdated => return Ok(queue),
+                Relation::Newer
+                    if self.options.keeps_first_format && !queue.definitions.is_upgraded() =>
+                {
+                    return Err(WorkerError::Invalid(format!(
+                        "worker {name:?} has the format of version 0.1.2, which {FORMAT_VARIABLE}=1 keeps; to set its version or change its events or key, run `waltz worker upgrade {name}` first, or unset that variable"
+                    )));
+                }
                 Relation::Newer => self.define(&queue, own.clone()).await?,
                 Relation::Conflicting => {
                     let Definition { selection, version } = queue.definitions.current();
@@ -263,7 +271,7 @@ impl<'a> Store<'a> {
         let (definitions, partitions) =
             match Self::new(client, self.options, PartitionId(0)).load().await? {
                 Some(first) => (first.definitions.for_new_partition(), first.head.0.partitions),
-                None => (Definitions::new(self.options.definition.clone()), client.partitions()),
+                None => (self.first_definitions(), client.partitions()),
             };
         let start = match self.options.start {
             WorkerStart::End if partition.0 >= partitions => WorkerStart::Beginning,
@@ -279,6 +287,15 @@ impl<'a> Store<'a> {
         let queue = self.replay(Checkpoint::empty(definitions, first, scanned), end).await?;
         self.write_checkpoint(queue.checkpoint(), partitions).await?;
         self.hold(BACKLOG_CONSUMER, Mark::NONE).await
+    }
+
+    /// The definitions of a new worker. Format 1 can't store a version, so [`Self::open`] then refuses a process with one.
+    fn first_definitions(&self) -> Definitions {
+        let own = self.options.definition.clone();
+        match self.options.keeps_first_format {
+            true => Definitions { original: Definition { version: 0, ..own }, changes: Vec::new() },
+            false => Definitions::new(own),
+        }
     }
 
     /// Whether the log or the cluster metadata shows that the worker has existed.

@@ -92,7 +92,7 @@ async fn load_and_serve(engine: &Engine, partition: PartitionId) -> Result<(), W
     let delayed_since = is_delayed.then(|| system_time_of(engine.started_at));
     let store = Store { log, delayed_since, ..Store::new(client, &engine.options, partition) };
     let (queue, seed) = (store.open().await?, client.id().0 ^ mix(tap.number));
-    if partition.0 == 0 && !queue.definitions.is_upgraded() {
+    if partition.0 == 0 && !queue.definitions.is_upgraded() && !engine.options.keeps_first_format {
         let text = "the worker has the format of version 0.1.2; run `waltz worker upgrade` once no process needs that";
         tracing::warn!(worker = engine.name.text, "{text}");
     }
