@@ -5,6 +5,9 @@
 //! The answer is the next step as a list that begins with its name, and at last `["done", result]`
 //! or `["failed", kind, message, number]`. No call waits. The language keeps its exceptions, and
 //! the state machine knows each one by a number.
+//!
+//! `end_snapshot` resumes a finished snapshot with the steps that confirm it. `watch` and `cancel` return a new
+//! operation, for a connection that waits.
 
 use std::hash::{BuildHasher, RandomState};
 use std::num::NonZeroUsize;
@@ -15,8 +18,8 @@ use std::time::Instant;
 use waltz_client::{LogFork, SkipRule, TransactionId};
 use waltz_core::time::Time;
 use waltz_marks::{
-    Applied, Cell, Failure, FailureKind, Guard, Loaded, Marks, Mode, Next, Operation, Options,
-    Position, Refusal, Reply, Rows, Skipped, Step, TableName,
+    Applied, Backend, Cell, Failure, FailureKind, Guard, Loaded, Marks, Mode, Next, Operation,
+    Options, Position, Refusal, Reply, Rows, Skipped, Step, TableName, continuing_groups,
 };
 
 use crate::call::Call;
@@ -43,7 +46,7 @@ pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
     let records = arguments.text("`skip`")?.parse().map_err(Fault::invalid)?;
     let imports = arguments.each("the imports to skip", |it| it.text("the id of an import"))?;
     let skip = SkipRule { records, imports: imports.into_iter().collect() };
-    let marks = Marks::new(options);
+    let marks = Marks::new(options).cleaning_up();
     let marks = if joins_statements { marks.joining_statements() } else { marks };
     Ok(Call::answer(Arc::new(Table { marks, skip })))
 }
@@ -67,17 +70,20 @@ impl Table {
         let count = count.ok_or_else(|| Fault::invalid("a batch can't be empty"))?;
         let mut groups = given.list("which groups continue")?;
         let mut imports = given.list("the ids of imports")?;
-        let (mut selected, mut skipped) = (Vec::new(), Vec::new());
+        let (mut positions, mut skipped, mut continuing) = (Vec::new(), Vec::new(), Vec::new());
         for (offset, event) in events.iter().enumerate() {
             let group_continues = groups.flag("whether a group continues")?;
+            continuing.push(group_continues);
             let import = imports.optional(|it| it.text("the id of an import"))?;
             match self.skip.includes(event.as_deref(), import.as_deref()) {
                 true => skipped.push(Skipped { offset, group_continues }),
-                false => selected.push(offset as u64),
+                false => positions.push(offset as u64),
             }
         }
+        let selected =
+            Selected { positions, group_continues: continuing_groups(&continuing, &skipped) };
         let operation = self.marks.apply_except(partition, first, count, skipped);
-        Ok(start_with(operation.map(count_of), selected))
+        Ok(start_with(&self.marks, operation.map(count_of), selected))
     }
 }
 
@@ -86,20 +92,24 @@ impl Target for Table {
         let marks = &self.marks;
         Ok(match name {
             "has_one_writer" => Call::answer(marks.options().dialect.has_one_writer()),
-            "migrate" => start(marks.migrate(given.each("tables", |it| it.text("a statement"))?)),
+            "is_watched" => Call::answer(marks.options().dialect.has_server()),
+            "migrate" => {
+                start(marks, marks.migrate(given.each("tables", |it| it.text("a statement"))?))
+            }
             "position" => start(
+                marks,
                 marks
                     .position(given.partition()?)
                     .map(|read| read.map(|Position { mark, log }| list![mark, log])),
             ),
-            "stored_mark" => start(marks.stored_mark(given.partition()?)),
+            "stored_mark" => start(marks, marks.stored_mark(given.partition()?)),
             "follow" => {
                 let (partition, log) = (given.partition()?, take_log(&mut given)?);
                 match given.optional(|it| it.list("the former position"))? {
-                    None => start(marks.follow(partition, log)),
+                    None => start(marks, marks.follow(partition, log)),
                     Some(mut position) => {
                         let (shared, former) = (position.mark()?, take_log(&mut position)?);
-                        start(marks.follow_fork(partition, LogFork { former, log, shared }))
+                        start(marks, marks.follow_fork(partition, LogFork { former, log, shared }))
                     }
                 }
             }
@@ -107,7 +117,7 @@ impl Target for Table {
             "snapshot" => {
                 let partition = given.optional(Arguments::partition)?;
                 let mark = given.optional(Arguments::mark)?.unwrap_or_default();
-                start(marks.snapshot(partition.map(|partition| (partition, mark))))
+                start(marks, marks.snapshot(partition.map(|partition| (partition, mark))))
             }
             _ => return Err(Fault::unknown(name)),
         })
@@ -124,13 +134,17 @@ fn count_of(Applied { count, error }: Applied<i64>) -> Result<u64, Error> {
     error.filter(|_| count == 0).map_or(Ok(count as u64), Err)
 }
 
-fn start<T: Into<Value> + 'static>(operation: Operation<Result<T, Error>, i64>) -> Call {
-    start_with(operation, Vec::new())
+fn start<T: Into<Value> + 'static>(
+    marks: &Marks,
+    operation: Operation<Result<T, Error>, i64>,
+) -> Call {
+    start_with(marks, operation, Selected::default())
 }
 
 fn start_with<T: Into<Value> + 'static>(
+    marks: &Marks,
     operation: Operation<Result<T, Error>, i64>,
-    selected: Vec<u64>,
+    selected: Selected,
 ) -> Call {
     let operation = operation.map(|result| match result {
         Ok(result) => list!["done", result.into()],
@@ -138,6 +152,8 @@ fn start_with<T: Into<Value> + 'static>(
     });
     let (guard, began) = (operation.guard().clone(), Instant::now());
     Call::answer(Arc::new(Running {
+        marks: marks.clone(),
+        backend: operation.backend().clone(),
         operation: Mutex::new(Some(operation)),
         guard,
         began,
@@ -159,22 +175,41 @@ fn failed(error: &Error) -> Value {
 }
 
 struct Running {
+    marks: Marks,
+    backend: Backend,
     /// `None` once it has ended. The guard of a snapshot is used beyond that.
     operation: Mutex<Option<Operation<Value, i64>>>,
     guard: Guard,
     began: Instant,
-    /// For each index of a step, the position of its transaction in the language's batch.
-    selected: Vec<u64>,
+    selected: Selected,
+}
+
+/// The transactions that the application gets, by their index in the steps.
+#[derive(Default)]
+struct Selected {
+    /// Their positions in the language's batch.
+    positions: Vec<u64>,
+    /// Whether the application also gets a later member of their atomic group.
+    group_continues: Vec<bool>,
 }
 
 impl Running {
+    fn end_snapshot(&self) -> Result<Value, Fault> {
+        let ending = self.marks.end_snapshot(&self.guard, &self.backend, true);
+        *locked(&self.operation) = Some(ending.map(|result| match result {
+            Ok(()) => list!["done", Value::Nothing],
+            Err(stale) => list!["failed", "stale", stale.to_string(), Value::Nothing],
+        }));
+        self.resume(Reply::Done)
+    }
+
     fn resume(&self, reply: Reply<i64>) -> Result<Value, Fault> {
         let mut slot = locked(&self.operation);
         let mut operation = slot.take().ok_or_else(|| Fault::invalid("the operation has ended"))?;
         Ok(match operation.resume(Time::ZERO + self.began.elapsed(), reply) {
             Next::Step(step) => {
                 *slot = Some(operation);
-                value_of(step, &self.selected)
+                value_of(step, &self.selected, &self.backend)
             }
             Next::End(end) => end,
         })
@@ -186,6 +221,9 @@ impl Target for Running {
         let guard = &self.guard;
         Ok(Call::answer(match name {
             "next" => self.resume(take_reply(&mut given)?)?,
+            "end_snapshot" => self.end_snapshot()?,
+            "watch" => return Ok(start(&self.marks, self.marks.watch(&self.backend).map(Ok))),
+            "cancel" => return Ok(start(&self.marks, self.marks.cancel(&self.backend).map(Ok))),
             "decline" => self.resume(Reply::Declined)?,
             "fail" => {
                 let number = given.number("the number of an exception")?;
@@ -212,8 +250,9 @@ impl Target for Running {
     }
 }
 
-fn value_of(step: Step, selected: &[u64]) -> Value {
-    let positions = |range: Range<usize>| selected[range].iter().copied().collect::<Value>();
+fn value_of(step: Step, selected: &Selected, backend: &Backend) -> Value {
+    let positions =
+        |range: Range<usize>| selected.positions[range].iter().copied().collect::<Value>();
     match step {
         Step::Load(range) => list!["load", positions(range)],
         Step::Begin { mode, statements } => {
@@ -222,11 +261,16 @@ fn value_of(step: Step, selected: &[u64]) -> Value {
                 Mode::Write => "write",
                 Mode::Read => "read",
             };
-            list!["begin", mode, statements.into_iter().collect::<Value>()]
+            list!["begin", mode, statements.into_iter().collect::<Value>(), backend.cleanup()]
         }
         Step::Execute(statement) => list!["execute", statement.sql],
-        Step::Apply(index) => list!["apply", selected[index]],
-        Step::ApplyTogether(range) => list!["apply_together", positions(range)],
+        Step::Apply(index) => {
+            list!["apply", selected.positions[index], selected.group_continues[index]]
+        }
+        Step::ApplyTogether(range) => {
+            let groups = selected.group_continues[range.clone()].iter().copied().collect::<Value>();
+            list!["apply_together", positions(range), groups]
+        }
         Step::Commit => list!["commit"],
         Step::Release { discard } => list!["release", discard],
         Step::Sleep(pause) => list!["sleep", pause.as_micros() as u64],

@@ -9,19 +9,20 @@ use waltz_protocol::planted::PlantedBug;
 
 use crate::backoff::Backoff;
 use crate::dialect::Dialect;
-use crate::error::Error;
+use crate::error::{Error, Stale};
 use crate::failure::Severity;
 use crate::marks::Options;
 use crate::operation::{Loaded, Mode, Reply, Step};
 use crate::progress::{Boundaries, Progress};
 use crate::session::{Session, Setback, bigint, retry};
 use crate::skipped::Selection;
-use crate::statement::{Layout, Purpose, claim_of};
+use crate::statement::{self, Layout, Purpose, claim_of};
 
 /// How many transactions a driver is asked to load at a time.
 const LOADS_AT_ONCE: usize = 32;
 
 const MOVE_MARK: &str = "move the high-water mark";
+const FINISH: &str = "check the deferred constraints and move the high-water mark";
 
 /// The result of [`Marks::apply`](crate::Marks::apply).
 #[derive(Debug)]
@@ -62,6 +63,10 @@ enum Attempt<E> {
     Ended,
 }
 
+fn migrated<E>(table: String) -> Setback<E> {
+    Setback::transient(&Stale::TableChanged(table).to_string())
+}
+
 impl<E> Session<E> {
     pub(crate) async fn apply(
         &mut self,
@@ -81,6 +86,8 @@ impl<E> Session<E> {
             return Applied { count: 0, error: Some(Error::IncompleteGroup { partition, first }) };
         }
         let boundaries = Boundaries(&boundaries);
+        self.longest_step =
+            self.marks.known().longest_steps.get(&partition).copied().unwrap_or_default();
         let (mut progress, mut together) =
             (Progress::new(boundaries), self.options().apply_together);
         while let Some(offsets) = progress.next(self.batch_limit(partition)) {
@@ -104,7 +111,9 @@ impl<E> Session<E> {
                     progress.applied(end);
                 }
                 Attempt::AppliedElsewhere(applied) => {
-                    self.marks.known().observed.insert(partition);
+                    let mut known = self.marks.known();
+                    known.observed.insert(partition);
+                    known.longest_steps.remove(&partition);
                     let count = start.saturating_add(applied).min(count.get());
                     return Applied { count, error: None };
                 }
@@ -192,7 +201,9 @@ impl<E> Session<E> {
             true => layout.encode(last + 1),
             false => claim_of(first),
         };
-        self.begin(Mode::Write).await?;
+        if let Err(setback) = self.begin_batch().await {
+            return Err(self.not_claimed(partition, setback).await);
+        }
         // A busy instance may never let this one write. It does not have to: it applies the same
         // transactions, which reading the mark reveals.
         if dialect.has_one_writer()
@@ -204,10 +215,18 @@ impl<E> Session<E> {
         let from = Some(layout.encode(first)).filter(|_| !planted.has(PlantedBug::ClaimAnyMark));
         let log = self.followed(partition).filter(|_| layout == Layout::Current);
         let claiming = Purpose::Claim { partition, from, to: claim, log };
-        if self.execute(MOVE_MARK, layout, claiming).await?.count != 1 {
-            return self.claim_failed(layout, batch).await;
+        match self.claim(layout, partition, claiming).await {
+            Ok(true) => {}
+            Ok(false) => return self.claim_failed(layout, batch).await,
+            Err(setback) => return Err(self.not_claimed(partition, setback).await),
         }
         let outcome = self.apply_claimed(layout, batch, claim, together).await;
+        let is_disconnected =
+            matches!(outcome, Err(Setback::Transient { severity: Severity::Unavailable, .. }));
+        if let Some(warning) = self.note_pace(batch, is_disconnected) {
+            self.release().await;
+            self.warn(warning).await;
+        }
         if matches!(outcome, Err(Setback::Transient { severity: Severity::Contention, .. }))
             && !planted.has(PlantedBug::IgnoreCollisions)
         {
@@ -215,6 +234,22 @@ impl<E> Session<E> {
             self.marks.known().collisions.conflicted(is_again);
         }
         self.split_after_failure(batch, outcome)
+    }
+
+    /// Remembers the longest step of an attempt, from which the next one gets its idle timeout. Returns a warning if the
+    /// attempt may have exceeded its own.
+    fn note_pace(&mut self, batch: &Batch<'_>, is_disconnected: bool) -> Option<String> {
+        let (&Batch { partition, first, .. }, longest) = (batch, self.port.longest_step());
+        self.longest_step = self.longest_step.max(longest);
+        self.marks.known().longest_steps.insert(partition, longest);
+        let timeout = self.backend.lock().idle_timeout;
+        (is_disconnected && longest >= timeout && self.options().dialect.has_server()).then(|| {
+            format!(
+                "partition {partition}: the batch from transaction {first} on was rolled back after a step of {} s, \
+                 and is retried with a longer timeout; the database ends a batch that is idle for {} s",
+                longest.as_secs(), timeout.as_secs()
+            )
+        })
     }
 
     /// Has the application apply the batch, replaces the `claim` by the new mark, and commits.
@@ -242,8 +277,19 @@ impl<E> Session<E> {
             return Ok(failed);
         }
         let finish = Purpose::Finish { partition, from: claim, to: layout.encode(last + 1) };
-        if self.execute(MOVE_MARK, layout, finish).await?.count != 1 {
+        if dialect == Dialect::Postgres {
+            for sql in statement::postgres_before_finish() {
+                self.send_with_next(FINISH, sql).await?;
+            }
+        }
+        let finished = self.execute(FINISH, layout, finish).await?;
+        if finished.count != 1 {
             return Ok(Attempt::Ended);
+        }
+        if let Some(table) = finished.text(0)
+            && !planted.has(PlantedBug::ApplyToRewrittenTable)
+        {
+            return Err(migrated(table.to_owned()));
         }
         match self.commit().await {
             Ok(()) => Ok(Attempt::Committed(end)),
@@ -362,7 +408,17 @@ impl<E> Session<E> {
         failed: Attempt<E>,
     ) -> Result<ControlFlow<Attempt<E>, usize>, Setback<E>> {
         let checked = self.check_transaction(layout, true).await?;
-        Ok(ControlFlow::Break(checked.filter(|it| matches!(it, Attempt::Ended)).unwrap_or(failed)))
+        if matches!(checked, Some(Attempt::Ended)) {
+            return Ok(ControlFlow::Break(Attempt::Ended));
+        }
+        // The application may have failed only because it missed a row.
+        if self.options().dialect == Dialect::Postgres
+            && self.guard.failure().is_none()
+            && let Ok(Some(table)) = self.changed_table().await
+        {
+            return Err(migrated(table));
+        }
+        Ok(ControlFlow::Break(failed))
     }
 
     /// Combines the application's result with the errors that the guard has seen, which the

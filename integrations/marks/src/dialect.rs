@@ -23,6 +23,11 @@ impl Dialect {
     pub fn has_one_writer(self) -> bool {
         self == Self::Sqlite
     }
+
+    /// Whether the database is a server whose sessions can be [watched](crate::Marks::watch).
+    pub fn has_server(self) -> bool {
+        matches!(self, Self::Postgres | Self::MySql)
+    }
 }
 
 /// A text names no [`Dialect`].

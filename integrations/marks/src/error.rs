@@ -121,6 +121,25 @@ pub enum Error<E> {
     },
 }
 
+/// Why what the application has read in a snapshot must not be used. A new snapshot may succeed.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum Stale {
+    /// A migration has changed this table, which the snapshot has used.
+    #[error(
+        "a migration changed the table {0:?} while it was being used, so its rows may have been invisible; try again"
+    )]
+    TableChanged(String),
+    /// A migration has changed some table, which the snapshot may have used.
+    #[error(
+        "a migration changed a table during the snapshot, so rows may have been invisible; try again"
+    )]
+    SchemaChanged,
+    /// A statement failed because of a migration or a lost connection.
+    #[error("the snapshot could not be completed: {0}")]
+    Failed(String),
+}
+
 const REPAIR: &str = "The partition is stopped. Remove the commit or rollback from the application, make the \
     tables match the log up to some transaction, and set the partition's mark in the marks table to match";
 

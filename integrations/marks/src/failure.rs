@@ -48,6 +48,13 @@ pub(crate) enum Severity {
 /// `NOWAIT`.
 const MYSQL_CONTENTION: [i64; 5] = [1020, 1205, 1213, 3101, 3572];
 
+/// A table's definition has changed since the snapshot began, or since the statement was prepared.
+const MYSQL_MIGRATED: [i64; 2] = [1412, 1615];
+
+/// The codes of [`MYSQL_UNAVAILABLE`] that end only the statement: a read-only server, and a query that was interrupted
+/// or took too long.
+const MYSQL_STATEMENT_ENDED: [i64; 5] = [1290, 1317, 1836, 1969, 3024];
+
 /// Too many connections; a Galera member that is not ready; a server that shuts down or is
 /// read-only; connections that were lost, idle for too long or killed; queries that were
 /// interrupted or took too long; and, from 2002 to 2055, the client library's connection errors.
@@ -83,6 +90,7 @@ impl Failure {
             },
             (_, Dialect::MySql) => match (code, state) {
                 (Some(code), _) if MYSQL_CONTENTION.contains(&code) => Severity::Contention,
+                (Some(code), _) if MYSQL_MIGRATED.contains(&code) => Severity::Unavailable,
                 (Some(code), _) if MYSQL_UNAVAILABLE.contains(&code) => Severity::Unavailable,
                 (Some(code), _) if MYSQL_EXHAUSTED.contains(&code) => Severity::Exhausted,
                 (_, Some(state)) => of_sqlstate_class(state),
@@ -94,6 +102,28 @@ impl Failure {
                 None | Some(Severity::Permanent) if is_operational => Severity::Unavailable,
                 severity => severity.unwrap_or(Severity::Permanent),
             },
+        }
+    }
+
+    /// Whether a query has failed because of a migration or a lost connection, and may succeed in a new snapshot.
+    pub(crate) fn spoils_snapshot(&self, dialect: Dialect) -> bool {
+        // The application has tried to write, or has exceeded a limit of its own.
+        let would_recur = matches!(self.sqlstate.as_deref(), Some("25006" | "53400" | "57014"))
+            || self.code.is_some_and(|code| MYSQL_STATEMENT_ENDED.contains(&code));
+        self.severity(dialect) == Severity::Unavailable && !would_recur
+    }
+
+    /// Whether the role lacks a privilege.
+    pub(crate) fn is_denial(&self) -> bool {
+        self.sqlstate.as_deref() == Some("42501") || matches!(self.code, Some(1142 | 1143))
+    }
+
+    /// Whether the error is an answer of the server, and not one of the network or the client library.
+    pub(crate) fn is_answer(&self) -> bool {
+        let state = self.sqlstate.as_deref().unwrap_or_default();
+        match self.code.filter(|code| *code > 0) {
+            Some(code) => (1000..2000).contains(&code),
+            None => !state.is_empty() && !state.starts_with("08"),
         }
     }
 
@@ -124,8 +154,12 @@ fn of_postgres(state: &str, message: &str) -> Severity {
         "25006" | "26000" | "25P03" | "25P04" => Severity::Unavailable,
         // Insufficient resources; disk full; out of memory, which includes the lock tables.
         "53000" | "53100" | "53200" => Severity::Exhausted,
-        // A prepared statement is stale after its table was altered.
-        NOT_SUPPORTED if message.contains("cached plan") => Severity::Unavailable,
+        // A prepared statement is stale after its table was altered. asyncpg has a text of its own for that.
+        NOT_SUPPORTED
+            if message.contains("cached plan") || message.contains("cached statement plan") =>
+        {
+            Severity::Unavailable
+        }
         _ => of_sqlstate_class(state),
     }
 }

@@ -27,7 +27,8 @@
 //!    so only one instance applies the batch. The others read how far the mark has moved.
 //! 2. The application applies each transaction, while the guard refuses statements that could end
 //!    the database transaction.
-//! 3. A check confirms that the database transaction is still the one that made the claim.
+//! 3. A check confirms that the database transaction is still the one that made the claim, and
+//!    that no migration has hidden rows from it.
 //! 4. `next_id` becomes `last + 1`, and the database transaction commits.
 //!
 //! The negative value is never visible unless a commit got past the guard. Then a part of the batch
@@ -50,10 +51,15 @@
 //!
 //! If batches conflict repeatedly, the next 64 begin by locking the whole marks table, so that no other partition can
 //! abort them.
+//!
+//! The server ends a batch that is idle for 5 s, so a frozen instance loses its locks. An instance that was merely slow
+//! retries with a longer timeout.
 
 mod apply;
+mod backend;
 mod backoff;
 mod batch_limit;
+mod claim;
 mod collisions;
 mod dialect;
 mod error;
@@ -65,21 +71,27 @@ mod observe;
 mod operation;
 mod position;
 mod progress;
+mod schema;
 mod session;
+mod settings;
 mod skipped;
+mod snapshot;
 mod statement;
 mod table;
 #[cfg(test)]
 mod tests;
+mod watch;
 
 pub use apply::Applied;
+pub use backend::Backend;
 pub use dialect::{Dialect, UnknownDialect};
-pub use error::{Error, describe_invalid_mark};
+pub use error::{Error, Stale, describe_invalid_mark};
 pub use failure::{Failure, FailureKind};
 pub use guard::{Accepted, Guard, Refusal};
 pub use marks::{Marks, Options};
 pub use operation::{Cell, Loaded, Mode, Next, Operation, Reply, Rows, Step};
 pub use position::Position;
-pub use skipped::Skipped;
+pub use skipped::{Skipped, continuing_groups};
 pub use statement::{Layout, Purpose, Statement};
 pub use table::{TableName, TableNameError};
+pub use watch::WATCH_AFTER;

@@ -11,10 +11,11 @@ use waltz_protocol::planted::Planted;
 use waltz_protocol::time::Random;
 
 use crate::apply::Applied;
+use crate::backend::Backend;
 use crate::batch_limit::BatchLimit;
 use crate::collisions::Collisions;
 use crate::dialect::Dialect;
-use crate::error::Error;
+use crate::error::{Error, Stale};
 use crate::guard::Guard;
 use crate::operation::{Operation, Port};
 use crate::position::Position;
@@ -77,6 +78,7 @@ impl Options {
 pub struct Marks {
     shared: Arc<(Options, Mutex<Known>)>,
     pub(crate) joins_statements: bool,
+    pub(crate) cleans_up: bool,
 }
 
 /// What earlier operations have found out.
@@ -89,6 +91,16 @@ pub(crate) struct Known {
     /// The partitions that another instance applies.
     pub(crate) observed: BTreeSet<PartitionId>,
     pub(crate) collisions: Collisions,
+    /// It is cleared if the role may not lock the marks table or take advisory locks.
+    pub(crate) may_use_optional_locks: bool,
+    /// The longest step of each partition's latest batch.
+    pub(crate) longest_steps: BTreeMap<PartitionId, Duration>,
+    /// How long a connection may take to its first answer, after others were abandoned. Otherwise zero.
+    pub(crate) connect_timeout: Duration,
+    /// The latest [schema version](crate::schema) of PostgreSQL.
+    pub(crate) schema_version: Option<u64>,
+    /// The latest values of the counters that make up MySQL's schema version.
+    pub(crate) mysql_counters: [u64; 2],
     pub(crate) random: Random,
 }
 
@@ -107,9 +119,18 @@ impl Marks {
             batch_limits: BTreeMap::new(),
             observed: BTreeSet::new(),
             collisions: Collisions::default(),
+            may_use_optional_locks: true,
+            longest_steps: BTreeMap::new(),
+            connect_timeout: Duration::ZERO,
+            schema_version: None,
+            mysql_counters: [0; 2],
             random: Random::new(options.seed),
         };
-        Self { shared: Arc::new((options, Mutex::new(known))), joins_statements: false }
+        Self {
+            shared: Arc::new((options, Mutex::new(known))),
+            joins_statements: false,
+            cleans_up: false,
+        }
     }
 
     /// Declares that the driver can execute several statements of PostgreSQL in one round trip. The text of a
@@ -118,6 +139,13 @@ impl Marks {
     #[must_use]
     pub fn joining_statements(self) -> Self {
         Self { joins_statements: self.options().dialect == Dialect::Postgres, ..self }
+    }
+
+    /// Declares that the driver executes [`Backend::cleanup`] directly after each commit or rollback, and discards the
+    /// connection if it can't. Without this, MySQL keeps the locks of a frozen instance.
+    #[must_use]
+    pub fn cleaning_up(self) -> Self {
+        Self { cleans_up: true, ..self }
     }
 
     /// The options.
@@ -215,6 +243,8 @@ impl Marks {
     ///
     /// For a decision, `at_least` is its partition and the mark that the client has applied. The
     /// result is then the mark of the snapshot, by which the log has to judge the decision.
+    ///
+    /// What the application reads in it counts only once [`Self::end_snapshot`] has succeeded.
     pub fn snapshot<E: Send + 'static>(
         &self,
         at_least: Option<(PartitionId, Mark)>,
@@ -222,12 +252,54 @@ impl Marks {
         self.start(move |mut session| async move { session.snapshot(at_least).await })
     }
 
+    /// Confirms that no migration has hidden rows from a [snapshot](Self::snapshot), whose operation had this `guard`
+    /// and `backend`. The driver runs it when the application has finished reading, even if that has declined or failed.
+    ///
+    /// If the snapshot `is_open`, the steps continue on its connection, which the driver may still hold at the end.
+    /// Otherwise they take another connection, and a migration of any table makes the snapshot stale.
+    pub fn end_snapshot<E: Send + 'static>(
+        &self,
+        guard: &Guard,
+        backend: &Backend,
+        is_open: bool,
+    ) -> Operation<Result<(), Stale>, E> {
+        self.start_on(guard.clone(), backend.clone(), move |mut session| async move {
+            session.end_snapshot(is_open).await
+        })
+    }
+
+    /// Finds out whether a connection has died silently. The driver starts this when a step or a statement of the
+    /// application has waited for [`WATCH_AFTER`](crate::WATCH_AFTER), performs it on another connection, and drops it
+    /// when the wait ends. If it ends first, the driver abandons the waiting connection, and reports the returned text as
+    /// a failure of the connection. It is only for a dialect that [has a server](Dialect::has_server).
+    pub fn watch<E: Send + 'static>(&self, waiting: &Backend) -> Operation<String, E> {
+        let waiting = waiting.clone();
+        self.start(move |mut session| async move { session.watch(&waiting).await })
+    }
+
+    /// Tries to cancel the statement of a connection that the driver closes for a caller's deadline or an interrupt.
+    /// Sessions would otherwise pile up in the server while they wait for a lock.
+    pub fn cancel<E: Send + 'static>(&self, waiting: &Backend) -> Operation<(), E> {
+        let identity = waiting.lock().identity;
+        self.start(move |mut session| async move { session.cancel(identity).await })
+    }
+
     fn start<E, F: Future + Send + 'static>(
         &self,
         rules: impl FnOnce(Session<E>) -> F,
     ) -> Operation<F::Output, E> {
-        let ((inner, outer), guard) = (Port::pair(), Guard::new(self.options()));
-        Operation::new(outer, guard.clone(), rules(Session::new(self.clone(), inner, guard)))
+        self.start_on(Guard::new(self.options()), Backend::default(), rules)
+    }
+
+    fn start_on<E, F: Future + Send + 'static>(
+        &self,
+        guard: Guard,
+        backend: Backend,
+        rules: impl FnOnce(Session<E>) -> F,
+    ) -> Operation<F::Output, E> {
+        let (inner, outer) = Port::pair();
+        let session = Session::new(self.clone(), inner, guard.clone(), backend.clone());
+        Operation::new(outer, guard, backend, rules(session))
     }
 
     pub(crate) fn known(&self) -> MutexGuard<'_, Known> {

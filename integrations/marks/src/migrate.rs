@@ -2,6 +2,7 @@
 
 use waltz_protocol::id::PartitionId;
 
+use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::operation::Mode;
 use crate::session::{Session, Setback, retry};
@@ -58,7 +59,7 @@ impl<E> Session<E> {
     async fn try_migrate(&mut self, definitions: &[String]) -> Result<Layout, Setback<E>> {
         if let Some(sql) = statement::prepare_database(self.options()) {
             self.begin(Mode::Autocommit).await?;
-            self.execute(CREATE, Layout::Current, Purpose::Define(sql)).await?;
+            self.query(CREATE, sql).await?;
             self.release().await;
         }
         let mut layout = match self.detect().await? {
@@ -103,9 +104,13 @@ impl<E> Session<E> {
     async fn define(&mut self, action: &'static str, all: &[String]) -> Result<(), Setback<E>> {
         let begin = statement::begin_definitions(self.options());
         let mode = if begin.is_some() { Mode::Write } else { Mode::Autocommit };
-        self.begin_with(mode, begin.unwrap_or_default()).await?;
+        self.begin_with(mode, begin.unwrap_or_default(), None).await?;
+        self.identify(None).await?;
+        if self.options().dialect == Dialect::Postgres {
+            self.query(action, statement::POSTGRES_LOCK_DEFINITIONS).await?;
+        }
         for sql in all {
-            self.execute(action, Layout::Current, Purpose::Define(sql.clone())).await?;
+            self.query(action, sql).await?;
         }
         if mode == Mode::Write {
             self.commit().await?;

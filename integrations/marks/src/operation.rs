@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use waltz_protocol::time::Time;
 
+use crate::backend::Backend;
 use crate::failure::Failure;
 use crate::guard::Guard;
 use crate::statement::Statement;
@@ -85,6 +86,21 @@ pub struct Rows {
     pub first: Vec<Cell>,
 }
 
+impl Rows {
+    /// The text in a column of the first row, unless it is empty.
+    pub(crate) fn text(&self, column: usize) -> Option<&str> {
+        match self.first.get(column) {
+            Some(Cell::Text(text)) if !text.is_empty() => Some(text),
+            _ => None,
+        }
+    }
+
+    /// The number that a column of the first row has as text.
+    pub(crate) fn number(&self, column: usize) -> Option<u64> {
+        self.text(column)?.parse().ok()
+    }
+}
+
 /// A value in a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cell {
@@ -112,15 +128,17 @@ pub struct Operation<T, E> {
     rules: Pin<Box<dyn Future<Output = T> + Send>>,
     port: Port<E>,
     guard: Guard,
+    backend: Backend,
 }
 
 impl<T, E> Operation<T, E> {
     pub(crate) fn new(
         port: Port<E>,
         guard: Guard,
+        backend: Backend,
         rules: impl Future<Output = T> + Send + 'static,
     ) -> Self {
-        Self { rules: Box::pin(rules), port, guard }
+        Self { rules: Box::pin(rules), port, guard, backend }
     }
 
     /// Advances to the next step. The first call passes [`Reply::Done`].
@@ -128,7 +146,8 @@ impl<T, E> Operation<T, E> {
     /// # Panics
     /// When the operation has ended.
     pub fn resume(&mut self, now: Time, reply: Reply<E>) -> Next<T> {
-        *self.port.lock() = Exchange { now, step: None, reply: Some(reply) };
+        let longest_step = self.port.longest_step().max(now.since(self.port.now()));
+        *self.port.lock() = Exchange { now, longest_step, step: None, reply: Some(reply) };
         match self.rules.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(result) => Next::End(result),
             Poll::Pending => {
@@ -142,13 +161,18 @@ impl<T, E> Operation<T, E> {
         &self.guard
     }
 
+    /// The database session of this operation.
+    pub fn backend(&self) -> &Backend {
+        &self.backend
+    }
+
     /// Converts the result.
     pub fn map<U>(self, convert: impl FnOnce(T) -> U + Send + 'static) -> Operation<U, E>
     where
         T: 'static,
     {
-        let Self { rules, port, guard } = self;
-        Operation::new(port, guard, async move { convert(rules.await) })
+        let Self { rules, port, guard, backend } = self;
+        Operation::new(port, guard, backend, async move { convert(rules.await) })
     }
 }
 
@@ -163,6 +187,7 @@ pub(crate) struct Port<E>(Arc<Mutex<Exchange<E>>>);
 
 struct Exchange<E> {
     now: Time,
+    longest_step: Duration,
     step: Option<Step>,
     reply: Option<Reply<E>>,
 }
@@ -170,7 +195,9 @@ struct Exchange<E> {
 impl<E> Port<E> {
     /// Makes the two ends of a port.
     pub(crate) fn pair() -> (Self, Self) {
-        let shared = Arc::new(Mutex::new(Exchange { now: Time::ZERO, step: None, reply: None }));
+        let exchange =
+            Exchange { now: Time::ZERO, longest_step: Duration::ZERO, step: None, reply: None };
+        let shared = Arc::new(Mutex::new(exchange));
         (Self(shared.clone()), Self(shared))
     }
 
@@ -186,6 +213,15 @@ impl<E> Port<E> {
     /// The time of the latest reply.
     pub(crate) fn now(&self) -> Time {
         self.lock().now
+    }
+
+    /// The longest time between two replies since [`Self::reset_longest_step`].
+    pub(crate) fn longest_step(&self) -> Duration {
+        self.lock().longest_step
+    }
+
+    pub(crate) fn reset_longest_step(&self) {
+        self.lock().longest_step = Duration::ZERO;
     }
 
     fn lock(&self) -> MutexGuard<'_, Exchange<E>> {

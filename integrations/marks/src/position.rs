@@ -1,11 +1,11 @@
-//! Reads a partition's row, stores the log that it follows, and opens snapshots for decisions.
+//! Reads a partition's row, and stores the log that it follows.
 
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 
 use crate::error::Error;
-use crate::operation::{Cell, Mode};
+use crate::operation::{Cell, Mode, Rows};
 use crate::session::{Session, Setback, bigint, retry};
-use crate::statement::{self, Layout, Purpose};
+use crate::statement::{Layout, Purpose};
 
 /// The contents of a partition's row.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -91,28 +91,6 @@ impl<E> Session<E> {
         }
     }
 
-    pub(crate) async fn snapshot(
-        &mut self,
-        at_least: Option<(PartitionId, Mark)>,
-    ) -> Result<Option<Mark>, Error<E>> {
-        retry!(self, self.try_snapshot(at_least))
-    }
-
-    async fn try_snapshot(
-        &mut self,
-        at_least: Option<(PartitionId, Mark)>,
-    ) -> Result<Option<Mark>, Setback<E>> {
-        let Some((partition, applied)) = at_least else {
-            let statements = statement::begin(self.options(), Mode::Read, false);
-            return self.begin_with(Mode::Read, statements).await.map(|()| None);
-        };
-        let layout = self.layout().await?;
-        self.begin(Mode::Read).await?;
-        let position = self.read(layout, partition).await?.unwrap_or_default();
-        self.check(partition, position, applied)?;
-        Ok(Some(position.mark))
-    }
-
     /// Checks that a row belongs to the followed log, and includes what the client has `applied`.
     pub(crate) fn check(
         &self,
@@ -168,7 +146,7 @@ impl<E> Session<E> {
     ) -> Result<Option<Position>, Setback<E>> {
         let action = "read the high-water mark";
         let rows = self.execute(action, layout, Purpose::Read { partition }).await?;
-        Ok((!rows.first.is_empty()).then(|| parse(layout, partition, &rows.first)).transpose()?)
+        Ok(parse(layout, partition, &rows)?)
     }
 
     fn remember(&self, partition: PartitionId, log: Option<CreationId>) {
@@ -180,8 +158,14 @@ impl<E> Session<E> {
     }
 }
 
-fn parse<E>(layout: Layout, partition: PartitionId, row: &[Cell]) -> Result<Position, Error<E>> {
-    let stored = match &row[0] {
+/// Reads the result of a [`Purpose::Read`].
+pub(crate) fn parse<E>(
+    layout: Layout,
+    partition: PartitionId,
+    rows: &Rows,
+) -> Result<Option<Position>, Error<E>> {
+    let Some(stored) = rows.first.first() else { return Ok(None) };
+    let stored = match stored {
         Cell::Number(stored) => Some(*stored),
         // Some drivers return a NUMERIC column as text.
         Cell::Text(text) => text.parse().ok(),
@@ -189,7 +173,7 @@ fn parse<E>(layout: Layout, partition: PartitionId, row: &[Cell]) -> Result<Posi
     };
     let next = stored.and_then(|stored| layout.decode(stored));
     let next = next.ok_or(Error::InvalidMark { partition, stored: stored.unwrap_or(-1) })?;
-    let log = match row.get(1) {
+    let log = match rows.first.get(1).filter(|_| layout == Layout::Current) {
         None | Some(Cell::Null) => None,
         Some(Cell::Text(text)) => match u64::from_str_radix(text, 16) {
             Ok(log) => Some(CreationId(log)),
@@ -199,5 +183,5 @@ fn parse<E>(layout: Layout, partition: PartitionId, row: &[Cell]) -> Result<Posi
             return Err(Error::InvalidLog { partition, stored: number.to_string() });
         }
     };
-    Ok(Position { mark: Mark::before(next), log })
+    Ok(Some(Position { mark: Mark::before(next), log }))
 }

@@ -1,7 +1,11 @@
 //! The building blocks of all operations: transactions, statements, and retries.
 
-use waltz_protocol::id::{CreationId, PartitionId, TransactionId};
+use std::time::Duration;
 
+use waltz_protocol::id::{CreationId, PartitionId, TransactionId};
+use waltz_protocol::time::Time;
+
+use crate::backend::{self, Backend, Identity};
 use crate::backoff::Backoff;
 use crate::dialect::Dialect;
 use crate::error::Error;
@@ -9,20 +13,35 @@ use crate::failure::{Failure, Severity};
 use crate::guard::Guard;
 use crate::marks::{Marks, Options};
 use crate::operation::{Mode, Port, Reply, Rows, Step};
+use crate::settings::postgres;
 use crate::statement::{self, Layout, Purpose, Statement};
+use crate::watch::WATCH_AFTER;
 
 /// The state of one operation.
 pub(crate) struct Session<E> {
     pub(crate) marks: Marks,
     pub(crate) port: Port<E>,
     pub(crate) guard: Guard,
+    pub(crate) backend: Backend,
     pub(crate) backoff: Backoff,
     /// Whether a batch of this operation has lost against a concurrent database transaction.
     pub(crate) has_conflicted: bool,
+    /// Whether this operation has logged that it waits for the lock on its mark.
+    pub(crate) has_reported_wait: bool,
+    /// The longest step of this operation's batches, and of the partition's batch before them.
+    pub(crate) longest_step: Duration,
+    /// Whether the current batch may take locks that only save work.
+    pub(crate) uses_optional_locks: bool,
+    /// Whether the latest failure was for lack of a privilege.
+    pub(crate) was_denied: bool,
+    /// Whether the latest failure was an answer of the server.
+    pub(crate) was_answered: bool,
+    /// When the driver was asked for its connection, until that has answered a statement.
+    connecting_since: Option<Time>,
     /// Statements whose results don't matter. They are sent with the next one, if the driver joins statements.
     unsent: Vec<String>,
     /// `Some` while the driver holds a connection; `Some(true)` if it has to be discarded.
-    discard: Option<bool>,
+    pub(crate) discard: Option<bool>,
 }
 
 /// Why one try of an operation did not succeed.
@@ -64,9 +83,23 @@ macro_rules! retry {
 pub(crate) use retry;
 
 impl<E> Session<E> {
-    pub(crate) fn new(marks: Marks, port: Port<E>, guard: Guard) -> Self {
-        let (backoff, unsent) = (Backoff::default(), Vec::new());
-        Self { marks, port, guard, backoff, has_conflicted: false, unsent, discard: None }
+    pub(crate) fn new(marks: Marks, port: Port<E>, guard: Guard, backend: Backend) -> Self {
+        Self {
+            marks,
+            port,
+            guard,
+            backend,
+            backoff: Backoff::default(),
+            has_conflicted: false,
+            has_reported_wait: false,
+            longest_step: Duration::ZERO,
+            uses_optional_locks: false,
+            was_denied: false,
+            was_answered: false,
+            connecting_since: None,
+            unsent: Vec::new(),
+            discard: None,
+        }
     }
 
     pub(crate) fn options(&self) -> &Options {
@@ -80,12 +113,20 @@ impl<E> Session<E> {
 
     /// Begins a transaction, in which the caller then executes a statement.
     pub(crate) async fn begin(&mut self, mode: Mode) -> Result<(), Setback<E>> {
-        let is_exclusive = mode == Mode::Write && self.marks.known().collisions.is_exclusive();
-        let statements = statement::begin(self.options(), mode, is_exclusive);
+        self.begin_joined(mode, statement::begin(self.options(), mode), None).await
+    }
+
+    /// Like [`Self::begin_with`], but the statements wait for the next one if the driver can join them.
+    pub(crate) async fn begin_joined(
+        &mut self,
+        mode: Mode,
+        statements: Vec<String>,
+        cleanup: Option<&'static str>,
+    ) -> Result<(), Setback<E>> {
         if !self.marks.joins_statements || self.options().explicit_begin {
-            return self.begin_with(mode, statements).await;
+            return self.begin_with(mode, statements, cleanup).await;
         }
-        self.begin_with(mode, Vec::new()).await?;
+        self.begin_with(mode, Vec::new(), cleanup).await?;
         self.unsent = statements;
         Ok(())
     }
@@ -93,7 +134,7 @@ impl<E> Session<E> {
     /// Has the next statement wait for the end of another instance's batch, unless the mark has reached `end`. That
     /// saves polling, but needs a driver that joins statements.
     pub(crate) fn await_running_batch(&mut self, layout: Layout, partition: PartitionId, end: i64) {
-        if self.marks.joins_statements {
+        if self.marks.joins_statements && self.marks.known().may_use_optional_locks {
             self.unsent.push(statement::await_batch(self.options(), layout, partition, end));
         }
     }
@@ -102,7 +143,7 @@ impl<E> Session<E> {
     /// transaction has ended. Returns `false` if the driver can't join statements.
     pub(crate) fn check_with_finish(&mut self) -> bool {
         if self.marks.joins_statements {
-            self.unsent.push(statement::POSTGRES_CHECK_TRANSACTION.to_owned());
+            self.unsent.push(postgres::RESTORE_ROLE.to_owned());
         }
         self.marks.joins_statements
     }
@@ -111,15 +152,17 @@ impl<E> Session<E> {
         &mut self,
         mode: Mode,
         statements: Vec<String>,
+        cleanup: Option<&'static str>,
     ) -> Result<(), Setback<E>> {
         assert!(self.discard.is_none(), "an operation holds one connection at a time");
         assert!(self.unsent.is_empty(), "a statement follows those that wait for one");
         self.discard = Some(false);
         self.guard.reset();
-        let Reply::Failed(failure, cause) = self.port.ask(Step::Begin { mode, statements }).await
-        else {
-            return Ok(());
-        };
+        *self.backend.lock() = backend::State { cleanup, ..Default::default() };
+        self.connecting_since = Some(self.port.now());
+        let reply = self.port.ask(Step::Begin { mode, statements }).await;
+        self.port.reset_longest_step();
+        let Reply::Failed(failure, cause) = reply else { return Ok(()) };
         // Some of the statements may have been executed.
         self.discard = Some(true);
         let severity = failure.severity_at_begin(self.options().dialect);
@@ -134,7 +177,49 @@ impl<E> Session<E> {
         layout: Layout,
         purpose: Purpose,
     ) -> Result<Rows, Setback<E>> {
-        let mut statement = Statement::new(self.options(), layout, purpose);
+        self.send(action, Statement::new(self.options(), layout, purpose)).await
+    }
+
+    /// Executes a statement that is not about a row of the marks table.
+    pub(crate) async fn query(
+        &mut self,
+        action: &'static str,
+        sql: impl Into<String>,
+    ) -> Result<Rows, Setback<E>> {
+        self.execute(action, Layout::Current, Purpose::Define(sql.into())).await
+    }
+
+    /// Like [`Self::query`], but shares the round trip of the next statement if the driver can join them.
+    pub(crate) async fn send_with_next(
+        &mut self,
+        action: &'static str,
+        sql: String,
+    ) -> Result<(), Setback<E>> {
+        if !self.marks.joins_statements {
+            return self.query(action, sql).await.map(drop);
+        }
+        self.unsent.push(sql);
+        Ok(())
+    }
+
+    /// Records the session's [`Identity`], before statements that may take long. It asks the server, unless an earlier
+    /// statement has `returned` the identity.
+    pub(crate) async fn identify(&mut self, returned: Option<&str>) -> Result<(), Setback<E>> {
+        let (dialect, mut identity) = (self.options().dialect, returned.and_then(Identity::parse));
+        if identity.is_none() && dialect.has_server() {
+            let sql = format!("SELECT {}", Identity::expression(dialect));
+            identity =
+                self.query("identify the session", sql).await?.text(0).and_then(Identity::parse);
+        }
+        self.backend.lock().identity = identity;
+        Ok(())
+    }
+
+    pub(crate) async fn send(
+        &mut self,
+        action: &'static str,
+        mut statement: Statement,
+    ) -> Result<Rows, Setback<E>> {
         if self.unsent.is_empty() {
             return self.perform(action, Step::Execute(statement), Failure::severity).await;
         }
@@ -159,7 +244,13 @@ impl<E> Session<E> {
                 let severity = classify(&failure, self.options().dialect);
                 Err(self.setback(action, severity, failure, cause))
             }
-            Reply::Rows(rows) => Ok(rows),
+            Reply::Rows(rows) => {
+                let since = self.connecting_since.take();
+                if since.is_some_and(|since| self.port.now().since(since) < WATCH_AFTER) {
+                    self.marks.known().connect_timeout = Duration::ZERO;
+                }
+                Ok(rows)
+            }
             _ => Ok(Rows::default()),
         }
     }
@@ -168,9 +259,11 @@ impl<E> Session<E> {
         &mut self,
         action: &'static str,
         severity: Severity,
-        Failure { message: reason, .. }: Failure,
+        failure: Failure,
         cause: E,
     ) -> Setback<E> {
+        (self.was_denied, self.was_answered) = (failure.is_denial(), failure.is_answer());
+        let reason = failure.message;
         match severity {
             Severity::Permanent => Error::Database { action, reason, cause }.into(),
             _ => self.transient(severity, reason, Some(cause)),

@@ -11,6 +11,24 @@ pub struct Skipped {
     pub group_continues: bool,
 }
 
+/// Returns, for each transaction that the application gets, whether it also gets a later member of the same atomic
+/// group. An application may wait for a group's last member, which can be a skipped one.
+///
+/// `group_continues` has an item for each transaction of the batch, including the `skipped`.
+pub fn continuing_groups(group_continues: &[bool], skipped: &[Skipped]) -> Vec<bool> {
+    let (mut skipped, mut flags) = (skipped.iter().rev().peekable(), Vec::new());
+    // A group that the batch cuts off is incomplete.
+    let mut has_later = true;
+    for (offset, continues) in group_continues.iter().enumerate().rev() {
+        has_later &= continues;
+        if skipped.next_if(|one| one.offset == offset).is_none() {
+            flags.push(std::mem::replace(&mut has_later, true));
+        }
+    }
+    flags.reverse();
+    flags
+}
+
 /// Converts *offsets*, which count all transactions of a batch, to the *indexes* in steps, which leave out the skipped.
 #[derive(Debug)]
 pub(crate) struct Selection(Vec<Skipped>);

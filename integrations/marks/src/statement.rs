@@ -3,13 +3,13 @@
 //! Values are written as literals, so no statement depends on a driver's parameter syntax. They
 //! are integers and hexadecimal ids, and [`TableName`] is a plain identifier.
 
-use std::iter::once;
-
 use waltz_protocol::id::{CreationId, PartitionId, TransactionId};
 
 use crate::dialect::Dialect;
 use crate::marks::Options;
 use crate::operation::Mode;
+use crate::schema;
+use crate::settings::postgres;
 use crate::table::TableName;
 
 /// The savepoint whose existence proves that a database transaction has not ended.
@@ -41,7 +41,7 @@ pub enum Layout {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum Purpose {
-    /// Creates or alters a table.
+    /// Any statement that is not about a row of the marks table: a definition, a setting, or a query of the catalog.
     Define(String),
     /// Returns the mark of a partition and, in the current layout, its log.
     Read { partition: PartitionId },
@@ -83,33 +83,20 @@ impl Layout {
         u64::try_from(stored.checked_add((self == Self::WePay).into())?).ok().map(TransactionId)
     }
 
+    /// How many columns of the table a [`Purpose::Read`] returns.
+    pub(crate) fn columns_read(self) -> usize {
+        if self == Self::Current { 2 } else { 1 }
+    }
+
     fn column(self) -> &'static str {
         if self == Self::WePay { "HIGH_WATER_MARK" } else { "next_id" }
     }
 }
 
-// The marks table is so small that PostgreSQL would scan all of it. Partitions would then read each
-// other's rows and fail each other's serializable transactions. So sequential scans are off for the
-// statements on this table only. The application may also change the search path and the role, which
-// are restored for the last statement. All of these settings are local to the transaction, so their
-// presence shows that it has not ended.
-const POSTGRES_SAVE_SETTINGS: &str = "SELECT \
-    set_config('waltz.enable_seqscan', current_setting('enable_seqscan'), true), \
-    set_config('waltz.search_path', current_setting('search_path'), true), \
-    set_config('waltz.role', current_setting('role'), true), \
-    set_config('enable_seqscan', 'off', true)";
-const POSTGRES_RESTORE_SEQSCAN: &str =
-    "set_config('enable_seqscan', current_setting('waltz.enable_seqscan'), true)";
-const POSTGRES_HAS_NOT_ENDED: &str = "current_setting('waltz.role', true) <> ''";
-pub(crate) const POSTGRES_CHECK_TRANSACTION: &str = "SELECT \
-    set_config('search_path', current_setting('waltz.search_path'), true), \
-    set_config('role', current_setting('waltz.role'), true), \
-    set_config('enable_seqscan', 'off', true) \
-    WHERE current_setting('waltz.role', true) <> ''";
-
 /// Creating a table that another session is creating is an error in PostgreSQL, so sessions take
 /// turns. The number is "waltz" in ASCII.
-const POSTGRES_LOCK_DEFINITIONS: &str = "SELECT 1 FROM pg_advisory_xact_lock(512735605882)";
+pub(crate) const POSTGRES_LOCK_DEFINITIONS: &str =
+    "SELECT 1 FROM pg_advisory_xact_lock(512735605882)";
 
 impl Statement {
     pub(crate) fn new(options: &Options, layout: Layout, purpose: Purpose) -> Self {
@@ -117,17 +104,15 @@ impl Statement {
     }
 }
 
-fn text(Options { dialect, table, .. }: &Options, layout: Layout, purpose: &Purpose) -> String {
+fn text(options: &Options, layout: Layout, purpose: &Purpose) -> String {
+    let Options { dialect, table, .. } = options;
     let (column, is_postgres) = (layout.column(), *dialect == Dialect::Postgres);
     let set = |mark: i64, PartitionId(partition): PartitionId| {
         format!("UPDATE {table} SET {column} = {mark} WHERE partition_id = {partition}")
     };
     match *purpose {
         Purpose::Define(ref sql) => sql.clone(),
-        Purpose::Read { partition: PartitionId(partition) } => {
-            let log = if layout == Layout::Current { ", log_id" } else { "" };
-            format!("SELECT {column}{log} FROM {table} WHERE partition_id = {partition}")
-        }
+        Purpose::Read { partition } => read(options, layout, partition, None),
         Purpose::Insert { partition: PartitionId(partition), mark } => {
             let row = format!("INTO {table} (partition_id, {column}) VALUES ({partition}, {mark})");
             match dialect {
@@ -150,24 +135,52 @@ fn text(Options { dialect, table, .. }: &Options, layout: Layout, purpose: &Purp
             let mut sql = set(to, partition);
             sql.extend(from.map(|from| format!(" AND {column} = {from}")));
             sql.extend(log.map(|log| format!(" AND (log_id IS NULL OR log_id = '{log}')")));
-            sql.extend(is_postgres.then(|| {
-                let key = batch_lock(table, partition);
-                format!(" RETURNING {POSTGRES_RESTORE_SEQSCAN}, pg_try_advisory_xact_lock({key})")
-            }));
             sql
         }
         Purpose::Savepoint => format!("SAVEPOINT {SAVEPOINT}"),
-        Purpose::CheckTransaction if is_postgres => POSTGRES_CHECK_TRANSACTION.to_owned(),
+        Purpose::CheckTransaction if is_postgres => postgres::RESTORE_ROLE.to_owned(),
         Purpose::CheckTransaction => format!("RELEASE SAVEPOINT {SAVEPOINT}"),
         Purpose::Finish { partition, from, to } => {
             let mut sql = format!("{} AND {column} = {from}", set(to, partition));
-            sql.extend(is_postgres.then(|| format!(" AND {POSTGRES_HAS_NOT_ENDED}")));
+            if is_postgres {
+                let (has_not_ended, seqscan) = (postgres::HAS_NOT_ENDED, postgres::RESTORE_SEQSCAN);
+                sql += &format!(
+                    " AND {has_not_ended} RETURNING current_setting('waltz.changed_table'), {seqscan}"
+                );
+            }
             sql
         }
         Purpose::Stop { partition, claim } => {
             format!("{} AND {column} >= -1", set(claim, partition))
         }
     }
+}
+
+/// The text of a [`Purpose::Read`], optionally with a further column.
+pub(crate) fn read(
+    Options { table, .. }: &Options,
+    layout: Layout,
+    PartitionId(partition): PartitionId,
+    further: Option<String>,
+) -> String {
+    let (column, log) = (layout.column(), if layout == Layout::Current { ", log_id" } else { "" });
+    let further = further.map(|expression| format!(", {expression}")).unwrap_or_default();
+    format!("SELECT {column}{log}{further} FROM {table} WHERE partition_id = {partition}")
+}
+
+/// The statements before a [`Purpose::Finish`] on PostgreSQL, which returns the table that a migration has changed.
+/// Deferred triggers run first, because they use tables too.
+pub(crate) fn postgres_before_finish() -> [String; 2] {
+    let (table, seqscan) = (schema::postgres_changed_table(), postgres::DISABLE_SEQSCAN);
+    [
+        "SET CONSTRAINTS ALL IMMEDIATE".to_owned(),
+        format!("SELECT set_config('waltz.changed_table', concat({table}), true), {seqscan}"),
+    ]
+}
+
+/// The expression that takes the [`batch_lock`].
+pub(crate) fn announce_batch(Options { table, .. }: &Options, partition: PartitionId) -> String {
+    format!("pg_try_advisory_xact_lock({})", batch_lock(table, partition))
 }
 
 /// The key of the advisory lock that a batch holds on PostgreSQL, for observers to wait on. Waiting for the row lock
@@ -185,35 +198,46 @@ pub(crate) fn await_batch(
 ) -> String {
     let (key, column) = (batch_lock(table, partition), layout.column());
     format!(
-        "SELECT pg_advisory_xact_lock_shared({key}) FROM {table} WHERE partition_id = {} AND {column} < {end}",
+        "SELECT {}, pg_advisory_xact_lock_shared({key}) FROM {table} WHERE partition_id = {} AND {column} < {end}",
+        postgres::limit_lock_wait(),
         partition.0
     )
 }
 
-/// The statements that open a serializable transaction or a snapshot. An exclusive transaction first waits for the
-/// batches of all partitions, and holds back later ones. It does not block snapshots.
-pub(crate) fn begin(options: &Options, mode: Mode, is_exclusive: bool) -> Vec<String> {
-    let table = &options.table;
+/// Locks the marks of all partitions, on PostgreSQL and MySQL.
+pub(crate) fn lock_all_marks(Options { dialect, table, .. }: &Options) -> String {
+    match dialect {
+        Dialect::Postgres => format!("LOCK {table} IN SHARE ROW EXCLUSIVE MODE"),
+        _ => format!("SELECT COUNT(*) FROM {table} FOR UPDATE"),
+    }
+}
+
+/// The statements that open the snapshot of a decision. On MySQL the read of the mark then fixes the snapshot, so the
+/// schema version can be read before.
+pub(crate) fn begin_decision(options: &Options) -> Vec<String> {
+    let mut statements = begin(options, Mode::Read);
+    if options.dialect == Dialect::MySql {
+        statements[1] = "START TRANSACTION READ ONLY".to_owned();
+    }
+    statements
+}
+
+/// The statements that open a serializable transaction or a snapshot.
+pub(crate) fn begin(options: &Options, mode: Mode) -> Vec<String> {
     let postgres = if options.explicit_begin { "BEGIN" } else { "SET TRANSACTION" };
     match (options.dialect, mode) {
         (_, Mode::Autocommit) | (Dialect::Other, _) => Vec::new(),
-        // The first query fixes the transaction's snapshot, so the lock has to come before it.
         (Dialect::Postgres, Mode::Write) => {
-            once(format!("{postgres} ISOLATION LEVEL SERIALIZABLE READ WRITE"))
-                .chain(is_exclusive.then(|| format!("LOCK {table} IN SHARE ROW EXCLUSIVE MODE")))
-                .chain([POSTGRES_SAVE_SETTINGS.to_owned()])
-                .collect()
+            vec![format!("{postgres} ISOLATION LEVEL SERIALIZABLE READ WRITE")]
         }
         (Dialect::Postgres, Mode::Read) => {
             vec![format!("{postgres} ISOLATION LEVEL REPEATABLE READ READ ONLY")]
         }
         // The level applies to the next transaction only, so the session keeps its own.
-        (Dialect::MySql, Mode::Write) => {
-            once("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE".to_owned())
-                .chain(["START TRANSACTION READ WRITE".to_owned()])
-                .chain(is_exclusive.then(|| format!("SELECT COUNT(*) FROM {table} FOR UPDATE")))
-                .collect()
-        }
+        (Dialect::MySql, Mode::Write) => vec![
+            "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE".to_owned(),
+            "START TRANSACTION READ WRITE".to_owned(),
+        ],
         (Dialect::MySql, Mode::Read) => vec![
             "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ".to_owned(),
             "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY".to_owned(),
@@ -229,9 +253,7 @@ pub(crate) fn begin(options: &Options, mode: Mode, is_exclusive: bool) -> Vec<St
 pub(crate) fn begin_definitions(options: &Options) -> Option<Vec<String>> {
     let begin = |sql: &str| options.explicit_begin.then(|| sql.to_owned()).into_iter();
     match options.dialect {
-        Dialect::Postgres => {
-            Some(begin("BEGIN").chain([POSTGRES_LOCK_DEFINITIONS.to_owned()]).collect())
-        }
+        Dialect::Postgres => Some(begin("BEGIN").collect()),
         Dialect::Sqlite => Some(begin("BEGIN IMMEDIATE").collect()),
         Dialect::MySql | Dialect::Other => None,
     }

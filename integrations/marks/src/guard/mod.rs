@@ -38,6 +38,8 @@ struct State {
     savepoints: Vec<String>,
     /// The failure that no rollback to a savepoint has undone.
     failure: Option<(Severity, String)>,
+    /// The first failure that a new snapshot may avoid.
+    snapshot_failure: Option<String>,
     is_used: bool,
     has_failed: bool,
     went_on_after_failure: bool,
@@ -154,6 +156,9 @@ impl Guard {
         }
         let mut state = self.lock();
         state.has_failed = true;
+        if failure.spoils_snapshot(self.dialect) {
+            state.snapshot_failure.get_or_insert_with(|| failure.message.clone());
+        }
         let severity = failure.severity(self.dialect);
         // Later errors may only be consequences of the first, but a transient one asks for a retry.
         let replaces = |(first, _): &(Severity, String)| {
@@ -209,6 +214,10 @@ impl Guard {
 
     pub(crate) fn failure(&self) -> Option<(Severity, String)> {
         self.lock().failure.clone()
+    }
+
+    pub(crate) fn snapshot_failure(&self) -> Option<String> {
+        self.lock().snapshot_failure.clone()
     }
 
     /// Whether any statement has failed, even if a rollback to a savepoint has undone that.

@@ -1,0 +1,84 @@
+//! What an operation knows about the server's session at the other end of its connection.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use crate::dialect::Dialect;
+
+/// The database session that an operation is using. Clones share their state, so other threads can pass one to
+/// [`Marks::watch`](crate::Marks::watch) while the operation waits.
+#[derive(Debug, Clone, Default)]
+pub struct Backend(Arc<Mutex<State>>);
+
+/// It is reset whenever the operation takes a connection.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct State {
+    /// `None` until the server has told it.
+    pub(crate) identity: Option<Identity>,
+    pub(crate) cleanup: Option<&'static str>,
+    /// How long the server lets this session's batch be idle. Zero outside of a batch.
+    pub(crate) idle_timeout: Duration,
+    /// Whether the session has the snapshot of a decision.
+    pub(crate) is_for_decision: bool,
+    /// A [schema version](crate::schema) that was read before the snapshot began.
+    pub(crate) schema_version: Option<u64>,
+}
+
+/// Tells a session apart from all others. Each part is a number, so it is safe as a literal.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Identity {
+    /// The value of [`server_expression`].
+    pub(crate) server: u64,
+    /// The process or connection id.
+    pub(crate) session: u64,
+    /// When PostgreSQL's transaction began, in microseconds. A pooler gives the session to other clients afterwards.
+    pub(crate) began: u64,
+    /// The oldest transaction that PostgreSQL's snapshot may not see.
+    pub(crate) xmin: u64,
+}
+
+impl Backend {
+    /// The statement that restores the session's settings, if the current [`Step::Begin`](crate::Step::Begin) changes
+    /// any. See [`Marks::cleaning_up`](crate::Marks::cleaning_up).
+    pub fn cleanup(&self) -> Option<&'static str> {
+        self.lock().cleanup
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Identity {
+    /// The SQL expression whose value [`Self::parse`] reads.
+    pub(crate) fn expression(dialect: Dialect) -> String {
+        let server = server_expression(dialect);
+        match dialect {
+            Dialect::Postgres => {
+                let began = postgres_micros("now()");
+                format!("concat_ws(' ', {server}, pg_backend_pid(), {began}, {POSTGRES_XMIN})")
+            }
+            _ => format!("CONCAT_WS(' ', {server}, CONNECTION_ID(), 0, 0)"),
+        }
+    }
+
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.split(' ');
+        let mut next = || parts.next()?.parse().ok();
+        Some(Self { server: next()?, session: next()?, began: next()?, xmin: next()? })
+    }
+}
+
+pub(crate) const POSTGRES_XMIN: &str = "txid_snapshot_xmin(txid_current_snapshot())";
+
+/// A number that differs between the servers behind one address.
+pub(crate) fn server_expression(dialect: Dialect) -> String {
+    match dialect {
+        Dialect::Postgres => postgres_micros("pg_postmaster_start_time()"),
+        _ => "CRC32(CONCAT_WS(' ', @@hostname, @@port, @@server_id))".to_owned(),
+    }
+}
+
+pub(crate) fn postgres_micros(time: &str) -> String {
+    format!("(date_part('epoch', {time}) * 1000000)::bigint")
+}

@@ -1,0 +1,103 @@
+//! The database settings of a batch.
+//!
+//! The *idle timeout* lasts for the whole batch. With it, the server ends the session of an instance that is frozen or
+//! cut off, which releases its locks. All other settings hold for Waltz's own statements only.
+
+use std::time::Duration;
+
+/// The usual idle timeout. Batches of one frozen instance can wait for each other, so a takeover may take a multiple.
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Both servers accept this much.
+const LONGEST_IDLE_TIMEOUT: Duration = Duration::from_secs(14 * 24 * 3600);
+
+/// How long one attempt waits for the lock on a mark. It is shorter than the idle timeout, so the waiting batches of a
+/// frozen instance leave the queue before they could get the lock.
+pub(crate) const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The idle timeout for a batch whose steps have taken up to `longest_step`. A server can't tell a slow instance from
+/// a frozen one, so a slow instance loses its session once, and then asks for more time.
+pub(crate) fn idle_timeout(longest_step: Duration) -> Duration {
+    longest_step.saturating_mul(2).clamp(IDLE_TIMEOUT, LONGEST_IDLE_TIMEOUT)
+}
+
+/// All of these settings are local to the transaction, so their presence shows that it has not ended.
+pub(crate) mod postgres {
+    use super::{Duration, LOCK_TIMEOUT};
+
+    const IDLE: &str = "idle_in_transaction_session_timeout";
+
+    /// The marks table is so small that PostgreSQL would scan all of it. Partitions would then read each other's rows
+    /// and fail each other's serializable transactions.
+    pub(crate) const DISABLE_SEQSCAN: &str = "\
+        set_config('waltz.enable_seqscan', current_setting('enable_seqscan'), true), \
+        set_config('enable_seqscan', 'off', true)";
+    pub(crate) const RESTORE_SEQSCAN: &str =
+        "set_config('enable_seqscan', current_setting('waltz.enable_seqscan'), true)";
+    pub(crate) const RESTORE_LOCK_TIMEOUT: &str =
+        "set_config('lock_timeout', current_setting('waltz.lock_timeout'), true)";
+    pub(crate) const HAS_NOT_ENDED: &str = "current_setting('waltz.role', true) <> ''";
+    /// The application may have changed the search path and the role. Returns no row if the transaction has ended.
+    pub(crate) const RESTORE_ROLE: &str = "SELECT \
+        set_config('search_path', current_setting('waltz.search_path'), true), \
+        set_config('role', current_setting('waltz.role'), true) \
+        WHERE current_setting('waltz.role', true) <> ''";
+
+    /// Saves the application's settings, and makes those for the claim.
+    pub(crate) fn before_claim(idle_timeout: Duration) -> String {
+        // A server that is blocked while it sends a large result does not count as idle.
+        let (idle, sending) = (lower(IDLE, idle_timeout), idle_timeout.as_millis());
+        format!(
+            "SELECT set_config('waltz.search_path', current_setting('search_path'), true), \
+             set_config('waltz.role', current_setting('role'), true), \
+             set_config('waltz.lock_timeout', current_setting('lock_timeout'), true), \
+             {DISABLE_SEQSCAN}, {}, {idle}, CASE current_setting('tcp_user_timeout', true) \
+             WHEN '0' THEN set_config('tcp_user_timeout', '{sending}', true) END",
+            limit_lock_wait()
+        )
+    }
+
+    pub(crate) fn limit_lock_wait() -> String {
+        lower("lock_timeout", LOCK_TIMEOUT)
+    }
+
+    /// Surrounds a `LOCK` statement with the timeouts. None of the statements is a query, which would fix the snapshot.
+    pub(crate) fn around_lock(
+        lock: String,
+        idle_timeout: Duration,
+        own_lock_timeout: &str,
+    ) -> [String; 4] {
+        [
+            format!("SET LOCAL {IDLE} = {}", idle_timeout.as_millis()),
+            format!("SET LOCAL lock_timeout = {}", LOCK_TIMEOUT.as_millis()),
+            lock,
+            format!("SET LOCAL lock_timeout = '{own_lock_timeout}'"),
+        ]
+    }
+
+    /// Sets a timeout, unless the session has a shorter one.
+    fn lower(name: &str, timeout: Duration) -> String {
+        let own = format!("date_part('epoch', current_setting('{name}')::interval) * 1000");
+        let millis = timeout.as_millis();
+        format!("set_config('{name}', least(nullif({own}, 0), {millis})::int::text, true)")
+    }
+}
+
+/// MySQL has these settings only for a whole session, so the driver has to restore them after the transaction.
+pub(crate) mod mysql {
+    use super::{Duration, LOCK_TIMEOUT};
+
+    pub(crate) const RESTORE_LOCK_TIMEOUT: &str = "SET innodb_lock_wait_timeout = @waltz_lock_wait";
+    pub(crate) const CLEANUP: &str = "SET innodb_lock_wait_timeout = @waltz_lock_wait, \
+        wait_timeout = @waltz_wait, net_write_timeout = @waltz_net_write";
+
+    pub(crate) fn before_claim(idle_timeout: Duration) -> String {
+        let (idle, lock) = (idle_timeout.as_secs(), LOCK_TIMEOUT.as_secs());
+        format!(
+            "SET @waltz_lock_wait = @@innodb_lock_wait_timeout, @waltz_wait = @@wait_timeout, \
+             @waltz_net_write = @@net_write_timeout, \
+             innodb_lock_wait_timeout = CAST(LEAST(@@innodb_lock_wait_timeout, {lock}) AS UNSIGNED), \
+             wait_timeout = CAST(LEAST(@@wait_timeout, {idle}) AS UNSIGNED), \
+             net_write_timeout = CAST(LEAST(@@net_write_timeout, {idle}) AS UNSIGNED)"
+        )
+    }
+}
