@@ -30,6 +30,8 @@ pub struct Transaction {
     body: Bytes,
     /// Where its data is asked for when it is wanted, unless it rode along.
     loader: Option<Loader>,
+    /// How many members at the end of its atomic group the application does not get.
+    hidden_members: u64,
 }
 
 impl fmt::Debug for Transaction {
@@ -89,7 +91,7 @@ impl Transaction {
     #[must_use]
     pub fn with_time(self, time: SystemTime) -> Self {
         let committed = Self::committed_as(&self.view(), self.id(), Some(wall_time_of(time)));
-        Self { loader: self.loader, ..committed }
+        Self { loader: self.loader, hidden_members: self.hidden_members, ..committed }
     }
 
     /// Gives a record its id and time, as a server does.
@@ -107,7 +109,7 @@ impl Transaction {
     /// The transaction of a record that is in this buffer.
     pub(crate) fn of_view(record: &RecordView<'_>, buffer: &Bytes, loader: Option<Loader>) -> Self {
         let (head, body) = record.parts();
-        Self { head, body: buffer.slice_ref(body), loader }
+        Self { head, body: buffer.slice_ref(body), loader, hidden_members: 0 }
     }
 
     /// Decodes a transaction from an encoded record, such as the result of [`Self::record`].
@@ -189,13 +191,25 @@ impl Transaction {
     }
 
     /// The ids of the transaction's [atomic group](AppendRequest::followed_by). `None` if it was appended alone.
+    /// In the `apply` of a database integration, the group ends with its last member that is not skipped.
     pub fn group(&self) -> Option<RangeInclusive<TransactionId>> {
-        self.view().group().map(|group| group.first..=group.last)
+        self.view()
+            .group()
+            .map(|group| group.first..=TransactionId(group.last.0 - self.hidden_members))
     }
 
     /// Whether the next transaction belongs to the same atomic group.
     pub fn group_continues(&self) -> bool {
-        self.view().group_continues()
+        self.view().group_continues() && self.group().is_some_and(|group| self.id() < *group.end())
+    }
+
+    /// Ends the transaction's atomic group at `last`, for an integration that skips the later members.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_group_end(self, last: TransactionId) -> Self {
+        let hidden_members =
+            self.view().group().map_or(0, |group| group.last.0.saturating_sub(last.0));
+        Self { hidden_members, ..self }
     }
 
     /// Returns a request to append this transaction again, with its data, header, locks, tags and labels. Its group and
@@ -261,7 +275,7 @@ impl Transaction {
     /// The transaction of a whole record, in memory of its own: a record shares its buffer with many others.
     pub(crate) fn copy_of(record: &RecordView<'_>) -> Self {
         let (head, body) = record.parts();
-        Self { head, body: Bytes::copy_from_slice(body), loader: None }
+        Self { head, body: Bytes::copy_from_slice(body), loader: None, hidden_members: 0 }
     }
 
     /// Returns a view of the record, which was verified on receipt. It contains the data only if the feed included it
@@ -300,7 +314,8 @@ impl Transaction {
     /// When the data can't be fetched.
     pub async fn load(&self) -> Result<Self, FetchError> {
         let Some(Loader(client)) = &self.loader else { return Ok(self.clone()) };
-        Self::of_record(client.fetch(self.partition(), self.id()).await?)
+        let loaded = Self::of_record(client.fetch(self.partition(), self.id()).await?)?;
+        Ok(Self { hidden_members: self.hidden_members, ..loaded })
     }
 
     /// Returns the whole record in the encoding that [`Self::of_record`] reads, fetching the data if necessary.

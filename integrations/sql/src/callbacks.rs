@@ -4,19 +4,28 @@ use std::fmt;
 use std::future::Future;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
+use std::time::Duration;
 
 use sqlx::Pool;
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::{Mutex, MutexGuard, OnceCell};
+use tokio::time::timeout;
 use waltz_client::{
     CallbackError, ClientCallbacks, CreationId, FeedStart, LogFork, Mark, PartitionId, Transaction,
 };
-use waltz_marks::{Applied, Marks, Operation, Options, Position, Skipped};
+use waltz_marks::{
+    Applied, Dialect, Marks, Operation, Options, Position, Skipped, continuing_groups,
+};
 
 use crate::connection::Connection;
 use crate::database::SqlDatabase;
 use crate::driver::Driver;
 use crate::error::{Cause, SqlError, callback_error, sql_error};
 use crate::options::SqlOptions;
+use crate::pooler;
+use crate::pools::Pools;
+
+/// A pooler in session mode may have no sessions left for the check of its mode.
+const POOLER_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Applies committed transactions to the application's SQL database.
 ///
@@ -80,12 +89,14 @@ pub struct SqlCallbacks<DB: SqlDatabase, A> {
 
 /// What all partitions use.
 pub(crate) struct Shared<DB: SqlDatabase, A> {
-    pub(crate) pool: Pool<DB>,
+    pub(crate) pools: Pools<DB>,
     pub(crate) application: A,
     pub(crate) options: SqlOptions,
     pub(crate) marks: Marks,
     /// Where writers would poll for their turn, those of this process take it in order instead.
     writer: Option<Mutex<()>>,
+    /// Set once no unsafe pooler was found.
+    pooler_checked: OnceCell<()>,
 }
 
 impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
@@ -109,18 +120,52 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
             seed: getrandom::u64().unwrap_or_default(),
             ..Options::new(DB::DIALECT)
         })
-        .joining_statements();
+        .joining_statements()
+        .cleaning_up();
+        let (pools, pooler_checked) = (Pools::new(pool), OnceCell::new());
         let writer = DB::DIALECT.has_one_writer().then(|| Mutex::new(()));
-        Self { shared: Arc::new(Shared { pool, application, options, marks, writer }) }
+        Self {
+            shared: Arc::new(Shared { pools, application, options, marks, writer, pooler_checked }),
+        }
     }
 
     /// Creates the marks table if it is missing, or upgrades a table from an older version without disturbing running
     /// instances of that version. Call it before connecting the client. Several instances may call it concurrently.
     ///
     /// # Errors
-    /// When the database is unavailable for longer than [`SqlOptions::patience`], or the user may not create tables.
+    /// When the database is unavailable for longer than [`SqlOptions::patience`], the user may not create tables, or a
+    /// [pooler](SqlOptions::allow_transaction_pooling) is unsafe.
     pub async fn migrate(&self) -> Result<(), SqlError> {
-        self.run(self.shared.marks.migrate(Vec::new())).await.map_err(sql_error)
+        self.run(self.shared.marks.migrate(Vec::new())).await.map_err(sql_error)?;
+        self.check_pooler().await
+    }
+
+    /// Refuses a pooler that mixes up prepared statements. The state machine's own statements are not prepared, so they
+    /// can run first, and wait until the database is reachable.
+    async fn check_pooler(&self) -> Result<(), SqlError> {
+        let Shared { pools, options, pooler_checked, .. } = &*self.shared;
+        if DB::DIALECT != Dialect::Postgres || options.allows_transaction_pooling {
+            return Ok(());
+        }
+        let check = pooler_checked.get_or_try_init(|| async {
+            match pooler::mixes_statements(pools).await? {
+                true => Err(sqlx::Error::Configuration(pooler::REFUSAL.into())),
+                false => Ok(()),
+            }
+        });
+        match timeout(POOLER_CHECK_TIMEOUT, Box::pin(check))
+            .await
+            .unwrap_or(Err(sqlx::Error::PoolTimedOut))
+        {
+            Ok(()) => {}
+            Err(source @ sqlx::Error::Configuration(_)) => {
+                return Err(SqlError::Database { action: "use the database", source });
+            }
+            Err(error) => {
+                tracing::warn!(%error, "could not open two connections to check for a pooler in transaction mode, which is unsafe with sqlx")
+            }
+        }
+        Ok(())
     }
 
     async fn run<T: Send>(&self, operation: Operation<T, Cause>) -> T {
@@ -131,7 +176,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
     /// after a failover, a direct read may be older than the client's high-water mark, and the lock check would not
     /// detect that.
     pub fn pool(&self) -> &Pool<DB> {
-        &self.shared.pool
+        &self.shared.pools.given
     }
 
     pub(crate) fn shared(&self) -> &Shared<DB, A> {
@@ -162,6 +207,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
     async fn feed_start(&self, partition: PartitionId) -> Result<FeedStart, CallbackError> {
         let position = self.run(self.shared.marks.position(partition)).await;
         let Position { mark, log } = position.map_err(callback_error)?;
+        self.check_pooler().await?;
         Ok(FeedStart { start: mark.into(), log })
     }
 
@@ -195,8 +241,13 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
                     true => {
                         skipped.push(Skipped { offset, group_continues: one.group_continues() })
                     }
-                    false => selected.push(one),
+                    false => selected.push((one, one.id())),
                 }
+            }
+            let continuing: Vec<_> = rest.iter().map(Transaction::group_continues).collect();
+            let continuing = continuing_groups(&continuing, &skipped);
+            for next in (1..selected.len()).rev().filter(|next| continuing[next - 1]) {
+                selected[next - 1].1 = selected[next].1;
             }
             let (partition, first) = (rest[0].partition(), rest[0].id());
             let operation = self.shared.marks.apply_except(partition, first, left, skipped);
@@ -223,10 +274,10 @@ impl<DB: SqlDatabase, A> Clone for SqlCallbacks<DB, A> {
 
 impl<DB: SqlDatabase, A> fmt::Debug for SqlCallbacks<DB, A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Shared { pool, options, .. } = &*self.shared;
+        let Shared { pools, options, .. } = &*self.shared;
         f.debug_struct("SqlCallbacks")
             .field("database", &DB::NAME)
-            .field("pool", pool)
+            .field("pool", &pools.given)
             .field("options", options)
             .finish_non_exhaustive()
     }

@@ -2,6 +2,7 @@
 //! end the database transaction.
 
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 
 use futures_util::TryStreamExt;
 use sqlx::{Either, Execute};
@@ -10,6 +11,7 @@ use waltz_marks::{Failure, FailureKind, Guard};
 
 use crate::database::{SqlDatabase, describe};
 use crate::statement::Statement;
+use crate::watchdog::Watchdog;
 
 /// The connection on which an application applies transactions.
 ///
@@ -24,6 +26,8 @@ use crate::statement::Statement;
 pub struct Connection<'t, DB: SqlDatabase> {
     inner: &'t mut DB::Connection,
     guard: &'t Guard,
+    /// The wrapper preserves the auto traits of this public type.
+    watchdog: AssertUnwindSafe<&'t Watchdog<'t, DB>>,
     /// It stays set if the application drops the future of a statement.
     is_executing: bool,
 }
@@ -54,8 +58,12 @@ pub enum StatementError {
 }
 
 impl<'t, DB: SqlDatabase> Connection<'t, DB> {
-    pub(crate) fn new(inner: &'t mut DB::Connection, guard: &'t Guard) -> Self {
-        Self { inner, guard, is_executing: false }
+    pub(crate) fn new(
+        inner: &'t mut DB::Connection,
+        guard: &'t Guard,
+        watchdog: &'t Watchdog<'t, DB>,
+    ) -> Self {
+        Self { inner, guard, watchdog: AssertUnwindSafe(watchdog), is_executing: false }
     }
 
     /// Executes a statement.
@@ -136,7 +144,7 @@ impl<'t, DB: SqlDatabase> Connection<'t, DB> {
         max_rows: usize,
     ) -> Result<(DB::QueryResult, Vec<DB::Row>), StatementError> {
         self.is_executing = true;
-        let executed = run::<DB>(self.inner, statement, max_rows).await;
+        let executed = self.watchdog.wait(run::<DB>(self.inner, statement, max_rows)).await;
         self.is_executing = false;
         Ok(executed.inspect_err(|error| self.guard.statement_failed(&describe::<DB>(error)))?)
     }

@@ -2,21 +2,37 @@
 
 use std::ops::Range;
 
-use futures_util::TryStreamExt;
 use futures_util::future::join_all;
-use sqlx::{AssertSqlSafe, Connection as _, Either, SqlSafeStr, SqlStr};
+use sqlx::pool::PoolConnection;
+use sqlx::{AssertSqlSafe, Connection as _, SqlSafeStr, SqlStr};
 use tokio::time::{Instant, sleep};
-use waltz_client::{CallbackError, FetchError, Transaction};
-use waltz_marks::{
-    Cell, Failure, FailureKind, Layout, Mode, Next, Operation, Purpose, Reply, Rows, Step,
-};
+use waltz_client::{CallbackError, FetchError, Transaction, TransactionId};
+use waltz_marks::{Failure, FailureKind, Mode, Next, Operation, Reply, Step};
 use waltz_protocol::time::Time;
 
 use crate::callbacks::{Shared, SqlApply};
 use crate::connection::Connection;
-use crate::database::{SqlDatabase, describe};
+use crate::database::SqlDatabase;
 use crate::error::Cause;
-use crate::statement::Statement;
+use crate::statement::{execute, failed};
+use crate::watchdog::Watchdog;
+
+/// A transaction that the application gets, and the last member of its atomic group that the application gets.
+pub(crate) type Selected<'a> = (&'a Transaction, TransactionId);
+
+/// A connection that is closed instead of returned unless it is clean, also if the operation is dropped.
+struct Borrowed<DB: SqlDatabase> {
+    connection: PoolConnection<DB>,
+    is_clean: bool,
+}
+
+impl<DB: SqlDatabase> Drop for Borrowed<DB> {
+    fn drop(&mut self) {
+        if !self.is_clean {
+            self.connection.close_on_drop();
+        }
+    }
+}
 
 /// Drives one operation to its end.
 pub(crate) struct Driver<'a, DB: SqlDatabase, A, T> {
@@ -24,7 +40,7 @@ pub(crate) struct Driver<'a, DB: SqlDatabase, A, T> {
     operation: Operation<T, Cause>,
     began: Instant,
     /// The transactions to apply, and those of them whose data is loaded.
-    batch: &'a [&'a Transaction],
+    batch: &'a [Selected<'a>],
     loaded: Vec<Transaction>,
     /// The read transaction that a snapshot leaves open.
     snapshot: Option<sqlx::Transaction<'static, DB>>,
@@ -34,7 +50,7 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>, T: Send> Driver<'a, DB, A, T> {
     pub(crate) fn new(
         shared: &'a Shared<DB, A>,
         operation: Operation<T, Cause>,
-        batch: &'a [&'a Transaction],
+        batch: &'a [Selected<'a>],
     ) -> Self {
         Self { shared, operation, began: Instant::now(), batch, loaded: Vec::new(), snapshot: None }
     }
@@ -77,13 +93,25 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>, T: Send> Driver<'a, DB, A, T> {
         self.operation.resume(Time::ZERO + self.began.elapsed(), reply)
     }
 
+    fn watchdog(&self) -> Watchdog<'a, DB> {
+        Watchdog::new(&self.shared.marks, &self.shared.pools, self.operation.backend())
+    }
+
     /// Opens a snapshot, and keeps it if the operation ends within it.
     async fn read(&mut self, begin: &[String]) -> Next<T> {
-        let mut snapshot = match self.shared.pool.begin_with(joined(begin)).await {
+        let (shared, watchdog) = (self.shared, self.watchdog());
+        let opening = async {
+            let mut snapshot = shared.pools.current().begin_with(joined(begin)).await?;
+            if shared.pools.has_outdated_statements() {
+                DB::forget_statements(&mut snapshot).await?;
+            }
+            Ok(snapshot)
+        };
+        let mut snapshot = match watchdog.wait(opening).await {
             Ok(snapshot) => snapshot,
             Err(error) => return self.resume(failed::<DB>(error)),
         };
-        let next = self.use_connection(&mut snapshot).await;
+        let next = self.use_connection(&mut snapshot, &watchdog).await;
         self.snapshot = matches!(next, Next::End(_)).then_some(snapshot);
         next
     }
@@ -91,17 +119,22 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>, T: Send> Driver<'a, DB, A, T> {
     /// Holds a connection from a begin to its release.
     async fn write(&mut self, mode: Mode, begin: &[String]) -> Next<T> {
         let _turn = self.shared.turn().await;
-        let mut connection = match self.shared.pool.acquire().await {
-            Ok(connection) => connection,
+        let (watchdog, cleanup) = (self.watchdog(), self.operation.backend().cleanup());
+        let mut borrowed = match watchdog.wait(self.shared.pools.current().acquire()).await {
+            // An SQLite database in memory would end with its last connection.
+            Ok(connection) => Borrowed { connection, is_clean: !DB::DIALECT.has_server() },
             Err(error) => return self.resume(failed::<DB>(error)),
         };
-        let (next, is_clean) = match mode {
-            Mode::Autocommit => (self.use_connection(&mut connection).await, true),
-            _ => self.in_transaction(&mut connection, begin).await,
+        let connection = &mut *borrowed.connection;
+        let (next, mut is_clean) = match mode {
+            Mode::Autocommit => (self.use_connection(connection, &watchdog).await, true),
+            _ => self.in_transaction(connection, &watchdog, begin).await,
         };
-        if !is_clean || matches!(next, Next::Step(Step::Release { discard: true })) {
-            connection.close_on_drop();
+        is_clean &= !matches!(next, Next::Step(Step::Release { discard: true }));
+        if let Some(cleanup) = cleanup.filter(|_| is_clean) {
+            is_clean = watchdog.wait(execute::<DB>(connection, cleanup)).await.is_ok();
         }
+        borrowed.is_clean = is_clean;
         next
     }
 
@@ -109,38 +142,44 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>, T: Send> Driver<'a, DB, A, T> {
     async fn in_transaction(
         &mut self,
         connection: &mut DB::Connection,
+        watchdog: &Watchdog<'a, DB>,
         begin: &[String],
     ) -> (Next<T>, bool) {
-        let mut transaction = match connection.begin_with(joined(begin)).await {
+        let mut transaction = match watchdog.wait(connection.begin_with(joined(begin))).await {
             Ok(transaction) => transaction,
             Err(error) => return (self.resume(failed::<DB>(error)), false),
         };
-        match self.use_connection(&mut transaction).await {
-            Next::Step(Step::Commit) => match transaction.commit().await {
+        match self.use_connection(&mut transaction, watchdog).await {
+            Next::Step(Step::Commit) => match watchdog.wait(transaction.commit()).await {
                 Ok(()) => (self.resume(Reply::Done), true),
                 Err(error) => (self.resume(failed::<DB>(error)), false),
             },
-            next => (next, transaction.rollback().await.is_ok()),
+            next => (next, watchdog.wait(transaction.rollback()).await.is_ok()),
         }
     }
 
     /// Confirms the begin, and performs steps until one needs more than the connection.
-    async fn use_connection(&mut self, connection: &mut DB::Connection) -> Next<T> {
+    async fn use_connection(
+        &mut self,
+        connection: &mut DB::Connection,
+        watchdog: &Watchdog<'a, DB>,
+    ) -> Next<T> {
         let (application, guard) = (&self.shared.application, self.operation.guard().clone());
         let mut next = self.resume(Reply::Done);
         loop {
             let reply = match next {
-                Next::Step(Step::Execute(statement)) => execute::<DB>(connection, statement)
+                Next::Step(Step::Execute(statement)) => watchdog
+                    .wait(execute::<DB>(connection, statement.sql))
                     .await
                     .map_or_else(failed::<DB>, Reply::Rows),
                 Next::Step(Step::Apply(index)) => {
-                    let mut lent = Connection::new(&mut *connection, &guard);
+                    let mut lent = Connection::new(&mut *connection, &guard, watchdog);
                     let applied = application.apply(&self.loaded[index], &mut lent).await;
                     lent.report_abandoned_statement();
                     applied.map_or_else(rejected, |()| Reply::Done)
                 }
                 Next::Step(Step::ApplyTogether(range)) => {
-                    let mut lent = Connection::new(&mut *connection, &guard);
+                    let mut lent = Connection::new(&mut *connection, &guard, watchdog);
                     let applied = application.apply_together(&self.loaded[range], &mut lent).await;
                     lent.report_abandoned_statement();
                     match applied {
@@ -159,15 +198,16 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>, T: Send> Driver<'a, DB, A, T> {
     /// failure.
     async fn load(&mut self, range: Range<usize>) -> Reply<Cause> {
         let (application, mut sizes) = (&self.shared.application, Vec::new());
-        let loads: Vec<_> = self.batch[range].iter().map(|it| load(application, it)).collect();
-        for loaded in join_all(loads).await {
+        let selected = &self.batch[range];
+        let loads: Vec<_> = selected.iter().map(|(it, _)| load(application, it)).collect();
+        for (loaded, (_, group_end)) in join_all(loads).await.into_iter().zip(selected) {
             match loaded {
                 Ok((transaction, size)) => {
                     sizes.push(waltz_marks::Loaded {
                         bytes: size,
                         group_continues: transaction.group_continues(),
                     });
-                    self.loaded.push(transaction);
+                    self.loaded.push(transaction.with_group_end(*group_end));
                 }
                 Err(error) if sizes.is_empty() => return rejected(error.into()),
                 Err(_) => break,
@@ -189,37 +229,9 @@ async fn load<DB: SqlDatabase>(
     Ok((loaded, size))
 }
 
-async fn execute<DB: SqlDatabase>(
-    connection: &mut DB::Connection,
-    statement: waltz_marks::Statement,
-) -> Result<Rows, sqlx::Error> {
-    let sql = AssertSqlSafe(statement.sql).into_sql_str();
-    let mut steps = DB::fetch_many(connection, Statement::own(sql));
-    // The text may have several statements, of which the last one counts.
-    let (mut rows, mut last) = (Vec::new(), (0, Vec::new()));
-    while let Some(step) = steps.try_next().await? {
-        match step {
-            Either::Left(result) => last = (DB::rows_affected(&result), std::mem::take(&mut rows)),
-            Either::Right(row) => rows.push(row),
-        }
-    }
-    let ((changed, rows), mut first) = (last, Vec::new());
-    if let (Purpose::Read { .. }, Some(row)) = (statement.purpose, rows.first()) {
-        first.push(Cell::Number(DB::first_integer(row)?));
-        if statement.layout == Layout::Current {
-            first.push(DB::second_text(row)?.map_or(Cell::Null, Cell::Text));
-        }
-    }
-    Ok(Rows { count: changed.max(rows.len() as u64), first })
-}
-
 /// Joins statements, so that they take one round trip.
 fn joined(statements: &[String]) -> SqlStr {
     AssertSqlSafe(statements.join("; ")).into_sql_str()
-}
-
-fn failed<DB: SqlDatabase>(error: sqlx::Error) -> Reply<Cause> {
-    Reply::Failed(describe::<DB>(&error), Cause::Database(error))
 }
 
 /// The guard has seen the errors of the application's statements already.

@@ -68,10 +68,9 @@
 //! locks, set a `lock_timeout` in the pool's options.
 //!
 //! Behind PgBouncer, use its session mode (`pool_mode = session`), with the setting
-//! `ignore_startup_parameters = extra_float_digits`. **In transaction mode a query can return the rows of
-//! another client's query, without an error.** `sqlx` prepares a statement in one step and executes it in
-//! the next, and PgBouncer may take another connection in between. `statement-cache-capacity=0` in the URL
-//! of the pool and `persistent(false)` for a query don't help: the problem occurs with these settings.
+//! `ignore_startup_parameters = extra_float_digits`. In transaction mode, a query of `sqlx` can return the rows of
+//! another client's query, unless PgBouncer tracks prepared statements. [`SqlCallbacks`] detects that when it starts,
+//! and refuses to run; see [`SqlOptions::allow_transaction_pooling`].
 //!
 //! # MySQL and MariaDB
 //!
@@ -168,10 +167,13 @@ mod error;
 #[cfg(feature = "erasure")]
 mod keys;
 mod options;
+mod pooler;
+mod pools;
 mod snapshot;
 mod statement;
 #[cfg(all(test, feature = "sqlite"))]
 mod tests;
+mod watchdog;
 
 pub use callbacks::{SqlApply, SqlCallbacks};
 pub use connection::{Connection, StatementError};

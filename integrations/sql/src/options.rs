@@ -24,6 +24,7 @@ pub struct SqlOptions {
     pub(crate) max_bytes: usize,
     pub(crate) patience: Duration,
     pub(crate) skip: SkipRule,
+    pub(crate) allows_transaction_pooling: bool,
 }
 
 impl Default for SqlOptions {
@@ -31,7 +32,14 @@ impl Default for SqlOptions {
         // No default depends on the dialect.
         let Options { table, max_transactions, max_bytes, timeout, .. } =
             Options::new(Dialect::Other);
-        Self { table, max_transactions, max_bytes, patience: timeout, skip: SkipRule::default() }
+        Self {
+            table,
+            max_transactions,
+            max_bytes,
+            patience: timeout,
+            skip: SkipRule::default(),
+            allows_transaction_pooling: false,
+        }
     }
 }
 
@@ -70,6 +78,14 @@ impl SqlOptions {
     #[must_use]
     pub fn skip(mut self, records: SkipRecords) -> Self {
         self.skip.records = records;
+        self
+    }
+
+    /// Accepts a pooler in transaction mode that does not track prepared statements. That is safe only if the pool has
+    /// `statement-cache-capacity=0`, and the application runs each of its own queries inside a transaction.
+    #[must_use]
+    pub fn allow_transaction_pooling(mut self) -> Self {
+        self.allows_transaction_pooling = true;
         self
     }
 

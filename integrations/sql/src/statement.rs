@@ -1,10 +1,12 @@
-//! Wraps a statement for execution by `sqlx`, and checks the application's statements with the guard.
+//! Executes the state machine's statements with `sqlx`, and checks the application's with the guard.
 
-use sqlx::{Execute, SqlStr};
-use waltz_marks::{Accepted, Guard, Refusal};
+use futures_util::TryStreamExt;
+use sqlx::{AssertSqlSafe, Either, Execute, Row, SqlSafeStr, SqlStr};
+use waltz_marks::{Accepted, Cell, Guard, Refusal, Reply, Rows};
 
 use crate::connection::StatementError;
-use crate::database::SqlDatabase;
+use crate::database::{SqlDatabase, describe};
+use crate::error::Cause;
 
 /// A statement that may run.
 pub struct Statement<DB: SqlDatabase> {
@@ -18,6 +20,16 @@ impl<DB: SqlDatabase> Statement<DB> {
     /// A statement of the state machine. Its values are literals, so it is sent as text and not cached.
     pub(crate) fn own(sql: SqlStr) -> Self {
         Self { sql, arguments: None, prepared: None, persistent: false }
+    }
+
+    /// A statement that is prepared and cached like those of an application.
+    pub(crate) fn cached(sql: &'static str) -> Self {
+        Self {
+            sql: SqlStr::from_static(sql),
+            arguments: Some(Default::default()),
+            prepared: None,
+            persistent: true,
+        }
     }
 
     /// A statement of the application, if the guard accepts it.
@@ -66,4 +78,41 @@ impl<DB: SqlDatabase> Execute<'_, DB> for Statement<DB> {
     fn persistent(&self) -> bool {
         self.persistent
     }
+}
+
+/// Executes text of the state machine.
+pub(crate) async fn execute<DB: SqlDatabase>(
+    connection: &mut DB::Connection,
+    sql: impl Into<String>,
+) -> Result<Rows, sqlx::Error> {
+    last_result::<DB>(connection, Statement::own(AssertSqlSafe(sql.into()).into_sql_str())).await
+}
+
+/// The text may have several statements, of which the last one counts.
+pub(crate) async fn last_result<DB: SqlDatabase>(
+    connection: &mut DB::Connection,
+    statement: Statement<DB>,
+) -> Result<Rows, sqlx::Error> {
+    let mut steps = DB::fetch_many(connection, statement);
+    let (mut rows, mut last) = (Vec::new(), (0, Vec::new()));
+    while let Some(step) = steps.try_next().await? {
+        match step {
+            Either::Left(result) => last = (DB::rows_affected(&result), std::mem::take(&mut rows)),
+            Either::Right(row) => rows.push(row),
+        }
+    }
+    let ((changed, rows), mut first) = (last, Vec::new());
+    if let Some(row) = rows.first() {
+        for column in 0..row.len() {
+            first.push(match DB::integer_at(row, column) {
+                Some(number) => Cell::Number(number),
+                None => DB::text_at(row, column)?.map_or(Cell::Null, Cell::Text),
+            });
+        }
+    }
+    Ok(Rows { count: changed.max(rows.len() as u64), first })
+}
+
+pub(crate) fn failed<DB: SqlDatabase>(error: sqlx::Error) -> Reply<Cause> {
+    Reply::Failed(describe::<DB>(&error), Cause::Database(error))
 }

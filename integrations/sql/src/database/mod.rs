@@ -33,6 +33,7 @@ pub(crate) fn describe<DB: SqlDatabase>(error: &sqlx::Error) -> Failure {
 }
 
 pub(crate) mod dialect {
+    use futures_util::future::BoxFuture;
     use futures_util::stream::BoxStream;
     use sqlx::error::DatabaseError;
     use sqlx::{Database, Either};
@@ -68,11 +69,16 @@ pub(crate) mod dialect {
         where
             Self: super::SqlDatabase;
 
-        /// The first column of a row.
-        fn first_integer(row: &Self::Row) -> Result<i64, sqlx::Error>;
+        /// The value of a column, if it is an integer.
+        fn integer_at(row: &Self::Row, column: usize) -> Option<i64>;
 
-        /// The second column of a row, if it says anything.
-        fn second_text(row: &Self::Row) -> Result<Option<String>, sqlx::Error>;
+        /// The value of a column as text; `None` for `NULL`.
+        fn text_at(row: &Self::Row, column: usize) -> Result<Option<String>, sqlx::Error>;
+
+        /// Drops the connection's prepared statements, unless the server renews them after a migration.
+        fn forget_statements(_: &mut Self::Connection) -> BoxFuture<'_, Result<(), sqlx::Error>> {
+            Box::pin(async { Ok(()) })
+        }
 
         /// How many rows a statement changed.
         fn rows_affected(result: &Self::QueryResult) -> u64;

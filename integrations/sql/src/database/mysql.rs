@@ -22,12 +22,12 @@ impl Dialect for MySql {
         Executor::fetch_many(connection, statement)
     }
 
-    fn first_integer(row: &MySqlRow) -> Result<i64, sqlx::Error> {
-        row.try_get(0)
+    fn integer_at(row: &MySqlRow, column: usize) -> Option<i64> {
+        row.try_get(column).ok()?
     }
 
-    fn second_text(row: &MySqlRow) -> Result<Option<String>, sqlx::Error> {
-        row.try_get(1)
+    fn text_at(row: &MySqlRow, column: usize) -> Result<Option<String>, sqlx::Error> {
+        row.try_get_unchecked(column)
     }
 
     fn rows_affected(result: &MySqlQueryResult) -> u64 {

@@ -1,8 +1,9 @@
 //! The `sqlx` driver for PostgreSQL.
 
+use futures_util::future::BoxFuture;
 use sqlx::error::DatabaseError;
 use sqlx::postgres::{PgConnection, PgDatabaseError, PgQueryResult, PgRow};
-use sqlx::{Executor, Postgres, Row};
+use sqlx::{Connection, Executor, Postgres, Row};
 use waltz_marks::{Failure, FailureKind};
 
 use super::dialect::{Dialect, Steps};
@@ -26,12 +27,16 @@ impl Dialect for Postgres {
         Executor::fetch_many(connection, statement)
     }
 
-    fn first_integer(row: &PgRow) -> Result<i64, sqlx::Error> {
-        row.try_get(0)
+    fn integer_at(row: &PgRow, column: usize) -> Option<i64> {
+        row.try_get(column).ok()?
     }
 
-    fn second_text(row: &PgRow) -> Result<Option<String>, sqlx::Error> {
-        row.try_get(1)
+    fn text_at(row: &PgRow, column: usize) -> Result<Option<String>, sqlx::Error> {
+        row.try_get_unchecked(column)
+    }
+
+    fn forget_statements(connection: &mut PgConnection) -> BoxFuture<'_, Result<(), sqlx::Error>> {
+        Box::pin(connection.clear_cached_statements())
     }
 
     fn rows_affected(result: &PgQueryResult) -> u64 {

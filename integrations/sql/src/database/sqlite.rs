@@ -27,12 +27,12 @@ impl Dialect for Sqlite {
         Executor::fetch_many(connection, statement)
     }
 
-    fn first_integer(row: &SqliteRow) -> Result<i64, sqlx::Error> {
-        row.try_get(0)
+    fn integer_at(row: &SqliteRow, column: usize) -> Option<i64> {
+        row.try_get(column).ok()?
     }
 
-    fn second_text(row: &SqliteRow) -> Result<Option<String>, sqlx::Error> {
-        row.try_get(1)
+    fn text_at(row: &SqliteRow, column: usize) -> Result<Option<String>, sqlx::Error> {
+        row.try_get_unchecked(column)
     }
 
     fn rows_affected(result: &SqliteQueryResult) -> u64 {

@@ -6,6 +6,7 @@ mod failover;
 mod keys;
 mod ledger;
 mod node;
+mod operations;
 mod other_log;
 mod parallel;
 mod pgbouncer;

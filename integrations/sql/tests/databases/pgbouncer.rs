@@ -7,9 +7,12 @@ use std::process::{Child, Command, Stdio};
 use futures_util::future::join_all;
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, Postgres};
+use waltz_client::ClientCallbacks;
 use waltz_databases::{Kind, require};
+use waltz_sql::SqlOptions;
 
-use crate::support::OnServer;
+use crate::ledger::on_pool;
+use crate::support::{OnServer, P, postgres_at};
 
 /// The name of its socket has it; nothing listens there.
 const PORT: u16 = 6432;
@@ -63,6 +66,23 @@ fn advised() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn transaction_mode_is_refused_unless_it_is_allowed() {
+    waltz_databases::needs!(&[("postgres", "postgresql"), ("pgbouncer", "pgbouncer")]);
+    let place = OnServer::alone(Kind::Postgres).await;
+    let _bouncer = PgBouncer::start(&place, &advised().replace("= session", "= transaction"));
+    let url = place.server.url(&place.name).replace(":5432/", &format!(":{PORT}/"));
+    let pool = postgres_at(&format!("{url}&statement-cache-capacity=0"));
+    let callbacks = on_pool(pool.clone(), 1, SqlOptions::default());
+    let migrating = callbacks.migrate().await.expect_err("it is refused").to_string();
+    let mounting = callbacks.feed_start(P).await.expect_err("it is refused").to_string();
+    for error in [migrating, mounting] {
+        assert!(error.contains("transaction mode"), "{error}");
+    }
+    let allowed = on_pool(pool, 1, SqlOptions::default().allow_transaction_pooling());
+    allowed.feed_start(P).await.expect("it is allowed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn queries_behind_pgbouncer_get_their_own_rows() {
     waltz_databases::needs!(&[("postgres", "postgresql"), ("pgbouncer", "pgbouncer")]);
     let place = OnServer::alone(Kind::Postgres).await;
@@ -71,6 +91,7 @@ async fn queries_behind_pgbouncer_get_their_own_rows() {
     for options in ["&statement-cache-capacity=0", ""] {
         let pool = PgPoolOptions::new().max_connections(8);
         let pool = pool.connect(&format!("{url}{options}")).await.expect("it listens");
+        on_pool(pool.clone(), 1, SqlOptions::default()).migrate().await.expect("it is accepted");
         let ask = async |number: i64| {
             let sql = AssertSqlSafe(format!("SELECT {number}::BIGINT"));
             let query = sqlx::query_scalar::<Postgres, i64>(sql).persistent(options.is_empty());

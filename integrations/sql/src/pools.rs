@@ -1,0 +1,63 @@
+//! The application's connection pool, and a spare one for when its connections have died silently.
+//!
+//! `sqlx` pings a connection that is returned, without a timeout. A silent connection therefore keeps its place in
+//! the pool until the operating system gives up on it.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use sqlx::{Database, Pool};
+use tokio::time::Instant;
+
+/// How long the spare pool is used before the application's is tried again.
+const SPARE_FOR: Duration = Duration::from_secs(60);
+/// How long snapshots drop their connection's prepared statements after one has failed.
+const OUTDATED_FOR: Duration = Duration::from_secs(5);
+
+pub(crate) struct Pools<DB: Database> {
+    pub(crate) given: Pool<DB>,
+    spare: Mutex<Option<(Pool<DB>, Instant)>>,
+    outdated_at: Mutex<Option<Instant>>,
+}
+
+impl<DB: Database> Pools<DB> {
+    pub(crate) fn new(given: Pool<DB>) -> Self {
+        Self { given, spare: Mutex::new(None), outdated_at: Mutex::new(None) }
+    }
+
+    /// The pool to take the next connection from.
+    pub(crate) fn current(&self) -> Pool<DB> {
+        let mut spare = locked(&self.spare);
+        spare.take_if(|(_, since)| since.elapsed() > SPARE_FOR || self.given.is_closed());
+        spare.as_ref().map_or(&self.given, |(pool, _)| pool).clone()
+    }
+
+    /// An empty pool with the application's settings and hooks.
+    pub(crate) fn fresh(&self) -> Pool<DB> {
+        let options = self.given.options().clone().min_connections(0);
+        options.connect_lazy_with((*self.given.connect_options()).clone())
+    }
+
+    /// Closes the idle connections, which may be as dead as the abandoned one, and switches to the spare pool.
+    pub(crate) fn connection_abandoned(&self) {
+        let pool = self.current();
+        for idle in (0..pool.num_idle()).map_while(|_| pool.try_acquire()) {
+            drop(idle.detach());
+        }
+        locked(&self.spare).get_or_insert_with(|| (self.fresh(), Instant::now()));
+    }
+
+    /// Notes that a migration may have outdated prepared statements. `sqlx` would execute them for ever, and does not
+    /// tell which connection has them.
+    pub(crate) fn statements_outdated(&self) {
+        *locked(&self.outdated_at) = Some(Instant::now());
+    }
+
+    pub(crate) fn has_outdated_statements(&self) -> bool {
+        locked(&self.outdated_at).is_some_and(|at| at.elapsed() < OUTDATED_FOR)
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,87 @@
+//! Bounds each wait for the database, by running [`Marks::watch`] beside it.
+
+use std::io::{self, ErrorKind};
+use std::pin::pin;
+use std::sync::OnceLock;
+
+use futures_util::future::{BoxFuture, Either, select};
+use tokio::time::{Instant, sleep};
+use waltz_marks::{Backend, Marks, Next, Reply, Step, WATCH_AFTER};
+use waltz_protocol::time::Time;
+
+use crate::database::SqlDatabase;
+use crate::pools::Pools;
+use crate::statement::{execute, failed};
+
+/// Watches the waits on one connection.
+pub(crate) struct Watchdog<'a, DB: SqlDatabase> {
+    marks: &'a Marks,
+    pools: &'a Pools<DB>,
+    backend: Backend,
+    /// Why the connection was abandoned. Later waits fail at once.
+    abandoned: OnceLock<String>,
+}
+
+impl<'a, DB: SqlDatabase> Watchdog<'a, DB> {
+    pub(crate) fn new(marks: &'a Marks, pools: &'a Pools<DB>, backend: &Backend) -> Self {
+        Self { marks, pools, backend: backend.clone(), abandoned: OnceLock::new() }
+    }
+
+    /// Awaits a call of `sqlx`, and fails if its connection has to be abandoned.
+    pub(crate) async fn wait<T>(
+        &self,
+        call: impl Future<Output = Result<T, sqlx::Error>>,
+    ) -> Result<T, sqlx::Error> {
+        if !DB::DIALECT.has_server() {
+            return call.await;
+        }
+        let reason = match self.abandoned.get() {
+            Some(reason) => reason,
+            None => {
+                let watch = async {
+                    sleep(WATCH_AFTER).await;
+                    self.watch().await
+                };
+                let reason = match select(Box::pin(call), pin!(watch)).await {
+                    Either::Left((result, _)) => return result,
+                    Either::Right((reason, _)) => reason,
+                };
+                tracing::warn!("{reason}");
+                self.pools.connection_abandoned();
+                self.abandoned.get_or_init(|| reason)
+            }
+        };
+        Err(io::Error::new(ErrorKind::TimedOut, reason.clone()).into())
+    }
+
+    /// Performs the watch on new connections, because the pool may be exhausted.
+    fn watch(&self) -> BoxFuture<'_, String> {
+        Box::pin(async {
+            let (mut watch, began) = (self.marks.watch(&self.backend), Instant::now());
+            let (mut reply, mut connection) = (Reply::Done, None);
+            loop {
+                let watchdog = Self::new(self.marks, self.pools, watch.backend());
+                let step = match watch.resume(Time::ZERO + began.elapsed(), reply) {
+                    Next::Step(step) => step,
+                    Next::End(reason) => return reason,
+                };
+                reply = Reply::Done;
+                match (step, &mut connection) {
+                    (Step::Sleep(pause), _) => sleep(pause).await,
+                    (Step::Begin { .. }, _) => {
+                        match watchdog.wait(self.pools.fresh().acquire()).await {
+                            Ok(new) => connection.insert(new).close_on_drop(),
+                            Err(error) => reply = failed::<DB>(error),
+                        }
+                    }
+                    (Step::Execute(statement), Some(open)) => {
+                        let rows = watchdog.wait(execute::<DB>(open, statement.sql)).await;
+                        reply = rows.map_or_else(failed::<DB>, Reply::Rows);
+                    }
+                    (Step::Release { .. }, _) => connection = None,
+                    (step, _) => unreachable!("a watch only sleeps and queries, not {step:?}"),
+                }
+            }
+        })
+    }
+}
