@@ -79,18 +79,12 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
 
     /**
      * Returns a connection that reads a consistent snapshot until it is closed. The snapshot's mark is passed to the
-     * builder, so changes that the snapshot lacks are checked for conflicts.
+     * builder, so changes that the snapshot lacks are checked for conflicts. Closing the connection throws
+     * {@link StaleSnapshotException} if a migration has invalidated its reads. It is closed at the latest when the
+     * decision or handler returns.
      */
     public Connection snapshot(TransactionBuilder builder) throws SQLException {
-        MarksOperation operation =
-            new MarksOperation(marks, "snapshot", builder.getPartitionId(), builder.getHighWaterMark());
-        try {
-            builder.computedAt((Long) operation.run());
-            return operation.lendSnapshot();
-        } catch (SQLException | RuntimeException | Error error) {
-            operation.close();
-            throw error;
-        }
+        return Snapshots.of(builder).open(marks, builder);
     }
 
     @Override

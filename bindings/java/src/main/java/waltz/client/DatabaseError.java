@@ -27,6 +27,18 @@ record DatabaseError(String kind, String sqlState, Integer code, String message)
         return new DatabaseError("application", null, null, thrown.toString());
     }
 
+    /** Returns a driver's exception for the caller to throw, and throws any other one unchecked. */
+    static SQLException rethrow(Throwable failure) {
+        if (failure instanceof SQLException error) {
+            return error;
+        } else if (failure instanceof RuntimeException error) {
+            throw error;
+        } else if (failure instanceof Error error) {
+            throw error;
+        }
+        throw new WaltzClientRuntimeException(failure.toString(), failure);
+    }
+
     private static String kindOf(SQLException error) {
         // A pool's timeout has no vendor code. MariaDB's driver uses the same class for many errors that have one.
         if (error instanceof SQLRecoverableException

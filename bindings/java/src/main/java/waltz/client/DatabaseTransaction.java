@@ -6,11 +6,15 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.ArrayList;
 import java.util.List;
-import javax.sql.DataSource;
 
 /** A connection borrowed for one database transaction. It is returned with the settings that it came with. */
 final class DatabaseTransaction {
     private final Connection connection;
+    private final Watchdog watchdog;
+    private final Watchdog.Watch watch;
+    /** The statement that restores the session's settings after the transaction, or null. */
+    private String cleanup;
+    private volatile boolean isAbandoned;
     /** Null until {@link #begin}. */
     private Boolean hadAutoCommit;
     /** Null unless the isolation level was changed. */
@@ -23,8 +27,20 @@ final class DatabaseTransaction {
     record Result(long count, List<Object> firstRow) {
     }
 
-    DatabaseTransaction(DataSource source) throws SQLException {
-        connection = source.getConnection();
+    DatabaseTransaction(Connection connection, Watchdog watchdog, Watchdog.Watch watch) {
+        this.connection = connection;
+        this.watchdog = watchdog;
+        this.watch = watch;
+    }
+
+    /** Makes a call that may block on this connection. */
+    <T> T watched(Watchdog.Call<T> call) throws SQLException {
+        return watchdog.call(call, watch, this::abandon);
+    }
+
+    private void abandon() {
+        isAbandoned = true;
+        Watchdog.BACKGROUND.execute(() -> Drivers.abort(connection));
     }
 
     Connection connection() {
@@ -33,14 +49,29 @@ final class DatabaseTransaction {
 
     boolean isClosed() {
         try {
-            return connection.isClosed();
+            return isAbandoned || connection.isClosed();
         } catch (SQLException unusable) {
             return true;
         }
     }
 
     /** Opens a transaction, or leaves the connection in autocommit mode. */
-    void begin(boolean inTransaction, String dialect) throws SQLException {
+    void begin(boolean inTransaction, String dialect, String cleanupStatement) throws SQLException {
+        cleanup = cleanupStatement;
+        watched(() -> {
+            configure(inTransaction, dialect);
+            return null;
+        });
+    }
+
+    void commit() throws SQLException {
+        watched(() -> {
+            connection.commit();
+            return null;
+        });
+    }
+
+    private void configure(boolean inTransaction, String dialect) throws SQLException {
         mayBeJoined = dialect.equals(MarksTable.POSTGRESQL);
         hadAutoCommit = connection.getAutoCommit();
         // Ends a transaction that the pool's own statements left open: the isolation level can't change inside it.
@@ -68,6 +99,10 @@ final class DatabaseTransaction {
 
     /** Executes the state machine's own statement. If it has joined several, the last one gives the result. */
     Result execute(String sql) throws SQLException {
+        return watched(() -> lastResultOf(sql));
+    }
+
+    private Result lastResultOf(String sql) throws SQLException {
         try (Statement statement = connection.createStatement()) {
             Result result = resultOf(statement, statement.execute(sql));
             while (mayBeJoined) {
@@ -101,10 +136,17 @@ final class DatabaseTransaction {
             return;
         }
         isReleased = true;
-        try (connection) {
-            if (discard || !reset()) {
-                evict();
-            }
+        try {
+            watched(() -> {
+                try (connection) {
+                    boolean isReset = !discard && !isAbandoned && reset();
+                    // The watchdog may have given up during the reset.
+                    if (!isReset || isAbandoned) {
+                        evict();
+                    }
+                }
+                return null;
+            });
         } catch (SQLException | RuntimeException error) {
             Threads.LOG.log(System.Logger.Level.DEBUG, "a database connection was broken when it was returned", error);
         }
@@ -114,6 +156,9 @@ final class DatabaseTransaction {
         try {
             if (!connection.getAutoCommit()) {
                 rollBack();
+            }
+            if (cleanup != null) {
+                lastResultOf(cleanup);
             }
             if (hadAutoCommit != null) {
                 connection.setAutoCommit(hadAutoCommit);

@@ -11,6 +11,8 @@ import java.util.function.BiConsumer;
  * sets later removes one. Drafts and lists are read when the execution ends, so later additions to them count.
  */
 final class Execution implements TransactionBuilder {
+    final Snapshots snapshots;
+
     private final int partition;
     private final long mark;
     /** The native object that takes the answer, or null without a client. */
@@ -31,10 +33,11 @@ final class Execution implements TransactionBuilder {
     }
 
     Execution(int partition, long mark) {
-        this(partition, mark, null);
+        this(partition, mark, null, Cancellation.NEVER);
     }
 
-    Execution(int partition, long mark, Handle asker) {
+    Execution(int partition, long mark, Handle asker, Cancellation cancellation) {
+        this.snapshots = new Snapshots(cancellation);
         this.asker = asker;
         this.partition = partition;
         this.mark = mark;

@@ -15,6 +15,7 @@ import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.function.Consumer;
 import waltz.client.AbstractClientCallbacksForJDBC.ForbiddenJdbcCallException;
 
 /**
@@ -38,7 +39,8 @@ final class GuardedConnection {
 
     private final DatabaseTransaction transaction;
     private final Handle operation;
-    private final Runnable onClose;
+    private final AutoCloseable onClose;
+    private final Consumer<String> onStatement;
     private final Connection lent;
     /** The savepoints that were set through JDBC calls. The guard tracks those that were set through SQL. */
     private final Set<Object> savepoints =
@@ -47,7 +49,9 @@ final class GuardedConnection {
     private volatile SQLException lastFailure;
 
     /** {@code onClose} is what the application's {@code close} does. */
-    GuardedConnection(DatabaseTransaction transaction, Handle operation, Runnable onClose) {
+    GuardedConnection(DatabaseTransaction transaction, Handle operation, AutoCloseable onClose,
+        Consumer<String> onStatement) {
+        this.onStatement = onStatement;
         this.transaction = transaction;
         this.operation = operation;
         this.onClose = onClose;
@@ -84,7 +88,9 @@ final class GuardedConnection {
     private void report(SQLException failure) {
         lastFailure = failure;
         DatabaseError error = DatabaseError.of(failure);
-        operation.ask("statement_failed", error.kind(), error.sqlState(), error.code(), error.message());
+        // A pool that has evicted the connection throws an exception without any code.
+        String kind = error.sqlState() == null && transaction.isClosed() ? DatabaseError.CONNECTION : error.kind();
+        operation.ask("statement_failed", kind, error.sqlState(), error.code(), error.message());
         try {
             transaction.keepOpen();
         } catch (SQLException unknownState) {
@@ -127,7 +133,7 @@ final class GuardedConnection {
             } else if (name.equals("unwrap")) {
                 return unwrap((Class<?>) arguments[0]);
             } else if (name.equals("close") && parent == null) {
-                onClose.run();
+                onClose.close();
                 return null;
             } else if (isOver) {
                 return invokeWhenOver(method, arguments);
@@ -189,6 +195,7 @@ final class GuardedConnection {
                     "rollback is refused: the savepoint does not belong to the transaction that is being applied");
             } else if (sql != null && (EXECUTE.contains(name) || name.equals("addBatch"))) {
                 check("check", sql);
+                onStatement.accept(sql);
             } else if (sql != null && PREPARE.contains(name)) {
                 check("check_prepared", sql);
             } else if (name.equals("executeBatch") || name.equals("executeLargeBatch")) {
@@ -200,7 +207,8 @@ final class GuardedConnection {
         private Object call(Method method, Object[] arguments) throws Throwable {
             String name = method.getName();
             try {
-                Object result = method.invoke(target, arguments);
+                Object result = isOver ? forward(method, arguments)
+                    : transaction.watched(() -> forward(method, arguments));
                 if (name.equals("setSavepoint")) {
                     savepoints.add(result);
                 } else if (name.equals("rollback")) {
@@ -208,12 +216,21 @@ final class GuardedConnection {
                     operation.ask("rolled_back_to_savepoint");
                 }
                 return result;
-            } catch (InvocationTargetException thrown) {
-                if (thrown.getCause() instanceof SQLException failure
-                    && (EXECUTE.contains(name) || RUN_SQL.contains(name))) {
+            } catch (SQLException failure) {
+                if (EXECUTE.contains(name) || RUN_SQL.contains(name) || (!isOver && transaction.isClosed())) {
                     report(failure);
                 }
-                throw thrown.getCause();
+                throw failure;
+            }
+        }
+
+        private Object forward(Method method, Object[] arguments) throws SQLException {
+            try {
+                return method.invoke(target, arguments);
+            } catch (InvocationTargetException thrown) {
+                throw DatabaseError.rethrow(thrown.getCause());
+            } catch (IllegalAccessException impossible) {
+                throw new AssertionError(impossible);
             }
         }
 

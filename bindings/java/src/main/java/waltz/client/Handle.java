@@ -95,6 +95,8 @@ record Handle(long number) {
             kind = "not_yet_known";
         } else if (error instanceof DatabaseWentBackException) {
             kind = "went_back";
+        } else if (error instanceof StaleSnapshotException) {
+            kind = "stale";
         }
         answer(Request.of("fail", kind, describe(error), applied));
     }

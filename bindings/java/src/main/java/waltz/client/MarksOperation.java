@@ -5,8 +5,8 @@ import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
+import java.util.stream.IntStream;
 
 /**
  * Drives one operation of the marks state machine: it performs each step on a JDBC connection and reports the
@@ -14,14 +14,17 @@ import java.util.function.Consumer;
  */
 final class MarksOperation implements AutoCloseable {
     private final MarksTable table;
+    /** Null for a watch, which the watched operation starts. */
     private final Request request;
+    private final Cancellation cancellation;
+    private final Watchdog watchdog;
     /** The machine refers to exceptions by their index here. The retry timeout bounds their number. */
     private final List<Throwable> failures = new ArrayList<>();
     private List<Transaction> ready = List.of();
     private AbstractClientCallbacksForJDBC application;
     private Consumer<SQLException> onFailedAttempt = failure -> { };
     private SQLException unreported;
-    private Handle operation;
+    private volatile Handle operation;
     /** Whether the operation was started without a dialect, and starts over once that is known. */
     private boolean isProvisional;
     private DatabaseTransaction transaction;
@@ -31,8 +34,14 @@ final class MarksOperation implements AutoCloseable {
     private boolean isFirstUse;
 
     MarksOperation(MarksTable table, String name, Object... arguments) {
+        this(table, Threads.currentCancellation(), Request.of(name, arguments));
+    }
+
+    MarksOperation(MarksTable table, Cancellation cancellation, Request request) {
         this.table = table;
-        this.request = Request.of(name, arguments);
+        this.request = request;
+        this.cancellation = cancellation;
+        this.watchdog = new Watchdog(cancellation);
     }
 
     /** Names the transactions that the steps "load" and "apply" refer to. */
@@ -52,7 +61,7 @@ final class MarksOperation implements AutoCloseable {
     Object run() throws SQLException {
         boolean succeeded = false;
         try {
-            Object result = performSteps();
+            Object result = performSteps(start());
             succeeded = true;
             return result;
         } finally {
@@ -62,8 +71,8 @@ final class MarksOperation implements AutoCloseable {
         }
     }
 
-    private Object performSteps() throws SQLException {
-        List<?> step = start();
+    private Object performSteps(List<?> first) throws SQLException {
+        List<?> step = first;
         while (true) {
             switch ((String) step.get(0)) {
                 case "done" -> {
@@ -75,7 +84,7 @@ final class MarksOperation implements AutoCloseable {
                 }
                 case "sleep" -> {
                     reportFailedAttempt();
-                    sleep((Long) step.get(1));
+                    Watchdog.sleep(TimeUnit.MICROSECONDS.toNanos((Long) step.get(1)), cancellation);
                 }
                 case "release" -> {
                     boolean discard = (Long) step.get(1) != 0;
@@ -94,10 +103,28 @@ final class MarksOperation implements AutoCloseable {
         }
     }
 
-    /** Lends out the read transaction that a finished "snapshot" leaves open. Closing it closes this operation. */
-    Connection lendSnapshot() {
-        guarded = new GuardedConnection(transaction, operation, this::close);
+    /** Lends out the read transaction that a finished "snapshot" leaves open. */
+    Connection lendSnapshot(AutoCloseable onClose) {
+        guarded = new GuardedConnection(transaction, operation, onClose, sql -> { });
         return guarded.lent();
+    }
+
+    /** Takes the snapshot back, and throws unless what it has read is valid. */
+    void endSnapshot() throws SQLException {
+        guarded.end();
+        watchdog.throwIfCancelled();
+        performSteps((List<?>) operation.ask("end_snapshot"));
+    }
+
+    /** Has the machine ask the server, on another connection, whether this operation's session is working. */
+    private String watch(Cancellation callHasEnded) throws SQLException {
+        if (!table.isWatched()) {
+            return null;
+        }
+        try (MarksOperation watch = new MarksOperation(table, callHasEnded, null)) {
+            watch.operation = (Handle) operation.ask("watch");
+            return (String) watch.performSteps((List<?>) watch.operation.ask("next"));
+        }
     }
 
     @Override
@@ -123,6 +150,11 @@ final class MarksOperation implements AutoCloseable {
         try {
             return perform(step);
         } catch (Throwable thrown) {
+            watchdog.throwIfCancelled();
+            if (step.get(0).equals("begin")) {
+                // A pool notices an interrupt by itself.
+                cancellation.check();
+            }
             failures.add(thrown);
             unreported = thrown instanceof SQLException error ? error : null;
             DatabaseError error = DatabaseError.of(thrown);
@@ -145,10 +177,13 @@ final class MarksOperation implements AutoCloseable {
                 DatabaseTransaction.Result result = transaction.execute((String) step.get(1));
                 return Request.of("next", result.count(), result.firstRow());
             }
-            case "begin" -> begin(!step.get(1).equals("autocommit"), (List<?>) step.get(2));
-            case "apply" -> apply(ready.get(intAt(step, 1)));
+            case "begin" -> begin(!step.get(1).equals("autocommit"), (List<?>) step.get(2), (String) step.get(3));
+            case "apply" -> apply(ready.get(intAt(step, 1)).withGroupContinues(intAt(step, 2) != 0));
             case "apply_together" -> {
-                if (!application.applyTogether(transactionsOf(step), lendToApply())) {
+                List<Transaction> some = transactionsOf(step);
+                List<Transaction> given = IntStream.range(0, some.size())
+                    .mapToObj(at -> some.get(at).withGroupContinues(intAt((List<?>) step.get(2), at) != 0)).toList();
+                if (!application.applyTogether(given, lendToApply())) {
                     return Request.of("decline");
                 }
             }
@@ -159,13 +194,15 @@ final class MarksOperation implements AutoCloseable {
         return Request.of("next");
     }
 
-    private void begin(boolean inTransaction, List<?> statements) throws SQLException {
-        transaction = new DatabaseTransaction(table.dataSource);
+    private void begin(boolean inTransaction, List<?> statements, String cleanup) throws SQLException {
+        Connection connection = request == null ? table.connections.connectSeparately(watchdog, this::watch)
+            : table.connections.borrow(watchdog);
+        transaction = new DatabaseTransaction(connection, watchdog, this::watch);
         if (isProvisional) {
-            table.learnDialect(transaction.connection());
+            table.learnDialect(connection);
             return;
         }
-        transaction.begin(inTransaction, table.dialect());
+        transaction.begin(inTransaction, table.dialect(), cleanup);
         for (Object sql : statements) {
             transaction.execute((String) sql);
         }
@@ -184,7 +221,11 @@ final class MarksOperation implements AutoCloseable {
 
     private Connection lendToApply() throws SQLException {
         if (guarded == null) {
-            guarded = new GuardedConnection(transaction, operation, () -> { });
+            guarded = new GuardedConnection(transaction, operation, () -> { }, sql -> {
+                if (participant != null) {
+                    participant.onStatement(sql);
+                }
+            });
             participant = table.framework == null ? null : table.framework.join(guarded.lent());
         }
         guarded.forgetSavepoints();
@@ -198,7 +239,7 @@ final class MarksOperation implements AutoCloseable {
             guarded.takeFailure();
         }
         if (participant == null) {
-            transaction.connection().commit();
+            transaction.commit();
             return;
         }
         try {
@@ -222,7 +263,7 @@ final class MarksOperation implements AutoCloseable {
             throw ignored;
         }
         guarded.end();
-        transaction.connection().commit();
+        transaction.commit();
         isCommitted = true;
         transaction.release(false);
     }
@@ -242,23 +283,6 @@ final class MarksOperation implements AutoCloseable {
         }
     }
 
-    private void sleep(long micros) throws SQLException {
-        try {
-            // Before Java 21, Thread.sleep rounds to whole milliseconds.
-            long end = System.nanoTime() + TimeUnit.MICROSECONDS.toNanos(micros);
-            for (long left = end - System.nanoTime(); left > 0; left = end - System.nanoTime()) {
-                LockSupport.parkNanos(left);
-                if (Thread.interrupted()) {
-                    throw new InterruptedException();
-                }
-            }
-        } catch (InterruptedException interrupt) {
-            Thread.currentThread().interrupt();
-            throw failures.isEmpty() ? new SQLException("interrupted while waiting for the database", interrupt)
-                : rethrow(failures.get(failures.size() - 1));
-        }
-    }
-
     private void reportFailedAttempt() {
         SQLException failure = unreported;
         unreported = null;
@@ -273,24 +297,14 @@ final class MarksOperation implements AutoCloseable {
         String message = (String) step.get(2);
         Throwable cause = step.get(3) == null ? null : failures.get(intAt(step, 3));
         if (cause != null && (kind.equals("application") || kind.equals("database"))) {
-            return rethrow(cause);
+            return DatabaseError.rethrow(cause);
         }
         throw switch (kind) {
             case "went_back" -> new DatabaseWentBackException(message);
+            case "stale" -> new StaleSnapshotException(message);
             case "other_log" -> new OtherLogException(message);
             default -> new WaltzClientRuntimeException(message, cause);
         };
-    }
-
-    private static SQLException rethrow(Throwable failure) {
-        if (failure instanceof SQLException error) {
-            return error;
-        } else if (failure instanceof RuntimeException error) {
-            throw error;
-        } else if (failure instanceof Error error) {
-            throw error;
-        }
-        throw new WaltzClientRuntimeException(failure.toString(), failure);
     }
 
     private static int intAt(List<?> step, int index) {

@@ -25,7 +25,7 @@ final class MarksTable {
     /** Callbacks are never closed, so the machine is released when they are collected. */
     private static final Cleaner CLEANER = Cleaner.create();
 
-    final DataSource dataSource;
+    final ConnectionSource connections;
     /** Null if there is none. */
     final TransactionFramework framework;
     private final String name;
@@ -46,7 +46,7 @@ final class MarksTable {
 
     MarksTable(DataSource dataSource, JdbcOptions options) {
         Native.LIBRARY.ask("check_marks_table", options.table);
-        this.dataSource = dataSource;
+        this.connections = new ConnectionSource(dataSource);
         this.framework = options.framework;
         this.name = options.table;
         this.createTable = options.createTable;
@@ -62,6 +62,11 @@ final class MarksTable {
     /** The dialect must be known. */
     String dialect() {
         return machine.get().dialect();
+    }
+
+    /** Whether the state machine can tell a silent connection from a slow statement. */
+    boolean isWatched() {
+        return knowsDialect() && machine.get().handle().askNumber("is_watched") != 0;
     }
 
     void learnDialect(Connection connection) throws SQLException {

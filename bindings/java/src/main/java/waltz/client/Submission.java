@@ -2,6 +2,7 @@ package waltz.client;
 
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 
 /** Drives one submitted context or decision: executes it whenever the native client requests that. */
@@ -14,6 +15,7 @@ final class Submission {
     private final Code code;
     /** The submitter's trace context. */
     private final Map<String, String> trace;
+    private final Cancellation cancellation;
     private final CompletableFuture<End> ended = new CompletableFuture<>();
     private volatile Throwable thrown;
     private volatile Execution latest;
@@ -36,7 +38,7 @@ final class Submission {
     }
 
     Submission(Submissions all, Handle submitted, long number, boolean isContext, int partition, Code code,
-        Map<String, String> trace) {
+        Map<String, String> trace, Cancellation limits) {
         this.all = all;
         this.submitted = submitted;
         this.number = number;
@@ -44,6 +46,7 @@ final class Submission {
         this.partition = partition;
         this.code = code;
         this.trace = trace;
+        this.cancellation = limits.or(() -> isOver ? new CancellationException("the submission has ended") : null);
     }
 
     long number() {
@@ -173,7 +176,8 @@ final class Submission {
         all.running.set(this);
         try {
             if (step.get(0).equals("execute")) {
-                execute((Handle) step.get(1), new Execution(partition, (Long) step.get(2), (Handle) step.get(1)));
+                Handle asker = (Handle) step.get(1);
+                execute(asker, new Execution(partition, (Long) step.get(2), asker, cancellation));
             } else {
                 Threads.tell(code::conflicted);
             }
@@ -190,7 +194,7 @@ final class Submission {
         mayBeSent = false;
         latest = execution;
         try {
-            boolean appends = code.execute(execution);
+            boolean appends = execution.snapshots.around(() -> code.execute(execution));
             execution.end();
             mayBeSent = appends;
             asker.answer(appends ? execution.answer(trace) : Request.of("done"));

@@ -21,8 +21,11 @@ final class Submissions {
     final ThreadLocal<Submission> running = new ThreadLocal<>();
 
     private final AtomicLong numbers = new AtomicLong();
+    private final Cancellation closing;
 
-    Submissions(Handle client, Threads.Pool decisions, Threads.Pool results, Deadlocks deadlocks, Tracing tracing) {
+    Submissions(Handle client, Threads.Pool decisions, Threads.Pool results, Deadlocks deadlocks, Tracing tracing,
+        Cancellation closing) {
+        this.closing = closing;
         this.client = client;
         this.steps = new Completions(client, deadlocks);
         this.decisions = decisions;
@@ -50,7 +53,10 @@ final class Submissions {
         Map<String, String> trace = tracing.capture();
         Handle submitted = (Handle) client.ask("submit", partition, limits.timeout(), limits.retries(),
             isContext ? number : null, isContext ? orderKey() : null);
-        Submission submission = new Submission(this, submitted, number, isContext, partition, code, trace);
+        Cancellation deadline = Cancellation.after(limits.timeout(), () -> new ClientTimeoutException(
+            "the decision's timeout has passed while it waited for the database; nothing was appended"));
+        Submission submission =
+            new Submission(this, submitted, number, isContext, partition, code, trace, deadline.or(closing));
         pending.add(submission);
         return submission;
     }

@@ -1,5 +1,6 @@
 package waltz.client;
 
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Executor;
@@ -17,6 +18,7 @@ final class Threads {
     private final List<Thread> loops = new ArrayList<>();
     private final List<Pool> pools = new ArrayList<>();
     private final ClassLoader contextLoader;
+    private volatile Cancellation closeDeadline = Cancellation.NEVER;
 
     /**
      * The threads get the context class loader of the constructing thread, unless that loader cannot see the
@@ -37,6 +39,11 @@ final class Threads {
         return Thread.currentThread() instanceof Own own ? own.duty : null;
     }
 
+    /** The {@link #cancellation} of the client that the current thread belongs to, if any. */
+    static Cancellation currentCancellation() {
+        return Thread.currentThread() instanceof Own own ? own.owner.cancellation() : Cancellation.NEVER;
+    }
+
     /** Calls the application, of whose failure nobody else can be told. */
     static void tell(Runnable callback) {
         try {
@@ -46,15 +53,25 @@ final class Threads {
         }
     }
 
+    /** Ends waits for the database once the client is closing, and the timeout for that has passed. */
+    Cancellation cancellation() {
+        return () -> closeDeadline.reason();
+    }
+
+    void beginClosing(Duration timeout) {
+        closeDeadline = Cancellation.after(timeout,
+            () -> new ClientClosedException("the client was closed while it waited for the database"));
+    }
+
     void loop(String name, Runnable loop) {
-        Thread thread = new Own(name, loop, loop, contextLoader);
+        Thread thread = new Own(name, loop, loop, this);
         loops.add(thread);
         thread.start();
     }
 
     /** Starts its threads when they are needed. The client bounds what it is given. */
     Pool pool(String name, int threads) {
-        Pool pool = new Pool(name, threads, contextLoader);
+        Pool pool = new Pool(name, threads, this);
         pools.add(pool);
         return pool;
     }
@@ -77,7 +94,7 @@ final class Threads {
 
     /** As {@link #beside(String, Runnable)}, with the thread's {@linkplain #currentDuty duty}. */
     Thread beside(String name, Object duty, Runnable work) {
-        Thread thread = new Own(name, work, duty, contextLoader);
+        Thread thread = new Own(name, work, duty, this);
         thread.start();
         return thread;
     }
@@ -94,9 +111,9 @@ final class Threads {
     static final class Pool implements Executor {
         private final ThreadPoolExecutor executor;
 
-        private Pool(String name, int threads, ClassLoader contextLoader) {
+        private Pool(String name, int threads, Threads owner) {
             executor = new ThreadPoolExecutor(threads, threads, IDLE_SECONDS, TimeUnit.SECONDS,
-                new LinkedBlockingQueue<>(), work -> new Own(name, work, this, contextLoader));
+                new LinkedBlockingQueue<>(), work -> new Own(name, work, this, owner));
             executor.allowCoreThreadTimeOut(true);
         }
 
@@ -122,16 +139,18 @@ final class Threads {
 
     private static final class Own extends Thread {
         private final Object duty;
+        private final Threads owner;
 
         /**
          * Any caller may happen to start a thread of a pool. That thread serves all callers, so it must not inherit
          * the first caller's thread locals, such as a security context. Only the constructing thread's are passed on.
          */
-        Own(String name, Runnable work, Object duty, ClassLoader contextLoader) {
+        Own(String name, Runnable work, Object duty, Threads owner) {
             super(null, work, name, 0, !(duty instanceof Pool) || isLoop(currentDuty()));
             this.duty = duty;
+            this.owner = owner;
             setDaemon(true);
-            setContextClassLoader(contextLoader);
+            setContextClassLoader(owner.contextLoader);
         }
 
         private static boolean isLoop(Object duty) {

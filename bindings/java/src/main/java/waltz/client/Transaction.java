@@ -130,7 +130,22 @@ public final class Transaction {
         return tags.stream().map(String.class::cast).toList();
     }
 
-    /** Returns whether the next transaction belongs to the same atomic group. */
+    /** Returns this transaction, or a copy if its {@link #groupContinues} differs. */
+    Transaction withGroupContinues(boolean continues) {
+        if (continues == groupContinues) {
+            return this;
+        }
+        Transaction copy = new Transaction(transactionId, reqId, header, computedAt, micros, event, eventKind.name(),
+            labels, locks, tags, continues, importId, originalMicros, fed == null ? loaded : fed);
+        copy.source = source;
+        copy.tracedOn = tracedOn;
+        return copy;
+    }
+
+    /**
+     * Returns whether the next transaction belongs to the same atomic group. In the callbacks for JDBC, members that
+     * are {@linkplain JdbcOptions#skip skipped} don't count.
+     */
     public boolean groupContinues() {
         return groupContinues;
     }

@@ -22,6 +22,10 @@ public interface TransactionFramework {
          */
         void commit(Commit commit) throws SQLException;
 
+        /** Called before each of the application's statements, on the thread that executes it. */
+        default void onStatement(String sql) {
+        }
+
         /** Unbinds the framework from the thread. If there was no commit, Waltz rolls back after this call. */
         @Override
         void close();

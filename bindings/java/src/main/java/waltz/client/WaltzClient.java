@@ -86,7 +86,7 @@ public class WaltzClient implements AutoCloseable {
         client = (Handle) config.opener().ask("open", settings, callbacks != null, lazy);
         source = new Transaction.Source(client, tracing);
         appends = new Completions(client, deadlocks);
-        submissions = new Submissions(client, executions, results, deadlocks, tracing);
+        submissions = new Submissions(client, executions, results, deadlocks, tracing, threads.cancellation());
         decisions = new Decisions(submissions);
         contexts = new Contexts(submissions, room);
         threads.loop("waltz-tasks", new Tasks(source, callbacks, contexts, lanes));
@@ -141,7 +141,8 @@ public class WaltzClient implements AutoCloseable {
 
     /**
      * Like {@link #submit(int, Decision)}, with a timeout or a retry limit. The future fails at the deadline even if
-     * the decision is blocked. That execution is not interrupted, and its transaction is never appended.
+     * the decision is blocked. Its snapshot stops waiting for the database, but other code is not interrupted. Its
+     * transaction is never appended.
      */
     public <T> CompletableFuture<Decided<T>> submit(int partitionId, CallLimits limits, Decision<T> decision) {
         return decisions.submit(partitionId, limits, decision);
@@ -450,8 +451,9 @@ public class WaltzClient implements AutoCloseable {
     /**
      * Stops all workers, waits for the jobs, appends and submissions in flight, then stops the client, its feeds and
      * threads. Calls that outlast the timeout fail, with {@link InDoubtException} if they were sent, and a warning is
-     * logged. Running callbacks and decisions are awaited without a limit. On a client's own thread, or after an
-     * interrupt, this method returns at once and the client closes in the background.
+     * logged. Waits for the database also end at the timeout. Other code in callbacks and decisions is awaited without
+     * a limit. On a client's own thread, or after an interrupt, this method returns at once and the client closes in
+     * the background.
      */
     public void close(Duration timeout) {
         end(Objects.requireNonNull(timeout, "the timeout"));
@@ -473,6 +475,7 @@ public class WaltzClient implements AutoCloseable {
         Thread closer;
         synchronized (threads) {
             if (closing == null) {
+                threads.beginClosing(timeout);
                 workers.forEach(Worker::stop);
                 closing = threads.beside("waltz-close", () -> {
                     long began = System.nanoTime();

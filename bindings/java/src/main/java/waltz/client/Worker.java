@@ -124,7 +124,8 @@ public final class Worker implements AutoCloseable {
                 Transaction cause = Transaction.listOf(task.get(0), source).get(0);
                 Job job = new Job((String) task.get(2), (String) task.get(3), ((Long) task.get(4)).intValue(), cause);
                 Handle asker = (Handle) task.get(5);
-                attempt(job, new Execution(cause.getPartitionId(), (Long) task.get(1), asker), asker);
+                Cancellation closing = Threads.currentCancellation();
+                attempt(job, new Execution(cause.getPartitionId(), (Long) task.get(1), asker, closing), asker);
             }
         } finally {
             runner.release();
@@ -134,12 +135,16 @@ public final class Worker implements AutoCloseable {
     private void attempt(Job job, Execution result, Handle asker) {
         RunningJobs.add(job, asker);
         try (Tracing.Scope scope = job.transaction().activateTrace()) {
-            handler.handle(job, result);
+            result.snapshots.around(() -> {
+                handler.handle(job, result);
+                return null;
+            });
             asker.answer(result.end() ? result.answer(source.tracing().capture()) : Request.of("done"));
         } catch (Throwable error) {
             result.end();
             asker.fail(error, 0);
-            Threads.LOG.log(Level.WARNING, "job " + job.id() + " has failed", error);
+            String outcome = error instanceof StaleSnapshotException ? " runs again" : " has failed";
+            Threads.LOG.log(Level.WARNING, "job " + job.id() + outcome, error);
         } finally {
             RunningJobs.remove(job);
         }

@@ -1,0 +1,82 @@
+package waltz.client;
+
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.List;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.ReentrantLock;
+
+/** The snapshots of one execution of a decision or job. Its outcome counts only if all of them were valid. */
+final class Snapshots {
+    /** Finds the execution when the application has wrapped its builder. */
+    private static final ThreadLocal<Snapshots> CURRENT = new ThreadLocal<>();
+
+    private final Cancellation cancellation;
+    private final List<MarksOperation> open = new CopyOnWriteArrayList<>();
+    private final Lock ending = new ReentrantLock();
+    private volatile Exception failure;
+
+    Snapshots(Cancellation cancellation) {
+        this.cancellation = cancellation;
+    }
+
+    static Snapshots of(TransactionBuilder builder) {
+        Snapshots running = builder instanceof Execution execution ? execution.snapshots : CURRENT.get();
+        return running == null ? new Snapshots(Threads.currentCancellation()) : running;
+    }
+
+    /**
+     * Runs the application's code, and ends the snapshots that it left open. The failure of a snapshot replaces
+     * whatever the code has returned or thrown.
+     */
+    <T> T around(Callable<T> code) throws Exception {
+        Snapshots outer = CURRENT.get();
+        CURRENT.set(this);
+        try {
+            return code.call();
+        } finally {
+            CURRENT.set(outer);
+            open.forEach(this::end);
+            if (failure != null) {
+                throw failure;
+            }
+        }
+    }
+
+    Connection open(MarksTable table, TransactionBuilder builder) throws SQLException {
+        MarksOperation operation = new MarksOperation(table, cancellation,
+            Request.of("snapshot", builder.getPartitionId(), builder.getHighWaterMark()));
+        try {
+            builder.computedAt((Long) operation.run());
+        } catch (SQLException | RuntimeException | Error error) {
+            operation.close();
+            throw error;
+        }
+        open.add(operation);
+        return operation.lendSnapshot(() -> {
+            Exception error = end(operation);
+            if (error != null) {
+                throw DatabaseError.rethrow(error);
+            }
+        });
+    }
+
+    /** Returns the snapshot's failure, or null if it was valid or has ended before. */
+    private Exception end(MarksOperation operation) {
+        ending.lock();
+        try (operation) {
+            if (open.contains(operation)) {
+                operation.endSnapshot();
+            }
+            return null;
+        } catch (SQLException | RuntimeException error) {
+            failure = error;
+            return error;
+        } finally {
+            open.remove(operation);
+            ending.unlock();
+        }
+    }
+}
