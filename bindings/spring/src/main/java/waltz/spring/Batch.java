@@ -15,11 +15,13 @@ final class Batch implements TransactionFramework.Participant {
 
     private final PlatformTransactionManager manager;
     private final SharedConnection connection;
+    private final AppliedTables appliedTables;
     /** One for each transaction of the log, in order. */
     private final List<DeferredHooks> deferred = new ArrayList<>();
     private int outcome = TransactionSynchronization.STATUS_ROLLED_BACK;
 
-    Batch(PlatformTransactionManager manager, String dataSourceName, Connection guarded) {
+    Batch(PlatformTransactionManager manager, String dataSourceName, Connection guarded, AppliedTables appliedTables) {
+        this.appliedTables = appliedTables;
         this.manager = manager;
         this.connection = new SharedConnection(dataSourceName, SharedConnection.Purpose.APPLY, () -> guarded);
         CURRENT.set(this);
@@ -35,6 +37,11 @@ final class Batch implements TransactionFramework.Participant {
         DeferredHooks hooks = new DeferredHooks();
         deferred.add(hooks);
         new JoinedTransaction(manager, connection, hooks).run(code);
+    }
+
+    @Override
+    public void onStatement(String sql) {
+        appliedTables.learnFrom(sql);
     }
 
     @Override

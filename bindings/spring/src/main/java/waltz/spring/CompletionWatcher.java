@@ -50,6 +50,14 @@ final class CompletionWatcher implements BeanPostProcessor, TransactionExecution
     }
 
     @Override
+    public void beforeBegin(TransactionExecution transaction) {
+        HandlerScope scope = HandlerScope.current();
+        if (scope != null) {
+            scope.beforeBegin(transaction.isReadOnly());
+        }
+    }
+
+    @Override
     public void beforeCommit(TransactionExecution transaction) {
         begin(transaction);
     }

@@ -93,7 +93,7 @@ final class GuardedDataSources implements BeanPostProcessor, DisposableBean {
                 throw new IllegalTransactionStateException(shared.purpose() + " calls " + name + " of the DataSource '"
                     + beanName + "', which would bypass its database transaction. Use getConnection");
             }
-            return shared.newHandle();
+            return shared.scope() == null ? shared.newHandle() : shared.scope().newConnection();
         } else if (shared.purpose() != SharedConnection.Purpose.APPLY || unguarded.contains(beanName)) {
             return call.proceed();
         }

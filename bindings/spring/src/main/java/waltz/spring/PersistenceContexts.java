@@ -3,9 +3,14 @@ package waltz.spring;
 import jakarta.persistence.CacheRetrieveMode;
 import jakarta.persistence.EntityManager;
 import java.util.List;
+import org.hibernate.CacheMode;
+import org.hibernate.Session;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.event.spi.EventSource;
 import org.springframework.orm.jpa.EntityManagerHolder;
+import org.springframework.orm.jpa.JpaTransactionManager;
+import org.springframework.orm.jpa.vendor.HibernateJpaDialect;
+import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
 
@@ -39,10 +44,22 @@ final class PersistenceContexts {
     static void bypassSharedCache() {
         if (HAS_JPA) {
             for (EntityManager manager : Jpa.bound()) {
-                // Hibernate's find reads the property, and ignores setCacheRetrieveMode.
-                manager.setProperty("jakarta.persistence.cache.retrieveMode", CacheRetrieveMode.BYPASS);
+                bypassSharedCache(manager);
             }
         }
+    }
+
+    static void bypassSharedCache(EntityManager manager) {
+        // Hibernate's find reads the property, and ignores setCacheRetrieveMode.
+        manager.setProperty("jakarta.persistence.cache.retrieveMode", CacheRetrieveMode.BYPASS);
+        if (HAS_HIBERNATE && manager.getDelegate() instanceof Session session) {
+            HibernateCacheWrites.restrict(session);
+        }
+    }
+
+    static boolean usesHibernate(PlatformTransactionManager manager) {
+        return HAS_HIBERNATE && manager instanceof JpaTransactionManager jpa
+            && jpa.getJpaDialect() instanceof HibernateJpaDialect;
     }
 
     /**
@@ -65,6 +82,8 @@ final class PersistenceContexts {
             for (EntityManager manager : Jpa.bound()) {
                 if (manager.getDelegate() instanceof EventSource session
                     && session.getActionQueue().hasAfterTransactionActions()) {
+                    // The session reads nothing more, and its changes go into the cache after the commit.
+                    session.setCacheMode(CacheMode.PUT);
                     deferred.addFirst(HibernateCompletion.take(session.getActionQueue()));
                 }
             }

@@ -1,9 +1,7 @@
 package waltz.spring;
 
 import java.lang.reflect.InvocationHandler;
-import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
-import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.SQLClientInfoException;
 import java.sql.SQLException;
@@ -15,6 +13,7 @@ import java.util.Set;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 import org.springframework.jdbc.support.JdbcUtils;
+import org.springframework.transaction.TransactionSystemException;
 
 /**
  * The connection of a batch or a snapshot, bound to the thread that uses it. {@link GuardedDataSources} gives
@@ -33,6 +32,9 @@ final class SharedConnection implements AutoCloseable {
     private boolean isOver;
     /** While a transaction manager begins or ends a transaction, this gets its control calls. Otherwise it is null. */
     private Consumer<String> control;
+    /** Null unless this is the snapshot of a handler that may write. */
+    private HandlerScope scope;
+    private RuntimeException snapshotFailure;
 
     /** What the connection is for. Only a batch can write; the others read a snapshot. */
     enum Purpose {
@@ -87,10 +89,17 @@ final class SharedConnection implements AutoCloseable {
         return purpose;
     }
 
+    HandlerScope scope() {
+        return scope;
+    }
+
+    void setScope(HandlerScope handlerScope) {
+        scope = handlerScope;
+    }
+
     /** Returns a connection for Spring or the application. Closing it does not affect the other handles. */
     Connection newHandle() {
-        return (Connection) Proxy.newProxyInstance(
-            getClass().getClassLoader(), new Class<?>[] {Connection.class}, new Handle());
+        return JdbcCall.proxy(Connection.class, new Handle());
     }
 
     /** Sends calls such as {@code commit} to the receiver. With null they go to the guard, which refuses them. */
@@ -105,12 +114,28 @@ final class SharedConnection implements AutoCloseable {
         return guarded;
     }
 
-    /** Returns a snapshot's connection to its pool. The next statement opens a new snapshot. */
+    /**
+     * Returns a snapshot's connection to its pool. The next statement opens a new snapshot. Once a snapshot was stale,
+     * every call throws, so a handler that catches the exception still can't act on what it has read.
+     */
     synchronized void release() {
-        if (purpose != Purpose.APPLY) {
-            JdbcUtils.closeConnection(guarded);
-        }
+        Connection released = guarded;
         guarded = null;
+        try {
+            if (released != null && purpose != Purpose.APPLY) {
+                outside(() -> {
+                    released.close();
+                    return null;
+                });
+            }
+        } catch (SQLException error) {
+            snapshotFailure = new TransactionSystemException("can't validate the snapshot of " + purpose, error);
+        } catch (RuntimeException error) {
+            snapshotFailure = error;
+        }
+        if (snapshotFailure != null) {
+            throw snapshotFailure;
+        }
     }
 
     @Override
@@ -172,12 +197,7 @@ final class SharedConnection implements AutoCloseable {
         }
 
         private Object forward(Method method, Object[] arguments) throws Throwable {
-            Object result;
-            try {
-                result = method.invoke(open(), arguments);
-            } catch (InvocationTargetException thrown) {
-                throw thrown.getCause();
-            }
+            Object result = new JdbcCall(method, arguments).on(open());
             if (result instanceof Statement statement) {
                 remember(statement);
             }

@@ -1,5 +1,8 @@
 package waltz.spring;
 
+import java.sql.SQLException;
+import java.util.Set;
+import java.util.concurrent.Callable;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.support.TransactionSynchronization;
 import waltz.client.Job;
@@ -7,9 +10,19 @@ import waltz.client.JobHandler;
 import waltz.client.TransactionBuilder;
 
 /** Runs a handler in a snapshot, like a decision. */
-record SnapshotHandler(SpringCallbacks callbacks, JobHandler handler) implements JobHandler {
-    /** A handler that the application has excluded from this. */
-    record Excluded(JobHandler handler) implements JobHandler {
+record SnapshotHandler(SpringCallbacks callbacks, JobHandler handler, HandlerMode mode) implements JobHandler {
+    private static final String WITHOUT_SNAPSHOT = "To use the database as a request does, and as handlers of version "
+        + "0.1.2 did, set snapshot = false on a @WaltzWorker. For other handlers, set "
+        + "waltz.database.handlers=without-snapshot or use WaltzTemplate.withoutSnapshot";
+    private static final String READ_ONLY = "To run handlers in one Spring transaction, as version 0.1.3 did, set "
+        + "waltz.database.handlers=read-only";
+    /** By name, because JPA is optional. */
+    private static final Set<String> TRANSACTION_ERRORS =
+        Set.of("IllegalTransactionStateException", "TransactionRequiredException", "LazyInitializationException");
+    private static final int MAX_CAUSES = 20;
+
+    /** A handler whose mode does not depend on the properties. */
+    record WithMode(JobHandler handler, HandlerMode mode) implements JobHandler {
         @Override
         public void handle(Job job, TransactionBuilder result) throws Exception {
             handler.handle(job, result);
@@ -18,7 +31,11 @@ record SnapshotHandler(SpringCallbacks callbacks, JobHandler handler) implements
 
     /** The callbacks are null if the application has no database to take a snapshot of. */
     static JobHandler around(JobHandler handler, SpringCallbacks callbacks) {
-        return callbacks == null || handler instanceof Excluded ? handler : new SnapshotHandler(callbacks, handler);
+        if (callbacks == null) {
+            return handler;
+        }
+        HandlerMode mode = handler instanceof WithMode fixed ? fixed.mode() : callbacks.handlerMode();
+        return mode == HandlerMode.WITHOUT_SNAPSHOT ? handler : new SnapshotHandler(callbacks, handler, mode);
     }
 
     /** Other hooks, such as those that send messages at a commit, are part of the attempt, and run when it returns. */
@@ -27,18 +44,39 @@ record SnapshotHandler(SpringCallbacks callbacks, JobHandler handler) implements
         DeferredHooks hooks = new DeferredHooks();
         int outcome = TransactionSynchronization.STATUS_ROLLED_BACK;
         try {
-            callbacks.inSnapshot(SharedConnection.Purpose.JOB, result, hooks, () -> {
+            Callable<Void> code = () -> {
                 handler.handle(job, result);
                 return null;
-            });
+            };
+            if (mode == HandlerMode.READ_ONLY) {
+                callbacks.inSnapshot(SharedConnection.Purpose.JOB, result, hooks, code);
+            } else {
+                callbacks.inSnapshotUntilWrite(result, hooks, code);
+            }
             if (hooks.hasEventListeners()) {
                 throw new IllegalTransactionStateException("the handler has published an event for a "
                     + "@TransactionalEventListener, but this process is not told whether a job's result commits. "
                     + "Append the event to the log and let a worker handle it, or use @EventListener");
             }
             outcome = TransactionSynchronization.STATUS_COMMITTED;
+        } catch (Exception error) {
+            throw withAdvice(error);
         } finally {
             hooks.complete(outcome);
         }
+    }
+
+    /** Names the settings if the mode may have caused the error. */
+    private Exception withAdvice(Exception error) {
+        Throwable cause = error;
+        for (int depth = 0; cause != null && depth < MAX_CAUSES; depth++) {
+            boolean isWrite = cause instanceof SQLException sql && AppliedTables.READ_ONLY.equals(sql.getSQLState());
+            if (isWrite || TRANSACTION_ERRORS.contains(cause.getClass().getSimpleName())) {
+                return new IllegalTransactionStateException(cause.getMessage() + ". " + WITHOUT_SNAPSHOT
+                    + (isWrite || mode == HandlerMode.READ_ONLY ? "" : ". " + READ_ONLY), error);
+            }
+            cause = cause.getCause();
+        }
+        return error;
     }
 }

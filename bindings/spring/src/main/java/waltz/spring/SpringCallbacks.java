@@ -26,13 +26,21 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
     private final TransactionApplier applier;
     private final PlatformTransactionManager manager;
     private final String dataSourceName;
+    private final DataSource pool;
+    private final AppliedTables appliedTables;
+    private final HandlerMode handlerMode;
 
     SpringCallbacks(TransactionApplier applier, NamedBeanHolder<DataSource> dataSource,
         PlatformTransactionManager manager, WaltzProperties.Database properties) {
+        this(applier, dataSource, manager, properties, new AppliedTables());
+    }
+
+    private SpringCallbacks(TransactionApplier applier, NamedBeanHolder<DataSource> dataSource,
+        PlatformTransactionManager manager, WaltzProperties.Database properties, AppliedTables appliedTables) {
         super(dataSource.getBeanInstance(), new JdbcOptions().table(properties.table())
             .createTable(properties.createTable()).retryTimeout(properties.retryTimeout()).skip(properties.skip())
             .skipImports(properties.skipImports().toArray(String[]::new))
-            .framework(connection -> new Batch(manager, dataSource.getBeanName(), connection)));
+            .framework(connection -> new Batch(manager, dataSource.getBeanName(), connection, appliedTables)));
         refuseAsync(AopUtils.getTargetClass(applier), "apply", Transaction.class);
         if (applier instanceof BatchApplier) {
             refuseAsync(AopUtils.getTargetClass(applier), "applyTogether", List.class);
@@ -40,6 +48,14 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
         this.applier = applier;
         this.manager = manager;
         this.dataSourceName = dataSource.getBeanName();
+        this.pool = dataSource.getBeanInstance();
+        this.appliedTables = appliedTables;
+        boolean isSupported = properties.handlers() == HandlerMode.WITHOUT_SNAPSHOT || HandlerScope.supports(manager);
+        this.handlerMode = isSupported ? properties.handlers() : HandlerMode.READ_ONLY;
+    }
+
+    HandlerMode handlerMode() {
+        return handlerMode;
     }
 
     @Override
@@ -83,11 +99,25 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
      */
     <T> T inSnapshot(Purpose purpose, TransactionBuilder builder, DeferredHooks deferred, Callable<T> code)
         throws Exception {
-        try (SharedConnection snapshot = new SharedConnection(dataSourceName, purpose, () -> openSnapshot(builder))) {
+        SharedConnection snapshot = new SharedConnection(dataSourceName, purpose, () -> openSnapshot(builder));
+        try {
             if (purpose == Purpose.DECISION) {
                 snapshot.open();
             }
             return new JoinedTransaction(manager, snapshot, deferred).run(code);
+        } finally {
+            // A stale snapshot replaces the code's exception, which may be the same object.
+            snapshot.close();
+        }
+    }
+
+    /** Runs a handler in the mode {@link HandlerMode#SNAPSHOT_UNTIL_WRITE}. */
+    void inSnapshotUntilWrite(TransactionBuilder builder, DeferredHooks deferred, Callable<?> code) throws Exception {
+        SharedConnection snapshot = new SharedConnection(dataSourceName, Purpose.JOB, () -> openSnapshot(builder));
+        try {
+            new HandlerScope(snapshot, pool, appliedTables).run(manager, deferred, code);
+        } finally {
+            snapshot.close();
         }
     }
 
@@ -114,7 +144,11 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
                 + "wait for apply, which may need this thread or its connection. Use append or submitAsync there, or "
                 + "make the listener @Async");
         } else if (shared != null) {
-            PersistenceContexts.flush();
+            if (shared.scope() == null) {
+                PersistenceContexts.flush();
+            } else {
+                shared.scope().prepareToWait();
+            }
             shared.release();
         } else if (!TransactionSynchronizationManager.isActualTransactionActive()) {
             PersistenceContexts.releaseConnections();

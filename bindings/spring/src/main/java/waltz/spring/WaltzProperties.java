@@ -77,14 +77,23 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
      * @param unguardedDataSources names of other DataSource beans that may be used while a transaction is applied
      * @param skip which of Waltz's own records the TransactionApplier does not get
      * @param skipImports the ids of the imports whose rows the database has already
+     * @param handlers how the handlers that are passed to WaltzClient.worker use the database
      */
     public record Database(@DefaultValue("waltz_marks") String table, @DefaultValue("true") boolean createTable,
         @DefaultValue("10s") Duration retryTimeout, @DefaultValue Set<String> unguardedDataSources,
-        @DefaultValue("bookkeeping") SkipRecords skip, @DefaultValue Set<String> skipImports) {
+        @DefaultValue("bookkeeping") SkipRecords skip, @DefaultValue Set<String> skipImports,
+        @DefaultValue("snapshot-until-write") HandlerMode handlers) {
 
         /** The constructor that Spring binds the properties to. */
         @ConstructorBinding
         public Database {
+        }
+
+        /** Lets handlers read a snapshot until they write. */
+        public Database(String table, boolean createTable, Duration retryTimeout, Set<String> unguardedDataSources,
+            SkipRecords skip, Set<String> skipImports) {
+            this(table, createTable, retryTimeout, unguardedDataSources, skip, skipImports,
+                HandlerMode.SNAPSHOT_UNTIL_WRITE);
         }
 
         /** Skips the bookkeeping of workers. */

@@ -153,7 +153,8 @@ public class WaltzTemplate {
      * that {@code apply} does not maintain, at least once. Its result must not depend on what it reads from a cache.
      */
     public static JobHandler withoutSnapshot(JobHandler handler) {
-        return new SnapshotHandler.Excluded(Objects.requireNonNull(handler, "the handler"));
+        return new SnapshotHandler.WithMode(
+            Objects.requireNonNull(handler, "the handler"), HandlerMode.WITHOUT_SNAPSHOT);
     }
 
     /** Returns the client, or throws if this thread must not wait for it. */

@@ -39,7 +39,8 @@ final class WorkerDeclaration {
 
     private WorkerDeclaration(ConfigurableListableBeanFactory beans, WaltzWorker annotation, JobHandler method) {
         this.beans = beans;
-        this.handler = annotation.snapshot() ? method : WaltzTemplate.withoutSnapshot(method);
+        this.handler = new SnapshotHandler.WithMode(
+            method, annotation.snapshot() ? HandlerMode.READ_ONLY : HandlerMode.WITHOUT_SNAPSHOT);
         read("name", annotation.name(), text -> options = new WorkerOptions(text));
         if (options == null) {
             throw new IllegalArgumentException("it has no name. The log keeps the worker's state under that name");
