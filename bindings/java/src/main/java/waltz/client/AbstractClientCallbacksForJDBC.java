@@ -114,7 +114,7 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
         return appliesOneByOne ? WaltzClientCallbacks.super.applySome(ready) : applyBatch(ready);
     }
 
-    /** Reads the mark for a worker, which checks that the database has not gone back. Null turns that check off. */
+    /** Reads the mark for the client, which checks that the database has not gone back. Null turns that check off. */
     final Long storedMark(int partition) {
         if (!readsMarkFromTable) {
             return null;

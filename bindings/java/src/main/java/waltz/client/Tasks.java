@@ -2,6 +2,7 @@ package waltz.client;
 
 import java.util.Collections;
 import java.util.List;
+import java.util.concurrent.Executor;
 
 /** Fetches callback tasks and log lines from the native client, and runs each partition's tasks in order. */
 final class Tasks implements Runnable {
@@ -12,8 +13,12 @@ final class Tasks implements Runnable {
     /** Null for a client that has none, and gets no tasks for them. */
     private final WaltzClientCallbacks callbacks;
     private final Contexts contexts;
+    /** Not a lane: a callback may wait for a flush, which reads the stored marks. */
+    private final Executor markReaders;
 
-    Tasks(Transaction.Source source, WaltzClientCallbacks callbacks, Contexts contexts, List<Lane> lanes) {
+    Tasks(Transaction.Source source, WaltzClientCallbacks callbacks, Contexts contexts, List<Lane> lanes,
+        Executor markReaders) {
+        this.markReaders = markReaders;
         this.source = source;
         this.callbacks = callbacks;
         this.contexts = contexts;
@@ -44,6 +49,7 @@ final class Tasks implements Runnable {
             case "applied" -> lane.tell(() -> contexts.get((Long) subject).onApplication());
             case "gone" -> lane.tell(() -> contexts.forget((Long) subject));
             case "feed_end" -> lane.tell(() -> callbacks.onFeedEnd(partition, Reply.exceptionOf(subject)));
+            case "stored_mark" -> markReaders.execute(() -> locate(task, partition, (Handle) subject));
             default -> lane.ask(() -> locate(task, partition, (Handle) subject));
         }
     }

@@ -89,7 +89,8 @@ public class WaltzClient implements AutoCloseable {
         submissions = new Submissions(client, executions, results, deadlocks, tracing, threads.cancellation());
         decisions = new Decisions(submissions);
         contexts = new Contexts(submissions, room);
-        threads.loop("waltz-tasks", new Tasks(source, callbacks, contexts, lanes));
+        Threads.Pool markReaders = threads.pool("waltz-marks", appliers);
+        threads.loop("waltz-tasks", new Tasks(source, callbacks, contexts, lanes, markReaders));
         threads.loop("waltz-futures", appends);
         threads.loop("waltz-submissions", submissions.steps);
         try {

@@ -74,6 +74,29 @@ class DatabaseWithWorkersTest extends OnCluster {
         }
     }
 
+    @ParameterizedTest
+    @CsvSource({"false", "true"})
+    void theLastMemberThatTheApplicationGetsEndsItsGroup(boolean together) {
+        client.append(0, event("charged").followedBy(event("shipped")).followedBy(event("waltz-jobs"))).join();
+        List<String> seen = new CopyOnWriteArrayList<>();
+        WaltzClientCallbacks callbacks = new AbstractClientCallbacksForJDBC(pool) {
+            @Override
+            protected void applyTransaction(Transaction transaction, Connection connection) {
+                seen.add(transaction.getEvent() + " " + transaction.groupContinues());
+            }
+
+            @Override
+            protected boolean applyTogether(List<Transaction> transactions, Connection connection) {
+                transactions.stream().filter(one -> together).forEach(one -> applyTransaction(one, connection));
+                return together;
+            }
+        };
+        try (WaltzClient service = new WaltzClient(callbacks, cluster.config())) {
+            service.flushTransactions();
+        }
+        assertEquals(List.of("charged true", "shipped false"), seen);
+    }
+
     @Test
     void onlyTheNamedImportIsSkipped() throws Exception {
         client.importRows(new ImportOptions("old"), List.of(new ImportRow("a", 0, event("ordered"))).iterator());
