@@ -68,7 +68,7 @@ class MigrationTest extends OnDatabaseServer {
             isMigrationDue.set(true);
             service.submit(0, builder -> appending(reader.decide(builder)).decide(builder)).join();
         }
-        assertEquals(List.of("1", "1", "1", "1"), read(new FeedOptions()));
+        assertEquals(List.of("1", "1", "1", "1"), read(FeedOptions.partition(0)));
     }
 
     @Test

@@ -41,7 +41,9 @@ final class CompletionWatcher implements BeanPostProcessor, TransactionExecution
 
     @Override
     public Object postProcessAfterInitialization(Object bean, String beanName) {
-        if (bean instanceof ConfigurableTransactionManager manager) {
+        // Spring Boot adds all listener beans to the managers that it creates.
+        if (bean instanceof ConfigurableTransactionManager manager
+            && !manager.getTransactionExecutionListeners().contains(this)) {
             List<TransactionExecutionListener> listeners = new ArrayList<>(manager.getTransactionExecutionListeners());
             listeners.add(this);
             manager.setTransactionExecutionListeners(listeners);

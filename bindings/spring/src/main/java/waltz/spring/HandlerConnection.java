@@ -11,6 +11,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.stream.Stream;
 import org.springframework.jdbc.support.JdbcUtils;
 
 /**
@@ -18,12 +19,14 @@ import org.springframework.jdbc.support.JdbcUtils;
  * ordinary connection of the pool, which gets the settings that were made so far.
  */
 final class HandlerConnection implements InvocationHandler {
-    final Connection proxy = JdbcCall.proxy(Connection.class, this);
+    final Connection proxy = ProxyCall.proxy(Connection.class, this);
 
     private final HandlerScope scope;
     private final Connection snapshot;
-    private final Map<String, JdbcCall> settings = new LinkedHashMap<>();
+    private final Map<String, ProxyCall> settings = new LinkedHashMap<>();
     private final Set<MovableStatement> statements = new HashSet<>();
+    /** Statements such as SET that ran in the snapshot. Each is a call that creates it, and the calls on it. */
+    private final List<List<ProxyCall>> sessionChanges = new ArrayList<>();
     /** Null until it is needed, and after {@link #returnIfIdle}. */
     private Connection pooled;
     private boolean hasUncommittedWork;
@@ -33,10 +36,6 @@ final class HandlerConnection implements InvocationHandler {
     HandlerConnection(HandlerScope scope, Connection snapshot) {
         this.scope = scope;
         this.snapshot = snapshot;
-    }
-
-    private boolean isInTransaction() {
-        return !flag("setAutoCommit", true);
     }
 
     /** Whether the handler may still be iterating over rows of the snapshot. */
@@ -63,7 +62,7 @@ final class HandlerConnection implements InvocationHandler {
 
     @Override
     public Object invoke(Object self, Method method, Object[] arguments) throws Throwable {
-        JdbcCall call = new JdbcCall(method, arguments);
+        ProxyCall call = new ProxyCall(method, arguments);
         return switch (method.getName()) {
             case "equals" -> self == arguments[0];
             case "hashCode" -> System.identityHashCode(self);
@@ -74,11 +73,11 @@ final class HandlerConnection implements InvocationHandler {
         };
     }
 
-    private Object use(String name, JdbcCall call) throws Throwable {
+    private Object use(String name, ProxyCall call) throws Throwable {
         return switch (name) {
             case "createStatement", "prepareStatement", "prepareCall" ->
-                JdbcCall.proxy(call.method().getReturnType(), new MovableStatement(call));
-            case "getAutoCommit" -> pooled == null ? !isInTransaction() : call.on(pooled);
+                ProxyCall.proxy(call.method().getReturnType(), new MovableStatement(call));
+            case "getAutoCommit" -> pooled == null ? flag("setAutoCommit", true) : call.on(pooled);
             case "isReadOnly" -> pooled == null ? flag("setReadOnly", false) : call.on(pooled);
             case "getWarnings", "clearWarnings" -> ifBorrowed(call);
             case "unwrap" -> ((Class<?>) call.arguments()[0]).isInstance(proxy) ? proxy : outsideSnapshot(call);
@@ -106,22 +105,21 @@ final class HandlerConnection implements InvocationHandler {
         return settings.containsKey(setter) ? (Boolean) settings.get(setter).arguments()[0] : initial;
     }
 
-    private Object ifBorrowed(JdbcCall call) throws Throwable {
+    private Object ifBorrowed(ProxyCall call) throws Throwable {
         return pooled == null ? null : call.on(pooled);
     }
 
-    private Object outsideSnapshot(JdbcCall call) throws Throwable {
+    private Object outsideSnapshot(ProxyCall call) throws Throwable {
         scope.leaveSnapshot();
         return call.on(target());
     }
 
     private Connection targetOf(String sql) throws Throwable {
         if (sql != null && !isClosed) {
-            boolean changesSession = SqlText.changesSession(sql);
-            if (!SqlText.isRead(sql) || (changesSession && isInTransaction())) {
+            if (!SqlText.isRead(sql)) {
                 scope.beforeWrite(sql);
             }
-            hasSessionState |= changesSession && scope.hasLeftSnapshot();
+            hasSessionState |= SqlText.changesSession(sql);
         }
         return target();
     }
@@ -133,9 +131,7 @@ final class HandlerConnection implements InvocationHandler {
         if (pooled == null) {
             pooled = scope.borrow();
             try {
-                for (JdbcCall setting : settings.values()) {
-                    setting.on(pooled);
-                }
+                repeatSettings();
             } catch (SQLException | RuntimeException error) {
                 close();
                 throw error;
@@ -145,16 +141,29 @@ final class HandlerConnection implements InvocationHandler {
         return pooled;
     }
 
+    private void repeatSettings() throws Throwable {
+        for (ProxyCall setting : settings.values()) {
+            setting.on(pooled);
+        }
+        for (List<ProxyCall> calls : sessionChanges) {
+            try (Statement statement = (Statement) calls.get(0).on(pooled)) {
+                for (ProxyCall call : calls.subList(1, calls.size())) {
+                    call.on(statement);
+                }
+            }
+        }
+    }
+
     /** A statement that is created again on the pool's connection if it is executed after the snapshot was left. */
     private final class MovableStatement implements InvocationHandler {
-        private final JdbcCall creation;
+        private final ProxyCall creation;
         /** The parameters and options that were set while it belonged to the snapshot. */
-        private final List<JdbcCall> preparation = new ArrayList<>();
+        private final List<ProxyCall> preparation = new ArrayList<>();
         private Connection owner;
         private Statement statement;
         private boolean hasRun;
 
-        MovableStatement(JdbcCall creation) throws Throwable {
+        MovableStatement(ProxyCall creation) throws Throwable {
             this.creation = creation;
             moveTo(targetOf(creation.sql()));
             statements.add(this);
@@ -166,11 +175,11 @@ final class HandlerConnection implements InvocationHandler {
                 case "equals" -> self == arguments[0];
                 case "hashCode" -> System.identityHashCode(self);
                 case "getConnection" -> proxy;
-                default -> use(method.getName(), new JdbcCall(method, arguments));
+                default -> use(method.getName(), new ProxyCall(method, arguments));
             };
         }
 
-        private Object use(String name, JdbcCall call) throws Throwable {
+        private Object use(String name, ProxyCall call) throws Throwable {
             boolean executes = name.startsWith("execute") || name.equals("addBatch");
             if (name.equals("close")) {
                 statements.remove(this);
@@ -178,11 +187,29 @@ final class HandlerConnection implements InvocationHandler {
                 hasRun &= !executes;
                 moveTo(targetOf(executes ? call.sql() : null));
                 hasRun |= executes;
-                if (owner == snapshot && !name.startsWith("execute")) {
+                if (owner == snapshot && name.startsWith("execute")) {
+                    return executeInSnapshot(call);
+                } else if (owner == snapshot) {
                     preparation.add(call);
                 }
             }
             return call.on(statement);
+        }
+
+        private Object executeInSnapshot(ProxyCall call) throws Throwable {
+            Object result;
+            try {
+                result = call.on(statement);
+            } catch (SQLException error) {
+                scope.onSnapshotError();
+                throw error;
+            }
+            String sql = call.sql() == null ? creation.sql() : call.sql();
+            if (hasSessionState && sql != null && SqlText.changesSession(sql)) {
+                sessionChanges.add(
+                    Stream.of(List.of(creation), preparation, List.of(call)).flatMap(List::stream).toList());
+            }
+            return result;
         }
 
         private void moveTo(Connection target) throws Throwable {
@@ -190,7 +217,7 @@ final class HandlerConnection implements InvocationHandler {
                 JdbcUtils.closeStatement(statement);
                 statement = (Statement) creation.on(target);
                 owner = target;
-                for (JdbcCall call : preparation) {
+                for (ProxyCall call : preparation) {
                     call.on(statement);
                 }
             }

@@ -5,7 +5,11 @@ import jakarta.persistence.TransactionRequiredException;
 import java.lang.reflect.Method;
 import java.util.ArrayList;
 import java.util.List;
+import org.hibernate.FlushMode;
+import org.hibernate.Session;
+import org.hibernate.Transaction;
 import org.hibernate.engine.spi.SessionImplementor;
+import org.hibernate.event.spi.EventSource;
 import org.springframework.orm.jpa.EntityManagerFactoryUtils;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.orm.jpa.JpaTransactionManager;
@@ -31,7 +35,7 @@ final class HandlerEntityManagers implements AutoCloseable {
 
     HandlerEntityManagers(PlatformTransactionManager manager) {
         this.manager = (JpaTransactionManager) manager;
-        shared = create();
+        shared = withLastingTransaction(create());
         current = shared;
         holder = new EntityManagerHolder(shared) {
             @Override
@@ -62,7 +66,7 @@ final class HandlerEntityManagers implements AutoCloseable {
     }
 
     void flushTransaction() {
-        if (current.getTransaction().isActive() && current != shared) {
+        if (current != shared && current.getTransaction().isActive()) {
             current.flush();
         }
     }
@@ -75,7 +79,7 @@ final class HandlerEntityManagers implements AutoCloseable {
 
     /** A handler that has written may have saved its changed entities through a transaction's own context. */
     void refuseUnsavedChanges(boolean hasWritten) {
-        SessionImplementor session = shared.unwrap(SessionImplementor.class);
+        EventSource session = (EventSource) shared.getDelegate();
         if (session.getActionQueue().hasAnyQueuedActions() || (!hasWritten && session.isDirty())) {
             throw new TransactionRequiredException("a job's handler has changed an entity outside of a transaction, so "
                 + "the change would be lost. Save it, or change it in a @Transactional method");
@@ -85,7 +89,28 @@ final class HandlerEntityManagers implements AutoCloseable {
     @Override
     public void close() {
         TransactionSynchronizationManager.unbindResourceIfPossible(manager.getEntityManagerFactory());
-        open.forEach(EntityManagerFactoryUtils::closeEntityManager);
+        try {
+            Session session = shared.unwrap(Session.class);
+            session.doWork(connection -> connection.setAutoCommit(false));
+            session.getTransaction().rollback();
+        } finally {
+            open.forEach(EntityManagerFactoryUtils::closeEntityManager);
+        }
+    }
+
+    /**
+     * Hibernate closes a session's result streams when its transaction ends. So the shared context has one transaction
+     * for the whole attempt, which neither reaches the database nor can be ended by the transaction manager.
+     */
+    private static EntityManager withLastingTransaction(EntityManager target) {
+        SessionImplementor session = target.unwrap(SessionImplementor.class);
+        session.setHibernateFlushMode(FlushMode.MANUAL);
+        session.beginTransaction();
+        session.doWork(connection -> connection.setAutoCommit(true));
+        Transaction ignored = ProxyCall.proxy(Transaction.class,
+            (self, method, arguments) -> method.getReturnType() == boolean.class ? Boolean.FALSE : null);
+        return ProxyCall.proxy(Session.class, (self, method, arguments) ->
+            method.getName().equals("getTransaction") ? ignored : new ProxyCall(method, arguments).on(session));
     }
 
     private EntityManager create() {

@@ -117,7 +117,13 @@ final class HandlerScope implements TransactionSynchronization {
         hasLeftSnapshot = true;
     }
 
+    /** PostgreSQL refuses all further statements of the snapshot, but the handler may catch the error and go on. */
+    void onSnapshotError() {
+        hasLeftSnapshot = true;
+    }
+
     Connection borrow() throws SQLException {
+        leaveSnapshot();
         connections.forEach(HandlerConnection::returnIfIdle);
         return SharedConnection.outside(pool::getConnection);
     }

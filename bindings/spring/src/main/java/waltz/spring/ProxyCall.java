@@ -6,9 +6,9 @@ import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
 
 /** A call that a proxy has received, and can forward or repeat. */
-record JdbcCall(Method method, Object[] arguments) {
+record ProxyCall(Method method, Object[] arguments) {
     static <T> T proxy(Class<T> type, InvocationHandler handler) {
-        return type.cast(Proxy.newProxyInstance(JdbcCall.class.getClassLoader(), new Class<?>[] {type}, handler));
+        return type.cast(Proxy.newProxyInstance(ProxyCall.class.getClassLoader(), new Class<?>[] {type}, handler));
     }
 
     Object on(Object target) throws Throwable {

@@ -99,7 +99,7 @@ final class SharedConnection implements AutoCloseable {
 
     /** Returns a connection for Spring or the application. Closing it does not affect the other handles. */
     Connection newHandle() {
-        return JdbcCall.proxy(Connection.class, new Handle());
+        return ProxyCall.proxy(Connection.class, new Handle());
     }
 
     /** Sends calls such as {@code commit} to the receiver. With null they go to the guard, which refuses them. */
@@ -197,7 +197,7 @@ final class SharedConnection implements AutoCloseable {
         }
 
         private Object forward(Method method, Object[] arguments) throws Throwable {
-            Object result = new JdbcCall(method, arguments).on(open());
+            Object result = new ProxyCall(method, arguments).on(open());
             if (result instanceof Statement statement) {
                 remember(statement);
             }

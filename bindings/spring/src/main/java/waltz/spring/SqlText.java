@@ -15,7 +15,7 @@ final class SqlText {
     private static final Pattern EFFECT = pattern("\\b(update|delete|into|nextval|setval|next\\s+value|pg_notify"
         + "|for\\s+(key\\s+)?share|share\\s+mode|get_lock|pg_\\w*advisory\\w*)\\b");
     private static final Pattern SESSION =
-        pattern("^\\s*+(set|lock)\\b|\\b(set_config|temp|temporary|get_lock|pg_(try_)?advisory_lock\\w*)\\b");
+        pattern("^\\s*+(set|lock|create\\s+temp\\w*)\\b|\\b(set_config|get_lock|pg_(try_)?advisory_lock\\w*)\\b");
     private static final Pattern TARGET = pattern("(?:\\s|" + COMMENT + ")*+(?:insert|replace|merge|update|delete)\\s++"
         + "(?:(?:ignore|into|from|only)\\s++)*+([^\\s(;]++)");
 

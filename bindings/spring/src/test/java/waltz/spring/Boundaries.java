@@ -10,6 +10,11 @@ class Boundaries {
         work.run();
     }
 
+    @Transactional(propagation = Propagation.MANDATORY)
+    public void mandatory(Runnable work) {
+        work.run();
+    }
+
     @Transactional(propagation = Propagation.NESTED)
     public void nested(Runnable work) {
         work.run();

@@ -25,6 +25,11 @@ class JdbcTest extends OnApplication {
         assertInstanceOf(DataSourceTransactionManager.class, context.getBean(PlatformTransactionManager.class));
     }
 
+    @Override
+    String rewrite() {
+        return "ALTER TABLE note FORCE, ALGORITHM = COPY";
+    }
+
     @Test
     void aNestedTransactionRollsBackToItsSavepoint() {
         script.step = text -> {

@@ -3,6 +3,8 @@ package waltz.spring;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNotNull;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -12,7 +14,9 @@ import io.micrometer.tracing.ScopedSpan;
 import io.micrometer.tracing.Tracer;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
+import jakarta.persistence.LockModeType;
 import jakarta.persistence.PersistenceException;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CopyOnWriteArrayList;
@@ -21,6 +25,8 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
+import org.hibernate.Cache;
+import org.hibernate.Hibernate;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.engine.spi.TransactionCompletionCallbacks.BeforeCompletionCallback;
 import org.junit.jupiter.api.BeforeAll;
@@ -50,6 +56,7 @@ class JpaTest extends OnApplication {
     @BeforeAll
     void start() {
         start(Application.class, "WALTZ_TEST_POSTGRES", "postgresql", "--logging.level.org.hibernate=off",
+            "--spring.jpa.properties.hibernate.cache.use_query_cache=true",
             "--spring.jpa.properties.hibernate.javax.cache.missing_cache_strategy=create");
         assertInstanceOf(JpaTransactionManager.class, context.getBean(PlatformTransactionManager.class));
         repository = context.getBean(Notes.class);
@@ -65,6 +72,74 @@ class JpaTest extends OnApplication {
         } finally {
             TransactionSynchronizationManager.unbindResource(factory);
         }
+    }
+
+    @Override
+    String rewrite() {
+        return "ALTER TABLE note ALTER text TYPE VARCHAR(20) USING text || ''";
+    }
+
+    @Test
+    void theQueryCacheKeepsNothingOfAStaleSnapshotOrBatch() {
+        script.insert("kept");
+        Supplier<Integer> count = () -> entities.createQuery("SELECT text FROM Note", String.class)
+            .setHint("org.hibernate.cacheable", true).getResultList().size();
+        for (boolean inApply : List.of(false, true)) {
+            factory.getCache().unwrap(Cache.class).evictAllRegions();
+            Runnable migration = migrationOnce();
+            List<List<Integer>> insideAndOutside = new CopyOnWriteArrayList<>();
+            script.step = text -> {
+                migration.run();
+                insideAndOutside.add(List.of(count.get(), onOtherThread(count)));
+            };
+            waltz.submit(0, inApply ? appending("") : builder -> {
+                script.step.apply("");
+                return null;
+            });
+            assertEquals(List.of(List.of(0, 1), List.of(1, 1)), insideAndOutside);
+        }
+    }
+
+    @Test
+    void aHandlerSavesAndLocksItsOwnEntities() throws Exception {
+        SentMails mails = context.getBean(SentMails.class);
+        List.of(1, 2).forEach(this::send);
+        assertNull(failureOfJob((job, result) -> {
+            mails.findById(1).orElseThrow();
+            SentMail second = mails.findById(2).orElseThrow();
+            second.copies = 20;
+            onOtherThread(() -> jdbc.update("UPDATE sent SET copies = 5"));
+            boundaries.required(() -> entities.find(SentMail.class, 1, LockModeType.PESSIMISTIC_WRITE).copies++);
+            assertEquals(5, entities.find(SentMail.class, 2).copies);
+            mails.save(second);
+            assertEquals(20, entities.find(SentMail.class, 2).copies);
+            jdbc.update("UPDATE sent SET copies = copies + 1 WHERE id = 2");
+            assertEquals(21, entities.find(SentMail.class, 2).copies);
+        }));
+        assertEquals(List.of(6, 21), jdbc.queryForList("SELECT copies FROM sent ORDER BY id", Integer.class));
+    }
+
+    @Test
+    void aHandlerLoadsLazilyAndStreamsFromItsSnapshot() throws Exception {
+        SentMails mails = context.getBean(SentMails.class);
+        List.of(1, 2, 3).forEach(this::send);
+        assertNull(failureOfJob((job, result) -> {
+            assertSame(entities.find(SentMail.class, 1), mails.findById(1).orElseThrow());
+            List<SentMail> lazy = new ArrayList<>(List.of(mails.getReferenceById(2)));
+            boundaries.required(() -> lazy.add(mails.getReferenceById(3)));
+            onOtherThread(() -> jdbc.update("DELETE FROM sent"));
+            lazy.forEach(Hibernate::initialize);
+            assertEquals(List.of(3L, 3L, 3L), entities.createQuery("FROM SentMail", SentMail.class).getResultStream()
+                .map(mail -> mails.count()).toList());
+            entities.flush();
+        }));
+    }
+
+    @Test
+    void anEntityThatAHandlerDoesNotSaveIsNotDroppedSilently() throws Exception {
+        send(1);
+        String failure = failureOfJob((job, result) -> entities.find(SentMail.class, 1).copies++);
+        assertTrue(failure.contains("waltz.database.handlers"), failure);
     }
 
     @Test

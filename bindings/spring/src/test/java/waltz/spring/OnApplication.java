@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -13,6 +14,8 @@ import com.zaxxer.hikari.HikariDataSource;
 import com.zaxxer.hikari.HikariPoolMXBean;
 import java.net.URI;
 import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
 import java.sql.SQLClientInfoException;
 import java.sql.SQLException;
 import java.sql.Statement;
@@ -27,6 +30,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.IntConsumer;
 import java.util.function.Supplier;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
@@ -42,7 +46,9 @@ import org.springframework.boot.availability.ReadinessState;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.dao.DataAccessException;
+import org.springframework.dao.DuplicateKeyException;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.core.RowCallbackHandler;
 import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.support.JdbcUtils;
@@ -55,6 +61,7 @@ import waltz.client.AbstractClientCallbacksForJDBC.ForbiddenJdbcCallException;
 import waltz.client.CallLimits;
 import waltz.client.Decision;
 import waltz.client.Draft;
+import waltz.client.JobHandler;
 import waltz.client.RefusedException;
 import waltz.client.SqlKeyStore;
 import waltz.client.TestCluster;
@@ -107,6 +114,7 @@ abstract class OnApplication {
         script = context.getBean(Script.class);
         jdbc = context.getBean(JdbcTemplate.class);
         boundaries = context.getBean(Boundaries.class);
+        jdbc.execute("CREATE TABLE sent (id INTEGER PRIMARY KEY, copies INTEGER)");
         waltz.awaitApplied(0, 0);
         assertEquals(List.of(List.of("early"), List.of()), List.of(notes(), List.copyOf(script.failures)));
     }
@@ -129,6 +137,7 @@ abstract class OnApplication {
         waltz.client().flushTransactions();
         script.failures.clear();
         jdbc.update("DELETE FROM note");
+        jdbc.update("DELETE FROM sent");
     }
 
     static void until(Callable<Boolean> condition) throws Exception {
@@ -219,6 +228,51 @@ abstract class OnApplication {
         })) {
             waltz.append(0, new Draft(name).event(name));
             return value.get();
+        }
+    }
+
+    /** The statement that rewrites the table of notes. */
+    abstract String rewrite();
+
+    /** Returns an action that rewrites the notes after the caller's snapshot has begun, but only the first time. */
+    Runnable migrationOnce() {
+        AtomicInteger calls = new AtomicInteger();
+        return () -> {
+            if (calls.incrementAndGet() == 1) {
+                sent();
+                onOtherThread(() -> jdbc.update(rewrite()));
+            }
+        };
+    }
+
+    /** The ids in a table that only handlers write to. */
+    List<Integer> sent() {
+        return jdbc.queryForList("SELECT id FROM sent ORDER BY id", Integer.class);
+    }
+
+    void send(int id) {
+        jdbc.update("INSERT INTO sent VALUES (?, 1)", id);
+    }
+
+    /** Runs one job, and returns the text with which its first execution fails, or null. */
+    String failureOfJob(JobHandler handler) throws Exception {
+        String name = UUID.randomUUID().toString();
+        script.step = text -> { };
+        WaltzClient client = waltz.client();
+        CompletableFuture<String> failure = new CompletableFuture<>();
+        JobHandler wrapped = SnapshotHandler.around(handler, ((StarterClient) client).callbacks());
+        // The tests share a log, in which waitForJobs would also report the failures of other workers.
+        JobHandler observed = WaltzTemplate.withoutSnapshot((job, result) -> {
+            try {
+                wrapped.handle(job, result);
+                failure.complete(null);
+            } catch (Exception | AssertionError error) {
+                failure.complete(error.toString());
+            }
+        });
+        try (Worker worker = client.worker(new WorkerOptions(name).events(name), observed)) {
+            waltz.append(0, new Draft("").event(name));
+            return failure.get();
         }
     }
 
@@ -358,6 +412,144 @@ abstract class OnApplication {
             assertThrows(DataAccessException.class, () -> jdbc.update("DELETE FROM note"));
             return List.of(first, second, afterSubmit);
         }));
+    }
+
+    @Test
+    void aReadOnlyHandlerRunsInOneTransaction() throws Exception {
+        assertNull(failureOfJob(new SnapshotHandler.WithMode((job, result) -> {
+            boundaries.mandatory(this::sent);
+            onOtherThread(() -> jdbc.update("INSERT INTO sent VALUES (1, 1)"));
+            assertEquals(List.of(), sent());
+            waltz.submit(1, appending("own"));
+            assertEquals(List.of(1), sent());
+        }, HandlerMode.READ_ONLY)));
+        String failure = failureOfJob((job, result) -> boundaries.mandatory(this::sent));
+        assertTrue(failure.contains("waltz.database.handlers=read-only"), failure);
+    }
+
+    @Test
+    void aHandlerReadsThenSendsOnceAndWritesToItsOwnTable() throws Exception {
+        AtomicInteger mails = new AtomicInteger();
+        assertEquals(List.of(1, 2), inJob(result -> {
+            assertEquals(List.of(), sent());
+            mails.incrementAndGet();
+            jdbc.update("INSERT INTO sent VALUES (1, 1)");
+            assertThrows(DuplicateKeyException.class, () -> send(1));
+            assertEquals(List.of(1), onOtherThread(this::sent));
+            waltz.submit(1, appending("own"));
+            send(2);
+            return sent();
+        }));
+        assertEquals(List.of(1, List.of(1, 2)), List.of(mails.get(), sent()));
+    }
+
+    @Test
+    void theTransactionsOfAHandlerCommitAndRollBackByThemselves() throws Exception {
+        List<List<Integer>> heard = new CopyOnWriteArrayList<>();
+        assertEquals("java.lang.ArithmeticException", failureOfJob((job, result) -> {
+            assertThrows(IllegalStateException.class, () -> boundaries.required(() -> {
+                send(sent().size());
+                boundaries.requiresNew(() -> send(1));
+                assertThrows(IllegalTransactionStateException.class, () -> waltz.append(0, new Draft("never")));
+                throw new IllegalStateException();
+            }));
+            boundaries.required(() -> {
+                send(2);
+                context.publishEvent(new AfterCommit(() -> heard.add(onOtherThread(this::sent))));
+            });
+            throw new ArithmeticException();
+        }));
+        assertEquals(List.of(List.of(1, 2)), heard);
+        assertEquals(List.of(1, 2), sent());
+    }
+
+    @Test
+    void aHandlerThatWritesNeedsOneConnection() throws Exception {
+        DataSource pool = context.getBean(DataSource.class);
+        List<Connection> held = Stream.generate(() -> onOtherThread(() -> DataSourceUtils.getConnection(pool)))
+            .limit(POOL_SIZE - 1).toList();
+        try {
+            assertEquals(List.of(0, 1, 2), inJob(result -> {
+                jdbc.update("INSERT INTO sent VALUES (" + sent().size() + ", 1)");
+                boundaries.required(() -> send(1));
+                send(2);
+                return sent();
+            }));
+        } finally {
+            held.forEach(JdbcUtils::closeConnection);
+        }
+    }
+
+    @Test
+    void theStatementsRowsAndSettingsOfAHandlerOutliveItsFirstWrite() throws Exception {
+        List.of(1, 2).forEach(this::send);
+        assertEquals(List.of(2, 7), inJob(result -> {
+            try (Connection own = context.getBean(DataSource.class).getConnection()) {
+                boolean isPostgres = own.getMetaData().getDatabaseProductName().equals("PostgreSQL");
+                own.createStatement().execute(isPostgres ? "SET test.tenant = 7" : "SET @tenant = 7");
+                PreparedStatement count = own.prepareStatement("SELECT COUNT(*), "
+                    + (isPostgres ? "current_setting('test.tenant')" : "@tenant") + " FROM sent WHERE id > ?");
+                count.setInt(1, 10);
+                jdbc.query("SELECT id FROM sent", (RowCallbackHandler) row -> send(10 + row.getInt(1)));
+                ResultSet row = count.executeQuery();
+                row.next();
+                return List.of(row.getInt(1), row.getInt(2));
+            }
+        }));
+    }
+
+    @Test
+    void aHandlerGoesOnAfterAFailedQuery() throws Exception {
+        assertEquals(List.of(), inJob(result -> {
+            assertThrows(DataAccessException.class, () -> jdbc.queryForList("SELECT * FROM missing"));
+            return sent();
+        }));
+    }
+
+    @Test
+    void aRefusedWriteOfAHandlerNamesTheSetting() throws Exception {
+        for (JobHandler refused : List.<JobHandler>of((job, result) -> script.insert("never"),
+            new SnapshotHandler.WithMode((job, result) -> send(1), HandlerMode.READ_ONLY))) {
+            String failure = failureOfJob(refused);
+            assertTrue(failure.contains("waltz.database.handlers=without-snapshot"), failure);
+        }
+        assertEquals(List.of(List.of(), List.of()), List.of(notes(), sent()));
+    }
+
+    @Test
+    void aDecisionThatDeclinesThrowsOrSwallowsAcrossAMigrationIsExecutedAgain() {
+        script.insert("kept");
+        for (Supplier<Object> read : List.<Supplier<Object>>of(() -> String.join("", notes()), () -> notes().get(0),
+            () -> CompletableFuture.supplyAsync(() -> notes().get(0), Runnable::run).exceptionally(any -> "").join())) {
+            Runnable migration = migrationOnce();
+            assertEquals("kept", waltz.submit(0, builder -> {
+                migration.run();
+                return read.get();
+            }).value());
+        }
+    }
+
+    @Test
+    void aHandlerNeitherAppendsNorWritesWhatItReadInAStaleSnapshot() throws Exception {
+        script.insert("kept");
+        List<Integer> acted = new CopyOnWriteArrayList<>();
+        for (IntConsumer act : List.<IntConsumer>of(count -> waltz.append(1, new Draft("" + count)), this::send)) {
+            String name = UUID.randomUUID().toString();
+            Runnable migration = migrationOnce();
+            CountDownLatch hasActed = new CountDownLatch(1);
+            script.step = text -> { };
+            try (Worker worker = waltz.client().worker(new WorkerOptions(name).events(name).attempts(1), (job, it) -> {
+                migration.run();
+                int count = notes().size();
+                act.accept(count);
+                acted.add(count);
+                hasActed.countDown();
+            })) {
+                waltz.append(0, new Draft("").event(name));
+                hasActed.await();
+            }
+        }
+        assertEquals(List.of(List.of(1, 1), List.of(1)), List.of(acted, sent()));
     }
 
     @Test

@@ -1,0 +1,6 @@
+package waltz.spring;
+
+import org.springframework.data.jpa.repository.JpaRepository;
+
+interface SentMails extends JpaRepository<SentMail, Integer> {
+}
