@@ -15,7 +15,6 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
-import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
 import org.junit.jupiter.params.ParameterizedClass;
 import org.junit.jupiter.params.provider.ValueSource;
 
@@ -27,6 +26,11 @@ class DatabaseWaitTest extends OnDatabaseServer {
     private static final CallLimits SHORT = CallLimits.of(Duration.ofMillis(500));
 
     private final AtomicInteger executions = new AtomicInteger();
+
+    /** An annotation would skip the method that closes this test's cluster. */
+    private static void assumeLongRun() {
+        assumeTrue("1".equals(System.getenv("WALTZ_TEST_LONG")), "only in a long run");
+    }
 
     private String count(TransactionBuilder builder) throws SQLException {
         return inSnapshot(builder, COUNT);
@@ -108,15 +112,15 @@ class DatabaseWaitTest extends OnDatabaseServer {
     }
 
     @Test
-    @EnabledIfEnvironmentVariable(named = "WALTZ_TEST_LONG", matches = "1")
     void aDecisionOnASilentConnectionIsExecutedAgain() {
+        assumeLongRun();
         assertEquals("1", service.submitAndWait(0, silenced(() -> { })).value());
         assertEquals(2, executions.get());
     }
 
     @Test
-    @EnabledIfEnvironmentVariable(named = "WALTZ_TEST_LONG", matches = "1")
     void aPoolOfSilentConnectionsIsReplacedAtOnce() throws Exception {
+        assumeLongRun();
         // Validating each of them would outlast this test.
         pool.setMaximumPoolSize(30);
         Connection[] all = new Connection[pool.getMaximumPoolSize()];
@@ -131,8 +135,8 @@ class DatabaseWaitTest extends OnDatabaseServer {
     }
 
     @Test
-    @EnabledIfEnvironmentVariable(named = "WALTZ_TEST_LONG", matches = "1")
     void aLongStatementOnThePoolsOnlyConnectionFinishes() {
+        assumeLongRun();
         service.submitAndWait(0, builder -> {
             assertEquals(1, executions.incrementAndGet());
             return inSnapshot(builder, isPostgres() ? "SELECT pg_sleep(12)" : "SELECT SLEEP(12)");
