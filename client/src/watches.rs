@@ -100,6 +100,11 @@ impl Watches {
         });
     }
 
+    /// A context has found that the database went back. The feed may have begun again since that context was started.
+    pub(crate) fn count_rewind(&self, partition: PartitionId) {
+        self.shift(partition, |place| place.rewinds += 1);
+    }
+
     /// It has passed over transactions, which counts as a new beginning. Returns where it was before.
     pub(crate) fn skipped(&self, partition: PartitionId, mark: Mark) -> Mark {
         let before = self.place(partition).applied;

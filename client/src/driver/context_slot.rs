@@ -213,6 +213,7 @@ impl<R: Runtime> Driver<R> {
             Ran::Append { draft, at } => client::Executed::Append { draft, at },
             Ran::Ignored => client::Executed::Ignored,
             Ran::Failed(error) if is_caused_by::<DatabaseWentBack>(&error) => {
+                self.shared.watches.count_rewind(partition);
                 self.shared.mark_checks.went_back();
                 client::Executed::WentBack(in_words(&error))
             }

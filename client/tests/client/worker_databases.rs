@@ -77,3 +77,23 @@ async fn no_job_starts_or_commits_while_the_database_lacks_its_transaction() {
     let job = expect(&worker, "b").await;
     assert!(database.marks.lock().unwrap()[P.0 as usize].includes(job.transaction().id()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_result_is_dropped_if_a_decision_was_the_first_to_notice_that_the_database_went_back() {
+    let ((cluster, client, _), database) = (start(options()).await, Database::default());
+    let service = cluster.client(database.clone()).await;
+    let worker = service.worker(options()).await.unwrap();
+    order(&client, "a", "a").await;
+    let job = expect(&worker, "a").await;
+    sleep(SECOND / 2).await;
+    database.marks.lock().unwrap()[P.0 as usize] = Mark::NONE;
+    let decided = service.submit_fn(P, move |builder| {
+        let stored = database.marks.lock().unwrap()[P.0 as usize];
+        std::future::ready(match stored < builder.high_water_mark() {
+            true => Err(DatabaseWentBack::new("rows are missing").into()),
+            false => Ok(builder.decline(())),
+        })
+    });
+    decided.await.unwrap();
+    assert_eq!(job.complete(Some(done())).await, Err(JobError::Lost));
+}
