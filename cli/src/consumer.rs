@@ -1,6 +1,7 @@
 //! `waltz consumer`: lists, sets and removes registered consumers, whose positions hold back retention.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
@@ -19,6 +20,9 @@ use waltz_core::cluster::MAX_CONSUMER_NAME;
 use waltz_core::cluster::kafka::{GROUP_HOLD_PREFIX, GROUP_PREFIX};
 
 use crate::status::consumer_table;
+
+/// How long a list waits for partitions that are getting a server.
+const SERVER_WAIT: Duration = Duration::from_secs(4);
 
 /// What errors say then.
 const UNCHANGED: &str = "no consumer was changed";
@@ -164,24 +168,43 @@ pub async fn run(command: ConsumerCommand) -> anyhow::Result<Exit> {
     Ok(Exit::Success)
 }
 
-/// Shows the consumers, a row each.
+/// Shows the consumers, a row each. It then fails if a partition's server has not listed its consumers.
 async fn list(client: &Client, args: &ListArgs) -> anyhow::Result<()> {
-    let survey = Survey::take(client).await?;
-    let named = args.partition.resolve(&survey.view)?;
-    let mut lines = ClusterStatus::of(&survey).partitions;
-    lines.retain(|line| named.contains(&PartitionId(line.partition)));
+    let deadline = client.clock().now() + SERVER_WAIT;
+    let (survey, mut lines) = loop {
+        let survey = Survey::take(client).await?;
+        let named = args.partition.resolve(&survey.view)?;
+        let mut lines = ClusterStatus::of(&survey).partitions;
+        lines.retain(|line| named.contains(&PartitionId(line.partition)));
+        if lines.iter().all(|line| line.answered) || client.clock().now() >= deadline {
+            break (survey, lines);
+        }
+        client.clock().sleep(SERVER_WAIT / 20).await;
+    };
     date_consumers(client, &survey.view, &mut lines).await?;
     let mut output = Output::new();
-    if !args.server.json {
-        output.line(consumer_table(&lines))?;
-        return Ok(output.flush()?);
-    }
-    for PartitionLine { partition, consumers, .. } in &lines {
-        for consumer in consumers {
-            output.json(&ListLine { partition: *partition, consumer })?;
+    if args.server.json {
+        for PartitionLine { partition, consumers, .. } in &lines {
+            for consumer in consumers {
+                output.json(&ListLine { partition: *partition, consumer })?;
+            }
         }
+    } else {
+        output.line(consumer_table(&lines))?;
     }
-    Ok(output.flush()?)
+    output.flush()?;
+    let missing: BTreeSet<_> = lines
+        .iter()
+        .filter(|line| !line.answered)
+        .map(|line| PartitionId(line.partition))
+        .collect();
+    if !missing.is_empty() {
+        bail!(
+            "the list is incomplete, because no server answers for partitions {}; see `waltz status`",
+            survey.names.ranges(&missing)
+        );
+    }
+    Ok(())
 }
 
 /// Registers the retention hold of a Kafka group. Where the group has no offset in this log, it holds everything.

@@ -72,6 +72,15 @@ async fn commands_tell_what_is_known_and_what_is_not() {
     cluster.stop(TIMEOUT).await.unwrap();
 }
 
+#[test]
+fn workers_and_consumers_are_not_listed_as_none_while_a_partition_has_no_server() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--roles=coordinator,storage"]);
+    for noun in ["worker", "consumer"] {
+        assert_fails(&node.run([noun, "list", "--timeout=2s"]), 1, "no server");
+    }
+}
+
 /// Starts one more process with the number of a node.
 fn again(directory: &Path, cluster: &LocalCluster, number: u32) -> Command {
     let mut command = Command::new(WALTZ);
