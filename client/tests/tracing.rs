@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id};
@@ -169,4 +170,47 @@ async fn an_append_has_a_span_until_it_is_applied() {
         "waltz.append closed",
     ];
     assert_eq!(lines.taken(), expected);
+}
+
+/// Writes down all warnings.
+struct Warnings(Lines);
+
+impl<S: Subscriber> Layer<S> for Warnings {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        if *event.metadata().level() == tracing::Level::WARN {
+            let mut fields = Fields::default();
+            event.record(&mut fields);
+            self.0.push(fields.0);
+        }
+    }
+}
+
+struct BlockedDatabase;
+
+impl ClientCallbacks for BlockedDatabase {
+    async fn high_water_mark(&self, _: PartitionId) -> Result<Mark, CallbackError> {
+        Ok(Mark::NONE)
+    }
+
+    async fn apply_transaction(&self, _: &Transaction) -> Result<(), CallbackError> {
+        std::future::pending().await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_batch_is_logged_before_it_makes_the_client_unhealthy() {
+    let lines = Lines::default();
+    let subscriber = tracing_subscriber::registry().with(Warnings(lines.clone()));
+    let _subscribed = tracing::subscriber::set_default(subscriber);
+    let cluster = TestCluster::start();
+    let client = cluster.client(BlockedDatabase).await;
+    client.append(P, AppendRequest::new("")).detach();
+    tokio::time::sleep(Duration::from_secs(25)).await;
+    let lines = lines.taken();
+    assert_eq!(
+        lines.iter().filter(|line| line.contains("still being applied")).count(),
+        2,
+        "{lines:?}"
+    );
+    assert_eq!(client.health().problem(), None);
 }

@@ -70,11 +70,13 @@ impl Fixture {
         let client = object(&ask(&cluster, "open", values![list![], has_callbacks]));
         ask(&client, "connect", values![]);
         let fixture = Self { cluster, client };
+        let flush = start(&fixture.client, "flush", values![]);
         if has_callbacks {
             ask(&fixture.task("position"), "position", values![Value::Number(-1)]);
             ask(&fixture.task("follow"), "done", values![]);
+            ask(&fixture.task("stored_mark"), "stored_mark", values![NONE]);
         }
-        fixture.ask("flush", values![]);
+        finish(flush).expect("the partition is mounted");
         fixture
     }
 
@@ -142,6 +144,15 @@ fn the_end_of_a_submission_says_whether_its_transaction_is_applied() {
     ask(&fixture.task("apply"), "done", values![]);
     assert_eq!(next_step(&submitted), "[end 1 1]");
     assert_eq!(show(&fixture.ask("health", values![])), "[1 1 none [[0 ready 1 1 0 none]] []]");
+}
+
+#[test]
+fn a_decision_is_executed_again_after_a_stale_snapshot() {
+    let fixture = Fixture::connect(false);
+    let submitted = fixture.submit(None, None);
+    ask(&execution(&submitted), "fail", values!["stale", "a table was rewritten", 0u32]);
+    decide_to_append(&execution(&submitted));
+    assert_eq!(next_step(&submitted), "[end 0 1]");
 }
 
 #[test]
