@@ -1,7 +1,7 @@
 //! The class `waltz.Transaction`. Each field is converted to a Python object when it is accessed.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
@@ -16,7 +16,8 @@ use crate::waiting::wait;
 pub(crate) struct Transaction {
     transaction: waltz_client::Transaction,
     /// For one that came without its data.
-    lazy: Option<Box<Lazy>>,
+    lazy: Option<Arc<Lazy>>,
+    group_continues: bool,
 }
 
 struct Lazy {
@@ -26,8 +27,9 @@ struct Lazy {
 
 impl Transaction {
     pub(crate) fn new(transaction: waltz_client::Transaction, client: Option<&Client>) -> Self {
-        let lazy = || Box::new(Lazy { client: Local::new(client.cloned()), data: OnceLock::new() });
-        Self { lazy: transaction.loaded_bytes().is_none().then(lazy), transaction }
+        let lazy = || Arc::new(Lazy { client: Local::new(client.cloned()), data: OnceLock::new() });
+        let lazy = transaction.loaded_bytes().is_none().then(lazy);
+        Self { lazy, group_continues: transaction.group_continues(), transaction }
     }
 }
 
@@ -91,7 +93,21 @@ impl Transaction {
     /// Whether the next transaction belongs to the same atomic group.
     #[getter]
     fn group_continues(&self) -> bool {
-        self.transaction.group_continues()
+        self.group_continues
+    }
+
+    /// This transaction if it has that flag, or else a copy. A database skips some members of groups.
+    #[pyo3(name = "_with_group_continues")]
+    fn with_group_continues(
+        this: Bound<'_, Self>,
+        group_continues: bool,
+    ) -> PyResult<Bound<'_, Self>> {
+        let original = this.get();
+        if original.group_continues == group_continues {
+            return Ok(this);
+        }
+        let (transaction, lazy) = (original.transaction.clone(), original.lazy.clone());
+        Bound::new(this.py(), Self { transaction, lazy, group_continues })
     }
 
     /// The mark of the state from which the transaction was computed.

@@ -142,14 +142,15 @@ class AsyncClient(Connection):
         A coroutine that is still running after the `timeout` is cancelled, and `TimedOut` is raised.
         """
         self._calls.check_loop()
-        submission = Submission(self._native, self._deadlocks, partition, timeout, retries)
+        submission = Submission(self._native, self._deadlocks, self._closer, partition, timeout, retries)
         try:
             while (step := await self._calls.ask(submission.native, "next"))[0] == "execute":
                 decision = submission.begin_execution(step)
                 try:
-                    value = decide(decision)
-                    if inspect.isawaitable(value):
-                        value = await _until_deadline(value, submission)
+                    async with decision._caller:
+                        value = decide(decision)
+                        if inspect.isawaitable(value):
+                            value = await _until_deadline(value, submission)
                     if not is_lazy_value(value, decision):
                         refuse_generator(value, "decide")
                 except Exception as error:
@@ -396,13 +397,13 @@ async def _until_deadline(deciding: Awaitable[Any], submission: Submission) -> A
         submission.expire()
         task.cancel()
 
-    earlier_cancellations = _cancellations(task)
+    earlier_cancellations = cancellations(task)
     timer = task.get_loop().call_later(seconds, expire)
     try:
         return await resolved(deciding)
     except asyncio.CancelledError:
         # Somebody else may have cancelled the task as well.
-        if not has_expired or _cancellations(task) > earlier_cancellations + 1:
+        if not has_expired or cancellations(task) > earlier_cancellations + 1:
             raise
         return None
     finally:
@@ -411,7 +412,7 @@ async def _until_deadline(deciding: Awaitable[Any], submission: Submission) -> A
             task.uncancel()
 
 
-def _cancellations(task: "asyncio.Task[Any]") -> int:
+def cancellations(task: "asyncio.Task[Any]") -> int:
     if sys.version_info >= (3, 11):
         return task.cancelling()
     return 0

@@ -11,6 +11,8 @@ from concurrent import futures
 from typing import Any
 
 from . import _tracing
+from ._caller import Caller
+from ._closing import Closer
 from ._deadlocks import Deadlocks
 from ._errors import Closed, DatabaseWentBack, NotYetKnown, error_of, failure_of
 from ._functions import awaited, discard, finished, refuse_generator, require_function, require_synchronous
@@ -108,9 +110,15 @@ class Worker:
     """Runs a client's callback tasks until the client is closed. Each callback thread has its own worker."""
 
     def __init__(
-        self, native: Object, callbacks: Callbacks, loop: asyncio.AbstractEventLoop | None, deadlocks: Deadlocks
+        self,
+        native: Object,
+        callbacks: Callbacks,
+        loop: asyncio.AbstractEventLoop | None,
+        deadlocks: Deadlocks,
+        closer: Closer,
     ) -> None:
         self._native, self._callbacks, self._loop, self._deadlocks = native, callbacks, loop, deadlocks
+        self._closer = closer
         self._blocked_partition: int | None = None
 
     def run(self) -> None:
@@ -131,7 +139,7 @@ class Worker:
         caller = thread_or_greenlet()
         self._deadlocks.callbacks[caller] = self._blocked_partition
         try:
-            with hooked_task():
+            with hooked_task(), Caller(self._closer, decides=False):
                 self._do(task)
         # No exception may end the thread: partitions would wait for it.
         except BaseException:
@@ -185,7 +193,8 @@ class Worker:
                 applied += count
         except BaseException as error:
             try:
-                if not isinstance(error, NotYetKnown | DatabaseWentBack):
+                was_interrupted = isinstance(error, Closed) and self._closer.has_closed
+                if not (was_interrupted or isinstance(error, NotYetKnown | DatabaseWentBack)):
                     self._call("failed", ready[applied], error)
             finally:
                 asker.ask("fail", *failure_of(error), applied)

@@ -109,18 +109,19 @@ class Client(Connection):
         """Executes `decide` on this thread until its transaction is committed or it declines.
 
         `decide` runs again after each conflict, at most `retries` times, so it must have no side effects. Its
-        exceptions propagate to the caller. It cannot be interrupted, but if it returns after the `timeout`, nothing is
-        appended and `TimedOut` is raised.
+        exceptions propagate to the caller. The `timeout` interrupts only its waits for a snapshot's database. If it
+        ends after the `timeout`, nothing is appended and `TimedOut` is raised.
 
         The call returns once the callbacks have tried to apply the transaction, and `Decided.applied` reports whether
         they succeeded. If they are still running at the `timeout`, the call returns with `applied` false.
         """
-        submission = Submission(self._native, self._deadlocks, partition, timeout, retries)
+        submission = Submission(self._native, self._deadlocks, self._closer, partition, timeout, retries)
         try:
             while (step := submission.native.ask("next"))[0] == "execute":
                 decision = submission.begin_execution(step)
                 try:
-                    value = decide(decision)
+                    with decision._caller:
+                        value = decide(decision)
                     if not is_lazy_value(value, decision):
                         finished(value, "decide")
                 except Exception as error:

@@ -78,6 +78,7 @@ class Closer:
 
     def __init__(self, native: Object, timeout: float, before_wait: Callable[[int], None]) -> None:
         self._native, self.timeout = native, timeout
+        self.has_closed = False
         self.failures = Failures()
         self.workers: set[Worker] = set()
         """The open workers of a blocking client. They keep it from being garbage-collected."""
@@ -95,6 +96,7 @@ class Closer:
             self.close_workers(deadline)
             self._wait(deadline.left())
         finally:
+            self.has_closed = True
             self._native.ask("close")
             self._finish()
 

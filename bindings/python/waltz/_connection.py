@@ -55,7 +55,7 @@ class Connection:
         if callbacks is None:
             # One thread is enough for the lines of the log.
             callbacks, threads = Callbacks(), 1
-        workers = [Worker(self._native, callbacks, loop, self._deadlocks) for _ in range(threads)]
+        workers = [Worker(self._native, callbacks, loop, self._deadlocks, self._closer) for _ in range(threads)]
         self._threads = [threading.Thread(target=one.run, name="waltz-callbacks", daemon=True) for one in workers]
         for thread in self._threads:
             thread.start()

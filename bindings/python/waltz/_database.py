@@ -7,22 +7,27 @@ from typing import Any
 from ._decision import Decision
 from ._drivers import dialect_of, disable_autocommit, is_usable_here, joins_statements, unwrapped
 from ._functions import finished, require_synchronous
-from ._marks import Applied, Lease, Marks, MarksCallbacks, Mode, SkipRecords, dispatching, execute_on
+from ._lease import Applied, Lease, Mode, execute_on
+from ._marks import Marks, MarksCallbacks, SkipRecords, dispatching
 from ._native import Transaction, library
 from ._pool import Limits, Pool, Pooled
 from ._process import PerProcess
 from ._psycopg import discard_reply, end_snapshot, execute_directly
 from ._statements import Statements
+from ._watchdog import bounded, connecting
 
 Apply = Callable[[Transaction, Statements], object]
 ApplyTogether = Callable[[list[Transaction], Statements], object]
+
+_SECONDS_FOR_FIRST_CONNECTION = 30
+_SECONDS_FOR_LAST_REPLY = 1
 
 
 class _Connection:
     """A connection from the application's `connect`."""
 
     def __init__(self, connection: Any, dialect: str | None) -> None:
-        driver = unwrapped(connection)
+        driver = self.driver = unwrapped(connection)
         self.outer, self.dialect = connection, dialect_of(driver, dialect)
         # `connect` may have run statements that set up the session.
         connection.commit()
@@ -45,7 +50,18 @@ class _Connection:
     def close(self) -> None:
         # This may return the connection to the application's pool.
         with contextlib.closing(self.outer):
-            self.read_reply()
+            if self.has_unread_reply:
+                with bounded(_SECONDS_FOR_LAST_REPLY) as watch:
+                    watch.connection = self.driver
+                    self.read_reply()
+
+
+def _inspect(connect: Callable[[], Any], dialect: str | None) -> tuple[_Connection, bool]:
+    """Opens a first connection to learn about the driver. Closes it, unless it is to an SQLite database in memory."""
+    first = _Connection(connect(), dialect)
+    if not (is_in_memory := first.is_in_memory()):
+        first.close()
+    return first, is_in_memory
 
 
 class _Lease(Lease):
@@ -55,9 +71,13 @@ class _Lease(Lease):
         self._pool, self._apply = pool, apply
         self._pooled: Pooled[_Connection] | None = None
 
+    def bypass_pool(self) -> None:
+        self._pool = self._pool.unpooled()
+
     def begin(self, mode: Mode) -> None:
         self._pooled = self._pool.take(for_snapshot=mode == "read")
         self._connection, self._mode = self._pooled.connection.outer, mode
+        self.guard.watch.connection = self._pooled.connection.driver
         self._is_psycopg = self._pooled.connection.is_psycopg
         self.statements = Statements(self._connection, self.guard)
         self._pooled.connection.read_reply()
@@ -71,25 +91,25 @@ class _Lease(Lease):
         finished(self._apply(transaction, self.statements), "apply")
 
     def commit(self) -> None:
+        self._connection.commit()
+
+    def commit_snapshot(self) -> None:
         assert self._pooled is not None
-        if self._mode == "read" and self._is_psycopg and end_snapshot(self._connection):
+        if self._is_psycopg and end_snapshot(self._connection):
             self._pooled.connection.has_unread_reply = True
         else:
             self._connection.commit()
 
-    def release(self, discard: bool) -> None:
-        if self._pooled is None:
-            return
-        if discard:
-            # The other connections lead to the same server.
-            self._pool.clear()
-        reusable = False
-        try:
-            if not self._pooled.connection.has_unread_reply:
-                self._connection.rollback()
-            reusable = not discard
-        finally:
+    def roll_back(self) -> None:
+        assert self._pooled is not None
+        if not self._pooled.connection.has_unread_reply:
+            self._connection.rollback()
+
+    def release(self, *, reusable: bool, clear_pool: bool) -> None:
+        if self._pooled is not None:
             self._pool.give_back(self._pooled, reusable=reusable)
+            if clear_pool:
+                self._pool.clear()
 
 
 class Database(MarksCallbacks[_Lease]):
@@ -134,16 +154,15 @@ class Database(MarksCallbacks[_Lease]):
         require_synchronous(apply_together or apply, "apply_together")
         library.ask("check_marks_table", marks)
         limits = Limits(pool_size, patience, pool_lifetime, pool_idle)
-        first = _Connection(connect(), dialect)
+        with bounded(max(patience, _SECONDS_FOR_FIRST_CONNECTION)) as watch:
+            first, is_in_memory = watch.detached(lambda: _inspect(connect, dialect), lambda _: None)
         dialect = first.dialect
         # An SQLite database in memory lasts only as long as one of its connections.
-        self._keeps_memory = first if first.is_in_memory() else None
-        if self._keeps_memory is None:
-            first.close()
+        self._keeps_memory = first if is_in_memory else None
 
         def new_pool() -> Pool[_Connection]:
             return Pool(
-                lambda: _Connection(connect(), dialect),
+                lambda: connecting(lambda: _Connection(connect(), dialect), lambda opened: opened.driver),
                 limits,
                 has_one_writer=has_one_writer,
                 is_usable_here=lambda connection: is_usable_here(connection.outer, connection.dialect),
@@ -175,8 +194,6 @@ class Database(MarksCallbacks[_Lease]):
         """Opens a consistent, read-only snapshot, and reports its mark to `decision` for the conflict check."""
         with self._marks.snapshot(decision) as lease:
             yield lease.statements
-            if not lease.guard.is_inherited:
-                lease.commit()
 
     def close(self) -> None:
         """Closes this process's connections. Close the client first."""

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from types import GeneratorType
 from typing import Any, Generic, TypeVar
 
+from ._caller import Caller
+from ._closing import Closer
 from ._deadlocks import Deadlocks
 from ._draft import Draft, Repeated, group_arguments, members
 from ._errors import TimedOut, failure_of
@@ -21,13 +23,13 @@ T = TypeVar("T")
 class Decision:
     """The argument of a submitted function, valid for one execution. Not calling `append` declines."""
 
-    __slots__ = ("_asker", "_draft", "_has_ended", "_labels", "_lists", "_read_at", "mark", "partition")
+    __slots__ = ("_asker", "_caller", "_draft", "_has_ended", "_labels", "_lists", "_read_at", "mark", "partition")
 
-    def __init__(self, partition: int, mark: int, asker: Object) -> None:
+    def __init__(self, partition: int, mark: int, asker: Object, caller: Caller | None = None) -> None:
         self.partition = partition
         self.mark = mark
         """The mark that the client had applied before this execution. Locks are checked against it."""
-        self._asker = asker
+        self._asker, self._caller = asker, caller or Caller()
         self._read_at = mark
         self._draft: tuple[object, ...] | list[Draft] | None = None
         self._labels: Mapping[str, str] | None = None
@@ -132,11 +134,18 @@ class Submission:
     """One call of `submit`. The client runs the function whenever `native` asks for an execution."""
 
     def __init__(
-        self, client: Object, deadlocks: Deadlocks, partition: int, timeout: float | None, retries: int | None
+        self,
+        client: Object,
+        deadlocks: Deadlocks,
+        closer: Closer,
+        partition: int,
+        timeout: float | None,
+        retries: int | None,
     ) -> None:
         deadlocks.before_applied(partition)
         self._deadlocks, self._partition, self._timeout = deadlocks, partition, timeout
         self._deadline = None if timeout is None else time.monotonic() + timeout
+        self._closer = closer
         self._trace = current_labels()
         self._decision: Decision | None = None
         self.error: Exception | None = None
@@ -146,7 +155,8 @@ class Submission:
         deadlocks.enter_submit(self._caller)
 
     def begin_execution(self, step: list[Any]) -> Decision:
-        self._decision, self.error = Decision(self._partition, step[2], step[1]), None
+        caller = Caller(self._closer, self._deadline)
+        self._decision, self.error = Decision(self._partition, step[2], step[1], caller), None
         return self._decision
 
     def close(self) -> None:

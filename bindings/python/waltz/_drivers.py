@@ -1,11 +1,18 @@
 """Differences between DB-API drivers. Differences between databases belong to the Rust state machine."""
 
+import _socket
+import contextlib
+import functools
+import operator
+import os
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from ._errors import DatabaseError, DatabaseWentBack, NotYetKnown
 
 _DRIVERS = {"postgresql": ("psycopg", "psycopg2"), "mysql": ("pymysql", "MySQLdb"), "sqlite": ("sqlite3",)}
+# Where PyMySQL, asyncpg, aiomysql and pg8000 keep their sockets.
+_SOCKETS = ("_sock", "_transport", "_writer", "_usock")
 # `sqlite3.LEGACY_TRANSACTION_CONTROL`, which exists from Python 3.12 on.
 _SQLITE_LEGACY_CONTROL = -1
 
@@ -79,6 +86,36 @@ def is_autocommit(connection: Any) -> bool:
     if hasattr(connection, "get_autocommit"):
         return bool(connection.get_autocommit())
     return getattr(connection, "autocommit", None) is True
+
+
+def is_server_side(cursor: Any) -> bool:
+    """Whether fetching from a cursor waits for the server. Other cursors have all rows once `execute` returns."""
+    return bool(getattr(cursor, "name", None)) or _is_unbuffered(cursor.__class__)
+
+
+@functools.lru_cache(maxsize=64)
+def _is_unbuffered(kind: type) -> bool:
+    return any(base.__name__ in ("SSCursor", "CursorUseResultMixIn") for base in kind.__mro__)
+
+
+def shut_down(connection: Any) -> None:
+    """Shuts down the socket of a driver's connection, if it has an open one. That fails a call on another thread."""
+    with contextlib.suppress(Exception):
+        number = _fileno(connection)
+        # gevent does not patch this class.
+        with contextlib.closing(_socket.socket(fileno=os.dup(number))) as duplicate:
+            # The driver may just have closed its socket, and another file may have taken the number.
+            if _fileno(connection) == number:
+                duplicate.shutdown(_socket.SHUT_RDWR)
+
+
+def _fileno(connection: Any) -> int:
+    """psycopg, psycopg2 and mysqlclient have `fileno`. The other drivers keep a socket or an asyncio transport."""
+    for path in _SOCKETS:
+        with contextlib.suppress(AttributeError):
+            found = operator.attrgetter(path)(connection)
+            return int((found.get_extra_info("socket") if hasattr(found, "get_extra_info") else found).fileno())
+    return int(connection.fileno())
 
 
 def text_of(sql: Any, cursor: Any) -> str:

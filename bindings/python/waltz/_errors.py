@@ -102,6 +102,14 @@ class DatabaseError(WaltzError):
     """A `Database` can't read or update its marks table, or refuses a statement of the application."""
 
 
+class StaleSnapshot(DatabaseError):
+    """The rows of a snapshot may have been wrong: a migration changed one of its tables, or its connection was lost.
+
+    It is raised at the end of the `with` block. A decision or job is executed again, even if it catches this.
+    Other code should discard what it has read, and take a new snapshot.
+    """
+
+
 class NotYetKnown(Exception):
     """Raised by `apply` when only a newer version of the service can apply a transaction.
 
@@ -155,4 +163,6 @@ def failure_of(error: BaseException) -> tuple[str, str]:
     message = message.encode(errors="replace").decode()
     if isinstance(error, NotYetKnown):
         return "not_yet_known", message
+    if isinstance(error, StaleSnapshot):
+        return "stale", message
     return "went_back" if isinstance(error, DatabaseWentBack) else "error", message

@@ -1,17 +1,25 @@
 """Refuses application SQL that would end Waltz's database transaction. The rules are in the Rust state machine."""
 
+from collections.abc import Callable, Iterator
+from functools import partial
+from types import GeneratorType
 from typing import Any
 
 from ._drivers import describe, text_of
 from ._errors import DatabaseError
 from ._native import Object
+from ._watchdog import Watch
+
+_END = object()
 
 
 class Guard:
     """Guards one database transaction of Waltz while the application uses it."""
 
-    def __init__(self, operation: Object) -> None:
-        self._operation = operation
+    def __init__(self, operation: Object, watch: Watch) -> None:
+        self._operation, self.watch = operation, watch
+        self.has_results = False
+        """Whether a statement of the application has succeeded."""
         self.is_over = False
         self.last_error: BaseException | None = None
         """The latest database error, which the application may have caught."""
@@ -34,9 +42,22 @@ class Guard:
         if refusal := self._operation.ask("check", text_of(sql, cursor)):
             raise DatabaseError(refusal[1])
 
+    def waiting(self, call: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
+        """Makes a call of the application that waits for the database, under the watchdog."""
+        self.watch.begin_wait()
+        try:
+            result = call(*arguments, **named)
+        except Exception as error:
+            self.failed(error)
+            raise
+        finally:
+            self.watch.end_wait()
+        self.has_results = True
+        return result
+
     def failed(self, error: BaseException) -> None:
         """Reports a statement's error, which may have ended the transaction even if the application catches it."""
-        failure = describe(error, from_driver=True)
+        failure = describe(self.watch.error or error, from_driver=True)
         if failure.kind != "application" and not self.is_over and not self.is_inherited:
             self.last_error = error
             self._operation.ask("statement_failed", *failure)
@@ -44,6 +65,42 @@ class Guard:
     def request_commit(self) -> None:
         """Ends the batch after the transaction that is being applied, or after its atomic group."""
         self._operation.ask("request_commit")
+
+
+class Streaming:
+    """Wraps a server-side cursor or psycopg's `Copy`, each of whose methods may wait for the database."""
+
+    _target: Any
+    _guard: Guard
+
+    def __init__(self, target: Any, guard: Guard) -> None:
+        vars(self).update(_target=target, _guard=guard)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        return type(self._target)
+
+    def __getattr__(self, name: str) -> Any:
+        value = getattr(self._target, name)
+        return partial(self._call, value) if getattr(value, "__self__", None) is self._target else value
+
+    def __setattr__(self, name: str, value: object) -> None:
+        setattr(self._target, name, value)
+
+    def __iter__(self) -> Iterator[Any]:
+        rows = iter(self._target)
+        while (row := self._guard.waiting(next, rows, _END)) is not _END:
+            yield row
+
+    def __enter__(self) -> "Streaming":
+        return Streaming(self._guard.waiting(self._target.__enter__), self._guard)
+
+    def __exit__(self, *exception: object) -> Any:
+        return self._guard.waiting(self._target.__exit__, *exception)
+
+    def _call(self, method: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
+        result = self._guard.waiting(method, *arguments, **named)
+        return iter(Streaming(result, self._guard)) if type(result) is GeneratorType else result
 
 
 def refused_call(call: str) -> DatabaseError:

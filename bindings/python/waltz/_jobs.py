@@ -9,9 +9,10 @@ from numbers import Real
 from typing import Any
 
 from ._callbacks import logger
+from ._caller import Caller
 from ._decision import Decision
 from ._draft import Draft
-from ._errors import failure_of
+from ._errors import StaleSnapshot, failure_of
 from ._native import Transaction, library
 from ._values import Data, Lock, micros, since_1970
 
@@ -28,9 +29,9 @@ class Job(Decision):
 
     __slots__ = ("attempt", "id", "key", "transaction")
 
-    def __init__(self, task: list[Any]) -> None:
+    def __init__(self, task: list[Any], caller: Caller | None = None) -> None:
         (transaction,), mark, id, key, attempt, native = task
-        super().__init__(transaction.partition, mark, native)
+        super().__init__(transaction.partition, mark, native, caller)
         self.transaction: Transaction = transaction
         """The event, timer or delivered message that caused the job."""
         self.id: str = id
@@ -60,6 +61,9 @@ class Job(Decision):
     def _fail(self, error: BaseException) -> None:
         self._has_ended = True
         had_job = self._asker.ask("fail", *failure_of(error))
+        if isinstance(error, StaleSnapshot):
+            # The job runs again, as after a conflict.
+            return
         # If a coroutine was cancelled after its attempt had ended, the reason has been logged already.
         if had_job or not isinstance(error, asyncio.CancelledError):
             # A logger that raises must not end the handler's thread or event loop.

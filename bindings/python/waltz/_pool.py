@@ -1,13 +1,15 @@
 """A bounded pool of database connections. Each process needs its own."""
 
 import contextlib
+import math
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Generic, Protocol, TypeVar
 
 from ._drivers import NoConnection
+from ._watchdog import TICK, current_watch
 
 
 class Closeable(Protocol):
@@ -38,15 +40,24 @@ class _Quota:
     def __init__(self, size: int, lock: threading.Lock) -> None:
         self._free, self._waiting, self._freed = size, 0, threading.Condition(lock)
 
-    def acquire(self, timeout: float | None = None) -> bool:
-        if not self._free:
-            self._waiting += 1
-            try:
-                if not self._freed.wait_for(lambda: self._free, timeout):
-                    return False
-            finally:
-                self._waiting -= 1
+    def acquire(self, timeout: float = math.inf) -> bool:
+        if not self._free and not self._wait(time.monotonic() + timeout):
+            return False
         self._free -= 1
+        return True
+
+    def _wait(self, deadline: float) -> bool:
+        watch = current_watch()
+        self._waiting += 1
+        try:
+            with contextlib.nullcontext() if watch is None else watch.queueing():
+                while not self._freed.wait_for(lambda: self._free, min(TICK, deadline - time.monotonic())):
+                    if watch is not None:
+                        watch.raise_if_interrupted()
+                    if time.monotonic() >= deadline:
+                        return False
+        finally:
+            self._waiting -= 1
         return True
 
     def release(self) -> None:
@@ -89,11 +100,15 @@ class Pool(Generic[C]):
         self._in_use = 0
         self._generation = 0
 
+    def unpooled(self) -> "Pool[C]":
+        """A pool for the same database that has its own quota, and keeps no connection."""
+        return Pool(self._connect, replace(self._limits, idle=0), has_one_writer=False)
+
     def take(self, *, for_snapshot: bool) -> Pooled[C]:
-        """Waits for a connection. Only a snapshot can time out: the other users always make progress."""
+        """Waits for a connection. Only a snapshot can time out: others queue behind users whose waits are bounded."""
         quota = self._readers if for_snapshot else self._writers
         with self._lock:
-            if not quota.acquire(min(self._limits.wait, threading.TIMEOUT_MAX) if for_snapshot else None):
+            if not quota.acquire(self._limits.wait if for_snapshot else math.inf):
                 raise NoConnection(
                     f"all {self._limits.size - 1} database connections for snapshots stayed in use for "
                     f"{self._limits.wait} seconds: keep snapshots short, don't nest them, or raise the pool size"

@@ -7,21 +7,26 @@ import sys
 from collections.abc import Sequence
 from typing import Any
 
+from ._ctrl_c import is_main_thread
+
 # From libpq.
 _IDLE, _IN_TRANSACTION = 0, 2
-_COMMAND_OK, _TUPLES_OK = 1, 2
+_COMMAND_OK, _TUPLES_OK, _FATAL_ERROR = 1, 2, 7
 
 
 def execute_directly(connection: Any, sql: str, *, in_transaction: bool) -> tuple[int, Sequence[Any] | None]:
     """Implements `Lease.execute`. `sql` may have several statements, of which the last one gives the result."""
-    if "gevent" in sys.modules:
-        # libpq would block all greenlets.
-        result = _on_cursor(connection, sql, in_transaction)
+    libpq = connection.pgconn
+    if in_transaction and libpq.transaction_status == _IDLE:
+        sql = sql.replace("SET", "BEGIN", 1) if sql.startswith("SET TRANSACTION") else f"BEGIN; {sql}"
+    text = sql.encode("ascii" if sql.isascii() else connection.info.encoding)
+    if "gevent" in sys.modules or is_main_thread():
+        # `exec_` is cheaper, but it would hold up all greenlets and signal handlers.
+        libpq.send_query(text)
+        results = _receive(connection)
+        result = next((one for one in results if one.status == _FATAL_ERROR), results[-1])
     else:
-        libpq = connection.pgconn
-        if in_transaction and libpq.transaction_status == _IDLE:
-            sql = sql.replace("SET", "BEGIN", 1) if sql.startswith("SET TRANSACTION") else f"BEGIN; {sql}"
-        result = libpq.exec_(sql.encode("ascii" if sql.isascii() else connection.info.encoding))
+        result = libpq.exec_(text)
     if result.status == _COMMAND_OK:
         return result.command_tuples or 0, None
     if result.status != _TUPLES_OK:
@@ -49,20 +54,13 @@ def discard_reply(connection: Any) -> None:
     while not libpq.is_busy():
         if libpq.get_result() is None:
             return
-    # Unlike `get_result`, this waits without the GIL. It discards earlier replies first.
-    libpq.exec_(b"")
+    _receive(connection)
 
 
-def _on_cursor(connection: Any, sql: str, in_transaction: bool) -> Any:
-    cursor = connection.cursor()
-    try:
-        cursor.execute(sql, prepare=False)
-        while cursor.nextset():
-            pass
-    finally:
-        if not in_transaction and not connection.closed:
-            connection.commit()
-    return cursor.pgresult
+def _receive(connection: Any) -> list[Any]:
+    """Waits for the results of the query that was sent, as psycopg's cursors do."""
+    results: list[Any] = connection.wait(sys.modules["psycopg.generators"].execute(connection.pgconn))
+    return results
 
 
 def _error_of(result: Any, connection: Any) -> Exception:

@@ -6,7 +6,8 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from types import GeneratorType
 from typing import Any, NoReturn
 
-from ._guard import Guard, refused_call
+from ._drivers import is_server_side
+from ._guard import Guard, Streaming, refused_call
 
 # The cursor methods that run SQL, and the names that drivers give to the argument that holds it.
 _RUN_SQL = frozenset({"execute", "executemany", "copy", "copy_expert", "stream"})
@@ -110,11 +111,7 @@ class _Proxy:
         return self._watch(method, *arguments, **named)
 
     def _watch(self, method: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
-        try:
-            result = method(*arguments, **named)
-        except Exception as error:
-            self._guard.failed(error)
-            raise
+        result = self._guard.waiting(method, *arguments, **named)
         if type(result) is GeneratorType:
             return self._stream(result)
         return self if result is self._target else result
@@ -150,8 +147,13 @@ class _Cursor(_Proxy):
     def _method(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
         if name == "executemany":
             return functools.partial(self._run_many, method)
+        if name == "copy":
+            return lambda *arguments, **named: Streaming(self._run(method, *arguments, **named), self._guard)
         if name in _RUN_SQL:
             return functools.partial(self._run, method)
+        if name in ("fetchall", "fetchmany") and self._guard.watch.is_active and not is_server_side(self._target):
+            # Converting many rows takes long while the server is idle, which would look like a silent connection.
+            return method
         if name in _READ_RESULTS:
             return functools.partial(self._watch, method)
         if name == "callproc":

@@ -13,6 +13,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
 from ._callbacks import logger
+from ._caller import Caller
 from ._functions import awaited, finished, require_function, require_synchronous
 from ._jobs import Job
 from ._native import Object
@@ -87,7 +88,9 @@ class Worker:
     def __init__(self, client: "Client", name: str, options: WorkerOptions, handler: Handler) -> None:
         require_synchronous(handler, "handler")
         self.handler, self._client, self._name = handler, client, name
-        self._native: Object = client._native.ask("worker", *_parse(name, options))[0]
+        native, timeout = client._native.ask("worker", *_parse(name, options))
+        self._native: Object = native
+        self._timeout: float = timeout / 1e6
         self._threads: set[threading.Thread] = set()
         self._supervisor = threading.Thread(target=self._supervise, name=f"waltz-{name}-supervisor", daemon=True)
         client._closer.workers.add(self)
@@ -135,14 +138,14 @@ class Worker:
         self._threads.add(threading.current_thread())
         try:
             while task := runner.ask_in_background("next"):
-                self._attempt(Job(task))
+                self._attempt(Job(task, Caller(self._client._closer, time.monotonic() + self._timeout)))
         finally:
             end_thread()
             self._threads.discard(threading.current_thread())
 
     def _attempt(self, job: Job) -> None:
         try:
-            with hooked_task(), applying(job.transaction):
+            with hooked_task(), applying(job.transaction), job._caller:
                 finished(self.handler(job), "handler")
                 trace = current_labels()
             job._complete(trace)
@@ -226,7 +229,7 @@ class AsyncWorker:
         loop, late = asyncio.get_running_loop(), f"the handler took longer than {timeout} s"
         while task := await self._client._calls.ask(runner, "next"):
             # In a task of its own, a handler that is cancelled does not end this loop.
-            attempt = self._spawn(self._attempt(Job(task)))
+            attempt = self._spawn(self._attempt(Job(task, Caller(self._client._closer, time.monotonic() + timeout))))
             timer = loop.call_later(timeout, attempt.cancel, late)
             try:
                 await asyncio.wait([attempt])
@@ -236,7 +239,8 @@ class AsyncWorker:
     async def _attempt(self, job: Job) -> None:
         try:
             with applying(job.transaction):
-                await awaited(self.handler(job), "handler")
+                async with job._caller:
+                    await awaited(self.handler(job), "handler")
                 trace = current_labels()
             job._complete(trace)
         # `SystemExit` and `KeyboardInterrupt` would otherwise stop the event loop.

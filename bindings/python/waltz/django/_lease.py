@@ -9,12 +9,14 @@ from django.db import transaction as django_transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from .._callbacks import logger
-from .._drivers import NoConnection, disable_autocommit, sqlite_access
+from .._drivers import NoConnection, disable_autocommit, is_server_side, sqlite_access
 from .._errors import DatabaseError
 from .._functions import finished
-from .._marks import Applied, Lease, Mode, execute_on
+from .._guard import Streaming
+from .._lease import Applied, Lease, Mode, execute_on
 from .._pool import Pool, Pooled
 from .._psycopg import execute_directly
+from .._watchdog import connecting
 
 
 def open_connection(alias: str) -> BaseDatabaseWrapper:
@@ -28,6 +30,10 @@ def open_connection(alias: str) -> BaseDatabaseWrapper:
     for option in ("pool", "transaction_mode"):
         connection.settings_dict["OPTIONS"].pop(option, None)
     connection.inc_thread_sharing()
+    if connection.vendor != "sqlite":
+        # Django also connects by itself, after a rollback has failed.
+        connect = connection.get_new_connection
+        vars(connection)["get_new_connection"] = lambda parameters: connecting(lambda: connect(parameters))
     # Receivers of `connection_created` expect their queries to reach the new connection, also through the ORM.
     former, connections[alias] = connections[alias], connection
     try:
@@ -43,14 +49,18 @@ class OrmLease(Lease):
     def __init__(self, alias: str, pool: Pool[BaseDatabaseWrapper], apply: Callable[[Applied], object]) -> None:
         self._alias, self._pool, self._apply = alias, pool, apply
         self._pooled: Pooled[BaseDatabaseWrapper] | None = None
-        self._atomic = contextlib.ExitStack()
+        self._atomic, self._wrappers = contextlib.ExitStack(), contextlib.ExitStack()
         self._violation: DatabaseError | None = None
+
+    def bypass_pool(self) -> None:
+        self._pool = self._pool.unpooled()
 
     def begin(self, mode: Mode) -> None:
         self._mode = mode
         self._others = {alias: connections[alias] for alias in connections}
         self._pooled = self._pool.take(for_snapshot=mode == "read")
         connections[self._alias] = self._connection = self._pooled.connection
+        self.guard.watch.connection = self._connection.connection
         if self._connection.vendor == "sqlite":
             self.execute(sqlite_access(read_only=mode == "read"))
         if mode != "autocommit":
@@ -78,43 +88,51 @@ class OrmLease(Lease):
 
     def commit(self) -> None:
         # Django would run the hooks as part of the commit, and a hook's exception would look like a failed commit.
-        hooks, self._connection.run_on_commit = self._connection.run_on_commit, []
+        self._hooks, self._connection.run_on_commit = self._connection.run_on_commit, []
         self._atomic.close()
-        for _, hook, *_ in hooks:
+
+    def run_hooks(self, is_broken: bool) -> None:
+        if is_broken:
+            # Django then connects again for a hook that needs it.
+            with contextlib.suppress(Exception):
+                self._connection.close()
+            self.guard.watch.forget_connection()
+        for _, hook, *_ in self._hooks:
             try:
-                finished(hook(), "on_commit")
+                with self._connection.execute_wrapper(self._watched):
+                    finished(hook(), "on_commit")
             except Exception:
                 logger.exception("the on_commit hook %r failed; its transaction stays applied", hook)
 
-    def release(self, discard: bool) -> None:
+    def roll_back(self) -> None:
+        if self._connection.in_atomic_block:
+            self._connection.set_rollback(True)
+            self._atomic.close()
+
+    def release(self, *, reusable: bool, clear_pool: bool) -> None:
         if self._pooled is None:
             return
-        if discard:
-            # The other connections lead to the same server.
+        # A stale snapshot is released even if the application has left it open.
+        self._wrappers.close()
+        connections[self._alias] = self._others[self._alias]
+        is_idle = not self._connection.in_atomic_block and self._connection.connection is not None
+        self._pool.give_back(self._pooled, reusable=reusable and is_idle)
+        if clear_pool:
             self._pool.clear()
-        connection, reusable = self._connection, False
-        try:
-            if discard:
-                connection.close()
-            elif connection.in_atomic_block:
-                connection.set_rollback(True)
-                self._atomic.close()
-            reusable = not discard and not connection.in_atomic_block and connection.connection is not None
-        finally:
-            connections[self._alias] = self._others[self._alias]
-            self._pool.give_back(self._pooled, reusable=reusable)
 
     @contextlib.contextmanager
     def lend(self) -> Iterator[None]:
         """Lets the application use the ORM, and then checks that the transaction can still commit."""
         connection = self._connection
-        with contextlib.ExitStack() as wrappers:
+        with self._wrappers as wrappers:
             wrappers.enter_context(connection.execute_wrapper(self._guarded))
             for other in self._others.values():
                 wrappers.enter_context(other.execute_wrapper(self._refused))
             yield
         if self._violation is not None:
             raise self._violation
+        if self.guard.is_over:
+            return
         # In both cases, Django would leave the outermost `atomic()` silently without a commit.
         if connection.needs_rollback:
             raise DatabaseError(
@@ -127,12 +145,20 @@ class OrmLease(Lease):
             raise DatabaseError("a snapshot never commits, so `on_commit` can't be used in it: use it in `apply`")
 
     def _guarded(self, execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
-        self.guard.check(sql, context["cursor"].cursor)
-        try:
-            return execute(sql, params, many, context)
-        except Exception as error:
-            self.guard.failed(error)
-            raise
+        wrapper = context["cursor"]
+        self.guard.check(sql, wrapper.cursor)
+        if many and isinstance(params, Iterator):
+            # A generator is the application's code, whose time is not a wait for the database.
+            params = list(params)
+        result = self.guard.waiting(execute, sql, params, many, context)
+        if is_server_side(wrapper.cursor) and type(wrapper.cursor) is not Streaming:
+            wrapper.cursor = Streaming(wrapper.cursor, self.guard)
+        return result
+
+    def _watched(self, execute: Callable[..., Any], *arguments: Any) -> Any:
+        self.guard.watch.connection = self._connection.connection
+        with self.guard.watch:
+            return execute(*arguments)
 
     def _refused(self, _execute: object, _sql: object, _params: object, _many: bool, context: dict[str, Any]) -> Any:
         self._violation = DatabaseError(

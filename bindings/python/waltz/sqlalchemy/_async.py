@@ -17,20 +17,14 @@ from sqlalchemy.util import await_only, greenlet_spawn
 from .._callbacks import DatabaseCallbacks
 from .._decision import Decision
 from .._functions import awaited
-from .._marks import Applied, Marks, SkipRecords, dispatching
+from .._lease import Applied
+from .._marks import SkipRecords, dispatching
 from .._native import Transaction
+from .._snapshot import RunValidation
 from .._values import Position
 from ._lease import SESSION_OPTIONS, SessionLease, new_marks
 from ._pools import pools_for
-
-
-class _GreenletMarks(Marks[SessionLease]):
-    def sleep(self, seconds: float) -> None:
-        await_only(asyncio.sleep(seconds))
-
-    def load(self, transactions: Sequence[Transaction]) -> list[int]:
-        # Loading the data of a lazy transaction blocks its thread.
-        return await_only(asyncio.to_thread(super().load, transactions))
+from ._runtime import AsyncioRuntime
 
 
 class AsyncDatabase(DatabaseCallbacks):
@@ -55,8 +49,8 @@ class AsyncDatabase(DatabaseCallbacks):
             raise TypeError(f"`AsyncDatabase` needs an `AsyncEngine`, not {engine!r}; otherwise use `Database`")
         self._engine, self._apply, self._sessions = engine, dispatching(apply, apply_together), sessions or AsyncSession
         self._pools = pools_for(engine.sync_engine)
-        self._marks: Marks[SessionLease] = new_marks(
-            _GreenletMarks,
+        self._marks = new_marks(
+            AsyncioRuntime,
             engine.sync_engine,
             self._pools,
             self._apply_on,
@@ -70,14 +64,21 @@ class AsyncDatabase(DatabaseCallbacks):
     @contextlib.asynccontextmanager
     async def snapshot(self, decision: Decision | None = None) -> AsyncIterator[AsyncSession]:
         """Opens a consistent, read-only snapshot, and reports its mark to `decision` for the conflict check."""
-        snapshot = self._snapshot(decision)
+        # If the decision ends first, its task validates the snapshot, perhaps while another task leaves this block.
+        turn = asyncio.Lock()
+
+        async def in_turn(work: Callable[..., object], *arguments: object) -> None:
+            async with turn:
+                await greenlet_spawn(work, *arguments)
+
+        snapshot = self._snapshot(decision, in_turn)
         session = await greenlet_spawn(snapshot.__enter__)
         try:
             yield session
         except BaseException as error:
-            await greenlet_spawn(snapshot.__exit__, type(error), error, error.__traceback__)
+            await in_turn(snapshot.__exit__, type(error), error, error.__traceback__)
             raise
-        await greenlet_spawn(snapshot.__exit__, None, None, None)
+        await in_turn(snapshot.__exit__, None, None, None)
 
     async def close(self) -> None:
         """Closes the connections that Waltz has opened in this process. Close the client first."""
@@ -118,8 +119,8 @@ class AsyncDatabase(DatabaseCallbacks):
         await awaited(applying, "apply")
 
     @contextlib.contextmanager
-    def _snapshot(self, decision: Decision | None) -> Iterator[AsyncSession]:
-        with self._marks.snapshot(decision) as lease, self._session(lease) as session:
+    def _snapshot(self, decision: Decision | None, run_validation: RunValidation) -> Iterator[AsyncSession]:
+        with self._marks.snapshot(decision, run_validation) as lease, self._session(lease) as session:
             yield session
 
     @contextlib.contextmanager

@@ -7,7 +7,7 @@ import contextlib
 import contextvars
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from sqlalchemy import Connection, Engine, Pool, PoolProxiedConnection, Table, event, exc
 from sqlalchemy.engine import ExceptionContext
@@ -15,12 +15,13 @@ from sqlalchemy.orm import Session, SessionTransaction
 
 from .._drivers import NoConnection, disable_autocommit, is_autocommit, sqlite_access
 from .._errors import DatabaseError
-from .._guard import refused_call
-from .._marks import Applied, Lease, Marks, Mode, SkipRecords, execute_on
+from .._guard import Streaming, refused_call
+from .._lease import Applied, Lease, Mode, execute_on
+from .._marks import Marks, SkipRecords
 from .._process import PerProcess
-from ._pools import Pools
+from .._runtime import Runtime
+from ._pools import Pools, copy_pool
 
-M = TypeVar("M", bound=Marks["SessionLease"])
 Apply = Callable[[Applied, "SessionLease"], None]
 
 SESSION_OPTIONS: dict[str, Any] = {"join_transaction_mode": "rollback_only"}
@@ -58,12 +59,15 @@ class SessionLease(Lease):
     def __init__(self, engine: Engine, pools: Pools, apply: Apply) -> None:
         self._engine, self._pools, self._apply = engine, pools, apply
         self._pool: Pool | None = None
-        self._is_lent = False
+        self._is_lent = self._bypasses_pool = False
         self._violation: DatabaseError | None = None
+
+    def bypass_pool(self) -> None:
+        self._bypasses_pool = True
 
     def begin(self, mode: Mode) -> None:
         self._mode = mode
-        pool = self._pools.get(for_snapshot=mode == "read")
+        pool = copy_pool(self._engine) if self._bypasses_pool else self._pools.get(for_snapshot=mode == "read")
         try:
             pooled = pool.connect()
         except exc.TimeoutError as error:
@@ -118,21 +122,18 @@ class SessionLease(Lease):
         if getattr(self._driver, "in_transaction", False) is True:
             raise DatabaseError("the SQLite driver ignores `commit()`: remove `autocommit` from `connect_args`")
 
-    def release(self, discard: bool) -> None:
-        if self._pool is None:
-            return
-        reusable = False
-        try:
-            self._dbapi().rollback()
-            reusable = not discard and self._pools.is_current(self._pool)
-        finally:
-            if not self.connection.closed:
-                if not reusable:
-                    self.connection.invalidate()
-                self.connection.close()
-            if discard:
-                # The other connections lead to the same server.
-                self._pools.clear()
+    def roll_back(self) -> None:
+        self._dbapi().rollback()
+
+    def release(self, *, reusable: bool, clear_pool: bool) -> None:
+        if self._pool is not None and not self.connection.closed:
+            if not (reusable and self._pools.is_current(self._pool)):
+                self.connection.invalidate()
+            self.connection.close()
+        # If the pool's ping was abandoned, only the watch has seen the connection.
+        had_connection = self._pool is not None or self.guard.watch.connection is not None
+        if clear_pool and had_connection and not self._bypasses_pool:
+            self._pools.clear()
 
     @contextlib.contextmanager
     def lend(self, session: Session) -> Iterator[None]:
@@ -144,6 +145,9 @@ class SessionLease(Lease):
             event.listen(session, "before_commit", self._before_session_commit)
             event.listen(session, "after_begin", self._after_session_begin)
             yield
+            if self.guard.is_over:
+                # The application had left this snapshot open beyond its decision.
+                return
             self._require_joined(session, joined)
             self._finish(session)
             self._require_joined(session, joined)
@@ -211,10 +215,11 @@ class SessionLease(Lease):
         else:
             self.guard.check(statement, cursor)
             self._require_intact()
+            self.guard.watch.begin_wait()
 
 
 def new_marks(
-    kind: type[M],
+    new_runtime: Callable[[], Runtime],
     engine: Engine,
     pools: PerProcess[Pools],
     apply: Apply,
@@ -223,11 +228,11 @@ def new_marks(
     patience: float,
     skip: SkipRecords,
     skip_imports: Iterable[str],
-) -> M:
+) -> Marks[SessionLease]:
     """Creates the `Marks` of an engine. A `Table` is one that the application's migrations create."""
     if (dialect := _DIALECTS.get(engine.dialect.name)) is None:
         raise DatabaseError(f"Waltz does not support {engine.dialect.name}, only {', '.join(_DIALECTS)}")
-    return kind(
+    return Marks(
         lambda: SessionLease(engine, pools.get(), apply),
         applies_together=applies_together,
         dialect=dialect,
@@ -238,6 +243,7 @@ def new_marks(
         patience=patience,
         skip=skip,
         skip_imports=skip_imports,
+        new_runtime=new_runtime,
     )
 
 
@@ -260,8 +266,23 @@ def _before_cursor_execute(connection: Connection, cursor: Any, statement: str, 
         lease._before_statement(connection, cursor, statement)
 
 
+@event.listens_for(Engine, "after_cursor_execute")
+def _after_cursor_execute(
+    connection: Connection, cursor: Any, _statement: str, _parameters: object, context: Any, _many: bool
+) -> None:
+    if isinstance(connection, _LeasedConnection) and connection.lease is not None:
+        guard = connection.lease.guard
+        guard.watch.end_wait()
+        guard.has_results = True
+        if getattr(context, "_is_server_side", False) and type(context.cursor) is not Streaming:
+            context.cursor = Streaming(context.cursor, guard)
+
+
 @event.listens_for(Engine, "handle_error")
 def _handle_error(context: ExceptionContext) -> None:
     connection = context.connection
     if isinstance(connection, _LeasedConnection) and connection.lease is not None:
+        # After a cancellation, the wait goes on while SQLAlchemy closes the connection.
+        if isinstance(context.original_exception, Exception):
+            connection.lease.guard.watch.end_wait()
         connection.lease.guard.failed(context.sqlalchemy_exception or context.original_exception)

@@ -2,11 +2,13 @@
 
 import os
 import weakref
+from typing import Any
 
-from sqlalchemy import Engine, Pool, SingletonThreadPool, StaticPool
+from sqlalchemy import Engine, Pool, QueuePool, SingletonThreadPool, StaticPool, event
 
 from .._native import ProcessLocal, forks
 from .._process import PerProcess
+from .._watchdog import connecting, current_watch
 
 # For each engine, `forks()` in the process that created its current pool.
 _owners: "weakref.WeakKeyDictionary[Engine, int]" = weakref.WeakKeyDictionary()
@@ -23,7 +25,8 @@ class Pools:
 
     def __init__(self, engine: Engine) -> None:
         _replace_if_inherited(engine)
-        self._pools = {for_snapshot: engine.pool.recreate() for for_snapshot in (False, True)}
+        self._engine = engine
+        self._pools = {for_snapshot: copy_pool(engine) for for_snapshot in (False, True)}
 
     def get(self, *, for_snapshot: bool) -> Pool:
         return self._pools[for_snapshot]
@@ -34,9 +37,43 @@ class Pools:
 
     def clear(self) -> None:
         """Closes the idle connections, and starts new pools."""
-        former, self._pools = self._pools, {key: pool.recreate() for key, pool in self._pools.items()}
+        former, self._pools = self._pools, {key: copy_pool(self._engine) for key in self._pools}
         for pool in former.values():
             pool.dispose()
+
+
+def copy_pool(engine: Engine) -> Pool:
+    """Returns an empty pool with the engine's settings and listeners, whose waits the current watch can end.
+
+    SQLAlchemy has no event before it queues or pings, and none that covers a `creator`. So this wraps two private
+    methods of the copy. The application's listeners still run on the caller's thread.
+    """
+    pool = engine.pool.recreate()
+    if engine.dialect.name == "sqlite":
+        return pool
+    create, get, driver_of = pool._invoke_creator, pool._do_get, engine.dialect.get_driver_connection
+
+    def get_watched() -> Any:
+        if (watch := current_watch()) is None:
+            return get()
+        if isinstance(pool, QueuePool) and not pool.checkedin() and 0 <= pool._max_overflow <= pool.overflow():
+            with watch.queueing():
+                entry = watch.detached(get, pool._do_return_conn)
+        else:
+            entry = get()
+        watch.connection = entry.driver_connection
+        return entry
+
+    vars(pool).update(_do_get=get_watched, _invoke_creator=lambda entry: connecting(lambda: create(entry), driver_of))
+    if engine.dialect.driver == "asyncpg":
+        event.listen(pool, "close", _close_without_waiting)
+    return pool
+
+
+def _close_without_waiting(connection: Any, _entry: object) -> None:
+    """asyncpg's `close` waits for the server. A connection in use is watched, and may have a query to cancel."""
+    if not connection.driver_connection.is_in_transaction():
+        connection.driver_connection.terminate()
 
 
 def pools_for(engine: Engine) -> PerProcess[Pools]:

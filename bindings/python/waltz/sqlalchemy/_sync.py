@@ -9,8 +9,10 @@ from sqlalchemy.orm import Session
 
 from .._decision import Decision
 from .._functions import finished, require_synchronous
-from .._marks import Applied, Marks, MarksCallbacks, SkipRecords, dispatching
+from .._lease import Applied
+from .._marks import MarksCallbacks, SkipRecords, dispatching
 from .._native import Transaction
+from .._runtime import Runtime
 from ._lease import SESSION_OPTIONS, SessionLease, new_marks
 from ._pools import pools_for
 
@@ -54,7 +56,15 @@ class Database(MarksCallbacks[SessionLease]):
         self._engine, self._apply, self._sessions = engine, dispatching(apply, apply_together), sessions or Session
         self._pools = pools_for(engine)
         self._marks = new_marks(
-            Marks, engine, self._pools, self._apply_on, apply_together is not None, marks, patience, skip, skip_imports
+            Runtime,
+            engine,
+            self._pools,
+            self._apply_on,
+            apply_together is not None,
+            marks,
+            patience,
+            skip,
+            skip_imports,
         )
 
     @contextlib.contextmanager
