@@ -19,7 +19,7 @@ from .._recurring import Every
 from .._vault import Vault
 from .._workers import Handler, Worker, WorkerOptions
 from ._process import Process
-from ._settings import database_alias
+from ._settings import allows_client_in_test_case, database_alias
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -35,13 +35,15 @@ def client() -> Client:
 
     The client also applies committed transactions to the database, as the command `manage.py waltz_run` does.
     """
-    _refuse_test_transaction()
+    if not allows_client_in_test_case():
+        _refuse_test_transaction('. To use the client of the settings anyway, set WALTZ["CLIENT_IN_TESTCASE"] = True')
     return process.client.get()
 
 
 def vault() -> Vault:
     """Returns the vault whose keys are in `WALTZ["KEYS"]`. Views, decisions, handlers and `apply` may all use it."""
     keys = process.keys.get()
+    _refuse_test_transaction()
     return Vault(client(), keys)
 
 
@@ -59,6 +61,7 @@ def submit(
         with snapshot(decision):
             return decide(decision)
 
+    _refuse_test_transaction()
     return client().submit(partition, decide_in_snapshot, timeout=timeout, retries=retries)
 
 
@@ -98,6 +101,7 @@ def start_workers(names: Iterable[str] | None = None) -> list[Worker]:
 
     They run until `close` or the end of the process. `manage.py waltz_run` calls this.
     """
+    _refuse_test_transaction()
     autodiscover_modules("workers")
     started: list[Worker] = []
     try:
@@ -127,11 +131,12 @@ def _in_snapshot(handler: Callable[..., object]) -> Handler:
     return handle
 
 
-def _refuse_test_transaction() -> None:
+def _refuse_test_transaction(alternative: str = "") -> None:
     if any(getattr(block, "_from_testcase", False) for block in connections[database_alias()].atomic_blocks):
         raise DatabaseError(
             "this test runs in a database transaction. Waltz's connections can't see its rows, and its rollback would "
             "not undo `apply`: use `waltz.django.testing.WaltzTestCase`, or the pytest fixture `waltz_log`"
+            + alternative
         )
 
 

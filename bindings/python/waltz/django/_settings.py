@@ -1,6 +1,7 @@
 """Reads the setting `WALTZ`."""
 
 import re
+import sys
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
@@ -21,7 +22,7 @@ _DATABASE_ARGUMENTS = {
     "SKIP": "skip",
     "SKIP_IMPORTS": "skip_imports",
 }
-_KEYS = ("APPLY", "APPLY_TOGETHER", "CLIENT", "KEYS", "MARKS", *_DATABASE_ARGUMENTS)
+_KEYS = ("APPLY", "APPLY_TOGETHER", "CLIENT", "CLIENT_IN_TESTCASE", "KEYS", "MARKS", *_DATABASE_ARGUMENTS)
 
 
 def configured_database(kind: type[D]) -> D:
@@ -66,6 +67,15 @@ def marks_table(name: str | None = None) -> str:
 def client_arguments() -> dict[str, Any]:
     """The arguments of `waltz.connect`, apart from the callbacks."""
     return dict(_setting().get("CLIENT", {}))
+
+
+def allows_client_in_test_case() -> bool:
+    """By default, only a project without `waltz.django.testing` may use the client inside a test's transaction.
+
+    Such a project chooses the log of its tests itself. The settings of any other project name its real log, whose marks
+    would stay in the test database and fail each later `WaltzTestCase`.
+    """
+    return bool(_unchecked().get("CLIENT_IN_TESTCASE", "waltz.django.testing" not in sys.modules))
 
 
 def database_alias() -> str:
