@@ -11,6 +11,8 @@ import psycopg
 import pymysql
 import pytest
 
+from .layers import Layer
+
 
 @dataclass
 class Store:
@@ -93,3 +95,9 @@ def mariadb(new_store):
 def transactions(client):
     """Three committed transactions of partition 0, with the data "a", "b" and "c"."""
     return [client.fetch(0, client.append(0, data)) for data in "abc"]
+
+
+@pytest.fixture
+def new_layer(cluster):
+    with contextlib.ExitStack() as at_end:
+        yield lambda name, store: Layer(name, store, cluster, at_end)

@@ -8,10 +8,8 @@ import threading
 import time
 
 import django
-import pymysql
 import pytest
 from django.apps import apps
-from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError, call_command
 from django.db import IntegrityError, connection, connections, models
@@ -22,10 +20,7 @@ from django.test import override_settings
 import waltz
 import waltz.django
 
-pymysql.install_as_MySQLdb()
-IN_MEMORY = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
-settings.configure(DATABASES={"default": {**IN_MEMORY}, "other": {**IN_MEMORY}}, INSTALLED_APPS=["waltz.django"])
-django.setup()
+from .layers import configure_django
 
 
 class Entry(models.Model):
@@ -38,17 +33,7 @@ class Entry(models.Model):
 
 @pytest.fixture
 def orm(store):
-    """Points the alias "default" at the store, and migrates it."""
-    place = {"ENGINE": "django.db.backends.sqlite3", "NAME": store.name, "OPTIONS": {}}
-    if store.kind != "sqlite":
-        place |= {"USER": store.url.username, "HOST": store.url.hostname, "PORT": store.url.port}
-        place["ENGINE"] = "django.db.backends.mysql"
-    if store.kind == "postgres":
-        place |= {"ENGINE": "django.db.backends.postgresql", "NAME": store.url.path[1:]}
-        place["OPTIONS"] = {"options": f"-c search_path={store.name}", "application_name": store.name}
-    connections.settings["default"].update(place)
-    connections["default"] = connections.create_connection("default")
-    call_command("migrate", verbosity=0)
+    configure_django(store)
     with connection.schema_editor() as editor:
         editor.create_model(Entry)
     yield store

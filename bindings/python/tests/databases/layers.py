@@ -1,0 +1,141 @@
+"""One interface for all database layers and drivers. Tests write their decisions as coroutines for all of them."""
+
+import asyncio
+import contextlib
+import functools
+import threading
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from concurrent.futures import Future
+from typing import Any
+
+import django
+import django.conf
+import django.core.management
+import django.db
+import psycopg2
+import pymysql
+import sqlalchemy
+from sqlalchemy.ext.asyncio import create_async_engine
+
+import waltz
+import waltz.django
+import waltz.sqlalchemy
+from waltz._functions import resolved, run_blocking
+
+pymysql.install_as_MySQLdb()
+_ALIASES = {alias: {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"} for alias in ("default", "other")}
+django.conf.settings.configure(DATABASES=_ALIASES, INSTALLED_APPS=["waltz.django"])
+django.setup()
+
+POSTGRES = [(name, "postgres") for name in ("dbapi", "psycopg2", "sqlalchemy", "django", "async", "asyncpg")]
+MARIADB = [(name, "mariadb") for name in ("dbapi", "sqlalchemy", "django", "async")]
+
+Query = Callable[[str], Awaitable[list[tuple[Any, ...]]]]
+
+
+def configure_django(store: Any) -> None:
+    """Points the alias "default" at the store, and migrates it."""
+    place = {"ENGINE": "django.db.backends.sqlite3", "NAME": store.name, "OPTIONS": {}}
+    if store.kind != "sqlite":
+        place |= {"USER": store.url.username, "HOST": store.url.hostname, "PORT": store.url.port}
+        place["ENGINE"] = "django.db.backends.mysql"
+    if store.kind == "postgres":
+        place |= {"ENGINE": "django.db.backends.postgresql", "NAME": store.url.path[1:]}
+        place["OPTIONS"] = {"options": f"-c search_path={store.name}", "application_name": store.name}
+    django.db.connections.settings["default"].update(place)
+    django.db.connections["default"] = django.db.connections.create_connection("default")
+    django.core.management.call_command("migrate", verbosity=0)
+
+
+class Layer:
+    """A database and its client. `apply` executes the data of each transaction with the event "sql"."""
+
+    def __init__(self, name: str, store: Any, cluster: Any, at_end: contextlib.ExitStack) -> None:
+        self._name = name
+        self._loop = at_end.enter_context(_running_loop()) if name.startswith("async") else None
+        self.database = self._open(store, self._adapted(self._apply))
+        at_end.callback(django.db.connections.close_all)
+        at_end.callback(self.call, self.database.close)
+        connect = waltz.connect_async if self._loop else waltz.connect
+        self.client = self.call(connect, cluster, callbacks=self.database, partitions=[0])
+        at_end.callback(self.call, self.client.close)
+        self.call(self.client.flush)
+
+    def call(self, function: Callable[..., Any], *arguments: Any, **named: Any) -> Any:
+        """Calls a function, in the event loop if there is one, and waits for its result."""
+
+        async def call() -> Any:
+            return await resolved(function(*arguments, **named))
+
+        return asyncio.run_coroutine_threadsafe(call(), self._loop).result(60) if self._loop else run_blocking(call())
+
+    def submit(self, decide: Callable[..., Any], **options: Any) -> Any:
+        return self.call(self.client.submit, 0, self._adapted(decide), **options)
+
+    def start_worker(self, handle: Callable[..., Any], **options: Any) -> None:
+        self.call(self.client.worker("worker", **options), self._adapted(handle))
+
+    @contextlib.asynccontextmanager
+    async def snapshot(self, decision: waltz.Decision | None = None) -> AsyncIterator[Query]:
+        if self._loop:
+            async with self.database.snapshot(decision) as session:
+                yield functools.partial(self._query, session)
+        else:
+            with self.database.snapshot(decision) as session:
+                yield functools.partial(self._query, session)
+
+    def _adapted(self, function: Callable[..., Any]) -> Callable[..., Any]:
+        return function if self._loop else lambda *arguments: run_blocking(function(*arguments))
+
+    async def _apply(self, transaction: waltz.Transaction, session: Any = None) -> None:
+        if transaction.event == "sql":
+            await self._query(session, transaction.data.decode())
+
+    async def _query(self, session: Any, sql: str) -> list[tuple[Any, ...]]:
+        if session is None:
+            result = django.db.connection.cursor()
+            result.execute(sql)
+        else:
+            result = await resolved(session.execute(sql if type(session) is waltz.Statements else sqlalchemy.text(sql)))
+        return [tuple(row) for row in result.fetchall()] if sql.startswith("SELECT") else []
+
+    def _open(self, store: Any, apply: Callable[..., Any]) -> Any:
+        is_postgres = store.kind == "postgres"
+        match self._name:
+            case "dbapi":
+                return waltz.Database(store.connect, apply)
+            case "psycopg2":
+                return waltz.Database(lambda: psycopg2.connect(store.conninfo), apply)
+            case "django":
+                configure_django(store)
+                return waltz.django.Database(apply)
+            case "sqlalchemy":
+                url = "postgresql+psycopg://" if is_postgres else "mysql+pymysql://"
+                engine = sqlalchemy.create_engine(url, creator=store.connect, pool_pre_ping=True)
+                return waltz.sqlalchemy.Database(engine, apply)
+            case "asyncpg":
+                scheme, arguments = "postgresql+asyncpg", {"server_settings": {"search_path": store.name}}
+            case _ if is_postgres:
+                scheme, arguments = "postgresql+psycopg", {"options": f"-c search_path={store.name}"}
+            case _:
+                scheme, arguments = "mysql+aiomysql", {"db": store.name}
+        url = store.url._replace(scheme=scheme).geturl()
+        return waltz.sqlalchemy.AsyncDatabase(create_async_engine(url, connect_args=arguments), apply)
+
+
+@contextlib.contextmanager
+def _running_loop() -> Iterator[asyncio.AbstractEventLoop]:
+    started: Future[asyncio.AbstractEventLoop] = Future()
+    stop = asyncio.Event()
+
+    async def main() -> None:
+        started.set_result(asyncio.get_running_loop())
+        await stop.wait()
+
+    thread = threading.Thread(target=asyncio.run, args=[main()], daemon=True)
+    thread.start()
+    try:
+        yield started.result()
+    finally:
+        started.result().call_soon_threadsafe(stop.set)
+        thread.join(60)

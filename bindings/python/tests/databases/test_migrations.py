@@ -1,0 +1,198 @@
+"""No outcome of a decision or job counts if a migration has invalidated its snapshot."""
+
+import asyncio
+import contextlib
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+import waltz
+
+from .layers import MARIADB, POSTGRES
+
+TABLE = "CREATE TABLE accounts (balance INTEGER)", "INSERT INTO accounts VALUES (7)"
+READ = "SELECT balance FROM accounts"
+REWRITE = {
+    "postgres": "ALTER TABLE accounts ALTER balance TYPE bigint",
+    "mariadb": "ALTER TABLE accounts MODIFY balance BIGINT",
+}
+
+all_layers = pytest.mark.parametrize(("name", "store"), POSTGRES + MARIADB, indirect=["store"])
+postgres_layers = pytest.mark.parametrize(("name", "store"), POSTGRES, indirect=["store"])
+
+
+@pytest.fixture
+def layer(new_layer, name, store):
+    store.execute(*TABLE)
+    return new_layer(name, store)
+
+
+@pytest.fixture
+def rewrite_once(store):
+    """Older snapshots then see an empty table on PostgreSQL, and get the error 1412 on MariaDB."""
+    statements = iter([REWRITE[store.kind]])
+    return lambda: store.execute(*statements)
+
+
+@contextlib.contextmanager
+def held(store, alter, until):
+    """Keeps an `ALTER` open until another session waits for it."""
+
+    def commit():
+        with connection:
+            waits = f"{connection.info.backend_pid} = ANY(pg_blocking_pids(pid))"
+            until(lambda: store.execute(f"SELECT 1 FROM pg_stat_activity WHERE {waits}"))
+
+    connection = store.connect()
+    connection.execute(alter)
+    with ThreadPoolExecutor() as threads:
+        committed = threads.submit(commit)
+        yield
+        committed.result()
+
+
+@postgres_layers
+@pytest.mark.parametrize("outcome", ["declines", "raises", "swallows"])
+def test_a_decision_that_waits_for_a_migration_runs_again(layer, store, until, outcome):
+    async def decide(decision):
+        with contextlib.suppress(Exception if outcome == "swallows" else ()):
+            async with layer.snapshot(decision) as query:
+                if not (rows := await query(READ)) and outcome == "raises":
+                    raise LookupError("no such account")
+        return rows
+
+    with held(store, REWRITE["postgres"], until):
+        assert layer.submit(decide).value == [(7,)]
+
+
+@postgres_layers
+@pytest.mark.parametrize("outcome", ["raises", "swallows"])
+def test_a_job_that_waits_for_a_migration_runs_again_without_failing(layer, client, store, until, outcome):
+    async def handle(job):
+        with contextlib.suppress(Exception if outcome == "swallows" else ()):
+            async with layer.snapshot(job) as query:
+                job.append(str((await query(READ))[0][0]), event="read")
+
+    layer.start_worker(handle, events=["job"], attempts=1)
+    with held(store, REWRITE["postgres"], until):
+        client.append(0, "", event="job")
+        layer.call(layer.client.wait_for_jobs, timeout=60)
+    assert [one.data for one in client.history(0, waltz.Match(["read"])).transactions] == [b"7"]
+
+
+@all_layers
+@pytest.mark.parametrize("catches", [(), Exception], ids=["raises", "catches"])
+def test_a_decision_runs_again_after_a_rewrite_since_its_snapshot(layer, rewrite_once, catches):
+    async def decide(decision):
+        async with layer.snapshot(decision) as query:
+            rewrite_once()
+            with contextlib.suppress(catches):
+                return await query(READ)
+
+    assert layer.submit(decide).value == [(7,)]
+
+
+@all_layers
+def test_a_snapshot_that_is_left_open_is_validated(layer, rewrite_once):
+    blocks = contextlib.AsyncExitStack()
+
+    async def decide(decision):
+        query = await blocks.enter_async_context(layer.snapshot(decision))
+        rewrite_once()
+        return await query(READ)
+
+    try:
+        assert layer.submit(decide).value == [(7,)]
+    finally:
+        layer.call(blocks.aclose)
+
+
+@pytest.mark.parametrize(("name", "store"), [("dbapi", "postgres")], indirect=["store"])
+@pytest.mark.parametrize("passes_decision", [True, False])
+def test_a_snapshot_in_a_dropped_generator_is_validated(layer, rewrite_once, passes_decision):
+    def read(decision):
+        with layer.database.snapshot(decision if passes_decision else None) as rows:
+            rows.execute("SELECT 1")
+            rewrite_once()
+            yield rows.execute(READ).fetchall()
+
+    assert layer.client.submit(0, lambda decision: next(read(decision))).value == [(7,)]
+
+
+@pytest.mark.parametrize(("name", "store"), [("dbapi", "postgres")], indirect=["store"])
+def test_a_snapshot_that_another_thread_keeps_open_fails_the_decision(layer):
+    with (
+        contextlib.ExitStack() as blocks,
+        ThreadPoolExecutor() as threads,
+        pytest.raises(waltz.DatabaseError, match="still open"),
+    ):
+        layer.client.submit(0, lambda it: threads.submit(blocks.enter_context, layer.database.snapshot(it)).result())
+
+
+@postgres_layers
+def test_a_table_that_was_read_after_a_savepoint_is_validated(layer, rewrite_once):
+    async def decide(decision):
+        async with layer.snapshot(decision) as query:
+            rewrite_once()
+            await query("SAVEPOINT attempt")
+            rows = await query(READ)
+            await query("ROLLBACK TO SAVEPOINT attempt")
+            return rows
+
+    assert layer.submit(decide).value == [(7,)]
+
+
+@all_layers
+def test_a_snapshot_without_a_decision_fails(layer, store, rewrite_once):
+    async def read():
+        async with layer.snapshot() as query:
+            await query("SELECT * FROM waltz_marks")
+            rewrite_once()
+            await query(READ)
+
+    with pytest.raises(Exception, match="1412" if store.kind == "mariadb" else None) as raised:
+        layer.call(read)
+    assert isinstance(raised.value, waltz.StaleSnapshot) == (store.kind == "postgres")
+
+
+@all_layers
+def test_the_error_of_a_wrong_statement_reaches_the_caller(layer):
+    async def decide(decision):
+        async with layer.snapshot(decision) as query:
+            await query("SELECT * FROM missing")
+
+    with pytest.raises(Exception, match="missing") as raised:
+        layer.submit(decide)
+    assert not isinstance(raised.value, waltz.WaltzError)
+
+
+@pytest.mark.parametrize(("name", "store"), [("dbapi", "postgres"), ("asyncpg", "postgres")], indirect=["store"])
+def test_a_decision_runs_again_after_its_cached_plan_is_refused(layer, rewrite_once):
+    async def decide(decision):
+        async with layer.snapshot(decision) as query:
+            # psycopg prepares a statement after five executions.
+            return [await query(READ) for _ in range(7)][-1]
+
+    layer.submit(decide)
+    rewrite_once()
+    assert layer.submit(decide).value == [(7,)]
+
+
+def test_the_wallet_accepts_an_idempotency_key_once(cluster, postgres, monkeypatch, until):
+    url = postgres.url._replace(scheme="postgresql+psycopg", query=f"options=-csearch_path%3D{postgres.name}").geturl()
+    monkeypatch.setenv("DATABASE_URL", url)
+    monkeypatch.setenv("KEYS_URL", url)
+    monkeypatch.syspath_prepend(Path(__file__).parents[4] / "examples")
+    from wallet import api, service
+
+    async def main():
+        deposit = api.Deposit(payee="ada", cents=5)
+        async with await waltz.connect_async(cluster, callbacks=service.database) as service.client:
+            first = await api.deposit("EUR", "key", deposit)
+            with held(postgres, "ALTER TABLE payments ADD sample float DEFAULT random()", until):
+                assert await api.deposit("EUR", "key", deposit) == first
+        await service.database.close()
+
+    asyncio.run(main())
+    assert postgres.execute("SELECT cents FROM accounts") == [(5,)]
