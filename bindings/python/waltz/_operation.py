@@ -1,5 +1,6 @@
 """The driver loop, which performs the steps of one operation of the Rust state machine."""
 
+import contextlib
 import sys
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -38,7 +39,7 @@ class Operation(Generic[L]):
         self._native, self._new_lease, self._options = native, new_lease, options
         self._held: ProcessLocal[L] | None = None
         """Set until `lease` is released. It keeps a forked child from finalizing the connection."""
-        self._is_usable = False
+        self._is_usable = self._is_auxiliary = False
         self._cleanup: str | None = None
         """The statement that restores the session's settings after the transaction."""
         on_slow = self._start_probe if options.is_watched else None
@@ -144,6 +145,9 @@ class Operation(Generic[L]):
         if self._held is None or self._native.inherited:
             return
         self._held, self.lease.guard.is_over, watch = None, True, self.watch
+        if watch.is_interrupted and watch.connection is not None and not self._is_auxiliary:
+            with contextlib.suppress(RuntimeError):
+                watch.runtime.start_independently(partial(self._cancel, self._native.ask("cancel")))
         try:
             if self._is_usable:
                 with watch:
@@ -160,7 +164,7 @@ class Operation(Generic[L]):
             watch.forget_connection()
 
     def _start_probe(self, wait: int) -> None:
-        self.watch.runtime.start_from_watchdog(partial(self._probe, self._native.ask("watch"), wait))
+        self.watch.runtime.start_independently(partial(self._probe, self._native.ask("watch"), wait))
 
     def _probe(self, native: Object, wait: int) -> None:
         """Asks the server on another connection whether a slow wait is still being worked on, until that wait ends."""
@@ -168,7 +172,7 @@ class Operation(Generic[L]):
         def has_ended() -> Exception | None:
             return None if self.watch.wait == wait else DatabaseError("the probed wait has ended")
 
-        probe = Operation(native, self._new_unpooled_lease, self._options, has_ended)
+        probe = self._auxiliary(native, has_ended)
         try:
             self.watch.abandon(wait, probe.run())
         except Exception:
@@ -176,6 +180,16 @@ class Operation(Generic[L]):
                 logger.exception("checking a slow database connection failed")
         finally:
             probe.close()
+
+    def _cancel(self, native: Object) -> None:
+        """The server would keep the session of an interrupted statement for as long as that waits for a lock."""
+        with contextlib.closing(self._auxiliary(native, None)) as operation:
+            operation.run()
+
+    def _auxiliary(self, native: Object, interruption: Interruption | None) -> "Operation[L]":
+        operation = Operation(native, self._new_unpooled_lease, self._options, interruption)
+        operation._is_auxiliary = True
+        return operation
 
     def _new_unpooled_lease(self) -> L:
         lease = self._new_lease()

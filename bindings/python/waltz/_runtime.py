@@ -45,8 +45,8 @@ class Runtime:
             run(work)
         return thread.join
 
-    def start_from_watchdog(self, work: Callable[[], None]) -> None:
-        """Runs `work` even if a driver blocks the operation's thread. Raises `RuntimeError` if it can't."""
+    def start_independently(self, work: Callable[[], None]) -> None:
+        """Runs `work` even if a driver blocks this thread, or raises `RuntimeError`. Any thread may call it."""
         if _is_patched("threading"):
             unpatched("start_new_thread")(_with_own_hub, (work,))
         else:

@@ -183,10 +183,10 @@ def test_a_failure_keeps_the_mark_before_the_skipped_records_of_its_group(client
 
 @pytest.mark.parametrize("together", [False, True])
 @pytest.mark.parametrize("lazy", [False, True])
-def test_apply_gets_the_end_of_a_group_whose_bookkeeping_is_skipped(cluster, client, sqlite, together, lazy):
+def test_apply_gets_the_end_of_a_group_whose_last_member_is_skipped(cluster, client, sqlite, together, lazy):
     @client.worker("split", events=["job"])
     def split(job):
-        job.append_group([waltz.Draft("a"), waltz.Draft("b")])
+        job.append_group([waltz.Draft("a"), waltz.Draft("b"), waltz.Timer("split", "later").after(3600)])
 
     client.append(0, "job", event="job")
     client.wait_for_jobs()
@@ -195,7 +195,9 @@ def test_apply_gets_the_end_of_a_group_whose_bookkeeping_is_skipped(cluster, cli
     def note(transactions, _):
         seen.update({one.data: one.group_continues for one in transactions})
 
-    database = waltz.Database(sqlite.connect, lambda one, _: note([one], _), apply_together=note if together else None)
+    database = waltz.Database(
+        sqlite.connect, lambda one, _: note([one], _), apply_together=note if together else None, skip="workers"
+    )
     with contextlib.closing(database), waltz.connect(cluster, callbacks=database, lazy=lazy) as applier:
         applier.flush()
     assert seen == {b"job": False, b"a": True, b"b": False}

@@ -16,7 +16,10 @@ from .._guard import Streaming
 from .._lease import Applied, Lease, Mode, execute_on
 from .._pool import Pool, Pooled
 from .._psycopg import execute_directly
-from .._watchdog import connecting
+from .._watchdog import bounded, connecting
+
+# The state machine recognizes a working session by its transaction, which has ended when hooks run.
+_SECONDS_FOR_STATEMENT_OF_HOOK = 15 * 60
 
 
 def open_connection(alias: str) -> BaseDatabaseWrapper:
@@ -96,10 +99,9 @@ class OrmLease(Lease):
             # Django then connects again for a hook that needs it.
             with contextlib.suppress(Exception):
                 self._connection.close()
-            self.guard.watch.forget_connection()
         for _, hook, *_ in self._hooks:
             try:
-                with self._connection.execute_wrapper(self._watched):
+                with self._connection.execute_wrapper(self._bounded):
                     finished(hook(), "on_commit")
             except Exception:
                 logger.exception("the on_commit hook %r failed; its transaction stays applied", hook)
@@ -155,9 +157,9 @@ class OrmLease(Lease):
             wrapper.cursor = Streaming(wrapper.cursor, self.guard)
         return result
 
-    def _watched(self, execute: Callable[..., Any], *arguments: Any) -> Any:
-        self.guard.watch.connection = self._connection.connection
-        with self.guard.watch:
+    def _bounded(self, execute: Callable[..., Any], *arguments: Any) -> Any:
+        with bounded(_SECONDS_FOR_STATEMENT_OF_HOOK) as watch:
+            watch.connection = self._connection.connection
             return execute(*arguments)
 
     def _refused(self, _execute: object, _sql: object, _params: object, _many: bool, context: dict[str, Any]) -> Any:

@@ -33,5 +33,5 @@ class AsyncioRuntime(Runtime):
         task.add_done_callback(_tasks.discard)
         return lambda seconds: await_only(asyncio.wait([task], timeout=seconds))
 
-    def start_from_watchdog(self, work: Callable[[], None]) -> None:
+    def start_independently(self, work: Callable[[], None]) -> None:
         self._task.get_loop().call_soon_threadsafe(self.start, work)
