@@ -198,4 +198,5 @@ class Database(MarksCallbacks[_Lease]):
     def close(self) -> None:
         """Closes this process's connections. Close the client first."""
         self._keeps_memory = None
+        self._marks.close()
         self._pools.get().clear()

@@ -8,6 +8,7 @@ import copy
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Generic, Literal, TypeVar
 
+from ._attempts import Unclaimed
 from ._callbacks import DatabaseCallbacks
 from ._caller import Caller, current_caller
 from ._decision import Decision
@@ -54,7 +55,7 @@ class Marks(Generic[L]):
         timeout = micros(min(patience, _A_CENTURY))
         settings = dialect, joins_statements, table, explicit_begin, create_table, timeout, skip, imports
         self._machine: PerProcess[Object] = PerProcess(lambda: library.ask("marks", *settings))
-        self._new_lease = new_lease
+        self._new_lease, self._unclaimed = new_lease, PerProcess(Unclaimed)
         self._options = Options(new_runtime, bool(self._machine.get().ask("is_watched")), applies_together)
         self.has_one_writer = bool(self._machine.get().ask("has_one_writer"))
 
@@ -63,6 +64,10 @@ class Marks(Generic[L]):
         other = copy.copy(self)
         other._new_lease = new_lease
         return other
+
+    def close(self) -> None:
+        """Closes the connections that no pool has received."""
+        self._unclaimed.get().clear()
 
     def migrate(self, tables: Sequence[str]) -> None:
         self._run("migrate", tables)
@@ -98,7 +103,9 @@ class Marks(Generic[L]):
 
     def _start(self, name: str, arguments: tuple[object, ...], caller: Caller | None) -> Operation[L]:
         interruption = None if caller is None else caller.interruption
-        return Operation(self._machine.get().ask(name, *arguments), self._new_lease, self._options, interruption)
+        operation = Operation(self._machine.get().ask(name, *arguments), self._new_lease, self._options, interruption)
+        operation.watch.unclaimed = self._unclaimed.get()
+        return operation
 
 
 class MarksCallbacks(DatabaseCallbacks, Generic[L]):

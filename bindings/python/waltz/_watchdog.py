@@ -12,9 +12,9 @@ import os
 import sys
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future
 from typing import Any, TypeVar
 
+from ._attempts import Attempt, Unclaimed
 from ._caller import current_caller
 from ._ctrl_c import CtrlC
 from ._drivers import NoConnection, shut_down
@@ -53,6 +53,8 @@ class Watch:
         self.runtime, self._interruption, self._slow_after, self._on_slow = runtime, interruption, slow_after, on_slow
         self.connection: Any = None
         """The driver's own connection, once it is known."""
+        self.unclaimed: Unclaimed | None = None
+        """Where `connecting` leaves an unfinished attempt for the next operation."""
         self.wait = 0
         """The number of the current wait, or 0 between waits."""
         self.error: Exception | None = None
@@ -107,8 +109,8 @@ class Watch:
     def raise_if_interrupted(self) -> None:
         if not self.is_interrupted and (error := self._reason_to_stop()) is not None:
             self.error, self.is_interrupted = error, True
-        if self.is_interrupted and self.error is not None:
-            raise self.error
+        if self.is_interrupted:
+            self._raise_if_ended()
 
     def sleep(self, seconds: float) -> None:
         end = time.monotonic() + seconds
@@ -125,38 +127,28 @@ class Watch:
         finally:
             self.begin_wait()
 
-    def detached(self, take: Callable[[], T], put_back: Callable[[T], object]) -> T:
-        """Calls `take` on a helper thread. If the wait is ended first, the late result goes to `put_back`."""
-        result: Future[T] = Future()
+    def detached(self, take: Callable[[], T], put_back: Callable[[T], object], unclaimed: Unclaimed | None = None) -> T:
+        """Calls `take` on a helper thread. If the wait is ended first, the result goes to `unclaimed` or `put_back`."""
 
-        def work() -> None:
+        def unwatched() -> T:
             _current.set(None)
-            try:
-                taken = take()
-            except BaseException as error:
-                if result.set_running_or_notify_cancel():
-                    result.set_exception(error)
-            else:
-                if result.set_running_or_notify_cancel():
-                    result.set_result(taken)
-                else:
-                    with contextlib.suppress(Exception):
-                        put_back(taken)
+            return take()
 
+        self._raise_if_ended()
+        attempt: Attempt[T] = (unclaimed and unclaimed.claim()) or Attempt(unwatched, put_back, self.runtime)
         try:
-            if self.error is None:
-                join = self.runtime.start(work)
-            while self.error is None and not result.done():
-                join(TICK)
+            while not attempt.result.done():
+                attempt.join(TICK)
                 if not self.wait:
                     self.raise_if_interrupted()
-            if self.error is not None:
-                raise self.error
+                self._raise_if_ended()
         except BaseException:
-            if not result.cancel() and result.exception() is None:
-                put_back(result.result())
+            if unclaimed is None:
+                attempt.drop()
+            else:
+                unclaimed.add(attempt)
             raise
-        return result.result()
+        return attempt.result.result()
 
     def close(self) -> None:
         watchdog, self._watchdog, self._on_slow, self.connection = self._watchdog, None, None, None
@@ -164,6 +156,10 @@ class Watch:
             watchdog.remove(self)
             if self._hears_ctrl_c:
                 watchdog.ctrl_c.stop_listening()
+
+    def _raise_if_ended(self) -> None:
+        if self.error is not None:
+            raise self.error
 
     def _reason_to_stop(self) -> Exception | None:
         if self._interruption is not None and (error := self._interruption()) is not None:
@@ -263,7 +259,7 @@ def connecting(connect: Callable[[], T], driver_of: Callable[[T], object] = lamb
     """Opens a connection within the current wait, and watches it from then on. `connect` may run on another thread."""
     if (watch := _current.get()) is None or not watch.is_active:
         return connect()
-    opened: T = watch.detached(connect, _close)
+    opened: T = watch.detached(connect, _close, watch.unclaimed)
     watch.connection = driver_of(opened)
     return opened
 

@@ -78,6 +78,25 @@ def test_the_timeout_ends_beginning_and_connecting(no_probes, layer, relay):
             layer.submit(reading(layer, "SELECT 1"), timeout=0.3)
 
 
+def test_a_connection_that_comes_after_the_timeout_serves_the_next_decision(client, postgres):
+    permits = threading.Semaphore(2)  # The constructor connects twice.
+
+    def connect():
+        assert permits.acquire(timeout=30), "a further connection was opened"
+        return postgres.connect()
+
+    def decide(decision):
+        with database.snapshot(decision):
+            pass
+
+    with contextlib.closing(waltz.Database(connect, print)) as database:
+        client.flush()
+        with pytest.raises(waltz.TimedOut):
+            client.submit(0, decide, timeout=0.3)
+        permits.release()
+        client.submit(0, decide, timeout=20)
+
+
 @pytest.mark.parametrize("name", ["dbapi", "sqlalchemy"])
 def test_the_timeout_ends_a_wait_for_the_pool(cluster, postgres, name):
     if name == "dbapi":

@@ -88,6 +88,7 @@ class Database(MarksCallbacks[OrmLease]):
 
     def close(self) -> None:
         """Closes the connections that Waltz has opened in this process. Close the client first."""
+        self._marks.close()
         self._pools.get().clear()
 
     def _with_pool_for_handlers(self) -> "Database":

@@ -82,6 +82,7 @@ class AsyncDatabase(DatabaseCallbacks):
 
     async def close(self) -> None:
         """Closes the connections that Waltz has opened in this process. Close the client first."""
+        await greenlet_spawn(self._marks.close)
         await greenlet_spawn(self._pools.get().clear)
 
     async def position(self, partition: int) -> Position:

@@ -75,6 +75,7 @@ class Database(MarksCallbacks[SessionLease]):
 
     def close(self) -> None:
         """Closes the connections that Waltz has opened in this process. Close the client first."""
+        self._marks.close()
         self._pools.get().clear()
 
     def _with_own_pool(self) -> "Database":
