@@ -5,11 +5,12 @@
 //! commit, statements deadlock, the application fails or catches errors, and the database fails over
 //! to an older copy. In some runs the application also commits or rolls back behind the guard. In
 //! half of them, the database has too few locks for a batch of more than a few transactions, and in
-//! half of them the batches of different partitions abort each other.
+//! half of them the batches of different partitions abort each other. Migrations rewrite the application's table.
 //!
 //! Every commit is checked: the rows are exactly the transactions before the mark, or the partition
 //! is stopped because of the application's own commit or rollback. At the end, every other partition
-//! has to take one more decision and apply it.
+//! has to take one more decision and apply it, through one [`Stall`]. Then the database fails over once more, and
+//! an instance has to notice that although the partitions are quiet.
 
 mod database;
 mod service;
@@ -17,8 +18,9 @@ mod service;
 use std::time::Duration;
 
 pub(crate) use database::Database;
+use database::Stall;
 use futures_util::future::join_all;
-use madsim::time::{sleep, timeout};
+use madsim::time::{Instant, sleep, timeout};
 pub(crate) use service::Service;
 use waltz_client::{AppendRequest, Client, LockId, LockKind, Outcome, PartitionId, SubmitOptions};
 use waltz_core::partition::retention::RetentionConfig;
@@ -30,6 +32,7 @@ use crate::workloads::{Stage, TIMEOUT, service_host};
 
 const PARTITIONS: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(200);
+const QUIET: Duration = Duration::from_secs(30);
 
 /// Makes a plan one of these runs.
 pub(crate) fn prepare(plan: &mut Plan) {
@@ -50,16 +53,20 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     if random.bits().is_multiple_of(2) {
         database.let_partitions_collide();
     }
+    if random.bits().is_multiple_of(2) {
+        database.behave_like_postgres();
+    }
     let work = move |client, service, random| work(client, service, random, members);
     for instance in 0..stage.plan.services {
         drop(start(stage, &database, instance, work));
     }
     let end = stage.world.now() + stage.plan.storm;
     while stage.world.now() < end {
-        sleep(random.between(Duration::ZERO, 4 * PAUSE)).await;
-        match random.bits() % 4 {
+        sleep(random.between(Duration::ZERO, 3 * PAUSE)).await;
+        match random.bits() % 6 {
             0 => database.replicate(),
             1 => database.fail_over(),
+            2 | 3 => database.migrate(random.between(Duration::ZERO, PAUSE)).await,
             _ => {
                 let instance = (random.bits() % u64::from(stage.plan.services)) as u32;
                 drop(start(stage, &database, instance, work));
@@ -67,11 +74,17 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
         }
     }
     database.calm();
+    let stalls = [Stall::Frozen, Stall::SlowApply, Stall::LongStatement, Stall::Silent];
+    database.stall_soon(stalls[random.bits() as usize % stalls.len()]);
     let last = (0..stage.plan.services).map(|instance| start(stage, &database, instance, finish));
     let finished = timeout(2 * TIMEOUT, join_all(last.collect::<Vec<_>>())).await;
+    let recovered = timeout(2 * TIMEOUT, start(stage, &database, 0, fail_over_quietly)).await;
     let mut violations = database.violations();
     if !finished.is_ok_and(|ended| ended.iter().all(Result::is_ok)) {
         violations.push("promise 9: an instance does not get its last decision applied".to_owned());
+    } else if !recovered.is_ok_and(|ended| ended.is_ok()) {
+        violations
+            .push("promise 9: an instance does not recover from the last failover".to_owned());
     }
     (database.applied(), violations)
 }
@@ -118,6 +131,34 @@ async fn finish(client: Client, service: Service, _: Random) {
                 _ => sleep(PAUSE).await,
             }
         }
+    }
+}
+
+/// Has the database lose the last decisions. They have to come back without a further append: before a flush returns,
+/// or else within [`QUIET`].
+async fn fail_over_quietly(client: Client, service: Service, mut random: Random) {
+    let database = service.database();
+    database.replicate();
+    let flushes = random.bits().is_multiple_of(2);
+    finish(client.clone(), service.clone(), random).await;
+    let running = (0..PARTITIONS).map(PartitionId).filter(|it| !database.was_tampered_with(*it));
+    let applied: Vec<_> = running.map(|it| (it, database.requests(it).len())).collect();
+    let is_behind =
+        || applied.iter().any(|&(partition, count)| database.requests(partition).len() < count);
+    database.fail_over();
+    let began = Instant::now();
+    // A flush would wait for a stopped partition.
+    if flushes && applied.len() == PARTITIONS as usize {
+        while client.flush().await.is_err() {
+            sleep(PAUSE).await;
+        }
+    } else {
+        while is_behind() && began.elapsed() < QUIET {
+            sleep(PAUSE).await;
+        }
+    }
+    if is_behind() {
+        database.report("a quiet partition lacks transactions after a failover".to_owned());
     }
 }
 

@@ -1,17 +1,20 @@
 //! An instance of the service: a driver of `waltz-marks` on the simulated database, and its decisions.
 
 use std::num::NonZeroUsize;
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, Either, select};
 use madsim::time::{Instant, sleep};
+use waltz_client::errors::StaleSnapshot;
 use waltz_client::{
     CallbackError, ClientCallbacks, CreationId, DatabaseWentBack, FeedStart, LockKind, LogFork,
     Mark, PartitionId, Planted, Transaction, TransactionBuilder, TransactionContext, TransactionId,
 };
 use waltz_core::time::Time;
 use waltz_marks::{
-    Applied, Dialect, Error, Failure, FailureKind, Guard, Loaded, Marks, Next, Operation, Options,
-    Position, Reply, Step,
+    Applied, Backend, Error, Failure, FailureKind, Guard, Loaded, Marks, Next, Operation, Options,
+    Position, Reply, Step, WATCH_AFTER,
 };
 
 use super::database::{Connection, Database};
@@ -28,7 +31,9 @@ impl Service {
     pub(crate) fn new(database: Database, instance: u32, seed: u64, planted: Planted) -> Self {
         // Short enough for retries to run out now and then.
         let timeout = Duration::from_millis(20);
-        let marks = Marks::new(Options { timeout, seed, planted, ..Options::new(Dialect::MySql) });
+        let marks =
+            Marks::new(Options { timeout, seed, planted, ..Options::new(database.dialect()) })
+                .cleaning_up();
         Self { database, instance, marks }
     }
 
@@ -44,11 +49,20 @@ impl Service {
     /// Performs an operation. Also returns the connection that a snapshot leaves open.
     async fn drive<T>(
         &self,
+        operation: Operation<T, ()>,
+        batch: &[Transaction],
+    ) -> (T, Option<Connection>) {
+        self.drive_on(None, operation, batch).await
+    }
+
+    async fn drive_on<T>(
+        &self,
+        mut connection: Option<Connection>,
         mut operation: Operation<T, ()>,
         batch: &[Transaction],
     ) -> (T, Option<Connection>) {
-        let (mut connection, mut reply) = (None::<Connection>, Reply::Done);
-        let (guard, began) = (operation.guard().clone(), Instant::now());
+        let (guard, backend) = (operation.guard().clone(), operation.backend().clone());
+        let (mut reply, began) = (Reply::Done, Instant::now());
         loop {
             let step = match operation.resume(Time::ZERO + began.elapsed(), reply) {
                 Next::Step(step) => step,
@@ -70,13 +84,17 @@ impl Service {
                 (Step::Warn(_), _) => Ok(Reply::Done),
                 (Step::Begin { mode, statements }, None) => {
                     let open = connection.insert(self.database.connect(self.instance, mode).await);
-                    open.begin(&statements).await.map(done)
+                    open.begin(&statements).map(done)
                 }
-                (Step::Execute(it), Some(open)) => open.execute(&it.purpose).await.map(Reply::Rows),
+                (Step::Execute(it), Some(open)) => {
+                    self.wait(open, &backend, open.execute(&it.purpose)).await.map(Reply::Rows)
+                }
                 (Step::Apply(index), Some(open)) => {
-                    self.apply(open, &guard, &batch[index]).await.map(done)
+                    self.apply(open, &guard, &backend, &batch[index]).await.map(done)
                 }
-                (Step::Commit, Some(open)) => open.commit().await.map(done),
+                (Step::Commit, Some(open)) => {
+                    self.wait(open, &backend, open.commit()).await.map(done)
+                }
                 (Step::Release { .. }, Some(_)) => {
                     connection = None;
                     Ok(Reply::Done)
@@ -87,11 +105,35 @@ impl Service {
         }
     }
 
+    /// Awaits a statement, and abandons its connection if the state machine says so.
+    async fn wait<T>(
+        &self,
+        connection: &Connection,
+        backend: &Backend,
+        statement: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        match select(pin!(statement), self.watch(backend)).await {
+            Either::Left((result, _)) => result,
+            Either::Right((reason, _)) => {
+                connection.abandon();
+                Err(Failure::new(FailureKind::Connection, reason))
+            }
+        }
+    }
+
+    fn watch<'a>(&'a self, backend: &'a Backend) -> BoxFuture<'a, String> {
+        Box::pin(async {
+            sleep(WATCH_AFTER).await;
+            self.drive(self.marks.watch(backend), &[]).await.0
+        })
+    }
+
     /// The application: it inserts one row, now and then has a hook for the commit, and has some bad habits.
     async fn apply(
         &self,
         connection: &Connection,
         guard: &Guard,
+        backend: &Backend,
         transaction: &Transaction,
     ) -> Result<(), Failure> {
         let (partition, id) = (transaction.partition(), transaction.id());
@@ -103,7 +145,8 @@ impl Service {
         let failure =
             |text: &dyn ToString| Failure::new(FailureKind::Application, text.to_string());
         guard.check("INSERT INTO applied VALUES (?)").map_err(|refusal| failure(&refusal))?;
-        if let Err(error) = connection.insert(transaction).await {
+        connection.stall(transaction).await;
+        if let Err(error) = self.wait(connection, backend, connection.insert(transaction)).await {
             guard.statement_failed(&error);
             let is_caught = self.database.strikes(2);
             return if is_caught { Ok(()) } else { Err(error) };
@@ -129,6 +172,10 @@ impl ClientCallbacks for Service {
         let (position, _) = self.drive(self.marks.position(partition), &[]).await;
         let Position { mark, log } = position.map_err(callback_error)?;
         Ok(FeedStart { start: mark.into(), log })
+    }
+
+    async fn stored_mark(&self, partition: PartitionId) -> Result<Option<Mark>, CallbackError> {
+        self.drive(self.marks.stored_mark(partition), &[]).await.0.map(Some).map_err(callback_error)
     }
 
     async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), CallbackError> {
@@ -183,9 +230,17 @@ impl TransactionContext for CountRows {
     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
         let snapshot =
             self.service.marks.snapshot(Some((self.partition, builder.high_water_mark())));
+        let (guard, backend) = (snapshot.guard().clone(), snapshot.backend().clone());
         let (mark, connection) = self.service.drive(snapshot, &[]).await;
         builder.computed_at(mark.map_err(callback_error)?.expect("a partition was named"));
-        let count = connection.expect("a snapshot stays open").count_rows(self.partition);
+        let connection = connection.expect("a snapshot stays open");
+        let count =
+            self.service.wait(&connection, &backend, connection.count_rows(self.partition)).await;
+        let count = count.inspect_err(|failure| guard.statement_failed(failure));
+        // Like the driver for `sqlx`, some instances no longer have the connection at this point.
+        let connection = self.service.instance.is_multiple_of(2).then_some(connection);
+        let ending = self.service.marks.end_snapshot(&guard, &backend, connection.is_some());
+        self.service.drive_on(connection, ending, &[]).await.0.map_err(StaleSnapshot::new)?;
         builder.data_bytes(count.map_err(|failure| failure.message)?.to_string());
         builder.lock(LockKind::Write, rows_lock());
         Ok(true)

@@ -28,6 +28,10 @@ impl<DB: TestDatabase> SqlApply<DB> for Ids {
         transaction: &Transaction,
         connection: &mut Connection<'_, DB>,
     ) -> Result<(), CallbackError> {
+        if transaction.event() == Some("received") && transaction.group_continues() {
+            // The result of a job has to end its group, because the completion after it is skipped.
+            return Ok(());
+        }
         let insert = format!("INSERT INTO applied VALUES ({})", transaction.id().0);
         connection.execute(AssertSqlSafe(insert)).await?;
         Ok(())
