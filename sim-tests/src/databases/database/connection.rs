@@ -156,7 +156,9 @@ impl Connection {
     /// Closes the connection because it does not answer.
     pub(crate) fn abandon(&self) {
         let mut state = self.database.lock();
-        if state.sessions.remove(&self.number).is_some_and(|it| it.idle_for().is_zero()) {
+        // Outside of a transaction there is no lock timeout, so a plain timeout bounds a wait for the mark.
+        let is_working = |it: Session| it.mode != Mode::Autocommit && it.idle_for().is_zero();
+        if state.sessions.remove(&self.number).is_some_and(is_working) {
             state.report_stall("a connection is abandoned while the server works for it");
         }
     }
