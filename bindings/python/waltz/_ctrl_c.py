@@ -27,6 +27,8 @@ class CtrlC:
         if former not in (-1, self._writer):
             signal.set_wakeup_fd(former)
             return False
+        # Python has handled any earlier signal already.
+        self.take()
         self._listeners += 1
         return True
 

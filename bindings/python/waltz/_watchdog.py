@@ -228,10 +228,10 @@ class _Watchdog:
         try:
             while True:
                 self._asleep.acquire(timeout=TICK)
-                now, has_ctrl_c = time.monotonic(), self.ctrl_c.take()
-                if not self._watches:
+                watches, now, has_ctrl_c = self._watches.copy(), time.monotonic(), self.ctrl_c.take()
+                if not watches:
                     return
-                for watch in self._watches.copy():
+                for watch in watches:
                     # If `on_slow` can't start a thread, the next tick tries again.
                     with contextlib.suppress(RuntimeError):
                         watch._inspect(now, has_ctrl_c)
