@@ -79,14 +79,14 @@ impl Member {
             unless.take().into_iter().chain(arguments.optional(take_condition)?).reduce(Query::or);
         let tags = arguments.each("tags", take_tag)?;
         if !tags.is_empty() {
-            // A tag that is none of the other locks is an append lock.
-            let indexes: HashMap<_, _> =
-                locks.iter().map(|(_, lock, _)| lock.id()).zip(0_usize..).collect();
+            // A tag that is none of the other locks is an append lock. Different keys can have the same id.
+            let mut indexes = HashMap::<_, Vec<usize>>::new();
+            for (index, (_, lock, _)) in locks.iter().enumerate() {
+                indexes.entry(lock.id()).or_default().push(index);
+            }
             for tag in tags {
-                match indexes
-                    .get(&tag.lock().id())
-                    .filter(|index| locks[**index].1.has_key_of(tag.lock()))
-                {
+                let mut same_id = indexes.get(&tag.lock().id()).into_iter().flatten();
+                match same_id.rfind(|index| locks[**index].1.has_key_of(tag.lock())) {
                     Some(index) => locks[*index].2 = Some(tag),
                     None => locks.push((LockKind::Append, tag.lock(), Some(tag))),
                 }

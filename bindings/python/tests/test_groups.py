@@ -32,6 +32,12 @@ def test_colliding_keys_have_separate_histories(client):
     assert [[one.id for one in client.history(0, Match(locks=[lock])).transactions] for lock in locks] == [[0], [1]]
 
 
+def test_a_tagged_read_lock_stays_a_read_lock_beside_a_colliding_key(client):
+    locks = [Lock("account", key) for key in ("grZmANE-wUM2K08uPi1M", "grZmNED-9576N8sU9hx7")]
+    stored = client.fetch(0, client.append(0, "", read_locks=locks, tags=locks, at=-1))
+    assert ([kind for kind, _ in stored.locks], len(stored.tags)) == (["read", "read"], 2)
+
+
 def test_a_named_request_is_appended_once(cluster, client):
     async def repeat():
         async with await waltz.connect_async(cluster) as other:
