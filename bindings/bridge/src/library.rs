@@ -6,6 +6,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use waltz_client::erasure::KeyTable;
+use waltz_client::erasure::sql::KeyRules;
 use waltz_client::untyped_entities::json_of;
 use waltz_client::{
     AppendRequest, Batch, BatchRecord, Layout, Layouts, Transaction, TransactionId, partition_of,
@@ -35,13 +36,8 @@ impl Target for Library {
             "check_marks_table" => {
                 Call::answer(crate::marks::take_table(&mut arguments).map(drop)?)
             }
-            "key_table" => Call::answer(list![
-                KeyTable::CREATE,
-                KeyTable::GET,
-                KeyTable::INSERT,
-                KeyTable::UPDATE
-            ]),
-            "key_statement" => crate::vault::key_statement(arguments)?,
+            "key_table" => Call::answer(KeyTable::CREATE),
+            "key_rules" => Call::answer(Arc::new(KeyRules::default())),
             "lock" => Call::answer(take_lock(&mut arguments)?.id().0),
             "partition_of" => match (arguments.bytes("a key")?, arguments.number("partitions")?) {
                 (_, 0) => return Err(Fault::invalid("a log has at least one partition")),

@@ -317,7 +317,7 @@ fn take_cell(row: &mut Arguments) -> Result<Cell, Fault> {
     })
 }
 
-fn take_failure(given: &mut Arguments) -> Result<Failure, Fault> {
+pub(crate) fn take_failure(given: &mut Arguments) -> Result<Failure, Fault> {
     let kind = match given.text("the kind of an error")?.as_str() {
         "application" => FailureKind::Application,
         "connection" => FailureKind::Connection,

@@ -15,6 +15,8 @@ use super::scope::{Scope, hex};
 
 const PREFIX: &str = "waltz1.";
 const SCOPED_PREFIX: &str = "waltz2.";
+/// The length of `SEALED` for an empty value.
+const SHORTEST_SEALED: usize = 38;
 
 fn invalid(reason: &str) -> VaultError {
     VaultError::Invalid(reason.to_owned())
@@ -43,13 +45,7 @@ pub(super) struct Token {
 impl Token {
     pub(super) fn parse(text: &str) -> Result<Self, VaultError> {
         let parse = || {
-            let (scope, rest) = match text.strip_prefix(SCOPED_PREFIX) {
-                Some(rest) => {
-                    let (scope, rest) = rest.split_once('.')?;
-                    (Scope::parse(scope).filter(|scope| *scope != Scope::Default)?, rest)
-                }
-                None => (Scope::Default, text.strip_prefix(PREFIX)?),
-            };
+            let (scope, rest) = split_scope(text)?;
             let (person, rest) = rest.split_once('.')?;
             let (person, rest) =
                 (String::from_utf8(BASE64.decode(person).ok()?).ok()?, BASE64.decode(rest).ok()?);
@@ -60,6 +56,28 @@ impl Token {
             invalid("this is not an encrypted value; pass the text that `encrypt` returned")
         })
     }
+}
+
+/// Returns the scope of each encrypted value that appears as text in these bytes.
+pub(super) fn scopes_in(bytes: &[u8]) -> Vec<Scope> {
+    let text = String::from_utf8_lossy(bytes);
+    let scope_at = |(start, _): (usize, &str)| {
+        let (scope, rest) = split_scope(&text[start..])?;
+        // In a binary format, the end of `SEALED` is unknown.
+        let is_base64 = |it: char| it.is_ascii_alphanumeric() || it == '-' || it == '_';
+        let sealed = rest.trim_start_matches(is_base64).strip_prefix('.')?;
+        sealed.get(..SHORTEST_SEALED)?.chars().all(is_base64).then_some(scope)
+    };
+    text.match_indices("waltz").filter_map(scope_at).collect()
+}
+
+/// Returns a value's scope, and the text from `PERSON` on.
+fn split_scope(text: &str) -> Option<(Scope, &str)> {
+    let Some(rest) = text.strip_prefix(SCOPED_PREFIX) else {
+        return Some((Scope::Default, text.strip_prefix(PREFIX)?));
+    };
+    let (scope, rest) = rest.split_once('.')?;
+    Some((Scope::parse(scope).filter(|scope| *scope != Scope::Default)?, rest))
 }
 
 pub(super) struct Key([u8; 32]);
@@ -132,6 +150,8 @@ mod tests {
             [(Scope::Default, "waltz1."), (Scope::Numbered(0xb7), "waltz2.00000000000000b7.")]
         {
             let text = format!("{prefix}{sealed}");
+            let binary = [b"waltz1.example.com \xff", text.as_bytes(), b"A\0"].concat();
+            assert_eq!(scopes_in(&binary), [scope]);
             let token = Token::parse(&text).unwrap();
             assert_eq!((token.scope, key.open(&token).unwrap()), (scope, b"value".to_vec()));
             let nonce = Nonce::assume_unique_for_key(token.nonce);

@@ -18,11 +18,16 @@
 //! | `blinding` | the key of [`Vault::blind`], for all logs |
 //! | `log.` and a log's id in 16 hex digits | the log's scopes, separated by commas; new values use the first |
 //! | `owner` | the id of the store's first log, and ` adopted` if the store is older than this entry |
+//! | `searched.`, a partition's id in 16 hex digits, `.` and its number | how many of its transactions have no values of other scopes, or `own` once the search has ended |
+//! | `SCOPE.searched` | `trusted`, if an operator has declared that the scope's log is no copy of another |
 
 mod assignment;
 mod cipher;
+mod copies;
 mod replay;
 mod scope;
+#[doc(hidden)]
+pub mod sql;
 mod store;
 mod table;
 
@@ -230,9 +235,11 @@ impl<S: KeyStore> Vault<S> {
     ///
     /// # Errors
     /// When the key store or a partition is unavailable. Repeat the call until it succeeds.
+    /// [`VaultError::Invalid`] if the log may be a copy of another log that has the person's key.
     pub async fn erase(&self, person: &str) -> Result<(), VaultError> {
         check_id(person)?;
         let scopes = self.scopes().await?;
+        self.refuse_incomplete_erasure(&scopes, person).await?;
         self.register().await?;
         let event = AppendRequest::new(person.to_owned()).event(ERASED_EVENT).retries(u32::MAX);
         self.client.append(FIRST, event.clone()).await?;

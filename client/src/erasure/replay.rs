@@ -20,7 +20,7 @@ use crate::search::History;
 
 pub(super) const REPLAYED: &str = "replayed";
 /// An operator sets [`REPLAYED`] to this to declare that the store has every erasure that was trimmed.
-const TRUSTED: &str = "trusted";
+pub(super) const TRUSTED: &str = "trusted";
 const IN_USE: &str = "in-use";
 /// Without erasures, the replay position is stored after so many transactions.
 const STORE_POSITION_EVERY: u64 = 10_000;

@@ -245,3 +245,57 @@ async fn a_log_that_the_key_store_has_forgotten_destroys_no_keys_of_another_log(
         first.vault(keys).encrypt("p1", "").await.unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_erasure_in_a_copied_log_fails_until_it_reaches_the_keys_of_the_original() {
+    for is_encoded in [false, true] {
+        let cluster = TestCluster::start();
+        let ((original, copy), keys) = (two_logs(&cluster).await, Keys::default());
+        let (one, two) = (original.vault(keys.clone()), copy.vault(keys.clone()));
+        let secret = one.encrypt("17", "ada").await.unwrap();
+        // A service may use the new log before the backup is restored.
+        two.replay().await.unwrap();
+        for _ in 0..10 {
+            copy.append(P, AppendRequest::new(vec![b' '; 60_000])).await.unwrap();
+        }
+        two.erase("nobody").await.unwrap();
+        let data =
+            if is_encoded { secret.chars().rev().collect() } else { format!("[{secret:?}]") };
+        copy.append(P, AppendRequest::new(data)).await.unwrap();
+        if !is_encoded {
+            let newer = two.encrypt("17", "lovelace").await.unwrap();
+            copy.append(P, AppendRequest::new(newer)).await.unwrap();
+        }
+
+        let id = id_of(&copy).await;
+        for _ in 0..2 {
+            two.erase("nobody").await.unwrap();
+            let reason = refusal(two.erase("17").await);
+            assert!(reason.contains(&format!("`log.{id}` to `{id},default`")), "{reason}");
+        }
+        keys.update(&format!("log.{id}"), &format!("{id},default")).await.unwrap();
+        two.erase("17").await.unwrap();
+        assert_eq!(one.decrypt(&secret).await.unwrap(), None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_is_no_copy_erases_an_id_that_only_another_log_has() {
+    let cluster = TestCluster::start();
+    let ((first, second), keys) = (two_logs(&cluster).await, Keys::default());
+    let (one, two) = (first.vault(keys.clone()), second.vault(keys.clone()));
+    let secrets = [one.encrypt("17", "").await.unwrap(), one.encrypt("18", "").await.unwrap()];
+    second.append(P, AppendRequest::new("plain")).await.unwrap();
+    let id = id_of(&second).await;
+    let (declaration, progress) = (format!("{id}.searched"), format!("searched.{id}.0"));
+    assert!(refusal(two.erase("17").await).contains(&declaration));
+    assert_eq!(keys.lock()[&progress], "1");
+    keys.insert(&declaration, "trusted").await.unwrap();
+    two.erase("17").await.unwrap();
+
+    keys.lock().remove(&declaration);
+    second.append(P, AppendRequest::new(two.encrypt("19", "").await.unwrap())).await.unwrap();
+    two.erase("18").await.unwrap();
+    assert_eq!(keys.lock()[&progress], "own");
+    assert!(one.decrypt_many(&secrets).await.unwrap().iter().all(Option::is_some));
+}

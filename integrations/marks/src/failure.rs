@@ -30,7 +30,8 @@ pub enum FailureKind {
 
 /// How the state machine treats a [`Failure`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Severity {
+#[doc(hidden)]
+pub enum Severity {
     /// A retry would fail in the same way.
     Permanent,
     /// The transaction lost to a concurrent one. It is retried, and the connection is kept.
@@ -76,7 +77,8 @@ impl Failure {
         Self { kind, sqlstate: None, code: None, message: message.to_string() }
     }
 
-    pub(crate) fn severity(&self, dialect: Dialect) -> Severity {
+    #[doc(hidden)]
+    pub fn severity(&self, dialect: Dialect) -> Severity {
         let state = self.sqlstate.as_deref().filter(|state| !state.is_empty());
         let code = self.code.filter(|code| *code > 0);
         let is_operational = self.kind == FailureKind::Operational;

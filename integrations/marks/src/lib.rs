@@ -86,7 +86,7 @@ pub use apply::Applied;
 pub use backend::Backend;
 pub use dialect::{Dialect, UnknownDialect};
 pub use error::{Error, Stale, describe_invalid_mark};
-pub use failure::{Failure, FailureKind};
+pub use failure::{Failure, FailureKind, Severity};
 pub use guard::{Accepted, Guard, Refusal};
 pub use marks::{Marks, Options};
 pub use operation::{Cell, Loaded, Mode, Next, Operation, Reply, Rows, Step};

@@ -23,9 +23,8 @@ def key_store(alias: str) -> PooledKeyStore:
 
 
 def create_table(alias: str) -> None:
-    create, *_ = library.ask("key_table")
     with connections[alias].cursor() as cursor:
-        cursor.execute(create)
+        cursor.execute(library.ask("key_table"))
 
 
 class _Borrowed:
@@ -39,6 +38,9 @@ class _Borrowed:
 
     def commit(self) -> None:
         self._pooled.connection.connection.commit()
+
+    def rollback(self) -> None:
+        self._pooled.connection.connection.rollback()
 
     def close(self) -> None:
         self._pool.give_back(self._pooled, reusable=True)

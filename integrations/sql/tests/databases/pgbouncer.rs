@@ -15,13 +15,13 @@ use crate::ledger::on_pool;
 use crate::support::{OnServer, P, postgres_at};
 
 /// The name of its socket has it; nothing listens there.
-const PORT: u16 = 6432;
+pub(crate) const PORT: u16 = 6432;
 
 /// A PgBouncer in front of a server. It is killed when it is dropped.
-struct PgBouncer(Child);
+pub(crate) struct PgBouncer(Child);
 
 impl PgBouncer {
-    fn start(place: &OnServer, settings: &str) -> Self {
+    pub(crate) fn start(place: &OnServer, settings: &str) -> Self {
         let socket = place.server.socket();
         let directory = socket.parent().expect("a socket is in a directory");
         let (at, name) = (directory.display(), &place.name);

@@ -6,7 +6,9 @@
 //! - A call that begins after an `erase` has returned neither decrypts nor encrypts for that person.
 //! - A person counts as erased only in a log in which an `erase` of that person has begun.
 //! - Every other value decrypts to what was encrypted, unless its key is newer than the restored backup.
+//! - An `erase` that returns in a copy of a log has destroyed the key of the copied values.
 
+mod copy;
 mod store;
 
 use std::cell::RefCell;
@@ -227,5 +229,7 @@ pub(super) async fn perform(scene: &Scene) -> anyhow::Result<()> {
     }
     let erasures = logs.iter().map(|people| people.returned_erasures.borrow().len() as u64);
     scene.committed.set(erasures.sum());
-    audit().await.map(drop).context("at the end")
+    audit().await.context("at the end")?;
+    let original = &processes[scene.below(processes.len())];
+    copy::check(&site, original).await.context("in a copy of a log")
 }

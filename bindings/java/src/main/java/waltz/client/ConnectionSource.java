@@ -32,10 +32,15 @@ final class ConnectionSource {
         if (UNPOOLED.contains(type) || (type.equals(HIKARI) && !Threads.isOwn())) {
             return inBackground(source::getConnection, watchdog, this::watchBorrowing);
         }
+        return borrowHere(source::getConnection, watchdog);
+    }
+
+    /** Borrows on this thread, and interrupts it to end the wait. */
+    Connection borrowHere(Watchdog.Call<Connection> borrow, Watchdog watchdog) throws SQLException {
         Thread thread = Thread.currentThread();
         AtomicBoolean hasInterrupted = new AtomicBoolean();
         try {
-            return watchdog.call(source::getConnection, this::watchBorrowing, () -> {
+            return watchdog.call(borrow, this::watchBorrowing, () -> {
                 hasInterrupted.set(!thread.isInterrupted());
                 thread.interrupt();
             });

@@ -22,8 +22,8 @@ final class MarksTable {
     static final String SQLITE = "sqlite";
     /** It accepts several statements in one text, and sends them in one round trip. */
     private static final String JOINING_DRIVER = "PostgreSQL JDBC Driver";
-    /** Callbacks are never closed, so the machine is released when they are collected. */
-    private static final Cleaner CLEANER = Cleaner.create();
+    /** Callbacks and key stores are never closed, so their native objects are released when they are collected. */
+    static final Cleaner CLEANER = Cleaner.create();
 
     final ConnectionSource connections;
     /** Null if there is none. */
@@ -69,13 +69,17 @@ final class MarksTable {
         return knowsDialect() && machine.get().handle().askNumber("is_watched") != 0;
     }
 
-    void learnDialect(Connection connection) throws SQLException {
-        String dialect = switch (connection.getMetaData().getDatabaseProductName()) {
+    static String dialectOf(Connection connection) throws SQLException {
+        return switch (connection.getMetaData().getDatabaseProductName()) {
             case "PostgreSQL" -> POSTGRESQL;
             case "MySQL", "MariaDB" -> "mysql";
             case "SQLite" -> SQLITE;
             default -> OTHER;
         };
+    }
+
+    void learnDialect(Connection connection) throws SQLException {
+        String dialect = dialectOf(connection);
         Handle handle = create(dialect, JOINING_DRIVER.equals(connection.getMetaData().getDriverName()));
         if (machine.compareAndSet(null, new Machine(handle, dialect))) {
             CLEANER.register(this, handle::release);

@@ -125,7 +125,7 @@ public class Vault {
         return ((List<?>) list).stream().map(String.class::cast).toList();
     }
 
-    private static Map<String, String> entries(Object pairs) {
+    static Map<String, String> entries(Object pairs) {
         Map<String, String> entries = new LinkedHashMap<>();
         for (Object item : (List<?>) pairs) {
             List<?> pair = (List<?>) item;

@@ -1,5 +1,7 @@
 //! Tests erasure with the keys in a database.
 
+mod operations;
+
 use futures_util::future::try_join_all;
 use waltz_client::erasure::{KeyStore, VaultError};
 use waltz_client::{Client, NoDatabase};

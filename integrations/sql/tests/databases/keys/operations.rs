@@ -1,0 +1,176 @@
+//! Tests the key store through crashes, migrations and silent connections, and behind PgBouncer.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use sqlx::postgres::PgPoolOptions;
+use sqlx::{AssertSqlSafe, Executor, MySql, PgPool, Postgres};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, UnixStream};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use waltz_client::erasure::KeyStore;
+use waltz_databases::{Kind, needs};
+use waltz_sql::SqlKeyStore;
+
+use crate::pgbouncer::{PORT, PgBouncer};
+use crate::support::{OnServer, TestDatabase};
+
+const LIMIT: Duration = Duration::from_secs(50);
+
+async fn value(store: &impl KeyStore, name: &str) -> String {
+    store.get(name).await.unwrap().unwrap_or_else(|| "missing".to_owned())
+}
+
+async fn crash(place: &OnServer) {
+    let server = place.server.clone();
+    let crash = move || server.kill().and_then(|()| server.restart());
+    tokio::task::spawn_blocking(crash).await.unwrap().unwrap();
+}
+
+async fn one_connection(place: &OnServer, setting: &'static str) -> PgPool {
+    let url = place.server.url(&place.name);
+    let options = PgPoolOptions::new().max_connections(1).after_connect(move |connection, _| {
+        Box::pin(async move { connection.execute(setting).await.map(drop) })
+    });
+    options.connect(&url).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_and_erasures_survive_a_crash_of_postgres_with_asynchronous_commits() {
+    needs!(Kind::Postgres.programs());
+    let place = OnServer::alone(Kind::Postgres).await;
+    let admin = Postgres::connect(&place).await;
+    SqlKeyStore::open(admin.clone()).await.unwrap().insert("old", "key").await.unwrap();
+    admin.execute("ALTER SYSTEM SET wal_writer_delay = '10s'").await.unwrap();
+    admin.execute("SELECT pg_reload_conf()").await.unwrap();
+    admin.close().await;
+
+    for (name, written) in [("new", "key"), ("old", "erased")] {
+        let pool = one_connection(&place, "SET synchronous_commit = off").await;
+        let store = SqlKeyStore::open(pool.clone()).await.unwrap();
+        match name {
+            "new" => _ = store.insert_entries(&[(name.into(), written.into())]).await.unwrap(),
+            _ => store.update(name, written).await.unwrap(),
+        }
+        let changed = "SELECT name || '=' || setting FROM pg_settings WHERE source = 'session'";
+        let changed: Vec<String> = sqlx::query_scalar(changed).fetch_all(&pool).await.unwrap();
+        assert_eq!(changed, ["synchronous_commit=off"]);
+        crash(&place).await;
+        assert_eq!(value(&store, name).await, written);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_survive_a_crash_of_mariadb_with_lazy_flushes_or_are_refused() {
+    needs!(Kind::MariaDb.programs());
+    let place = OnServer::alone(Kind::MariaDb).await;
+    let pool = MySql::connect(&place).await;
+    let store = SqlKeyStore::open(pool.clone()).await.unwrap();
+    let flush_every = async |seconds: u32| {
+        let sql = format!(
+            "SET GLOBAL innodb_flush_log_at_trx_commit = 0, GLOBAL innodb_flush_log_at_timeout = {seconds}"
+        );
+        pool.execute(AssertSqlSafe(sql)).await.unwrap();
+    };
+    flush_every(2).await;
+    store.insert("a", "key").await.unwrap();
+    crash(&place).await;
+    assert_eq!(value(&store, "a").await, "key");
+
+    flush_every(600).await;
+    let refusal = store.insert("b", "key").await.unwrap_err().to_string();
+    assert!(refusal.contains("innodb_flush_log_at_trx_commit = 1"), "{refusal}");
+    assert_eq!(value(&store, "b").await, "missing");
+}
+
+/// Commits the migration once the call waits for it.
+async fn during<T>(admin: &PgPool, migration: &str, call: impl Future<Output = T>) -> T {
+    let mut open = admin.begin().await.unwrap();
+    open.execute(AssertSqlSafe(migration)).await.unwrap();
+    let commit = async {
+        let waiting = "SELECT 1::BIGINT FROM pg_stat_activity \
+                       WHERE datname = current_database() AND wait_event_type = 'Lock'";
+        while Postgres::integers(admin, waiting).await.is_empty() {
+            sleep(Duration::from_millis(10)).await;
+        }
+        open.commit().await.unwrap();
+    };
+    timeout(LIMIT, async { tokio::join!(call, commit).0 }).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_migration_hides_no_key_from_a_read_or_an_erasure() {
+    needs!(Kind::Postgres.programs());
+    let place = Postgres::place().await;
+    let admin = Postgres::connect(&place).await;
+    let rewrite =
+        |to: &str| format!("ALTER TABLE waltz_keys ALTER content TYPE {to} USING content || ''");
+    let copy =
+        "WITH old AS (DELETE FROM waltz_keys RETURNING *) INSERT INTO waltz_keys SELECT * FROM old";
+    for (name, setting) in [
+        ("a", "SET default_transaction_isolation = 'repeatable read'"),
+        ("b", "SET default_transaction_isolation = 'serializable'"),
+        ("c", "SET default_transaction_isolation = 'read committed'"),
+    ] {
+        let store = SqlKeyStore::open(one_connection(&place, setting).await).await.unwrap();
+        store.insert(name, "key").await.unwrap();
+        for to in ["VARCHAR(80)", "TEXT"] {
+            assert_eq!(during(&admin, &rewrite(to), value(&store, name)).await, "key");
+        }
+        for (migration, written) in [(&*rewrite("VARCHAR(80)"), "other"), (copy, "erased")] {
+            during(&admin, migration, store.update(name, written)).await.unwrap();
+            assert_eq!(value(&store, name).await, written);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn callers_get_their_own_keys_behind_pgbouncer_in_transaction_mode() {
+    needs!(&[("postgres", "postgresql"), ("pgbouncer", "pgbouncer")]);
+    let place = OnServer::alone(Kind::Postgres).await;
+    let settings = "pool_mode = transaction\ndefault_pool_size = 2\nignore_startup_parameters = extra_float_digits";
+    let _bouncer = PgBouncer::start(&place, settings);
+    let url = place.server.url(&place.name).replace(":5432/", &format!(":{PORT}/"));
+    let store = SqlKeyStore::open(PgPool::connect(&url).await.unwrap()).await.unwrap();
+    join_all((0..100).map(async |number| {
+        let (name, key) = (format!("it's \\ $1 {number}"), format!("key {number}"));
+        store.insert_entries(&[(name.clone(), key.clone())]).await.unwrap();
+        assert_eq!(value(&store, &name).await, key);
+        store.update(&name, "erased").await.unwrap();
+        assert_eq!(value(&store, &name).await, "erased");
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn silent_connections_are_replaced() {
+    needs!(Kind::Postgres.programs());
+    let place = Postgres::place().await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = place.server.url_at(listener.local_addr().unwrap().port(), &place.name);
+    let (silence, socket) = (watch::Sender::new(()), place.server.socket());
+    let signals = silence.clone();
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let mut server = UnixStream::connect(&socket).await.unwrap();
+            let mut silenced = signals.subscribe();
+            tokio::spawn(async move {
+                tokio::select! {
+                    biased;
+                    _ = silenced.changed() => std::future::pending().await,
+                    _ = copy_bidirectional(&mut client, &mut server) => {}
+                }
+            });
+        }
+    });
+    let mut stores = Vec::new();
+    for pings in [false, true] {
+        let options = PgPoolOptions::new().max_connections(1).test_before_acquire(pings);
+        stores.push(SqlKeyStore::open(options.connect(&url).await.unwrap()).await.unwrap());
+    }
+    stores[0].insert("a", "key").await.unwrap();
+    silence.send_replace(());
+    let values = join_all(stores.iter().map(|store| value(store, "a")));
+    assert_eq!(timeout(LIMIT, values).await.unwrap(), ["key", "key"]);
+}
