@@ -6,7 +6,6 @@ import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -72,16 +71,21 @@ class MigrationTest extends OnDatabaseServer {
     }
 
     @Test
-    void aJobWithAStaleSnapshotRunsAgainWithoutUsingAnAttempt() {
+    void aJobWithAStaleSnapshotRunsAgainWithoutUsingAnAttempt() throws Exception {
         service.worker(new WorkerOptions("count").events("asked").attempts(1), (job, result) ->
             result.set(new Draft(readers().get(job.transaction().getHeader()).decide(result)).event("counted")));
         for (int reader = 0; reader < readers().size(); reader++) {
             isMigrationDue.set(true);
             service.append(0, new Draft("").event("asked").header(reader)).join();
-            service.waitForJobs(Duration.ofMinutes(1));
+            int jobs = reader + 1;
+            until(() -> results().size() == jobs);
         }
-        assertEquals(List.of("1", "1", "1", "1"), client.history(0, -1, new Match(List.of("counted"), List.of()))
-            .transactions().stream().map(one -> one.getTransactionData(Serializer.UTF_8)).toList());
+        assertEquals(List.of("1", "1", "1", "1"), results());
+    }
+
+    private List<String> results() {
+        return client.history(0, -1, new Match(List.of("counted"), List.of())).transactions().stream()
+            .map(one -> one.getTransactionData(Serializer.UTF_8)).toList();
     }
 
     @Test
