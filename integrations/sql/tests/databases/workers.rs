@@ -1,13 +1,15 @@
 //! Tests services that run a worker beside their database.
 
+use std::sync::Mutex;
+
 use futures_util::TryStreamExt;
-use sqlx::{AssertSqlSafe, Pool};
+use sqlx::{AssertSqlSafe, Pool, Sqlite};
 use waltz_client::workers::{Job, Timer, WorkerOptions, message};
 use waltz_client::{
     AppendRequest, CallbackError, Client, ClientCallbacks, EventKind, FeedOptions, Mark,
-    PartitionId, Transaction,
+    PartitionId, SkipRecords, Transaction,
 };
-use waltz_sql::{Connection, SqlApply, SqlCallbacks};
+use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlOptions};
 
 use crate::node::TestNode;
 use crate::support::TestDatabase;
@@ -28,10 +30,6 @@ impl<DB: TestDatabase> SqlApply<DB> for Ids {
         transaction: &Transaction,
         connection: &mut Connection<'_, DB>,
     ) -> Result<(), CallbackError> {
-        if transaction.event() == Some("received") && transaction.group_continues() {
-            // The result of a job has to end its group, because the completion after it is skipped.
-            return Ok(());
-        }
         let insert = format!("INSERT INTO applied VALUES ({})", transaction.id().0);
         connection.execute(AssertSqlSafe(insert)).await?;
         Ok(())
@@ -135,4 +133,36 @@ async fn the_records_of_a_worker_are_classified_and_its_bookkeeping_is_skipped<D
     let stored = service.callbacks.stored_mark(P).await.expect("it is read");
     assert!(stored >= Some(last.id().mark()), "{stored:?}");
     service.client.close().await;
+}
+
+/// Records whether each transaction's group continues, and the id of the group's last member.
+#[derive(Default)]
+struct GroupEnds(Mutex<Vec<(bool, Option<u64>)>>);
+
+impl SqlApply<Sqlite> for GroupEnds {
+    async fn apply(
+        &self,
+        one: &Transaction,
+        _: &mut Connection<'_, Sqlite>,
+    ) -> Result<(), CallbackError> {
+        let end = one.group().map(|group| group.end().0);
+        self.0.lock().expect("nothing panics").push((one.group_continues(), end));
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_ends_with_its_last_member_that_is_not_skipped() {
+    let (place, node) = (Sqlite::place().await, TestNode::start(1));
+    let (pool, options) =
+        (Sqlite::connect(&place).await, SqlOptions::default().skip(SkipRecords::Workers));
+    let callbacks = SqlCallbacks::with_options(pool, GroupEnds::default(), options);
+    callbacks.migrate().await.expect("the table is made");
+    let client = Client::connect(node.config(), callbacks.clone()).await.expect("it connects");
+    let pair = || AppendRequest::new("").followed_by(message("credit", P, "bo", ""));
+    client.append(P, pair().followed_by(pair())).await.expect("it is committed");
+    client.flush().await.expect("everything is applied");
+    client.close().await;
+    let seen = callbacks.application().0.lock().expect("nothing panics");
+    assert_eq!(*seen, [(true, Some(2)), (false, Some(2))]);
 }
