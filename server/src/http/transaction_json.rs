@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use humantime::format_rfc3339_micros;
 use serde::Serialize;
-use waltz_client::{Batch, FetchError, LockId, LockKind, Transaction};
+use waltz_client::{Batch, FetchError, LockId, LockKind, PartitionLocalLock, Transaction};
 
 /// How data is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -139,20 +139,31 @@ struct ShownLock {
 
 impl<'a> Whole<'a> {
     pub(super) fn new(transaction: &Transaction, data: &'a bytes::Bytes, form: Form) -> Self {
-        let tags: BTreeMap<LockId, _> =
-            transaction.tags().filter_map(|tag| Some((tag.parse().ok()?, tag))).collect();
-        let lock = |(kind, id): (LockKind, LockId)| {
+        // Different keys can have the same id.
+        let mut tags = BTreeMap::<LockId, Vec<_>>::new();
+        for tag in transaction.tags() {
+            if let Ok(lock) = tag.parse::<PartitionLocalLock>() {
+                tags.entry(lock.id()).or_default().push((lock, tag));
+            }
+        }
+        let lock = |(kind, lock): (LockKind, PartitionLocalLock)| {
             let kind = match kind {
                 LockKind::Write => "write",
                 LockKind::Read => "read",
                 LockKind::Append => "append",
             };
-            ShownLock { kind, id: id.to_string(), name: tags.get(&id).map(|tag| (*tag).to_owned()) }
+            let tag =
+                tags.get(&lock.id()).into_iter().flatten().find(|(it, _)| it.has_key_of(lock));
+            ShownLock {
+                kind,
+                id: lock.id().to_string(),
+                name: tag.map(|(_, tag)| (*tag).to_owned()),
+            }
         };
         Self {
             shown: Shown::new(transaction, data, form),
             at: transaction.computed_at().id().map(|id| id.0),
-            locks: transaction.locks().into_iter().map(lock).collect(),
+            locks: transaction.view().exact_locks().map(lock).collect(),
         }
     }
 }
@@ -168,5 +179,25 @@ pub(super) async fn data_of(
     match form {
         Form::Absent => Ok(bytes::Bytes::new()),
         Form::Readable | Form::Base64 => transaction.bytes().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use waltz_client::{AppendRequest, PartitionId, Tag, TransactionId};
+
+    use super::*;
+
+    #[test]
+    fn locks_with_the_same_id_are_shown_with_their_own_tags() {
+        let tags = ["account=grZmANE-wUM2K08uPi1M", "account=grZmNED-9576N8sU9hx7"];
+        let tagged = |request: AppendRequest, tag: &str| {
+            request.tag(LockKind::Write, &tag.parse::<Tag>().unwrap())
+        };
+        let request = tags.into_iter().fold(AppendRequest::new(""), tagged);
+        let transaction = Transaction::new(PartitionId(0), TransactionId(0), request).unwrap();
+        let locks = Whole::new(&transaction, &bytes::Bytes::new(), Form::Absent).locks;
+        assert_eq!(locks[0].id, locks[1].id);
+        assert_eq!(Vec::from_iter(locks.into_iter().filter_map(|lock| lock.name)), tags);
     }
 }
