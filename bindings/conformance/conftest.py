@@ -2,37 +2,57 @@
 
 import contextlib
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from typing import cast
 
 import pytest
-from harness.databases import Database, MariaDb, Postgres, Sqlite
+from harness.databases import Database, MySql, Postgres, Sqlite
 from harness.deployment import Deployment, Processes
 from harness.drivers import DRIVERS, Driver
 from harness.scenario import Scenario
+from harness.waiting import IS_LONG
 
-_IS_LONG = os.environ.get("WALTZ_TEST_LONG") == "1"
+# Nothing here uses TLS, but PyMySQL would load all of the system's certificates for each connection.
+os.environ["SSL_CERT_FILE"] = os.devnull
+
+_HAS_FAILED = pytest.StashKey[bool]()
 _MATRIX = [
-    pytest.param((driver, dialect), id=f"{driver.name}-{dialect}")
-    for number, driver in enumerate(DRIVERS)
-    # In a short run, the drivers take their databases in turn.
-    for dialect in (driver.dialects if _IS_LONG else (driver.dialects[number % len(driver.dialects)],))
+    pytest.param(
+        (driver, dialect), id=f"{driver.name}-{dialect}", marks=pytest.mark.xdist_group(f"{driver.name}-{dialect}")
+    )
+    for driver in DRIVERS
+    for dialect in driver.dialects
 ]
 
 
-def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
-    def applies(item: pytest.Function) -> bool:
-        _, dialect = cast(tuple[Driver, str], item.callspec.getparam("deployment"))
-        return all(dialect in mark.args for mark in item.iter_markers("only_on"))
+def _applies(item: pytest.Function) -> bool:
+    driver, dialect = cast(tuple[Driver, str], item.callspec.getparam("deployment"))
+    if any(dialect not in mark.args for mark in item.iter_markers("only_on")):
+        return False
+    if IS_LONG:
+        return True
+    # In a short run, the drivers take their databases in turn.
+    dialects = [driver.dialects[DRIVERS.index(driver) % len(driver.dialects)]]
+    dialects += [mark.args[0] for mark in item.iter_markers("always_on")]
+    return dialect in dialects and not item.get_closest_marker("long")
 
-    items[:] = filter(applies, items)
+
+def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
+    items[:] = filter(_applies, items)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    item.stash[_HAS_FAILED] = report.failed
+    return report
 
 
 @pytest.fixture(scope="session")
 def databases(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str], Database]]:
     constructors: dict[str, Callable[[], Database]] = {
         "postgresql": Postgres,
-        "mysql": MariaDb,
+        "mysql": MySql,
         "sqlite": lambda: Sqlite(tmp_path_factory.mktemp("sqlite")),
     }
     opened: dict[str, Database] = {}
@@ -74,11 +94,10 @@ def scenario(
 ) -> Iterator[Scenario]:
     for consumer in deployment.running:
         consumer.forget_output()
-    failures_before = request.session.testsfailed
     current = Scenario(deployment, tmp_path_factory.mktemp("switches"))
     yield current
     current.turn_off_switches()
-    if request.session.testsfailed == failures_before:
+    if not request.node.stash[_HAS_FAILED]:
         for consumer in deployment.running:
             consumer.ask("unmount")
     else:

@@ -1,11 +1,13 @@
 """A consumer program, driven over its standard input and output. README.md describes the protocol."""
 
+import contextlib
+import signal
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from .steps import Switch
-from .waiting import until
+from .waiting import TIMEOUT, until
 
 
 class Output:
@@ -36,11 +38,11 @@ class Consumer:
         """Sends a command without waiting. `reply` must be called before the next one."""
         print(*command, sep="\t", file=self._process.stdin, flush=True)
 
-    def reply(self) -> str:
+    def reply(self, timeout: float = TIMEOUT) -> str:
         def has_replied() -> bool:
             return len(self.events("ok")) > self._replies
 
-        until(lambda: has_replied() or self._process.poll() is not None, "the consumer's reply")
+        until(lambda: has_replied() or self._process.poll() is not None, "the consumer's reply", timeout)
         assert has_replied(), f"the consumer has exited:\n{self.log.read()[-4000:]}"
         self._replies += 1
         return self.events("ok")[-1]
@@ -49,13 +51,18 @@ class Consumer:
         self.send(*command)
         return self.reply()
 
-    def begin_decision(self, partition: int, gate: Switch | None = None) -> None:
-        """Starts a decision, which pauses in its snapshot while the gate is on. Its reply is the committed id."""
-        self.send("decide", partition, gate.path if gate else "")
+    def begin_decision(
+        self, partition: int, gate: Switch | None = None, outcome: str = "append", query: str = ""
+    ) -> None:
+        """Starts a decision, which pauses in its snapshot while the gate is on."""
+        self.send("decide", partition, gate.path if gate else "", outcome, query)
 
-    def decide(self, partition: int) -> int:
-        self.begin_decision(partition)
-        return int(self.reply())
+    def decide(self, partition: int, query: str = "") -> int:
+        """Returns the id of the transaction that a decision has appended."""
+        self.begin_decision(partition, query=query)
+        reply = self.reply()
+        assert reply.isdigit(), f"the decision has {reply}"
+        return int(reply)
 
     def events(self, name: str) -> list[str]:
         """The values of the events with this name, oldest first."""
@@ -65,6 +72,10 @@ class Consumer:
     def await_event(self, name: str) -> None:
         until(lambda: self.events(name), f"the event {name!r}")
 
+    def arrivals(self, gate: Switch) -> int:
+        """How often a script or a decision has reached the gate."""
+        return self.events("waiting").count(str(gate.path))
+
     def attempts(self, transaction_id: int) -> int:
         """How often `apply` was called for the transaction."""
         return self.events("applying").count(str(transaction_id))
@@ -73,6 +84,15 @@ class Consumer:
         self._events.forget()
         self.log.forget()
         self._replies = 0
+
+    @contextlib.contextmanager
+    def frozen(self) -> Iterator[None]:
+        """Stops the process for the duration of the block. Its connections stay open."""
+        self._process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self._process.send_signal(signal.SIGCONT)
 
     def kill(self) -> None:
         self._process.kill()

@@ -1,20 +1,23 @@
 """A node, a database, and the instances of one driver's consumer."""
 
+import contextlib
 import itertools
 import os
 import re
 import subprocess
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 import waltz
 
 from .consumer import Consumer
-from .databases import Database
+from .databases import Database, Postgres
 from .drivers import Driver
+from .waiting import TIMEOUT
 
-_PARTITIONS = 64
-"""Each scenario takes one."""
+_PARTITIONS = 128
+"""Each scenario takes one or a few."""
 
 
 class Processes:
@@ -53,6 +56,7 @@ class Deployment:
         self.driver, self.database, self._processes = driver, database, processes
         self.running: list[Consumer] = []
         self.unused_partitions = iter(range(1, _PARTITIONS))
+        self._statements = "prepared"
         database.reset()
         assert "WALTZ_TEST_PROGRAM" in os.environ, "WALTZ_TEST_PROGRAM must name the program `waltz`"
         command = [os.environ["WALTZ_TEST_PROGRAM"], "serve", "--while-stdin-open", "--listen=0"]
@@ -69,11 +73,26 @@ class Deployment:
             consumer = self._processes.take(self.driver)
             self.running.append(consumer)
             consumer.forget_output()
-            consumer.ask("start", self._address, self.database.url)
+            consumer.send("start", self._address, self.database.url, self._statements)
+            # Spring needs many seconds of processor time to start, and other drivers start at the same time.
+            consumer.reply(5 * TIMEOUT)
             # Some drivers create the marks table when they first need it. Partition 0 always stays empty.
             for command in (["mount", "0"], ["flush"], ["unmount"]):
                 consumer.ask(*command)
         return self.running[number]
+
+    @contextlib.contextmanager
+    def behind_pgbouncer(self, mode: str) -> Iterator[None]:
+        """Stops the instances. Instances that start in the block are configured for PgBouncer, and end with it."""
+        assert isinstance(self.database, Postgres)
+        self.stop_instances()
+        self._statements = "unprepared" if mode == "transaction" else "prepared"
+        try:
+            with self.database.behind_pgbouncer(mode):
+                yield
+                self.stop_instances()
+        finally:
+            self._statements = "prepared"
 
     def stop_instances(self) -> None:
         while self.running:

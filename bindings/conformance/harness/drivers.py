@@ -23,6 +23,8 @@ class Driver:
     """Whether an application can reach the connection behind the guard."""
     aborts_on_error: bool = False
     """Whether a failed statement fails the transaction even where the database would go on."""
+    pgbouncer_mode: str = "transaction"
+    """The most demanding `pool_mode` that the driver supports."""
     hooks: tuple[str, ...] = ()
     """The framework's hooks that can write, as arguments of the verb `hook`."""
 
@@ -46,6 +48,7 @@ DRIVERS = [
         _ALL,
         has_raw_connection=False,
         aborts_on_error=True,
+        pgbouncer_mode="session",
     ),
     _python("sqlite3", ("sqlite",), "dbapi_consumer.py", "sqlite3"),
     _python("psycopg", ("postgresql",), "dbapi_consumer.py", "psycopg"),

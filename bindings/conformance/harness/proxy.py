@@ -6,13 +6,13 @@ import re
 import select
 import socket
 import threading
+import time
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
 from typing import Protocol
 
-Address = tuple[str, int] | str
-"""A TCP address, or the path of a Unix socket."""
-
 _COMMIT = re.compile(rb"\bCOMMIT\b", re.IGNORECASE)
+_INSERT = re.compile(rb"INSERT INTO \W?applied", re.IGNORECASE)
 
 
 class Cut(enum.Enum):
@@ -23,6 +23,9 @@ class Cut(enum.Enum):
 class Decoder(Protocol):
     def statements(self, received: bytes) -> Iterator[bytes]:
         """Consumes the client's next bytes, and yields the statements that they execute."""
+
+    def encode(self, query: bytes) -> bytes:
+        """The message with which a client would send the query."""
 
 
 class PostgresDecoder:
@@ -49,11 +52,14 @@ class PostgresDecoder:
             elif kind == b"B":
                 yield self._prepared[fields[1]]
 
+    def encode(self, query: bytes) -> bytes:
+        return b"Q" + (len(query) + 5).to_bytes(4, "big") + query + b"\0"
+
 
 class MySqlDecoder:
-    """Sees the text protocol only. No supported driver prepares its COMMIT."""
+    """Sees a prepared statement only when it is prepared. No supported driver prepares its COMMIT."""
 
-    _QUERY = b"\x03"
+    _QUERY, _PREPARE = b"\x03", b"\x16"
 
     def __init__(self) -> None:
         self._buffer = b""
@@ -63,82 +69,128 @@ class MySqlDecoder:
         while len(self._buffer) >= (end := 4 + int.from_bytes(self._buffer[:3], "little")):
             sequence, payload = self._buffer[3], self._buffer[4:end]
             self._buffer = self._buffer[end:]
-            if sequence == 0 and payload.startswith(self._QUERY):
+            if sequence == 0 and payload.startswith((self._QUERY, self._PREPARE)):
                 yield payload[1:]
+
+    def encode(self, query: bytes) -> bytes:
+        return (len(query) + 1).to_bytes(3, "little") + b"\0" + self._QUERY + query
+
+
+@dataclass(eq=False)
+class _Connection:
+    client: socket.socket
+    server: socket.socket = field(default_factory=lambda: socket.socket(socket.AF_UNIX))
+    silent_until: threading.Event | None = None
+    hides_replies: bool = False
+    has_inserted: bool = False
+    """Whether `apply` has inserted a row since the last commit."""
 
 
 class Proxy:
     """Forwards each connection on a thread of its own."""
 
-    def __init__(self, server: Address, decoder: Callable[[], Decoder]) -> None:
+    def __init__(self, server: str, decoder: Callable[[], Decoder]) -> None:
         self.server = server
-        """Where new connections go. Open connections stay where they are, as they do after a change in DNS."""
+        """The Unix socket for new connections. Open connections stay where they are, as after a change in DNS."""
         self._decoder = decoder
         self._lock = threading.Lock()
-        self._clients: set[socket.socket] = set()
+        self._connections: set[_Connection] = set()
         self._next_cut: tuple[Cut, threading.Event] | None = None
-        self._awaited_reply: tuple[re.Pattern[bytes], threading.Event] | None = None
+        self._awaited_reply: tuple[re.Pattern[bytes], list[str]] | None = None
+        self._last_message = time.monotonic()
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.port: int = self._listener.getsockname()[1]
         threading.Thread(target=self._accept, daemon=True).start()
 
     def cut_next_commit(self, cut: Cut) -> threading.Event:
-        """Breaks the connection that commits next. The event is set when that has happened."""
+        """Breaks the connection that next commits inserted rows. The event is set when that has happened."""
         happened = threading.Event()
         with self._lock:
             self._next_cut = cut, happened
         return happened
 
-    def watch_replies(self, pattern: bytes) -> threading.Event:
-        """The event is set when a server sends bytes that match, such as the text of an error."""
-        seen = threading.Event()
+    def watch_replies(self, pattern: bytes) -> list[str]:
+        """Returns a list that collects the matches in what servers send from now on, such as the text of an error."""
+        seen: list[str] = []
         self._awaited_reply = re.compile(pattern), seen
         return seen
 
+    def quiet_for(self) -> float:
+        """The seconds since the last message on any connection."""
+        return time.monotonic() - self._last_message
+
+    def inject(self, query: str) -> int:
+        """Sends a query in all open sessions, and returns their number. Drop the connections afterwards."""
+        connections = self._open_connections()
+        for connection in connections:
+            connection.hides_replies = True
+            connection.server.sendall(self._decoder().encode(query.encode()))
+        return len(connections)
+
     def drop_connections(self) -> int:
         """Breaks all open connections, and returns their number."""
-        with self._lock:
-            clients = list(self._clients)
-        for client in clients:
+        connections = self._open_connections()
+        for connection in connections:
             with contextlib.suppress(OSError):
-                client.shutdown(socket.SHUT_RDWR)
-        return len(clients)
+                connection.client.shutdown(socket.SHUT_RDWR)
+        return len(connections)
+
+    @contextlib.contextmanager
+    def silence(self) -> Iterator[None]:
+        """The open connections forward nothing, not even a close, and break after the block. New connections work."""
+        connections, ended = self._open_connections(), threading.Event()
+        assert connections, "there is no connection to silence"
+        for connection in connections:
+            connection.silent_until = ended
+        try:
+            yield
+        finally:
+            ended.set()
+            for connection in connections:
+                with contextlib.suppress(OSError):
+                    connection.client.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
         self._listener.shutdown(socket.SHUT_RDWR)
         self._listener.close()
         self.drop_connections()
 
+    def _open_connections(self) -> list[_Connection]:
+        with self._lock:
+            return list(self._connections)
+
     def _accept(self) -> None:
         with contextlib.suppress(OSError):
             while True:
-                client, _ = self._listener.accept()
+                connection = _Connection(self._listener.accept()[0])
                 with self._lock:
-                    self._clients.add(client)
-                threading.Thread(target=self._serve, args=(client, self.server), daemon=True).start()
+                    self._connections.add(connection)
+                threading.Thread(target=self._serve, args=(connection, self.server), daemon=True).start()
 
-    def _serve(self, client: socket.socket, address: Address) -> None:
-        family = socket.AF_UNIX if isinstance(address, str) else socket.AF_INET
-        with contextlib.suppress(OSError), client, socket.socket(family) as server:
-            server.connect(address)
-            for side in (client, server):
-                if side.family == socket.AF_INET:
-                    side.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._forward(client, server)
+    def _serve(self, connection: _Connection, address: str) -> None:
+        with contextlib.suppress(OSError), connection.client, connection.server:
+            connection.server.connect(address)
+            connection.client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self._forward(connection)
         with self._lock:
-            self._clients.remove(client)
+            self._connections.remove(connection)
 
-    def _forward(self, client: socket.socket, server: socket.socket) -> None:
-        decoder = self._decoder()
+    def _forward(self, connection: _Connection) -> None:
+        client, server, decoder = connection.client, connection.server, self._decoder()
         while True:
             source = select.select([server, client], [], [])[0][0]
+            if connection.silent_until:
+                connection.silent_until.wait()
+                return
             if not (received := source.recv(1 << 16)):
                 return
+            self._last_message = time.monotonic()
             if source is server:
-                if (awaited := self._awaited_reply) and awaited[0].search(received):
-                    awaited[1].set()
-                client.sendall(received)
-            elif armed := self._take_cut(list(decoder.statements(received))):
+                if awaited := self._awaited_reply:
+                    awaited[1].extend(match.decode() for match in awaited[0].findall(received))
+                if not connection.hides_replies:
+                    client.sendall(received)
+            elif armed := self._take_cut(connection, list(decoder.statements(received))):
                 cut, happened = armed
                 if cut is Cut.AFTER_COMMIT:
                     server.sendall(received)
@@ -148,9 +200,11 @@ class Proxy:
             else:
                 server.sendall(received)
 
-    def _take_cut(self, statements: list[bytes]) -> tuple[Cut, threading.Event] | None:
-        if not any(map(_COMMIT.search, statements)):
+    def _take_cut(self, connection: _Connection, statements: list[bytes]) -> tuple[Cut, threading.Event] | None:
+        connection.has_inserted |= any(map(_INSERT.search, statements))
+        if not (connection.has_inserted and any(map(_COMMIT.search, statements))):
             return None
+        connection.has_inserted = False
         with self._lock:
             armed, self._next_cut = self._next_cut, None
         return armed

@@ -1,6 +1,7 @@
 """What a scenario works with: one partition of the log, and its rows and mark in the database."""
 
 import re
+from collections.abc import Sequence
 from pathlib import Path
 
 import waltz
@@ -8,7 +9,7 @@ import waltz
 from .consumer import Consumer
 from .databases import ServerDatabase
 from .deployment import Deployment
-from .steps import Step, Switch, insert
+from .steps import Step, Switch, insert, sql
 from .waiting import until
 
 Row = tuple[int, str]
@@ -17,7 +18,7 @@ Row = tuple[int, str]
 ENDED = "the application ended the database transaction"
 """The reason that is reported for a partition that only an operator can start again."""
 
-_ALL_ROWS = waltz.Lock("rows", 0)
+ALL_ROWS = waltz.Lock("rows", 0)
 
 
 class Scenario:
@@ -35,6 +36,10 @@ class Scenario:
     def server(self) -> ServerDatabase:
         assert isinstance(self.database, ServerDatabase), "SQLite has no server"
         return self.database
+
+    def sibling(self) -> "Scenario":
+        """Another partition of the same log. Create switches on this scenario, which turns them off in the end."""
+        return Scenario(self.deployment, self._folder)
 
     def switch(self) -> Switch:
         self._switches.append(Switch(self._folder / f"switch-{len(self._switches)}"))
@@ -61,10 +66,10 @@ class Scenario:
         self._expected += [(id, str(id)) for id in range(self._length, self._length + count)]
         self._length += count
 
-    def mount(self, instance: int = 0) -> Consumer:
+    def mount(self, instance: int = 0, siblings: Sequence["Scenario"] = ()) -> Consumer:
         """Has an instance consume the partition. What was appended before reaches it as one batch."""
         consumer = self.deployment.instance(instance)
-        consumer.ask("mount", self.partition)
+        consumer.ask("mount", *(scenario.partition for scenario in (self, *siblings)))
         return consumer
 
     def restart(self) -> Consumer:
@@ -78,6 +83,14 @@ class Scenario:
 
     def expected_rows(self, before: int) -> list[Row]:
         return [row for row in self._expected if row[0] < before]
+
+    def open_account(self) -> Step:
+        """Returns a step that deposits 1. Unlike an insert, it silently does nothing if its table appears empty."""
+        self.database.execute(f"INSERT INTO accounts (partition_id, balance) VALUES ({self.partition}, 0)")
+        return sql(f"UPDATE accounts SET balance = balance + 1 WHERE partition_id = {self.partition}")
+
+    def balance(self) -> int:
+        return int(self.database.execute(f"SELECT balance FROM accounts WHERE partition_id = {self.partition}")[0][0])
 
     def stored(self, column: str) -> object:
         """A column of the partition's row in the marks table, or `None` if there is no such row yet."""
@@ -126,7 +139,7 @@ class Scenario:
     def _append(self, scripts: list[tuple[list[Step], list[str]]]) -> None:
         client = self.deployment.client
         appends = [
-            client.append_nowait(self.partition, "\n".join(map(str, steps)), append_locks=[_ALL_ROWS])
+            client.append_nowait(self.partition, "\n".join(map(str, steps)), append_locks=[ALL_ROWS])
             for steps, _ in scripts
         ]
         for append, (_, notes) in zip(appends, scripts, strict=True):

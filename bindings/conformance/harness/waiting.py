@@ -1,16 +1,20 @@
 """Bounded waits for what other processes do."""
 
+import os
 import time
 from collections.abc import Callable
+
+IS_LONG = os.environ.get("WALTZ_TEST_LONG") == "1"
+"""Whether the run has time for every variant of the scenarios."""
 
 TIMEOUT = 60.0
 """Only a failing scenario waits this long."""
 
 
-def until(condition: Callable[[], object], what: str) -> None:
+def until(condition: Callable[[], object], what: str, timeout: float = TIMEOUT) -> None:
     """Polls until the condition holds. `what` completes the sentence "timed out waiting for …"."""
-    deadline, pause = time.monotonic() + TIMEOUT, 0.002
+    deadline, pause = time.monotonic() + timeout, 0.002
     while not condition():
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
         time.sleep(pause)
-        pause = min(2 * pause, 0.05)
+        pause = min(2 * pause, 0.1)

@@ -4,7 +4,7 @@ import pytest
 from harness.proxy import Cut
 from harness.scenario import Scenario
 from harness.steps import Step, insert, sql, wait
-from harness.waiting import TIMEOUT
+from harness.waiting import TIMEOUT, until
 
 on_servers = pytest.mark.only_on("postgresql", "mysql")
 
@@ -202,10 +202,10 @@ def test_a_database_becomes_read_only_and_comes_back(scenario: Scenario) -> None
     scenario.mount()
     scenario.await_all_applied_once()
 
-    was_refused = scenario.server.proxy.watch_replies(scenario.server.read_only_error)
+    refusals = scenario.server.proxy.watch_replies(scenario.server.read_only_error)
     with scenario.server.read_only():
         scenario.append(3)
-        assert was_refused.wait(TIMEOUT)
+        until(lambda: refusals, "the server to refuse a write")
         scenario.assert_applied_before(3)
 
     scenario.await_all_applied_once()

@@ -47,6 +47,8 @@ def test_an_instance_skips_what_another_one_is_applying(scenario: Scenario) -> N
 def test_an_observer_takes_over_from_an_instance_that_is_gone(scenario: Scenario) -> None:
     gate = scenario.switch()
     scenario.append_between_inserts(wait(gate))
+    # Starting a process can take longer than a batch may be idle.
+    scenario.deployment.instance(1)
     applier = scenario.mount(0)
     applier.await_event("waiting")
     observer = scenario.mount(1)

@@ -15,7 +15,8 @@ def call(scenario: Scenario, id: int, body: str) -> Step:
     if scenario.driver.command[0] != "java":
         pytest.skip("the guard refuses CALL, and only JDBC has an escape for it")
     name = f"procedure_{scenario.partition}_{id}"
-    scenario.database.execute(f"CREATE OR REPLACE PROCEDURE {name}(part INTEGER, id BIGINT) BEGIN {body} END")
+    scenario.database.execute(f"DROP PROCEDURE IF EXISTS {name}")
+    scenario.database.execute(f"CREATE PROCEDURE {name}(part INTEGER, id BIGINT) BEGIN {body} END")
     return sql(f"{{call {name}({scenario.partition}, {id})}}")
 
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use waltz_client::{
-    CallbackError, Client, PartitionId, PartitionLocalLock, Partitions, Transaction,
+    CallbackError, Client, Decided, PartitionId, PartitionLocalLock, Partitions, Transaction,
     TransactionBuilder, Utf8, read_settings,
 };
 use waltz_sql::sqlx::{
@@ -89,6 +89,10 @@ async fn perform<DB: SqlDatabase>(
             wait_at(argument).await;
             return Ok(());
         }
+        "sleep" => {
+            tokio::time::sleep(Duration::from_secs(argument.parse()?)).await;
+            return Ok(());
+        }
         "fail" => return Err("scripted failure".into()),
         _ => return Err(format!("unknown verb {verb}").into()),
     };
@@ -96,35 +100,48 @@ async fn perform<DB: SqlDatabase>(
     Ok(())
 }
 
-/// Submits a decision that counts the partition's rows in a snapshot, and returns the committed id.
+/// Submits a decision that counts the partition's rows in a snapshot, and returns the reply.
 async fn decide<DB: SqlDatabase>(
     client: &Client,
     database: &SqlCallbacks<DB, Scripts>,
     partition: PartitionId,
-    gate: &str,
-) -> anyhow::Result<u64>
+    arguments: [&str; 3],
+) -> String
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
     for<'r> (i64,): FromRow<'r, DB::Row>,
     DB::Arguments: IntoArguments<DB>,
 {
-    let (database, gate) = (database.clone(), gate.to_owned());
+    let (database, arguments) = (database.clone(), arguments.map(str::to_owned));
     let count_rows = move |mut builder: TransactionBuilder| {
-        let (database, gate) = (database.clone(), gate.clone());
+        let (database, [gate, outcome, query]) = (database.clone(), arguments.clone());
         async move {
             let mut rows = database.snapshot(&mut builder).await?;
             wait_at(&gate).await;
+            if !query.is_empty() {
+                sqlx::query(AssertSqlSafe(query)).fetch_all(&mut *rows).await?;
+            }
             let query =
                 format!("SELECT COUNT(*) FROM applied WHERE partition_id = {}", partition.0);
             let (count,): (i64,) =
                 sqlx::query_as(AssertSqlSafe(query)).fetch_one(&mut *rows).await?;
             emit("counted", count);
-            builder.write_lock(PartitionLocalLock::new("rows", 0));
-            builder.data_bytes(format!("insert\t{count}\traise\t"));
-            Ok(builder.commit(()))
+            match outcome.as_str() {
+                "raise" => Err(format!("scripted refusal at {count} rows").into()),
+                "decline" => Ok(builder.decline(count)),
+                _ => {
+                    builder.write_lock(PartitionLocalLock::new("rows", 0));
+                    builder.data_bytes(format!("insert\t{count}\traise\t"));
+                    Ok(builder.commit(count))
+                }
+            }
         }
     };
-    Ok(client.submit_fn(partition, count_rows).await?.id.context("the decision declined")?.0)
+    match client.submit_fn(partition, count_rows).await {
+        Ok(Decided { id: Some(id), .. }) => id.0.to_string(),
+        Ok(Decided { id: None, value }) => format!("declined {value}"),
+        Err(error) => format!("failed {error}"),
+    }
 }
 
 /// Serves one application from `start` to `stop`. An error ends the process, which the harness
@@ -145,9 +162,9 @@ where
         let line = line?;
         let mut reply = String::new();
         match line.split('\t').collect::<Vec<_>>()[..] {
-            ["mount", partition] => {
-                let only = Partitions::Only([PartitionId(partition.parse()?)].into());
-                client.set_partitions(only).await?;
+            ["mount", ref partitions @ ..] => {
+                let ids = partitions.iter().map(|partition| partition.parse().map(PartitionId));
+                client.set_partitions(Partitions::Only(ids.collect::<Result<_, _>>()?)).await?;
             }
             ["unmount"] => client.set_partitions(Partitions::none()).await?,
             ["flush"] => client.flush().await?,
@@ -155,9 +172,9 @@ where
                 let partition = PartitionId(partition.parse()?);
                 reply = client.standstills().remove(&partition).unwrap_or_default();
             }
-            ["decide", partition, gate] => {
+            ["decide", partition, gate, outcome, query] => {
                 let partition = PartitionId(partition.parse()?);
-                reply = decide(&client, &database, partition, gate).await?.to_string();
+                reply = decide(&client, &database, partition, [gate, outcome, query]).await;
             }
             ["stop"] => break,
             _ => bail!("unknown command {line:?}"),
@@ -173,7 +190,7 @@ where
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let line = std::io::stdin().lines().next().context("there is no command")??;
-    let ["start", server, url] = line.split('\t').collect::<Vec<_>>()[..] else {
+    let ["start", server, url, _] = line.split('\t').collect::<Vec<_>>()[..] else {
         bail!("the first command must be `start`, not {line:?}");
     };
     match url.split_once(':') {

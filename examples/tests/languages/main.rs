@@ -15,8 +15,10 @@ use tokio::process::Command;
 use waltz_client::{PartitionLocalLock, partition_of};
 use waltz_databases::{Kind, Server};
 
+/// The repository, or the earlier release whose tests `.ci/release released` runs.
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+    let repository = || Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    std::env::var_os("WALTZ_TEST_SOURCES").map_or_else(repository, PathBuf::from)
 }
 
 /// The program `waltz`.
@@ -83,7 +85,12 @@ async fn the_tests_of_java_pass() -> anyhow::Result<()> {
 #[tokio::test]
 #[ignore = "needs Maven"]
 async fn the_tests_of_spring_pass() -> anyhow::Result<()> {
-    let executions = ["default-test", "without-optional-dependencies", "with-spring-boot-3"];
+    // Releases differ in their executions, and only the executions of the tests have ids.
+    let pom = std::fs::read_to_string(root().join("bindings/spring/pom.xml"))?;
+    let executions: Vec<_> = pom
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("<id>")?.strip_suffix("</id>"))
+        .collect();
     run_suite(surefire("bindings/spring", &executions)).await
 }
 
@@ -105,11 +112,17 @@ async fn the_tests_of_the_billing_service_pass() -> anyhow::Result<()> {
 #[tokio::test]
 #[ignore = "needs a wheel and the consumer programs"]
 async fn the_conformance_suite_passes() -> anyhow::Result<()> {
+    // The suite starts its own servers, because it promotes and reconfigures them.
+    for programs in
+        [Kind::Postgres.programs(), Kind::MariaDb.programs(), &[("pgbouncer", "pgbouncer")]]
+    {
+        waltz_databases::install(programs)?;
+    }
     let inventory = Path::new(env!("CARGO_BIN_EXE_inventory"));
     let mut pytest = Command::new("pytest");
     pytest.args(["--quiet", "-rfs"]).current_dir(root().join("bindings/conformance"));
     pytest.env("WALTZ_TEST_SQLX_CONSUMER", inventory.with_file_name("examples/conformance-sqlx"));
-    run_suite(pytest).await
+    run(pytest).await
 }
 
 #[test]

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
-from protocol import append_count, run_script, serve, wait_at
+from protocol import Request, run_script, serve, wait_at
 
 import waltz
 
@@ -14,12 +14,14 @@ MODULE = importlib.import_module(sys.argv[1])
 PARAMETER = "?" if MODULE.paramstyle == "qmark" else "%s"
 
 
-def connect(url: str) -> Any:
+def connect(url: str, prepares: bool) -> Any:
     parts = urlsplit(url)
     if parts.scheme == "sqlite":
         return MODULE.connect(parts.path)
     if parts.scheme == "mysql":
         return MODULE.connect(host=parts.hostname, port=parts.port, user=parts.username, database=parts.path[1:])
+    if MODULE.__name__ == "psycopg" and not prepares:
+        return MODULE.connect(url, prepare_threshold=None)
     return MODULE.connect(url)
 
 
@@ -61,20 +63,23 @@ class Actions:
 
 
 class Application:
-    def __init__(self, server: str, url: str) -> None:
+    def __init__(self, server: str, url: str, prepares: bool) -> None:
         self.database = waltz.Database(
-            lambda: connect(url), lambda transaction, rows: run_script(transaction, Actions(transaction, rows))
+            lambda: connect(url, prepares),
+            lambda transaction, rows: run_script(transaction, Actions(transaction, rows)),
         )
         self.client = waltz.connect(server, callbacks=self.database, partitions="none")
 
-    def decide(self, partition: int, gate: str) -> int | None:
-        def count_rows(decision: waltz.Decision) -> None:
+    def decide(self, request: Request) -> waltz.Decided[int]:
+        def count_rows(decision: waltz.Decision) -> int:
             with self.database.snapshot(decision) as rows:
-                wait_at(gate)
-                [count] = rows.execute(f"SELECT COUNT(*) FROM applied WHERE partition_id = {partition}").fetchone()
-            append_count(decision, count)
+                wait_at(request.gate)
+                if request.query:
+                    rows.execute(request.query).fetchall()
+                counted = rows.execute(f"SELECT COUNT(*) FROM applied WHERE partition_id = {request.partition}")
+                return request.conclude(decision, counted.fetchone()[0])
 
-        return self.client.submit(partition, count_rows).id
+        return self.client.submit(request.partition, count_rows)
 
     def close(self) -> None:
         self.client.close()

@@ -13,7 +13,7 @@ from django.core.management import call_command
 from django.db import connection
 from django.db.models.signals import post_save
 from django.db.transaction import atomic, commit, on_commit
-from protocol import append_count, run_script, serve, wait_at
+from protocol import Request, run_script, serve, wait_at
 
 import waltz
 import waltz.django
@@ -77,7 +77,8 @@ def database_settings(url: str) -> dict[str, object]:
 
 
 class Application:
-    def __init__(self, server: str, url: str) -> None:
+    def __init__(self, server: str, url: str, _prepares: bool) -> None:
+        """Django never prepares statements by default."""
         pymysql.install_as_MySQLdb()
         settings.configure(
             DATABASES={"default": database_settings(url)},
@@ -92,12 +93,15 @@ class Application:
         post_save.connect(after_save)
         self.client = waltz.django.client()
 
-    def decide(self, partition: int, gate: str) -> int | None:
-        def count_rows(decision: waltz.Decision) -> None:
-            wait_at(gate)
-            append_count(decision, rows().filter(partition_id=partition).count())
+    def decide(self, request: Request) -> waltz.Decided[int]:
+        def count_rows(decision: waltz.Decision) -> int:
+            wait_at(request.gate)
+            if request.query:
+                with connection.cursor() as cursor:
+                    cursor.execute(request.query)
+            return request.conclude(decision, rows().filter(partition_id=request.partition).count())
 
-        return waltz.django.submit(partition, count_rows).id
+        return waltz.django.submit(request.partition, count_rows)
 
     def close(self) -> None:
         waltz.django.close()

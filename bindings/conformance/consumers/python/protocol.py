@@ -29,10 +29,28 @@ class Actions(Protocol):
     def raw_rollback(self) -> None: ...
 
 
+@dataclass(frozen=True)
+class Request:
+    """The arguments of the command `decide`."""
+
+    partition: int
+    gate: str
+    outcome: str
+    query: str
+
+    def conclude(self, decision: waltz.Decision, count: int) -> int:
+        emit("counted", count)
+        if self.outcome == "raise":
+            raise LookupError(f"scripted refusal at {count} rows")
+        if self.outcome == "append":
+            decision.append(f"insert\t{count}\traise\t", write_locks=[ALL_ROWS])
+        return count
+
+
 class Application(Protocol):
     @property
     def client(self) -> waltz.Client: ...
-    def decide(self, partition: int, gate: str) -> int | None: ...
+    def decide(self, request: Request) -> waltz.Decided[int]: ...
     def close(self) -> None: ...
 
 
@@ -75,6 +93,8 @@ def run_script(transaction: waltz.Transaction, actions: Actions) -> None:
                     raise RuntimeError("scripted failure")
                 case "wait":
                     wait_at(step.argument)
+                case "sleep":
+                    time.sleep(int(step.argument))
                 case "insert_null":
                     actions.insert(None)
                 case "insert" | "sql" | "hook":
@@ -89,9 +109,8 @@ def wait_at(gate: str) -> None:
         time.sleep(POLL_INTERVAL)
 
 
-def append_count(decision: waltz.Decision, count: int) -> None:
-    emit("counted", count)
-    decision.append(f"insert\t{count}\traise\t", write_locks=[ALL_ROWS])
+def reply_to(decided: waltz.Decided[int]) -> str:
+    return f"declined {decided.value}" if decided.id is None else str(decided.id)
 
 
 def read_command() -> list[str]:
@@ -99,11 +118,11 @@ def read_command() -> list[str]:
     return (sys.stdin.readline() or "stop").rstrip("\n").split("\t")
 
 
-def serve(start: Callable[[str, str], Application]) -> None:
+def serve(start: Callable[[str, str, bool], Application]) -> None:
     """Serves one application from `start` to `stop`. An exception ends the process, which the harness reports."""
     logging.basicConfig()
-    _, server, url = read_command()
-    application = start(server, url)
+    _, server, url, statements = read_command()
+    application = start(server, url, statements == "prepared")
     emit("ok", "")
     while (command := read_command()) != ["stop"]:
         emit("ok", _answer(application, command))
@@ -113,16 +132,19 @@ def serve(start: Callable[[str, str], Application]) -> None:
 
 def _answer(application: Application, command: list[str]) -> object:
     match command:
-        case ["mount", partition]:
-            application.client.set_partitions([int(partition)])
+        case ["mount", *partitions]:
+            application.client.set_partitions([int(partition) for partition in partitions])
         case ["unmount"]:
             application.client.set_partitions([])
         case ["flush"]:
             application.client.flush()
         case ["stall", partition]:
             return application.client.standstills.get(int(partition), "")
-        case ["decide", partition, gate]:
-            return application.decide(int(partition), gate)
+        case ["decide", partition, *arguments]:
+            try:
+                return reply_to(application.decide(Request(int(partition), *arguments)))
+            except Exception as error:
+                return f"failed {error!r}"
         case _:
             raise ValueError(f"unknown command {command}")
     return ""

@@ -5,11 +5,11 @@ import logging
 import os
 import sys
 
-from protocol import POLL_INTERVAL, Step, append_count, emit, read_command, steps_of
+from protocol import POLL_INTERVAL, Request, Step, emit, read_command, reply_to, steps_of
 from sqlalchemy import text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
-from sqlalchemy_model import add_with_hook, count_of, row_of, url_with_driver
+from sqlalchemy_model import UNPREPARED, add_with_hook, count_of, row_of, url_with_driver
 
 import waltz
 from waltz.sqlalchemy import AsyncDatabase
@@ -52,6 +52,8 @@ async def perform(step: Step, transaction: waltz.Transaction, session: AsyncSess
             await session.run_sync(call_raw_connection, step.verb.removeprefix("raw_"))
         case "wait":
             await wait_at(step.argument)
+        case "sleep":
+            await asyncio.sleep(int(step.argument))
         case "fail":
             raise RuntimeError("scripted failure")
         case _:
@@ -64,37 +66,41 @@ async def apply(transaction: waltz.Transaction, session: AsyncSession) -> None:
             await perform(step, transaction, session)
 
 
-async def decide(client: waltz.AsyncClient, database: AsyncDatabase, partition: int, gate: str) -> int | None:
-    async def count_rows(decision: waltz.Decision) -> None:
+async def decide(client: waltz.AsyncClient, database: AsyncDatabase, request: Request) -> str:
+    async def count_rows(decision: waltz.Decision) -> int:
         async with database.snapshot(decision) as session:
-            await wait_at(gate)
-            count = (await session.scalars(count_of(partition))).one()
-        append_count(decision, count)
+            await wait_at(request.gate)
+            if request.query:
+                await session.execute(text(request.query))
+            return request.conclude(decision, (await session.scalars(count_of(request.partition))).one())
 
-    decided: waltz.Decided[None] = await client.submit(partition, count_rows)
-    return decided.id
+    try:
+        return reply_to(await client.submit(request.partition, count_rows))
+    except Exception as error:
+        return f"failed {error!r}"
 
 
 async def answer(client: waltz.AsyncClient, database: AsyncDatabase, command: list[str]) -> object:
     match command:
-        case ["mount", partition]:
-            await client.set_partitions([int(partition)])
+        case ["mount", *partitions]:
+            await client.set_partitions([int(partition) for partition in partitions])
         case ["unmount"]:
             await client.set_partitions([])
         case ["flush"]:
             await client.flush()
         case ["stall", partition]:
             return client.standstills.get(int(partition), "")
-        case ["decide", partition, gate]:
-            return await decide(client, database, int(partition), gate)
+        case ["decide", partition, *arguments]:
+            return await decide(client, database, Request(int(partition), *arguments))
         case _:
             raise ValueError(f"unknown command {command}")
     return ""
 
 
 async def serve() -> None:
-    _, server, url = read_command()
-    database = AsyncDatabase(create_async_engine(url_with_driver(url, DRIVERS)), apply)
+    _, server, url, statements = read_command()
+    arguments = {} if statements == "prepared" else UNPREPARED[DRIVERS["postgresql"]]
+    database = AsyncDatabase(create_async_engine(url_with_driver(url, DRIVERS), connect_args=arguments), apply)
     async with await waltz.connect_async(server, callbacks=database, partitions="none") as client:
         emit("ok", "")
         while (command := await asyncio.to_thread(read_command)) != ["stop"]:

@@ -3,10 +3,10 @@
 from dataclasses import dataclass
 from typing import Any
 
-from protocol import append_count, run_script, serve, wait_at
+from protocol import Request, run_script, serve, wait_at
 from sqlalchemy import create_engine, text
 from sqlalchemy.orm import Session
-from sqlalchemy_model import add_with_hook, count_of, row_of, url_with_driver
+from sqlalchemy_model import UNPREPARED, add_with_hook, count_of, row_of, url_with_driver
 
 import waltz
 from waltz.sqlalchemy import Database
@@ -52,19 +52,20 @@ class Actions:
 
 
 class Application:
-    def __init__(self, server: str, url: str) -> None:
-        engine = create_engine(url_with_driver(url, DRIVERS))
+    def __init__(self, server: str, url: str, prepares: bool) -> None:
+        engine = create_engine(url_with_driver(url, DRIVERS), connect_args={} if prepares else UNPREPARED["psycopg"])
         self.database = Database(engine, lambda one, session: run_script(one, Actions(one, session)))
         self.client = waltz.connect(server, callbacks=self.database, partitions="none")
 
-    def decide(self, partition: int, gate: str) -> int | None:
-        def count_rows(decision: waltz.Decision) -> None:
+    def decide(self, request: Request) -> waltz.Decided[int]:
+        def count_rows(decision: waltz.Decision) -> int:
             with self.database.snapshot(decision) as session:
-                wait_at(gate)
-                count = session.scalars(count_of(partition)).one()
-            append_count(decision, count)
+                wait_at(request.gate)
+                if request.query:
+                    session.execute(text(request.query)).all()
+                return request.conclude(decision, session.scalars(count_of(request.partition)).one())
 
-        return self.client.submit(partition, count_rows).id
+        return self.client.submit(request.partition, count_rows)
 
     def close(self) -> None:
         self.client.close()

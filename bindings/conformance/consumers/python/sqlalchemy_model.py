@@ -1,9 +1,21 @@
 """The mapping and the listeners that both SQLAlchemy consumers use."""
 
+import uuid
+
 from sqlalchemy import Connection, Select, String, event, func, insert, select
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
 import waltz
+
+UNPREPARED: dict[str, dict[str, object]] = {
+    "psycopg": {"prepare_threshold": None},
+    "asyncpg": {
+        "statement_cache_size": 0,
+        "prepared_statement_cache_size": 0,
+        "prepared_statement_name_func": lambda: f"statement_{uuid.uuid4().hex}",
+    },
+}
+"""The arguments that each driver needs behind PgBouncer's transaction mode."""
 
 
 class Base(DeclarativeBase):

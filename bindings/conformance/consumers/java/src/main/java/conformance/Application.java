@@ -1,13 +1,14 @@
 package conformance;
 
+import waltz.client.Decided;
 import waltz.client.WaltzClient;
 
 /** A running instance: its pool, its callbacks and its client. */
 interface Application {
     WaltzClient client();
 
-    /** Submits a decision that counts the partition's rows in a snapshot, and returns the committed id. */
-    long decide(int partition, String gate);
+    /** Submits a decision that counts the partition's rows in a snapshot. */
+    Decided<Long> decide(Request request);
 
     void close();
 }

@@ -9,6 +9,7 @@ import java.sql.Savepoint;
 import java.sql.Statement;
 import java.util.Map;
 import waltz.client.AbstractClientCallbacksForJDBC;
+import waltz.client.Decided;
 import waltz.client.Transaction;
 import waltz.client.TransactionBuilder;
 import waltz.client.WaltzClient;
@@ -20,8 +21,8 @@ public final class JdbcConsumer implements Application {
     private final AbstractClientCallbacksForJDBC callbacks;
     private final WaltzClient client;
 
-    private JdbcConsumer(String server, String url) {
-        pool = new Pool(url);
+    private JdbcConsumer(String server, Pool pool) {
+        this.pool = pool;
         callbacks = new AbstractClientCallbacksForJDBC(pool) {
             @Override
             protected void applyTransaction(Transaction transaction, Connection connection) throws SQLException {
@@ -42,8 +43,8 @@ public final class JdbcConsumer implements Application {
     }
 
     @Override
-    public long decide(int partition, String gate) {
-        return client.submit(partition, builder -> countRows(builder, gate)).join().transactionId().orElseThrow();
+    public Decided<Long> decide(Request request) {
+        return client.submit(request.partition(), builder -> countRows(builder, request)).join();
     }
 
     @Override
@@ -52,12 +53,17 @@ public final class JdbcConsumer implements Application {
         pool.close();
     }
 
-    private long countRows(TransactionBuilder builder, String gate) throws SQLException {
+    private long countRows(TransactionBuilder builder, Request request) throws SQLException {
         try (Connection snapshot = callbacks.snapshot(builder); Statement query = snapshot.createStatement()) {
-            Protocol.waitAt(gate);
+            Protocol.waitAt(request.gate());
+            if (!request.query().isEmpty()) {
+                try (PreparedStatement prepared = snapshot.prepareStatement(request.query())) {
+                    prepared.execute();
+                }
+            }
             ResultSet count = query.executeQuery(Protocol.COUNT + builder.getPartitionId());
             count.next();
-            return Protocol.appendCount(builder, count.getLong(1));
+            return request.conclude(builder, count.getLong(1));
         }
     }
 

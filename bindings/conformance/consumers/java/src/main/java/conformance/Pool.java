@@ -9,7 +9,7 @@ import java.sql.SQLException;
 final class Pool extends HikariDataSource {
     private static final ThreadLocal<Connection> LATEST = new ThreadLocal<>();
 
-    Pool(String url) {
+    Pool(String url, boolean prepares) {
         URI parts = URI.create(url);
         if (parts.getScheme().equals("sqlite")) {
             setJdbcUrl("jdbc:sqlite:" + parts.getPath());
@@ -17,6 +17,9 @@ final class Pool extends HikariDataSource {
             String scheme = parts.getScheme().replace("mysql", "mariadb");
             setJdbcUrl("jdbc:" + scheme + "://" + parts.getHost() + ":" + parts.getPort() + parts.getPath());
             setUsername(parts.getUserInfo());
+        }
+        if (!prepares) {
+            addDataSourceProperty("prepareThreshold", "0");
         }
         setMaximumPoolSize(3);
     }

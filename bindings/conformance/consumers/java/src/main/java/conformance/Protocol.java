@@ -8,11 +8,11 @@ import java.util.Scanner;
 import java.util.Set;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BiFunction;
-import waltz.client.Draft;
-import waltz.client.PartitionLocalLock;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+import waltz.client.Decided;
 import waltz.client.Serializer;
 import waltz.client.Transaction;
-import waltz.client.TransactionBuilder;
 
 /** The consumer's side of the protocol, shared by all Java drivers. README.md describes it. */
 final class Protocol {
@@ -26,7 +26,7 @@ final class Protocol {
     }
 
     /** Serves one application after another. An exception ends the process, which the harness reports. */
-    static void serve(BiFunction<String, String, Application> start) {
+    static void serve(BiFunction<String, Pool, Application> start) {
         // Frameworks log to standard output, which belongs to the protocol.
         System.setOut(System.err);
         try (Scanner lines = new Scanner(System.in)) {
@@ -34,7 +34,7 @@ final class Protocol {
             while (lines.hasNextLine()) {
                 String[] command = lines.nextLine().split("\t", -1);
                 if (command[0].equals("start")) {
-                    application = start.apply(command[1], command[2]);
+                    application = start.apply(command[1], new Pool(command[2], command[3].equals("prepared")));
                     emit("ok", "");
                 } else {
                     emit("ok", answer(application, command));
@@ -71,10 +71,24 @@ final class Protocol {
         }
     }
 
-    static long appendCount(TransactionBuilder builder, long count) {
-        emit("counted", count);
-        builder.set(new Draft("insert\t" + count + "\traise\t").writeLock(new PartitionLocalLock("rows", 0)));
-        return count;
+    private static void sleep(Duration duration) {
+        try {
+            Thread.sleep(duration.toMillis());
+        } catch (InterruptedException error) {
+            Thread.currentThread().interrupt();
+            throw new IllegalStateException("the sleep was interrupted", error);
+        }
+    }
+
+    private static String decide(Application application, Request request) {
+        try {
+            Decided<Long> decided = application.decide(request);
+            return decided.transactionId().isEmpty()
+                ? "declined " + decided.value() : Long.toString(decided.transactionId().getAsLong());
+        } catch (RuntimeException error) {
+            error.printStackTrace();
+            return "failed " + error;
+        }
     }
 
     private static void perform(String verb, String argument, Actions actions) throws SQLException {
@@ -88,6 +102,7 @@ final class Protocol {
             case "raw_commit" -> Pool.rawConnection().commit();
             case "raw_rollback" -> Pool.rawConnection().rollback();
             case "wait" -> waitAt(argument);
+            case "sleep" -> sleep(Duration.ofSeconds(Long.parseLong(argument)));
             case "fail" -> throw new IllegalStateException("scripted failure");
             default -> throw new IllegalArgumentException("unknown verb " + verb);
         }
@@ -95,7 +110,8 @@ final class Protocol {
 
     private static Object answer(Application application, String[] command) {
         switch (command[0]) {
-            case "mount" -> application.client().setPartitions(Set.of(Integer.valueOf(command[1])));
+            case "mount" -> application.client().setPartitions(
+                Stream.of(command).skip(1).map(Integer::valueOf).collect(Collectors.toSet()));
             case "unmount" -> application.client().setPartitions(Set.of());
             case "flush" -> application.client().flushTransactions();
             case "stop" -> application.close();
@@ -103,14 +119,15 @@ final class Protocol {
                 return application.client().getStandstills().getOrDefault(Integer.valueOf(command[1]), "");
             }
             case "decide" -> {
-                return application.decide(Integer.parseInt(command[1]), command[2]);
+                int partition = Integer.parseInt(command[1]);
+                return decide(application, new Request(partition, command[2], command[3], command[4]));
             }
             default -> throw new IllegalArgumentException("unknown command " + command[0]);
         }
         return "";
     }
 
-    private static void emit(String name, Object value) {
+    static void emit(String name, Object value) {
         HARNESS.println(name + "\t" + value.toString().replaceAll("\\s+", " "));
     }
 }

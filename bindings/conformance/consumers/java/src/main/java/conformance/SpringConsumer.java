@@ -2,6 +2,7 @@ package conformance;
 
 import java.sql.CallableStatement;
 import java.sql.Connection;
+import java.sql.PreparedStatement;
 import java.sql.SQLException;
 import javax.sql.DataSource;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
@@ -10,8 +11,9 @@ import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
-import org.springframework.core.env.Environment;
+import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
+import waltz.client.Decided;
 import waltz.client.Transaction;
 import waltz.client.WaltzClient;
 import waltz.spring.TransactionApplier;
@@ -22,14 +24,15 @@ public final class SpringConsumer implements Application {
     private final ConfigurableApplicationContext context;
     private final WaltzTemplate waltz;
 
-    private SpringConsumer(String profile, String server, String url) {
+    private SpringConsumer(String profile, String server, Pool pool) {
         context = new SpringApplicationBuilder(Beans.class).profiles(profile)
-            .run("--waltz.client.server=" + server, "--database-url=" + url);
+            .initializers((GenericApplicationContext beans) -> beans.registerBean(DataSource.class, () -> pool))
+            .run("--waltz.client.server=" + server);
         waltz = context.getBean(WaltzTemplate.class);
     }
 
     public static void main(String[] arguments) {
-        Protocol.serve((server, url) -> new SpringConsumer(arguments[0], server, url));
+        Protocol.serve((server, pool) -> new SpringConsumer(arguments[0], server, pool));
     }
 
     @Override
@@ -38,11 +41,15 @@ public final class SpringConsumer implements Application {
     }
 
     @Override
-    public long decide(int partition, String gate) {
-        return waltz.submit(partition, builder -> {
-            Protocol.waitAt(gate);
-            return Protocol.appendCount(builder, context.getBean(Rows.class).count(partition));
-        }).transactionId().orElseThrow();
+    public Decided<Long> decide(Request request) {
+        return waltz.submit(request.partition(), builder -> {
+            Protocol.waitAt(request.gate());
+            if (!request.query().isEmpty()) {
+                context.getBean(JdbcTemplate.class)
+                    .execute(request.query(), (PreparedStatement prepared) -> prepared.execute());
+            }
+            return request.conclude(builder, context.getBean(Rows.class).count(request.partition()));
+        });
     }
 
     @Override
@@ -54,11 +61,6 @@ public final class SpringConsumer implements Application {
     @EnableAutoConfiguration
     @Import({Hooks.class, JpaRows.class, TemplateRows.class})
     static class Beans {
-        @Bean
-        DataSource dataSource(Environment environment) {
-            return new Pool(environment.getRequiredProperty("database-url"));
-        }
-
         @Bean
         TransactionApplier applier(Rows rows, Hooks hooks, JdbcTemplate jdbc) {
             return transaction -> Protocol.runScript(transaction, new SpringActions(transaction, rows, hooks, jdbc));

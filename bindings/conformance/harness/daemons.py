@@ -1,0 +1,80 @@
+"""Runs the processes of database servers and of PgBouncer."""
+
+import contextlib
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+from .waiting import TIMEOUT, until
+
+_USER = "nobody" if os.getuid() == 0 else None
+"""The servers refuse to run as root."""
+
+
+def find_program(name: str, *folders: Path) -> str:
+    """Searches the folders, and then the path."""
+    found = shutil.which(name, path=os.pathsep.join([*map(str, folders), os.environ["PATH"], "/usr/sbin"]))
+    assert found, f"{name} is not installed: run this suite with bindings/test"
+    return found
+
+
+class Daemon:
+    """A server process in a temporary folder. It ends with this process, even if this process is killed."""
+
+    def __init__(self) -> None:
+        self.folder = Path(tempfile.mkdtemp(prefix="waltz-conformance-"))
+        self._cleanup = contextlib.ExitStack()
+        self._cleanup.callback(shutil.rmtree, self.folder)
+        if _USER:
+            shutil.chown(self.folder, _USER)
+
+    def prepare(self, *command: str) -> None:
+        """Runs a command that creates the server's files."""
+        done = subprocess.run(command, user=_USER, cwd=self.folder, capture_output=True, text=True, timeout=5 * TIMEOUT)
+        assert done.returncode == 0, done.stdout + done.stderr
+
+    def start(self, *command: str, ready: str, end: signal.Signals = signal.SIGKILL) -> None:
+        """Returns when the server has logged the text `ready`."""
+        log = self.folder / "log"
+        with log.open("w") as output:
+            process = subprocess.Popen(command, user=_USER, cwd=self.folder, stdout=output, stderr=output)
+        self._cleanup.callback(process.wait, TIMEOUT)
+        # The guard sends the signal when its input is closed.
+        guard = ["sh", "-c", f"read -r _; kill -{end.value} {process.pid}"]
+        self._cleanup.enter_context(subprocess.Popen(guard, stdin=subprocess.PIPE, start_new_session=True))
+        try:
+            until(lambda: ready in log.read_text(), f"{command[0]} to start")
+        except AssertionError:
+            print(log.read_text())
+            self.close()
+            raise
+
+    def close(self) -> None:
+        """Ends the server as a crash would, and deletes its files."""
+        self._cleanup.close()
+
+
+@contextlib.contextmanager
+def pgbouncer(server_socket: str, mode: str) -> Iterator[str]:
+    """Runs PgBouncer in front of a PostgreSQL server, and yields its Unix socket."""
+    with contextlib.closing(Daemon()) as daemon:
+        settings = [
+            "[databases]",
+            f"postgres = host={Path(server_socket).parent} user=waltz",
+            "[pgbouncer]",
+            "listen_addr =",
+            f"unix_socket_dir = {daemon.folder}",
+            "auth_type = any",
+            "ignore_startup_parameters = extra_float_digits",
+            f"pool_mode = {mode}",
+            "default_pool_size = 50",
+            # A client then gets another session for almost every transaction.
+            "server_round_robin = 1",
+        ]
+        (daemon.folder / "pgbouncer.ini").write_text("\n".join(settings))
+        daemon.start(find_program("pgbouncer"), "pgbouncer.ini", ready="process up")
+        yield str(daemon.folder / ".s.PGSQL.6432")

@@ -1,0 +1,74 @@
+"""Scenarios in which a migration rewrites a table after Waltz has taken its snapshot.
+
+PostgreSQL shows such a table as empty, without an error. MySQL usually fails the query with error 1412.
+"""
+
+import contextlib
+import re
+from collections.abc import Iterator
+
+import pytest
+from harness.migrations import MIGRATIONS
+from harness.scenario import Scenario
+from harness.steps import Switch, wait
+from harness.waiting import until
+
+pytestmark = [pytest.mark.only_on("postgresql", "mysql"), pytest.mark.always_on("postgresql")]
+
+each_migration = pytest.mark.parametrize("kind", list(MIGRATIONS["postgresql"]))
+
+
+@contextlib.contextmanager
+def across_migration(scenario: Scenario, kind: str, table: str) -> Iterator[Switch]:
+    """The block starts a batch or a decision with this gate. The migration commits before that can use the table."""
+    migration, gate = MIGRATIONS[scenario.database.dialect][kind], scenario.switch()
+    with migration.held(scenario.database, table):
+        yield gate
+        until(lambda: scenario.deployment.instance(0).arrivals(gate), "the database transaction to begin")
+        if migration.holds_lock:
+            gate.turn_off()
+            until(scenario.server.has_wait_for_table, "a statement to wait for the migration")
+    gate.turn_off()
+
+
+@each_migration
+def test_an_apply_across_a_migration_loses_nothing(scenario: Scenario, kind: str) -> None:
+    deposit = scenario.open_account()
+    scenario.append_between_inserts(deposit)
+    scenario.mount().ask("flush")
+
+    with across_migration(scenario, kind, "accounts") as gate:
+        scenario.append_between_inserts(wait(gate), deposit)
+
+    scenario.await_all_applied_once()
+    assert scenario.balance() == 2
+
+
+@each_migration
+@pytest.mark.parametrize("outcome", ["append", "decline", "raise"])
+def test_a_decision_across_a_migration_sees_all_rows(scenario: Scenario, kind: str, outcome: str) -> None:
+    scenario.append(3)
+    consumer = scenario.mount()
+    consumer.ask("flush")
+
+    with across_migration(scenario, kind, "applied") as gate:
+        consumer.begin_decision(scenario.partition, gate, outcome)
+
+    expected = {"append": "3", "decline": "declined 3", "raise": "failed .*scripted refusal at 3 rows.*"}
+    assert re.fullmatch(expected[outcome], consumer.reply())
+    scenario.expect_decisions(1 if outcome == "append" else 0)
+    scenario.await_all_applied_once()
+
+
+def test_a_prepared_query_of_a_decision_survives_a_new_result_type(scenario: Scenario) -> None:
+    """PostgreSQL answers "cached plan must not change result type". Some drivers prepare only after five runs."""
+    consumer, query, runs = scenario.mount(), "SELECT partition_id FROM accounts", 16
+    for id in range(runs):
+        assert consumer.decide(scenario.partition, query) == id
+
+    MIGRATIONS[scenario.database.dialect]["alter_type"].run(scenario.database, "accounts")
+
+    for id in range(runs, runs + 4):
+        assert consumer.decide(scenario.partition, query) == id
+    scenario.expect_decisions(runs + 4)
+    scenario.await_all_applied_once()
