@@ -34,9 +34,11 @@ need() { # PROGRAM...
   [ ${#missing[@]} = 0 ] || debian_install "${missing[@]}"
 }
 
-conda_install() { # FOLDER PACKAGE
-  micromamba create --quiet --yes --prefix "$PWD/target/conda/$1" --channel conda-forge "$2"
+conda_create() { # PATH PACKAGE
+  micromamba create --quiet --yes --prefix "$1" --override-channels --channel conda-forge "$2"
 }
+
+conda_install() { conda_create "$PWD/target/conda/$1" "$2"; } # FOLDER PACKAGE
 
 # Without micromamba, the tests that need this object store say SKIPPED.
 need_seaweedfs() {
@@ -62,14 +64,18 @@ need_release_program() {
   export WALTZ_TEST_PROGRAM
 }
 
+unpack_commit() { # COMMIT FOLDER
+  git cat-file -e "$1^{commit}" || fail "this clone lacks the commit $1; run git fetch --unshallow"
+  mkdir -p "$2"
+  git archive "$1" | tar -x -C "$2"
+}
+
 # Unpacks the commit in .ci/previous-release, and prints its folder.
 previous_release_sources() {
   local commit sources
   commit=$(cat .ci/previous-release)
   sources=$PWD/target/previous-release/$commit
-  git cat-file -e "$commit^{commit}" || fail "this clone lacks the commit $commit; run git fetch --unshallow"
-  mkdir -p "$sources"
-  git archive "$commit" | tar -x -C "$sources" && echo "$sources"
+  unpack_commit "$commit" "$sources" && echo "$sources"
 }
 
 # Runs one test program. With --workspace, its crates have the features of `cargo test --workspace`, so all parts share
