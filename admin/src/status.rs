@@ -9,6 +9,7 @@ use waltz_client::{
     ReplicaStatus,
 };
 use waltz_core::id::{Member, ReplicaSet};
+use waltz_core::wire::AppendRefusal;
 
 /// The whole cluster, put together from what its nodes say.
 #[derive(Debug, Serialize)]
@@ -127,13 +128,24 @@ pub enum Obstacle {
     Sealed,
     /// Too few of its replicas have disk space and quota.
     NoRoom,
+    /// A recovery by force waits for the archive or for an operator.
+    RecoveryBlocked,
+    /// The deletion of the log waits for its archives, or was interrupted.
+    BeingDeleted,
 }
 
 impl Obstacle {
     /// Finds the obstacle in the report of a partition's server, if there is one.
     pub fn of(status: &PartitionStatus) -> Option<Self> {
-        if status.replicas.iter().any(|one| one.has_note(ReplicaStatus::SEALED)) {
-            return Some(Self::Sealed);
+        let noted = [
+            (ReplicaStatus::RECOVERY_BLOCKED, Self::RecoveryBlocked),
+            (ReplicaStatus::SEALED, Self::Sealed),
+            (ReplicaStatus::BEING_DELETED, Self::BeingDeleted),
+        ];
+        for (note, obstacle) in noted {
+            if status.replicas.iter().any(|one| one.has_note(note)) {
+                return Some(obstacle);
+            }
         }
         let counting = || status.replicas.iter().filter(|one| one.counts);
         let with_room = counting().filter(|one| one.state.starts_with("joined") && !is_full(one));
@@ -149,6 +161,11 @@ impl std::fmt::Display for Obstacle {
                 "the cluster is sealed. Unless another cluster has taken over, run `waltz admin \
                  cluster seal --undo`"
             }
+            Self::RecoveryBlocked => {
+                "the recovery by force waits, because it can't read transactions that it needs. The \
+                 log of the partition's server says why, and how to go on"
+            }
+            Self::BeingDeleted => AppendRefusal::BEING_DELETED,
             Self::NoRoom => {
                 "too few replicas have room. Free disk space, raise the log's quota, or run `waltz \
                  admin partition trim`"

@@ -27,6 +27,7 @@ use crate::channel::call::{Appended, Begun, Call, Question, Submitted, ask};
 use crate::channel::permits::Admitted;
 use crate::channel::queue::{CallSender, TooLate, call_queue};
 use crate::context::{AppendRequest, SubmitOptions, TransactionContext};
+use crate::deletion::ARCHIVE_TIMEOUT;
 use crate::driver::{self};
 use crate::erased::AnyCallbacks;
 use crate::error::{
@@ -589,12 +590,17 @@ impl Client {
 impl Client {
     /// Sends an admin request, for example to change replicas, trim, recover, drain a node or add partitions. Success
     /// means that the request is recorded; [`Self::status`] and [`Self::inspect`] show its progress.
+    /// [`OperatorRequest::DeleteLog`] is [`Self::delete_log`] with a timeout of two minutes.
     ///
     /// # Errors
     /// When the cluster refuses the request or does not answer in time, or the node's version does not support it.
     pub async fn operate(&self, request: OperatorRequest) -> Result<(), OperateError> {
-        ask(&self.calls, Question::Operate(request)).await?;
-        Ok(())
+        match request {
+            OperatorRequest::DeleteLog { name, id } => {
+                self.delete_log(&name, id, Some(ARCHIVE_TIMEOUT)).await
+            }
+            request => self.send_request(request).await,
+        }
     }
 
     /// Returns the cluster's named logs with their ids, excluding the log `default`.

@@ -125,6 +125,7 @@ mod compat;
 mod conditional;
 mod consumers;
 mod context;
+mod deletion;
 mod driver;
 mod erased;
 #[cfg(feature = "erasure")]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use waltz_archive::wait_for_archive;
+use waltz_client::tools::survey::terms;
 use waltz_client::{HoldsChange, Log, LogId, LogSettings, OperatorRefusal, OperatorRequest};
 use waltz_core::cluster::{DEFAULT_LOG, replicas_beside};
 use waltz_core::planted::PlantedBug;
@@ -125,10 +125,11 @@ pub async fn exclude_log(
     Ok(Exit::granted(operator.ask(OperatorRequest::ChangeTerms { change }).await?))
 }
 
-/// Deletes a log. With an `archive_timeout`, it waits up to that long until the log's archives have its transactions.
+/// Deletes a log. With an `archive_timeout`, it stops the log's appends, and waits up to that long until its archives
+/// have its transactions.
 ///
 /// # Errors
-/// When there is no such log, an archive stays behind, or the operator does not confirm.
+/// When there is no such log, or the operator does not confirm.
 pub async fn delete_log(
     operator: &mut Operator,
     name: &str,
@@ -138,11 +139,32 @@ pub async fn delete_log(
     let question =
         format!("delete log {name} with all transactions in its {} partitions?", log.partitions);
     operator.confirm(&question)?;
-    let waits = !operator.dry_run && !operator.client.planted().has(PlantedBug::DeleteUnarchived);
-    if let Some(limit) = archive_timeout.filter(|_| waits) {
-        wait_for_archive(&operator.client, (id, &log), limit).await?;
+    let request = OperatorRequest::DeleteLog { name: log.name, id };
+    if operator.dry_run {
+        return Ok(Exit::granted(operator.ask(request).await?));
     }
-    Ok(Exit::granted(operator.ask(OperatorRequest::DeleteLog { name: log.name, id }).await?))
+    let waits = !operator.client.planted().has(PlantedBug::DeleteUnarchived);
+    let result = operator.client.delete_log(name, id, archive_timeout.filter(|_| waits)).await;
+    Ok(Exit::granted(operator.report(request, result).await?))
+}
+
+/// Lets a log take appends again after its deletion was interrupted.
+///
+/// # Errors
+/// When there is no such log.
+pub async fn cancel_deletion(operator: &mut Operator, name: &str) -> anyhow::Result<Exit> {
+    operator.coordinated().await?;
+    let (log, holds) = (find(operator, name).await?.0, terms(&operator.client).await?);
+    if !holds.is_being_deleted(log) {
+        operator.say(format_args!("log {name} is not being deleted"))?;
+    }
+    for attempt in holds.deletions(log) {
+        let change = HoldsChange::cancel_deletion(log, attempt);
+        if !operator.ask(OperatorRequest::ChangeTerms { change }).await? {
+            return Ok(Exit::Failure);
+        }
+    }
+    Ok(Exit::Success)
 }
 
 async fn number_of(operator: &Operator, name: &str) -> anyhow::Result<LogId> {

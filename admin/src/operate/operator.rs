@@ -71,7 +71,17 @@ impl Operator {
             self.tell("planned", &request, None)?;
             return Ok(true);
         }
-        match self.operate(&request).await {
+        let result = self.operate(&request).await;
+        self.report(request, result).await
+    }
+
+    /// Prints the result of a request. Returns whether it was granted.
+    pub(super) async fn report(
+        &mut self,
+        request: OperatorRequest,
+        result: Result<(), OperateError>,
+    ) -> anyhow::Result<bool> {
+        match result {
             Ok(()) => self.tell("granted", &request, None)?,
             Err(error) => {
                 let reason = match (&error, request.partition()) {

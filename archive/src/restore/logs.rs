@@ -44,7 +44,7 @@ pub(super) async fn delete(asker: &Asker, id: LogId) -> anyhow::Result<()> {
         else {
             return Ok(());
         };
-        Ok(asker.client.operate(OperatorRequest::DeleteLog { name: log.name, id }).await?)
+        Ok(asker.client.delete_log(&log.name, id, None).await?)
     };
     asker.until(delete).await
 }

@@ -110,7 +110,7 @@ impl Restore<'_> {
                 );
                 tracing::warn!(
                     "no restore point records where log {name} ended. It gets all that the archive has, which is \
-                     complete if its writers had stopped before `waltz admin log delete`"
+                     complete unless it was deleted with --without-archive, or by a release before 0.1.4 while in use"
                 );
                 all_of(archive, last, id).await
             }

@@ -142,6 +142,5 @@ pub(crate) fn listed_name(name: &str) -> &str {
 
 /// The listed name and the mark of the archive that is claimed under `name`, if it is registered in a partition.
 pub fn progress_of<'a>(status: &'a PartitionStatus, name: &str) -> Option<&'a (String, Mark)> {
-    let find = |name: &str| status.consumers.iter().find(|(listed, _)| listed == name);
-    find(name).or_else(|| find(listed_name(name)))
+    status.archive_progress(name)
 }

@@ -10,7 +10,9 @@ use waltz_admin::command::connect::ServerArgs;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Table;
 use waltz_admin::logs::{LogLine, default_log, list};
-use waltz_admin::operate::logs::{NewLog, confirm_log, create_log, delete_log, exclude_log, find};
+use waltz_admin::operate::logs::{
+    NewLog, cancel_deletion, confirm_log, create_log, delete_log, exclude_log, find,
+};
 use waltz_admin::values::parse_bytes;
 use waltz_client::tools::survey::terms;
 use waltz_client::{LogChange, LogId, LogSettings, OperatorRequest, RetentionHolds};
@@ -160,13 +162,17 @@ pub struct DeleteArgs {
     /// The log's name
     name: String,
 
-    /// How long to wait until the log's archives have its transactions
+    /// How long to wait until the log's archives have its transactions; it refuses appends meanwhile
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
     archive_timeout: Duration,
 
     /// Don't wait for the archive; transactions that are not archived can't be restored
     #[arg(long, conflicts_with = "archive_timeout")]
     without_archive: bool,
+
+    /// Keep the log after an interrupted deletion, and let it take appends again
+    #[arg(long, conflicts_with_all = ["archive_timeout", "without_archive"])]
+    cancel: bool,
 }
 
 /// A log with its retention holds, as JSON.
@@ -230,7 +236,10 @@ async fn archive(args: ArchiveLogArgs) -> anyhow::Result<Exit> {
 async fn delete(args: DeleteArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
     let archive_timeout = Some(args.archive_timeout).filter(|_| !args.without_archive);
-    let exit = delete_log(&mut operator, &args.name, archive_timeout).await?;
+    let exit = match args.cancel {
+        true => cancel_deletion(&mut operator, &args.name).await?,
+        false => delete_log(&mut operator, &args.name, archive_timeout).await?,
+    };
     operator.leave(exit).await
 }
 

@@ -41,8 +41,11 @@ pub(crate) enum Call {
     /// Entities or workers need the records of the feed from now on.
     NeedRecords,
     /// Starts another client with the same configuration, no partitions and no callbacks.
-    #[cfg(feature = "workers")]
-    Companion(waltz_protocol::id::ClientId, Box<crate::driver::Handles>),
+    Companion(
+        waltz_protocol::id::ClientId,
+        crate::driver::CompanionScope,
+        Box<crate::driver::Handles>,
+    ),
     /// Compares the database's stored mark with what was applied.
     CheckDatabase(PartitionId, crate::mark_checks::CheckRequest),
     /// A feed with a machine of its own.

@@ -4,6 +4,7 @@
 //!
 //! The driver contains no protocol logic.
 
+mod companion;
 mod context_slot;
 
 mod execution;
@@ -42,6 +43,7 @@ use waltz_protocol::wire::FeedMode;
 use waltz_runtime::{Clock, Net, NetEvent, Runtime, Timer};
 use worker::{Committed, Owned, Work, Worker};
 
+pub(crate) use self::companion::CompanionScope;
 use crate::channel::call::{Appended, Begun, Call, Question};
 use crate::channel::queue::{CallReceiver, WeakCallSender};
 use crate::client::Client;
@@ -414,9 +416,8 @@ impl<R: Runtime> Driver<R> {
                 return Some(ClientInput::Cancel { call, partition });
             }
             Call::NeedRecords => return Some(ClientInput::NeedRecords),
-            #[cfg(feature = "workers")]
-            Call::Companion(id, handles) => {
-                self.start_companion(id, *handles);
+            Call::Companion(id, scope, handles) => {
+                self.start_companion(id, scope, *handles);
                 return None;
             }
             Call::CheckDatabase(partition, request) => {

@@ -13,6 +13,7 @@ use super::member::PAUSE;
 use super::roster::mix;
 use crate::channel::call::Call;
 use crate::client::Client;
+use crate::driver::CompanionScope;
 use crate::shared::Shared;
 use crate::taps::locked;
 
@@ -24,7 +25,7 @@ impl Companion {
     /// Starts a client of the owner's log that mounts nothing.
     pub(super) fn unmounted(owner: &Client) -> Self {
         let id = ClientId(mix(owner.id().0 ^ mix(owner.shared.taps.next_number())));
-        Self(owner.without_callbacks(id))
+        Self(owner.companion(id, CompanionScope::SameLog))
     }
 
     /// Returns the client's companion, and starts it if necessary. A client without callbacks needs none.

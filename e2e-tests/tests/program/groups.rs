@@ -43,6 +43,18 @@ fn colliding_keys_and_request_names_stay_apart() {
             assert_eq!((&appended["id"], &appended["repeated"]), (&json!(id), &repeated));
         }
     }
+    done(node.run([
+        "append",
+        "--partition=0",
+        "--data=",
+        "--tags",
+        "--append-lock",
+        ada,
+        "--append-lock",
+        bob,
+    ]));
+    let locks = &get(&address, "/v1/partitions/0/transactions/3").of_status(200)["locks"];
+    assert_eq!([&locks[0]["name"], &locks[1]["name"]], [ada, bob]);
 }
 
 #[test]

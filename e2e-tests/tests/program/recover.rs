@@ -84,20 +84,43 @@ fn a_recovery_takes_from_the_archive_what_the_survivor_lacks() {
     let flags = [&archive, "--archive-keep=1G", "--archive-lag=200ms"];
     let [first, second, third] = voters_with(directory.path(), &flags);
     append(&first, 0, 9);
+    run(&first, ["admin", "log", "create", "empty", "--partitions=1"]);
+    until_level(&first);
+    // The survivor's metadata gets a hold at the beginning of this log, and its replica gets nothing.
+    run(
+        &first,
+        [
+            "consumer",
+            "set",
+            "--log=empty",
+            "--partition=0",
+            "--name=__waltz.archive",
+            "--applied=none",
+        ],
+    );
+    wait_until(
+        || !json_lines(&third.run(["consumer", "list", "--log=empty", "--json"])).is_empty(),
+        "it is listed",
+    );
     until_level(&first);
     drop(third);
     run_soon(&first, ["append", "--partition=0", "--data=after the failover"]);
     append(&first, 0, 19);
     let all = log(&first, 0);
-    site.until_whole("all", all.len() as u64 + 1);
+    run(&first, ["append", "--log=empty", "--partition=0", "--data=archived"]);
+    site.until_whole("all", all.len() as u64 + 2);
     drop((first, second));
 
     let third = start(directory.path(), 3, &flags);
-    let said = run(&third, ["recover", "--apply", "--lost=1,2", "--yes"]);
+    let output = run(&third, ["recover", "--apply", "--lost=1,2", "--yes"]);
     assert_eq!(log(&third, 0), all);
-    assert!(said.contains("recovered from the archive"), "{said}");
+    assert!(output.contains("recovered from the archive"), "{output}");
     append(&third, 0, 1);
     assert_eq!(log(&third, 0).len(), all.len() + 1);
+    run(&third, ["append", "--log=empty", "--partition=0", "--data= and new"]);
+    assert_eq!(data_of(&third, "empty"), "archived and new");
+    site.until_whole("all", all.len() as u64 + 4);
+    assert!(!said(directory.path(), 3, "has a hole"));
 }
 
 #[test]

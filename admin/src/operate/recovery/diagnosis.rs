@@ -31,6 +31,8 @@ pub enum Problem {
     Sealed,
     /// Most replicas of these partitions have full disks, or have reached their quota.
     NoRoom { partitions: Vec<PartitionId> },
+    /// The deletion of the log of these partitions waits for its archives, or was interrupted.
+    BeingDeleted { partitions: Vec<PartitionId> },
 }
 
 /// The problem of the cluster metadata. `has_cluster` is `None` if no node reaches a coordinator.
@@ -72,11 +74,12 @@ pub(super) fn of_partitions(survey: &Survey) -> Vec<Problem> {
         let stopped = served.values().filter(|status| Obstacle::of(status) == Some(wanted));
         Vec::from_iter(stopped.map(|status| status.partition))
     };
-    let full = with(Obstacle::NoRoom);
+    let (full, deleted) = (with(Obstacle::NoRoom), with(Obstacle::BeingDeleted));
     stranded
         .chain((!closed.is_empty()).then_some(Problem::NotOpen { partitions: closed }))
         .chain((!with(Obstacle::Sealed).is_empty()).then_some(Problem::Sealed))
         .chain((!full.is_empty()).then_some(Problem::NoRoom { partitions: full }))
+        .chain((!deleted.is_empty()).then_some(Problem::BeingDeleted { partitions: deleted }))
         .collect()
 }
 
@@ -89,9 +92,11 @@ impl Problem {
                 !survivors.is_empty() && missing.iter().copied().all(is_lost)
             }
             Self::MetadataLost => true,
-            Self::NoCoordinator | Self::NotOpen { .. } | Self::Sealed | Self::NoRoom { .. } => {
-                false
-            }
+            Self::NoCoordinator
+            | Self::NotOpen { .. }
+            | Self::Sealed
+            | Self::NoRoom { .. }
+            | Self::BeingDeleted { .. } => false,
         }
     }
 
@@ -139,6 +144,9 @@ impl Problem {
                 nodes(missing)
             ),
             Self::Sealed => format!("No partition takes appends: {}", Obstacle::Sealed),
+            Self::BeingDeleted { partitions } => {
+                format!("Partitions {} take no appends: {}", named(partitions), Obstacle::BeingDeleted)
+            }
             Self::NoRoom { partitions } => {
                 format!("Partitions {} take no appends: {}", named(partitions), Obstacle::NoRoom)
             }

@@ -26,6 +26,7 @@ use waltz_core::text::lists::LogNames;
 use super::connector::{Connector, is_one_process};
 use super::operator::Operator;
 use super::polling::Polling;
+use crate::status::obstacles;
 
 /// A node's answer at one address.
 #[derive(Debug)]
@@ -107,6 +108,11 @@ impl Diagnosis {
         }
         if !stranded.is_empty() && recover_all(operator, &stranded).await? && !operator.dry_run {
             self = Self::settled(connector, timeout, |found| found.outages().count() == 0).await?;
+            if self.outages().count() > 0 {
+                obstacles(&at_node.survey().await?)
+                    .iter()
+                    .for_each(|line| tracing::warn!("{line}"));
+            }
             tracing::warn!(
                 "the recovered partitions have only their surviving replicas: add replicas with `waltz \
                  admin partition assign`"
@@ -165,7 +171,9 @@ impl Diagnosis {
 
     /// The problems that keep partitions from being served.
     fn outages(&self) -> impl Iterator<Item = &Problem> {
-        let is_served = |one: &&Problem| matches!(one, Problem::Sealed | Problem::NoRoom { .. });
+        let is_served = |one: &&Problem| {
+            matches!(one, Problem::Sealed | Problem::NoRoom { .. } | Problem::BeingDeleted { .. })
+        };
         self.problems.iter().filter(move |one| !is_served(one))
     }
 

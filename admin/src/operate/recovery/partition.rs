@@ -1,10 +1,10 @@
 //! Recovers partitions by force from a minority of their replicas. It shows the expected data loss and asks for
 //! confirmation first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail};
-use waltz_client::tools::survey::{describe, inspect_all, terms};
+use waltz_client::tools::survey::{Survey, describe, inspect_all, terms};
 use waltz_client::{Client, LogId, NodeId, OperatorRequest, PartitionId};
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::id::{SHARD_NUMBERS, SetVersion};
@@ -16,7 +16,7 @@ use crate::command::connect::require_partition;
 use crate::command::exit::Exit;
 use crate::operate::connector::Connector;
 use crate::operate::operator::Operator;
-use crate::status::{PartitionLine, gather};
+use crate::status::{PartitionLine, gather, obstacles};
 
 /// The recovery of one partition.
 #[derive(Debug, Clone)]
@@ -64,8 +64,13 @@ impl PartitionRecovery {
             recall(operator, connector).await?;
         }
         if !self.detach && !operator.dry_run {
-            let polling = operator.polling();
+            let (polling, mut shown) = (operator.polling(), BTreeSet::new());
             while !line(&of_log, self.partition).await?.open {
+                for obstacle in obstacles(&Survey::take(&of_log).await?) {
+                    if shown.insert(obstacle.clone()) {
+                        tracing::warn!("{obstacle}");
+                    }
+                }
                 polling.pause().await;
             }
             operator.say(format_args!("partition {} is open again", self.partition.0))?;

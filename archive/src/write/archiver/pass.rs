@@ -4,8 +4,8 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use waltz_client::{Feed, FeedError, FeedOptions, Start};
-use waltz_core::id::{Mark, PartitionId, TransactionId};
+use waltz_client::{ClientError, Feed, FeedError, FeedOptions, Lineage, Start};
+use waltz_core::id::{IdRange, Mark, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
 use waltz_core::log::archiving::{ARCHIVE_HOLD, Listing};
 use waltz_core::planted::PlantedBug;
@@ -16,6 +16,7 @@ use waltz_runtime::{Runtime, Timer};
 use super::batch::Round;
 use super::{Archiver, Failure, Followed, Reporter};
 use crate::format::object::{ArchiveObject, LogName, ObjectFormat, ObjectWriter};
+use crate::read::resolver::Resolver;
 use crate::store::objects::ObjectSource;
 use crate::write::tail::Tail;
 use crate::write::writer::{check_own, store, wait_until_listed};
@@ -90,6 +91,31 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         Ok(Listing::new(objects.into_iter().map(Into::into), self.config.planted))
     }
 
+    /// Lists all objects of a partition, including those in batches and those from before its log forked.
+    async fn objects_of(
+        &self,
+        partition: PartitionId,
+        log: LogName,
+        round: &Round<'_>,
+    ) -> Result<Resolver, Failure> {
+        let known = match self.client.lineages(Some(partition)).await {
+            // Older versions don't report lineages.
+            Err(ClientError::Refused(_)) => None,
+            lineages => lineages.map_err(of_cluster)?.partitions.into_iter().next(),
+        };
+        let lineage = known.map_or_else(|| Lineage::unforked(log.creation), |(_, lineage)| lineage);
+        let (mut objects, from) = (Resolver::default(), TransactionId::FIRST);
+        for (creation, shared) in lineage.names() {
+            let log = LogName { creation, ..log };
+            let listed = match round.batching {
+                Some(batching) => batching.archive.list(log, from).await.map_err(of_store)?,
+                None => self.store.list(log, from).await.map_err(of_store)?,
+            };
+            objects.add(log, shared, listed);
+        }
+        Ok(objects)
+    }
+
     /// Takes over the objects that come next, and writes those that nobody has.
     async fn catch_up(
         &self,
@@ -109,14 +135,21 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
                 return Ok(());
             }
             if archived < start && listing.after(archived).is_none() {
-                let text = format!(
-                    "transactions {} to {start} were trimmed by command before they were in the \
-                     archive, which has a hole there",
-                    archived.next()
-                );
-                let partition = Some(followed.status.partition);
-                self.tell(report, Report { level: Level::Warning, partition, peer: None, text })
+                let partition = followed.status.partition;
+                for IdRange { first, last } in
+                    self.objects_of(partition, log, round).await?.missing(archived, start)
+                {
+                    let text = format!(
+                        "transactions {first} to {last} were trimmed by command before they were in \
+                         the archive, which has a hole there"
+                    );
+                    let partition = Some(partition);
+                    self.tell(
+                        report,
+                        Report { level: Level::Warning, partition, peer: None, text },
+                    )
                     .await;
+                }
                 self.advance(followed, log, start).await?;
                 continue;
             }

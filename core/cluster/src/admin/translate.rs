@@ -56,7 +56,7 @@ pub fn edits_of(
             if meta.version > version {
                 return Err(OperatorRefusal::Outdated { newest: meta.version });
             }
-            let check = |member| check_survivor(directory, meta, member);
+            let check = |member| check_survivor(directory, meta, &survivors, member);
             let members = members(directory, &survivors, check)?;
             let target = Target { members, force_above: Some(version) };
             Edit::Target { partition, target }
@@ -205,15 +205,20 @@ fn check_processes(directory: &Directory, nodes: &[NodeId]) -> Result<(), Operat
 }
 
 /// A survivor is a known replica, on the disk that it was on, and runs. Where most nodes are lost, their leases
-/// may never be recorded to have ended. Where no replica is left, any storage node may begin the log anew.
+/// may never be recorded to have ended. Any other storage node may take part if no running replica is left out: it begins
+/// the log anew, or copies it from a damaged survivor.
 fn check_survivor(
     directory: &Directory,
     meta: &PartitionMeta,
+    survivors: &[NodeId],
     member: Member,
 ) -> Result<(), OperatorRefusal> {
-    let is_left =
-        |replica: &Member| directory.is_up(replica.node) && !directory.is_replaced(*replica);
-    match meta.replicas.contains(member) || !meta.replicas.0.iter().any(is_left) {
+    let is_left_out = |replica: &Member| {
+        directory.is_up(replica.node)
+            && !directory.is_replaced(*replica)
+            && !survivors.contains(&replica.node)
+    };
+    match meta.replicas.contains(member) || !meta.replicas.0.iter().any(is_left_out) {
         true if directory.is_up(member.node) => Ok(()),
         true => Err(OperatorRefusal::NotLive { node: member.node }),
         false => Err(OperatorRefusal::NoReplica { node: member.node }),

@@ -39,8 +39,8 @@ pub(super) struct Archive {
 
 /// A read of one of the identities under which a log is archived.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct InFlight {
-    read: ArchiveRead,
+pub(super) struct InFlight {
+    pub(super) read: ArchiveRead,
     /// Where the gap ends if no identity has `read.first`, as far as earlier reads have shown.
     gap_end: Mark,
     /// The other identities that may have `read.first`, as [`Lineage::names`] gives them. The last one is tried next.
@@ -69,8 +69,13 @@ impl Archive {
             .expect("the current log has every record")
     }
 
+    /// Removes a read that was answered.
+    pub(super) fn take(&mut self, request: u64) -> Option<InFlight> {
+        self.in_flight.remove(&request)
+    }
+
     /// Continues a read with its next identity, if it has one. The read of an ancestor stops at the fork.
-    fn try_next(&mut self, request: u64, mut one: InFlight) -> Option<ArchiveRead> {
+    pub(super) fn try_next(&mut self, request: u64, mut one: InFlight) -> Option<ArchiveRead> {
         let (creation, shared) = one.untried.pop()?;
         let to = shared.map_or(one.gap_end, |shared| one.gap_end.min(shared));
         let read = ArchiveRead { creation, to, ..one.read };
@@ -103,24 +108,18 @@ impl PartitionServer {
     ) {
         let partition = self.partition;
         let State::Serving(serving) = &mut self.state else {
-            return self.on_searched_record(cx, ticket, result, outputs);
+            return self.on_recovery_read(cx, ticket, result, outputs);
         };
         if serving.sequencer.session() != ticket.session {
             return;
         }
-        let Some(InFlight { read, gap_end, untried }) =
-            serving.archive.in_flight.remove(&ticket.request)
-        else {
+        let Some(InFlight { read, gap_end, untried }) = serving.archive.take(ticket.request) else {
             let mut next = SequencerOutputs::new();
             serving.on_archive_page(ticket.request, result, &mut next, outputs);
             return self.settle(cx, next, outputs);
         };
         let mut said = MountsOutputs::new();
-        let checked = result.map(|bytes| {
-            let first = parse(&bytes).next().and_then(Result::ok).map(|record| record.id());
-            let first = first.map_or(read.first, |first| first.max(read.first));
-            check(partition, ticket.session, &ArchiveRead { first, ..read }, bytes)
-        });
+        let checked = result.map(|bytes| check_after_gap(ticket, &read, bytes));
         let failure = match checked {
             Ok(Ok(run)) if run.first == read.first => {
                 serving.archive.found(serving.mounts.lineage(), &read);
@@ -180,10 +179,21 @@ impl PartitionServer {
     }
 }
 
+/// Like [`check`], but the records may begin after `read.first`, at the end of a gap.
+pub(super) fn check_after_gap(
+    ticket: ArchiveTicket,
+    read: &ArchiveRead,
+    bytes: Bytes,
+) -> Result<Run, String> {
+    let first = parse(&bytes).next().and_then(Result::ok).map(|record| record.id());
+    let first = first.map_or(read.first, |first| first.max(read.first));
+    check(ticket.partition, ticket.session, &ArchiveRead { first, ..*read }, bytes)
+}
+
 /// Verifies the result of an archive read: valid records of this partition, with consecutive ids from `read.first`,
 /// within the requested range and size. The run gets the current `session`, because clients never see which session
 /// wrote a record.
-pub(super) fn check(
+fn check(
     partition: PartitionId,
     session: SessionId,
     read: &ArchiveRead,

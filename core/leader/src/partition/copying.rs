@@ -29,6 +29,8 @@ pub(super) struct Copying {
     is_on: bool,
     /// A sealed partition takes no records. It answers an empty batch, which tells a takeover where the log ends.
     is_sealed: bool,
+    /// The same holds for a partition of a log that is being deleted.
+    is_being_deleted: bool,
     /// The ReqId of the log's last record, unless that record was trimmed before the session opened.
     pub(super) last: Option<ReqId>,
     /// Requests that are answered once the log is committed up to their mark, ordered by mark.
@@ -55,12 +57,18 @@ impl Copying {
 
     pub(super) fn obey(&mut self, instructions: &Instructions) {
         (self.is_on, self.is_sealed) = (instructions.is_copy, instructions.is_sealed);
+        self.is_being_deleted = instructions.is_being_deleted;
     }
 
     /// Why appends are refused, if they are.
     pub(super) fn refusal(&self) -> Option<&'static str> {
-        let sealed = self.is_sealed.then_some(AppendRefusal::SEALED);
-        self.is_on.then_some(AppendRefusal::BEING_RESTORED).or(sealed)
+        self.is_on.then_some(AppendRefusal::BEING_RESTORED).or(self.copy_refusal())
+    }
+
+    /// Why copied records are refused too, if they are.
+    fn copy_refusal(&self) -> Option<&'static str> {
+        let deleted = self.is_being_deleted.then_some(AppendRefusal::BEING_DELETED);
+        self.is_sealed.then_some(AppendRefusal::SEALED).or(deleted)
     }
 
     /// Refuses all waiting requests when the session ends. Their clients retry with the next session.
@@ -154,8 +162,8 @@ impl Serving {
         bytes: &'a [u8],
     ) -> Result<Vec<RecordView<'a>>, OperatorRefusal> {
         let refused = |reason| OperatorRefusal::Refused { reason };
-        if self.copying.is_sealed && !bytes.is_empty() {
-            return Err(refused(AppendRefusal::SEALED.to_owned()));
+        if let Some(reason) = self.copying.copy_refusal().filter(|_| !bytes.is_empty()) {
+            return Err(refused(reason.to_owned()));
         }
         let (mut records, mut rest, mut next) = (Vec::new(), bytes, after.next());
         while !rest.is_empty() {

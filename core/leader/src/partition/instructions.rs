@@ -28,6 +28,8 @@ pub struct Instructions {
     pub is_copy: bool,
     /// Whether an operator has stopped all appends.
     pub is_sealed: bool,
+    /// Whether the log refuses appends, because its deletion has begun.
+    pub is_being_deleted: bool,
     /// The mark of the archive's retention hold, if this node archives the log.
     pub archived: Option<Mark>,
     /// The target replica set, if one is set.
@@ -141,8 +143,13 @@ impl PartitionServer {
     pub fn status(&self) -> PartitionStatus {
         let sequencer = self.sequencer();
         let mut replicas = sequencer.map_or_else(Vec::new, Sequencer::replicas);
-        if self.instructions.is_sealed {
-            replicas.iter_mut().for_each(|replica| replica.note(ReplicaStatus::SEALED));
+        let notes = [
+            (self.instructions.is_sealed, ReplicaStatus::SEALED),
+            (self.instructions.is_being_deleted, ReplicaStatus::BEING_DELETED),
+            (self.is_recovery_blocked(), ReplicaStatus::RECOVERY_BLOCKED),
+        ];
+        for (_, note) in notes.into_iter().filter(|(applies, _)| *applies) {
+            replicas.iter_mut().for_each(|replica| replica.note(note));
         }
         PartitionStatus {
             partition: self.partition,

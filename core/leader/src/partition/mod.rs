@@ -6,7 +6,6 @@
 
 mod admission;
 mod archive;
-mod archive_end;
 mod backfill;
 mod batching;
 mod boundaries;
@@ -18,6 +17,7 @@ pub mod instructions;
 mod measure;
 pub mod mounts;
 mod rebuild;
+mod recovery_reads;
 pub mod refuse;
 mod replica_timeout;
 pub mod retention;

@@ -37,10 +37,10 @@ use waltz_protocol::wire::{
 };
 
 use super::admission::Append;
-use super::archive_end::EndSearch;
 use super::boundaries::{Boundaries, TrimRequest};
 use super::instructions::Instructions;
 use super::mounts::{MountName, MountRequest, MountsConfig, MountsOutputs, NamedLog};
+use super::recovery_reads::RecoveryReads;
 use super::refuse::refuse;
 use super::replica_timeout::Opening;
 use super::retention::RetentionConfig;
@@ -140,8 +140,8 @@ pub struct PartitionServer {
     pub(super) instructions: Instructions,
     /// Where the log forked in a session of this server. The cluster metadata may not say so yet.
     fork: Option<ForkPoint>,
-    /// The search for the archive's end, while a recovery by force waits for it.
-    pub(super) end_search: Option<Box<EndSearch>>,
+    /// The archive reads of this session's recovery by force.
+    pub(super) recovery_reads: Option<Box<RecoveryReads>>,
     highest: Option<Epoch>,
     pub(super) state: State,
     pub(super) opening: Opening,
@@ -168,7 +168,7 @@ impl PartitionServer {
             hint,
             instructions: Instructions::default(),
             fork: None,
-            end_search: None,
+            recovery_reads: None,
             highest: None,
             state: State::Seeking,
             opening: Opening::default(),
@@ -206,8 +206,9 @@ impl PartitionServer {
         let mut said = SequencerOutputs::new();
         if let Some(survivors) = self.survivors() {
             sequencer.force(survivors.nodes().collect());
-            if self.instructions.archived.is_some() {
-                sequencer.consult_archive();
+            if let Some(hold) = self.instructions.archived {
+                let is_of_this_fork = self.instructions.fork == self.hint.version.fork();
+                sequencer.consult_archive(if is_of_this_fork { hold } else { Mark::NONE });
             }
         }
         sequencer.begin_after(self.instructions.start());
@@ -362,7 +363,7 @@ impl PartitionServer {
             self.with_sequencer(cx, outputs, Sequencer::flush);
         }
         self.pace_mounts(cx, outputs);
-        self.search_archive_end(cx, outputs);
+        self.read_for_recovery(cx, outputs);
         match &mut self.state {
             State::Resting { .. } | State::Seeking => {}
             State::Opening(sequencer) | State::Rebuilding { sequencer, .. } => {
@@ -399,11 +400,8 @@ impl PartitionServer {
             State::Seeking => None,
             State::Opening(sequencer) | State::Rebuilding { sequencer, .. } => {
                 let stalls = self.opening.deadline(self.config.patience);
-                let search = match &self.end_search {
-                    Some(search) => search.retry_at,
-                    None => sequencer.awaits_archive_after().map(|_| Time::ZERO),
-                };
-                sequencer.deadline().into_iter().chain(stalls).chain(search).min()
+                let read = self.recovery_read_deadline();
+                sequencer.deadline().into_iter().chain(stalls).chain(read).min()
             }
             State::Serving(serving) => serving.deadline(self.config.patience),
         }
@@ -422,7 +420,7 @@ impl PartitionServer {
         self.with_sequencer(cx, outputs, |sequencer, said| sequencer.on_timer(now, said));
         self.give_up(cx, outputs);
         self.retry_archive(cx, outputs);
-        self.search_archive_end(cx, outputs);
+        self.read_for_recovery(cx, outputs);
         self.pace_mounts(cx, outputs);
         if let State::Serving(serving) = &mut self.state
             && serving.retry_at.is_some_and(|time| time <= now)
@@ -436,7 +434,7 @@ impl PartitionServer {
 
     /// Stops serving the partition on this node: ends all mounts and refuses all pending requests.
     pub fn stop(&mut self, reason: MountRefusal, outputs: &mut PartitionOutputs) {
-        self.end_search = None;
+        self.recovery_reads = None;
         if let State::Serving(serving) = std::mem::replace(&mut self.state, State::Seeking) {
             let mut said = MountsOutputs::new();
             self.counts = Some(serving.counts);

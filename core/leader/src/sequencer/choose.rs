@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{
-    IdRange, Mark, Member, NodeId, Position, ReplicaSet, SessionId, StorageId, TransactionId,
+    Fork, IdRange, Mark, Member, NodeId, Position, ReplicaSet, SessionId, StorageId, TransactionId,
 };
 use waltz_protocol::log::{LogSummary, SetChange};
 use waltz_protocol::planted::{Planted, PlantedBug};
 use waltz_protocol::wire::MAX_RANGES;
+
+use super::archive_plan::SurvivingLog;
 
 /// One replica's answer to `Open`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -164,6 +166,36 @@ pub(super) fn choose_by_force(votes: &Votes, suspects: &Suspects) -> Option<(Nod
         log = before(&log, id);
     }
     Some((*source, log))
+}
+
+/// Like [`choose_by_force`], but keeps unreadable records that are known to be committed in the fork `archived`,
+/// because the archive can supply them.
+pub(super) fn choose_with_archive(
+    votes: &Votes,
+    suspects: &Suspects,
+    archived: Fork,
+) -> Option<(LogSummary, SurvivingLog)> {
+    let (source, _) = choose_by_force(votes, suspects)?;
+    let best = &votes[&source];
+    let mut log = best.log.clone();
+    trim(&mut log, votes);
+    let of_fork = votes.values().filter(|vote| vote.log.set().version.fork() == archived);
+    let known = of_fork.filter_map(|vote| Some(log.common(&vote.log)?.last.min(vote.low_water)));
+    let committed = known.fold(log.start, Mark::max);
+    let (mut rest, mut unreadable) = (log.clone(), Vec::new());
+    while let Some(first) = first_unreadable(votes, suspects, best, &rest) {
+        let first = first.max(rest.start.next());
+        let Some(limit) = committed.id().filter(|limit| first <= *limit) else {
+            log = before(&log, first);
+            break;
+        };
+        let range = best.damaged.iter().find(|range| range.contains(first));
+        let last = range.map_or(limit, |range| range.last.min(limit));
+        unreadable.push(IdRange { first, last });
+        rest.trim(last.mark());
+    }
+    let (start, last) = (log.start, log.last);
+    Some((log, SurvivingLog { source, start, committed, last, unreadable }))
 }
 
 /// The mark up to which a log that is chosen by force certainly matches what clients have seen. Records that a replica

@@ -20,12 +20,15 @@
 //! This file contains the state, the owner's interface and the dispatch of responses. `opening` collects promises until
 //! `choose` picks a log. `replication` catches each replica up, tracks it in `progress`, and sends it new records from
 //! the `pipeline`. `quorums` counts majorities, and `changes` changes membership. `reads`, `sources` and `searches`
-//! read from replicas. `repair`, `trimming` and `timers` do maintenance, and `status` reports progress.
+//! read from replicas. `repair`, `trimming` and `timers` do maintenance, and `status` reports progress. `force`
+//! and `archive_plan` choose the log in a recovery by force.
 
+mod archive_plan;
 mod changes;
 mod choose;
 mod config;
 mod driver;
+mod force;
 mod opening;
 mod output;
 mod pipeline;
@@ -44,10 +47,12 @@ mod trimming;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub use archive_plan::WantedRecords;
 use bytes::Bytes;
 use choose::{Vote, Votes};
 pub use config::SequencerConfig;
 pub use driver::Driver;
+use force::Recovery;
 pub use output::{SequencerOutput, SequencerOutputs, output_text};
 use pipeline::Pipeline;
 use progress::{Progress, Stage};
@@ -80,15 +85,6 @@ enum Phase {
     Over,
 }
 
-/// How far the archive has the log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-enum ArchiveEnd {
-    Unknown,
-    /// The choice of the log waits for it. The survivors have the log up to this mark.
-    Awaited(Mark),
-    Known(Mark),
-}
-
 /// The leader's replication state machine for one session of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Sequencer {
@@ -101,8 +97,7 @@ pub struct Sequencer {
     survivors: Option<BTreeSet<NodeId>>,
     /// The fork point, if this session's first replica set forks the log. It is reported when the session opens.
     fork: Option<ForkPoint>,
-    /// What a recovery by force knows about the archive.
-    archive: ArchiveEnd,
+    recovery: Recovery,
     /// An empty log begins after this mark.
     begin: Mark,
     target: Option<ReplicaSet>,
@@ -141,7 +136,7 @@ impl Sequencer {
             hint,
             survivors: None,
             fork: None,
-            archive: ArchiveEnd::Known(Mark::NONE),
+            recovery: Recovery::default(),
             begin: Mark::NONE,
             target: None,
             phase: Phase::Opening { votes: Votes::new() },

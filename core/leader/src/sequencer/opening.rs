@@ -6,18 +6,13 @@
 
 use std::collections::btree_map::Entry;
 
-use waltz_protocol::codec::hash::stable_hash;
-use waltz_protocol::id::{Mark, Member, NodeId, ReplicaSet, SetVersion, TransactionId};
-use waltz_protocol::log::lineage::ForkPoint;
+use waltz_protocol::id::{Mark, NodeId, TransactionId};
 use waltz_protocol::log::{LogSummary, SetChange};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::Version;
 
-use super::choose::{
-    Choice, Suspects, Vote, Votes, choose, choose_by_force, choose_within_room, known_up_to,
-};
-use super::{ArchiveEnd, Phase, Progress, Sequencer, SequencerOutput, SequencerOutputs, Stage};
+use super::choose::{Choice, Suspects, Vote, choose_within_room};
+use super::{Phase, Progress, Sequencer, SequencerOutput, SequencerOutputs, Stage};
 
 impl Sequencer {
     /// Handles a replica's promise and its vote.
@@ -76,25 +71,6 @@ impl Sequencer {
     pub fn begin_after(&mut self, start: Mark) -> bool {
         self.begin = start;
         start == Mark::NONE || self.log().is_none_or(|log| log.last > Mark::NONE)
-    }
-
-    /// Makes a recovery by force wait for [`Self::on_archive_end`] before it gives up any transaction.
-    pub fn consult_archive(&mut self) {
-        self.archive = ArchiveEnd::Unknown;
-    }
-
-    /// The end of the survivors' log, while a recovery by force waits for [`Self::on_archive_end`].
-    pub fn awaits_archive_after(&self) -> Option<Mark> {
-        match self.archive {
-            ArchiveEnd::Awaited(survived) => Some(survived),
-            ArchiveEnd::Unknown | ArchiveEnd::Known(_) => None,
-        }
-    }
-
-    /// Handles the mark up to which the archive has the log, in the fork of the session's hint.
-    pub fn on_archive_end(&mut self, now: Time, end: Mark, outputs: &mut SequencerOutputs) {
-        self.archive = ArchiveEnd::Known(end);
-        self.decide(now, outputs);
     }
 
     /// Chooses the log to continue, if the votes so far are sufficient.
@@ -159,77 +135,13 @@ impl Sequencer {
         }
     }
 
-    /// Chooses the log in a recovery by force, once all survivors have answered.
-    fn recover_by_force(&mut self, outputs: &mut SequencerOutputs) {
-        let Phase::Opening { votes } = &self.phase else {
-            return;
-        };
-        let Some((source, mut log)) = choose_by_force(votes, &self.suspects()) else {
-            return;
-        };
-        let member = |(node, vote): (&NodeId, &Vote)| Member { node: *node, storage: vote.storage };
-        let replicas = ReplicaSet(votes.iter().map(member).collect());
-        let usual = choose(votes, &self.suspects(), &self.hint.replicas, self.config.planted);
-        let is_newest = log.set().version >= self.hint.version;
-        let is_whole = is_newest && usual == Choice::Log { source, log: log.clone() };
-        let mut fork = self.fork_after(votes, &log).filter(|_| !is_whole);
-        let (from, mut origin) = (self.hint.version.fork(), format!("the log of {source}"));
-        // A survivor may know a newer fork than the metadata, whose transactions the archive has under another name.
-        if let Some((_, point)) = fork.as_mut().filter(|(_, point)| point.from <= from) {
-            match self.archive {
-                // The archive has only committed transactions. The log goes on after them, as if they were trimmed.
-                ArchiveEnd::Known(end) if end > log.last => {
-                    log.extend(self.session, log.last.next(), end);
-                    log.trim(end);
-                    (point.from, point.at, origin) = (from, end, "the archived log".to_owned());
-                }
-                ArchiveEnd::Known(_) => {}
-                ArchiveEnd::Unknown | ArchiveEnd::Awaited(_) => {
-                    self.archive = ArchiveEnd::Awaited(log.last);
-                    return;
-                }
-            }
-        }
-        let lost = match fork {
-            _ if is_whole => "nothing is lost".to_owned(),
-            None => "what only others held is lost".to_owned(),
-            Some((_, ForkPoint { at, .. })) => {
-                format!("what only others held is lost, and the log forks after {at}")
-            }
-        };
-        outputs.push(SequencerOutput::Notice(format!(
-            "recovered by force: {origin}, up to {}, goes on with {} replicas; {lost}",
-            log.last,
-            replicas.0.len()
-        )));
-        let next = log.set().version.next();
-        log.change(SetChange {
-            version: fork.map_or(next, |(version, _)| version),
-            session: Some(self.session),
-            at: log.last,
-            replicas,
-        });
-        self.fork = fork.map(|(_, point)| point);
-        self.choose(source, log, outputs);
-    }
-
-    /// The fork of a log that is chosen by force, and the first set after it. `None`: a survivor runs a version without
-    /// forks, or the fork numbers are exhausted.
-    fn fork_after(&self, votes: &Votes, log: &LogSummary) -> Option<(SetVersion, ForkPoint)> {
-        // The new version must exceed every known version, even one that no survivor has.
-        let (before, newest) = (log.set().version, log.set().version.max(self.hint.version));
-        let random = stable_hash(self.session.nonce.to_le_bytes()) as u32;
-        let forks =
-            self.speaks(Version::IDENTITIES) && !self.config.planted.has(PlantedBug::KeepLogName);
-        let forked = newest.forked(random).filter(|_| forks)?;
-        let at = known_up_to(votes, log);
-        Some((forked, ForkPoint { from: before.fork(), to: forked.fork(), at }))
-    }
-
     /// Fixes the chosen log, which happens once per session, and asks all replicas that have voted to adopt it.
-    fn choose(&mut self, source: NodeId, mut log: LogSummary, outputs: &mut SequencerOutputs) {
-        // Later votes can make the archive irrelevant while the session waits for it.
-        self.archive = ArchiveEnd::Known(Mark::NONE);
+    pub(super) fn choose(
+        &mut self,
+        source: NodeId,
+        mut log: LogSummary,
+        outputs: &mut SequencerOutputs,
+    ) {
         if log.last == Mark::NONE && self.begin > Mark::NONE {
             log.extend(self.session, TransactionId::FIRST, self.begin);
             log.trim(self.begin);
@@ -252,7 +164,7 @@ impl Sequencer {
     }
 
     /// The suspect replicas, each with the mark up to which it can supply records.
-    fn suspects(&self) -> Suspects {
+    pub(super) fn suspects(&self) -> Suspects {
         let last = |progress: &Progress| match progress.stage {
             Stage::Suspect(last) => Some(last),
             _ => None,

@@ -80,6 +80,10 @@ impl ReplicaReads {
         self.in_flight.get_mut(&request)
     }
 
+    pub(super) fn get(&self, request: u64) -> Option<&Read> {
+        self.in_flight.get(&request)
+    }
+
     /// Ends a read.
     pub(super) fn end(&mut self, request: u64) -> Option<Read> {
         self.in_flight.remove(&request)

@@ -107,9 +107,10 @@ impl Sequencer {
     pub(super) fn adopt(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
         let (chosen, goal) = (self.chosen().clone(), self.chosen().position());
         let adopt = ReplicaRequest::Adopt { chosen };
+        let is_deferred = self.recovery.deferred.contains(&node);
         let progress = self.progress(node);
-        if adopt.since() > progress.speaks {
-            // The replica's version is too old for this request. Wait until it reconnects with a newer version.
+        if is_deferred || adopt.since() > progress.speaks {
+            // A replica whose version is too old for this request waits until it reconnects with a newer version.
             progress.stage = Stage::Answered;
             return;
         }
@@ -194,6 +195,7 @@ impl Sequencer {
         let progress = self.progress(node);
         let at = Position { last: progress.last, version: progress.version };
         self.join(now, node, at, outputs);
+        self.adopt_deferred(outputs);
         let Phase::Chosen { log, .. } = &self.phase else {
             return;
         };
@@ -215,6 +217,10 @@ impl Sequencer {
             outputs.push(SequencerOutput::SetCommitted(set));
         }
         outputs.push(SequencerOutput::Opened { committed });
+        if self.survivors.is_some() {
+            // The joined replicas now serve the reads that have waited for the archive.
+            self.assign_waiting_reads(outputs);
+        }
         self.drive(outputs);
     }
 

@@ -13,6 +13,7 @@ use waltz_protocol::record::Run;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{FetchRefusal, ReplicaRequest, Version};
 
+use super::force::COMPARISON;
 use super::reads::Read;
 use super::{Phase, ReadPurpose, Sequencer, SequencerOutput, SequencerOutputs, Stage};
 
@@ -59,6 +60,9 @@ impl Sequencer {
         done: bool,
         outputs: &mut SequencerOutputs,
     ) {
+        if request == COMPARISON {
+            return self.on_compared(now, node, run.as_ref().ok(), outputs);
+        }
         let Some(read) = self.reads.asked_of(request, node) else {
             return;
         };
@@ -71,15 +75,25 @@ impl Sequencer {
         let Some(read) = self.reads.asked_of(request, node) else {
             return;
         };
-        let run = match run {
-            Ok(run) => run,
+        match run {
+            Ok(run) => self.deliver(request, run, done, outputs),
             Err(reason) => {
                 read.failed.insert(node);
                 read.source = None;
                 self.retry_or_fail(now, request, reason, outputs);
-                return;
             }
-        };
+        }
+    }
+
+    /// Passes the next verified records of a read on, according to its purpose.
+    pub(super) fn deliver(
+        &mut self,
+        request: u64,
+        run: Run,
+        done: bool,
+        outputs: &mut SequencerOutputs,
+    ) {
+        let read = self.reads.find(request).expect("the read is in flight");
         let purpose = read.purpose;
         read.next = run.last().next();
         if done {
@@ -166,6 +180,9 @@ impl Sequencer {
     /// Sends a read to the best source, preferring the local replica. Returns false if no replica can serve it; the
     /// read then waits for a source.
     pub(super) fn assign_read(&mut self, request: u64, outputs: &mut SequencerOutputs) -> bool {
+        if self.archived_part(request).is_some() {
+            return true;
+        }
         let Some(read) = self.reads.find(request) else {
             return false;
         };

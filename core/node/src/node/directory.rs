@@ -132,6 +132,7 @@ impl Body {
             is_copy: directory.source().is_some() || directory.is_staging(partition.log()),
             is_sealed: directory.is_sealed()
                 && !self.config.planted.has(PlantedBug::AppendWhileSealed),
+            is_being_deleted: directory.terms().is_being_deleted(partition.log()),
             target: directory.target(partition).cloned(),
             measured: kept_for.iter().copied().chain(directory.group_marks(partition)).collect(),
             kept_for,

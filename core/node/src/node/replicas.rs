@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use waltz_io::{Caller, Context};
 use waltz_protocol::id::PartitionId;
-use waltz_protocol::wire::{Message, ToReplica};
+use waltz_protocol::wire::{FromReplica, Message, ReplicaAnswer, ReplicaRequest, ToReplica};
 use waltz_replica::storage::StorageReply;
 
 use super::Body;
@@ -24,6 +24,14 @@ impl Body {
             // Whoever asks will hear of it, too. Until then nothing more comes on this disk.
             return;
         }
+        if self.may_have_missed_deletion(&request) {
+            let ToReplica { partition, session, .. } = request;
+            let reason = "the log is being deleted, and this server has no lease".to_owned();
+            let message =
+                FromReplica { partition, session, answer: ReplicaAnswer::OutOfPlace { reason } };
+            return self
+                .answer(cx, vec![StorageReply { to: caller, message, payload: Bytes::new() }]);
+        }
         let is_read = request.request.only_reads();
         let is_free = is_read || request.partition == PartitionId::RECORD;
         if !is_free && !self.agent.is_disk_known() {
@@ -37,6 +45,15 @@ impl Body {
         if self.storage.take_kept() {
             self.agent.on_kept();
         }
+    }
+
+    /// Whether a server without a lease opens a session of a log that is being deleted. A deletion waits only for
+    /// live nodes to stop appends, so this server might acknowledge transactions that are never archived.
+    fn may_have_missed_deletion(&self, request: &ToReplica) -> bool {
+        let directory = self.agent.directory();
+        matches!(request.request, ReplicaRequest::Open { .. })
+            && directory.terms().is_being_deleted(request.partition.log())
+            && !directory.is_live(request.session.server)
     }
 
     /// Delivers what the replicas kept here answer.

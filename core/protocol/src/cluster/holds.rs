@@ -24,6 +24,15 @@ const MOST_FORKS: usize = 1_500;
 /// it is kept under this log, so that the command's claim is not mistaken for one of older nodes.
 const RELEASED_HOLD: LogId = LogId::LAST;
 
+/// Each attempt to delete a log stops its appends with a hold whose name has this prefix. The hold is stored among the
+/// log's archives, where older versions keep it without obeying it.
+const DELETION_PREFIX: &str = "__waltz.deletion.";
+
+/// Whether a hold of this name stops a log's appends for its deletion.
+pub(crate) fn is_deletion(name: &str) -> bool {
+    name.starts_with(DELETION_PREFIX)
+}
+
 /// The retention holds of all logs, which block automatic trimming. Also stores forks and previous log names.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RetentionHolds {
@@ -132,7 +141,38 @@ pub enum HoldsChange {
     },
 }
 
+impl HoldsChange {
+    /// Stops a log's appends for one attempt to delete it.
+    #[doc(hidden)]
+    pub fn begin_deletion(log: LogId, attempt: &str) -> Self {
+        let terms = ArchiveHold { archive: ArchiveId(u64::MAX), is_whole: false };
+        Self::Archive { log, consumer: format!("{DELETION_PREFIX}{attempt}"), terms }
+    }
+
+    /// Undoes [`Self::begin_deletion`]. The log takes appends again once no attempt is left.
+    #[doc(hidden)]
+    pub fn cancel_deletion(log: LogId, attempt: &str) -> Self {
+        Self::NoArchive {
+            log,
+            consumer: format!("{DELETION_PREFIX}{attempt}"),
+            is_registered: false,
+        }
+    }
+}
+
 impl RetentionHolds {
+    /// The attempts to delete a log that are running or were interrupted.
+    #[doc(hidden)]
+    pub fn deletions(&self, log: LogId) -> impl Iterator<Item = &str> {
+        let names = self.of(log).into_iter().flat_map(|holds| holds.archives.keys());
+        names.filter_map(|name| name.strip_prefix(DELETION_PREFIX))
+    }
+
+    /// Whether a log refuses appends, because its deletion has begun.
+    pub fn is_being_deleted(&self, log: LogId) -> bool {
+        self.deletions(log).next().is_some()
+    }
+
     /// Returns the holds that are specific to a log, if any.
     pub fn of(&self, log: LogId) -> Option<&LogHolds> {
         self.logs.get(&log)
@@ -143,6 +183,7 @@ impl RetentionHolds {
         let whole = |archive| ArchiveHold { archive, is_whole: true };
         let new = self.new_logs.iter().map(|(name, archive)| (name.as_str(), whole(*archive)));
         let own = self.of(log).into_iter().flat_map(|holds| &holds.archives);
+        let own = own.filter(|(name, _)| !is_deletion(name));
         let mut all: BTreeMap<_, _> =
             new.chain(own.map(|(name, it)| (name.as_str(), *it))).collect();
         if self.is_exempt(log) {
@@ -317,6 +358,8 @@ impl RetentionHolds {
                     // It may have been taken back since, and an archive too many loses nothing.
                     let archives =
                         remembered.archives.iter().filter(|(_, it)| **it != ArchiveHold::NONE);
+                    // A deletion may have been cancelled since. If it still runs, it fails without its hold.
+                    let archives = archives.filter(|(name, _)| !is_deletion(name));
                     let holds = self.logs.entry(*log).or_default();
                     holds.is_held |= remembered.is_held;
                     for (consumer, archive) in archives {

@@ -632,10 +632,16 @@ impl AppendRefusal {
     pub const SEALED: &str = "the cluster is sealed, because another cluster replaces it: append there, or run \
         `waltz admin cluster seal --undo`";
 
-    /// Whether the cluster refuses all appends for now, so that the refusal says nothing about the record.
+    /// The reason given while the log's deletion waits for its archives.
+    #[doc(hidden)]
+    pub const BEING_DELETED: &str = "the log is being deleted. If `waltz admin log delete` was interrupted, run it \
+        again, or add --cancel to keep the log";
+
+    /// Whether the log refuses all appends for now, so that the refusal says nothing about the record.
     #[doc(hidden)]
     pub fn is_read_only(&self) -> bool {
-        matches!(self, Self::Limit(reason) if reason == Self::BEING_RESTORED || reason == Self::SEALED)
+        let reasons = [Self::BEING_RESTORED, Self::SEALED, Self::BEING_DELETED];
+        matches!(self, Self::Limit(reason) if reasons.contains(&reason.as_str()))
     }
 
     /// The record's length and the server's limit, if the record was refused for its length.

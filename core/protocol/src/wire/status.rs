@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::{RetentionHolds, SYSTEM_PREFIX};
 use crate::id::{
     ArchiveId, CreationId, Mark, NodeId, PartitionId, ReplicaSet, SessionId, SetVersion, StorageId,
 };
+use crate::log::archiving::ARCHIVE_HOLD;
 use crate::log::lineage::Lineage;
 use crate::wire::{ClusterView, TrendStep};
 
@@ -69,6 +71,25 @@ pub struct ReplicaStatus {
     pub wiped: bool,
 }
 
+impl PartitionStatus {
+    /// The listed name and the mark of the archive that is claimed under `name`, if it is registered here. A system
+    /// consumer is listed without its prefix, unless an application has taken that name.
+    #[doc(hidden)]
+    pub fn archive_progress(&self, name: &str) -> Option<&(String, Mark)> {
+        let find = |name: &str| self.consumers.iter().find(|(listed, _)| listed == name);
+        find(name).or_else(|| find(name.strip_prefix(SYSTEM_PREFIX)?))
+    }
+
+    /// Whether the server is configured with an archive that the cluster has not claimed, for example because the
+    /// store has never been reachable. `holds` must be at least as recent as this status.
+    #[doc(hidden)]
+    pub fn awaits_claim(&self, holds: &RetentionHolds) -> bool {
+        !holds.archives(self.partition.log()).contains_key(holds.archive_hold())
+            && !holds.is_exempt(self.partition.log())
+            && self.consumers.iter().any(|(name, _)| name == ARCHIVE_HOLD)
+    }
+}
+
 /// The notes that can follow the first word of [`ReplicaStatus::state`], each after a comma.
 impl ReplicaStatus {
     /// The replica's disk is full.
@@ -77,6 +98,10 @@ impl ReplicaStatus {
     pub const AT_QUOTA: &str = "at its quota";
     /// The partition's server refuses appends, because the cluster is sealed.
     pub const SEALED: &str = "sealed";
+    /// The partition's server refuses appends, because the log is being deleted.
+    pub const BEING_DELETED: &str = "being deleted";
+    /// A recovery by force waits for the archive or for an operator. The server's log says why.
+    pub const RECOVERY_BLOCKED: &str = "recovery blocked";
 
     /// Adds a note to the state.
     #[doc(hidden)]

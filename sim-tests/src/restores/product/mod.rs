@@ -5,6 +5,7 @@
 //! archives and trims all that it may. An operator runs the real procedures of `waltz admin`, expires and moves the
 //! archive, and may end with a restore. Then each part of the application is compared with the log.
 
+mod deletion;
 mod group;
 mod people;
 mod recoveries;
@@ -44,9 +45,10 @@ enum Step {
     ForgetErasures,
     LoseMetadata,
     LoseMajority,
+    DeleteBusyLog,
 }
 
-const STEPS: [Step; 9] = [
+const STEPS: [Step; 10] = [
     Step::Trim,
     Step::Seal,
     Step::MoveReplicas,
@@ -56,6 +58,7 @@ const STEPS: [Step; 9] = [
     Step::ForgetErasures,
     Step::LoseMetadata,
     Step::LoseMajority,
+    Step::DeleteBusyLog,
 ];
 
 /// The cluster, its application and its operator.
@@ -106,6 +109,7 @@ impl Product {
             Step::ForgetErasures => self.forget_erasures().await,
             Step::LoseMetadata => self.lose_metadata().await,
             Step::LoseMajority => self.lose_majority().await,
+            Step::DeleteBusyLog => self.delete_busy_log().await,
         }
     }
 

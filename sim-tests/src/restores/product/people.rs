@@ -2,21 +2,18 @@
 
 use std::cell::{Cell, RefCell};
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use madsim::time::sleep;
 use waltz_admin::command::exit::Exit;
-use waltz_admin::operate::logs::{delete_log, find};
-use waltz_archive::{LogRestore, RestoreTime};
+use waltz_admin::operate::logs::delete_log;
 use waltz_client::erasure::KeyStore;
 use waltz_client::{AppendRequest, Client, LogChange, LogSettings, OperatorRequest, PartitionId};
-use waltz_core::cluster::ALL_LOGS;
 use waltz_core::time::Random;
 use waltz_runtime::Runtime;
 
 use super::upkeep::TRIMMING;
 use super::{Product, SHORT_AGE};
 use crate::jobs::Keys;
-use crate::restores::standby::restore;
 use crate::restores::{Scene, TIMEOUT, retry};
 
 pub(super) const LOG: &str = "people";
@@ -123,16 +120,7 @@ impl Product {
         terminal
             .run("admin log delete", async |it, _| delete_log(it, LOG, Some(TIMEOUT)).await)
             .await?;
-        let wanted = LogRestore { name: LOG, new_name: LOG, moment: RestoreTime::Newest };
-        terminal
-            .repeat("restore --log", async |operator, _| {
-                let client = self.site.connect(ALL_LOGS).await?;
-                let restored = restore(client, false).one_log(&self.folder().open(), wanted).await;
-                // It is refused if an earlier attempt has succeeded, so only the result counts.
-                find(operator, LOG).await.with_context(|| format!("{restored:?}"))?;
-                Ok(Exit::Success)
-            })
-            .await?;
+        self.restore_deleted(LOG, LOG).await?;
         self.people.is_restored.set(true);
         let next = self.client(LOG).await?.append(FIRST, AppendRequest::new("")).await?;
         ensure!(

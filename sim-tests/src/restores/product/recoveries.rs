@@ -6,8 +6,8 @@ use waltz_admin::operate::cluster::delete_cluster;
 use waltz_admin::operate::logs::confirm_log;
 use waltz_admin::values::ranges::PartitionRanges;
 use waltz_archive::RestoreTime;
-use waltz_client::{CreationId, Lineage};
-use waltz_core::cluster::ALL_LOGS_OF_COPY;
+use waltz_client::{AppendRequest, CreationId, Lineage, PartitionId};
+use waltz_core::cluster::{ALL_LOGS_OF_COPY, DEFAULT_LOG};
 use waltz_runtime_sim::Crash;
 
 use super::upkeep::TRIMMING;
@@ -16,6 +16,8 @@ use crate::restores::site::Site;
 use crate::restores::standby::restore;
 use crate::restores::{STORE_SETTLES, retry};
 use crate::terminal::parallel;
+
+const FIRST: PartitionId = PartitionId(0);
 
 impl Product {
     /// The holds are lost with the metadata. They must come back even if no process of the shop runs.
@@ -40,13 +42,20 @@ impl Product {
         Ok(())
     }
 
-    /// The only node that is left has missed transactions which the archive has.
+    /// The only node that is left has missed transactions which the archive has. It must keep those that it holds.
     pub(super) async fn lose_majority(&mut self) -> anyhow::Result<()> {
         self.verify().await?;
         retry(async || self.site.check_all_vote().await).await?;
         let (world, survivor) = (self.scene.world.clone(), self.scene.below(3));
         let lost = Vec::from_iter((0..3).filter(|index| *index != survivor));
+        // The log `default` has no retention, so only the recovery could trim it.
+        let client = self.client(DEFAULT_LOG).await?;
+        let group = || AppendRequest::new("first").followed_by(AppendRequest::new("second"));
+        client.append(FIRST, group()).await?;
+        self.scene.pause_up_to(200).await;
         world.crash(&self.site.hosts[survivor], Crash::Power);
+        let missed = retry(async || Ok(client.append(FIRST, group()).await?)).await?;
+        client.close().await;
         self.scene.pause_up_to(1_500).await;
         let archived = self.scene.now();
         self.wait_for_restore_point().await?;
@@ -54,7 +63,19 @@ impl Product {
         self.site.crash();
         self.site.boot(survivor);
         let terminal = self.terminal().at(&self.site.hosts[survivor]);
+        let replica = async || {
+            let replicas = terminal.connect().await?.inspect(None).await?.replicas;
+            replicas.into_iter().find(|one| one.partition == FIRST).context("it has no replica")
+        };
+        let before = retry(&replica).await?;
         terminal.recover(&Vec::from_iter(lost.iter().map(|index| *index as u32 + 1))).await?;
+        let after = retry(&replica).await?;
+        ensure!(
+            after.start == before.start || before.start == before.last,
+            "the survivor has discarded the transactions up to {}",
+            after.start
+        );
+        ensure!(after.last.includes(missed), "archived transaction {missed} is lost");
         self.shop.forgive_losses(archived);
         self.site.is_founded = true;
         for index in lost {

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::OperatorRequest;
+use crate::cluster::holds::is_deletion;
 use crate::cluster::{CopyStep, HoldsChange, Log};
 use crate::text::escape::Quoted;
 use crate::text::lists;
@@ -115,6 +116,12 @@ impl OperatorRequest {
             Self::ChangeTerms { change } => match change {
                 HoldsChange::GiveUpName { name, .. } => {
                     format!("release the log name {}", Quoted(name))
+                }
+                HoldsChange::Archive { log, consumer, .. } if is_deletion(consumer) => {
+                    format!("stop the appends of log {} for its deletion", names.log(*log))
+                }
+                HoldsChange::NoArchive { log, consumer, .. } if is_deletion(consumer) => {
+                    format!("cancel the deletion of log {}", names.log(*log))
                 }
                 HoldsChange::Archive { log, consumer, terms: hold } => format!(
                     "retain log {} until it is in archive {} ({})",
