@@ -4,6 +4,7 @@ use waltz_protocol::id::PartitionId;
 use waltz_protocol::planted::PlantedBug;
 
 use crate::backend::Identity;
+use crate::collisions::Collisions;
 use crate::dialect::Dialect;
 use crate::failure::Severity;
 use crate::operation::Mode;
@@ -91,6 +92,8 @@ impl<E> Session<E> {
             Setback::Transient { severity: severity @ Severity::Contention, reason, cause }
                 if self.port.longest_step() >= LOCK_TIMEOUT =>
             {
+                // Taking turns with a stalled partition would stall this one too.
+                self.marks.known().collisions = Collisions::default();
                 let reason = format!(
                     "partition {partition} waits for another database session that has locked its mark; an \
                      instance may be slow or frozen inside a batch ({reason})"

@@ -325,6 +325,8 @@ impl Connection {
         let began = Instant::now();
         while self.database.lock().sessions.iter().any(blocks) {
             if began.elapsed() >= self.database.lock().session(self.number)?.lock_timeout {
+                // The instance stops taking turns now, so its batches may collide again.
+                self.database.lock().collisions.clear();
                 return self
                     .database
                     .lock()
