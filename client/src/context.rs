@@ -218,6 +218,16 @@ impl TransactionBuilder {
         self
     }
 
+    /// Drops this execution's future if `interruption` ends first, and fails the execution with its error. A database
+    /// integration uses this to end a query on a connection that has died silently.
+    pub fn interrupt_when(
+        &mut self,
+        interruption: impl Future<Output = CallbackError> + Send + 'static,
+    ) -> &mut Self {
+        self.checks.add_interruption(Box::pin(interruption));
+        self
+    }
+
     /// Sets the header: 32 bits for the application's own use.
     pub fn header(&mut self, header: u32) -> &mut Self {
         self.draft.header = header;
@@ -330,7 +340,8 @@ pub(crate) async fn compute<C: TransactionContext>(
     at: Mark,
 ) -> (Result<Option<Built>, CallbackError>, Vec<RequestName>) {
     let mut builder = TransactionBuilder::new(partition, at);
-    let wanted = context.execute(&mut builder).await;
+    let wanted =
+        builder.checks.share().supervise(std::pin::pin!(context.execute(&mut builder))).await;
     let wanted = builder.checks.run(wanted).await;
     let names = std::mem::take(&mut builder.names);
     names.iter().for_each(|name| _ = builder.write_lock(name.lock));

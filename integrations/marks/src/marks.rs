@@ -97,6 +97,8 @@ pub(crate) struct Known {
     pub(crate) longest_steps: BTreeMap<PartitionId, Duration>,
     /// How long a connection may take to its first answer, after others were abandoned. Otherwise zero.
     pub(crate) connect_timeout: Duration,
+    /// How long [`Marks::watch_unseen`] waits, after it has interrupted a decision. Otherwise zero.
+    pub(crate) decision_timeout: Duration,
     /// The latest [schema version](crate::schema) of PostgreSQL.
     pub(crate) schema_version: Option<u64>,
     /// The latest values of the counters that make up MySQL's schema version.
@@ -122,6 +124,7 @@ impl Marks {
             may_use_optional_locks: true,
             longest_steps: BTreeMap::new(),
             connect_timeout: Duration::ZERO,
+            decision_timeout: Duration::ZERO,
             schema_version: None,
             mysql_counters: [0; 2],
             random: Random::new(options.seed),
@@ -275,6 +278,13 @@ impl Marks {
     pub fn watch<E: Send + 'static>(&self, waiting: &Backend) -> Operation<String, E> {
         let waiting = waiting.clone();
         self.start(move |mut session| async move { session.watch(&waiting).await })
+    }
+
+    /// Like [`Self::watch`], for a snapshot whose statements the driver does not see. The driver runs it beside the whole
+    /// decision, and interrupts that if this ends first.
+    pub fn watch_unseen<E: Send + 'static>(&self, snapshot: &Backend) -> Operation<String, E> {
+        let snapshot = snapshot.clone();
+        self.start(move |mut session| async move { session.watch_unseen(&snapshot).await })
     }
 
     /// Tries to cancel the statement of a connection that the driver closes for a caller's deadline or an interrupt.

@@ -33,6 +33,20 @@ impl<E> Session<E> {
         format!("a connection to the database is abandoned, because {finding}")
     }
 
+    /// A decision that is merely slow looks the same here. So this waits much longer, and twice as long after each time.
+    pub(crate) async fn watch_unseen(&mut self, watched: &Backend) -> String {
+        let timeout =
+            UNREACHABLE.max(self.options().timeout).max(self.marks.known().decision_timeout);
+        self.port.ask(Step::Sleep(timeout)).await;
+        self.watch(watched).await;
+        self.marks.known().decision_timeout = UNKNOWN.min(timeout.saturating_mul(2));
+        format!(
+            "a decision is interrupted after {} s, because the database is not working for it; its connection may be \
+             dead. If it needs more time, raise the retry timeout of the database (`patience`)",
+            timeout.as_secs()
+        )
+    }
+
     /// Until the session is known, the driver only connects and runs short statements. Connecting can be slow, for
     /// example if the first of several hosts is down, so the next attempt gets twice the time.
     async fn watch_connecting(&mut self) -> String {

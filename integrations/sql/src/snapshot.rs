@@ -7,10 +7,11 @@ use sqlx::Transaction;
 use waltz_client::errors::StaleSnapshot;
 use waltz_client::{CallbackError, TransactionBuilder};
 
-use crate::callbacks::{SqlApply, SqlCallbacks};
+use crate::callbacks::{Shared, SqlApply, SqlCallbacks};
 use crate::database::{SqlDatabase, describe};
 use crate::driver::Driver;
 use crate::error::callback_error;
+use crate::watchdog::Watchdog;
 
 impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
     /// Opens a read transaction for a context, on a connection from the pool. All reads in it see one snapshot, whose
@@ -18,7 +19,9 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
     /// state that it read, even if the database fails over to a lagging replica.
     ///
     /// If a migration changes any table before the context returns, its result is discarded and it is executed again.
-    /// The same happens if it returns the error of a query that a migration or a lost connection has caused.
+    /// The same happens if it returns the error of a query that a migration or a lost connection has caused. A context
+    /// that still runs after [`patience`](crate::SqlOptions::patience), at least 30 s, is interrupted and executed again
+    /// unless the database is working for it.
     ///
     /// ```no_run
     /// # use waltz_client::{CallbackError, PartitionLocalLock, TransactionBuilder};
@@ -49,6 +52,14 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
         let mut driver = Driver::new(shared, operation, &[]);
         if let Some(mark) = driver.run().await.map_err(callback_error)? {
             builder.computed_at(mark);
+        }
+        if DB::DIALECT.has_server() {
+            let (callbacks, backend) = (self.clone(), backend.clone());
+            builder.interrupt_when(async move {
+                let Shared { marks, pools, .. } = callbacks.shared();
+                let watchdog = Watchdog::new(marks, pools, &backend);
+                StaleSnapshot::new(watchdog.perform(marks.watch_unseen(&backend)).await).into()
+            });
         }
         let callbacks = self.clone();
         builder.check_afterwards(move |error| {

@@ -6,10 +6,11 @@ use std::sync::OnceLock;
 
 use futures_util::future::{BoxFuture, Either, select};
 use tokio::time::{Instant, sleep};
-use waltz_marks::{Backend, Marks, Next, Reply, Step, WATCH_AFTER};
+use waltz_marks::{Backend, Marks, Next, Operation, Reply, Step, WATCH_AFTER};
 use waltz_protocol::time::Time;
 
 use crate::database::SqlDatabase;
+use crate::error::Cause;
 use crate::pools::Pools;
 use crate::statement::{execute, failed};
 
@@ -40,30 +41,32 @@ impl<'a, DB: SqlDatabase> Watchdog<'a, DB> {
             None => {
                 let watch = async {
                     sleep(WATCH_AFTER).await;
-                    self.watch().await
+                    self.perform(self.marks.watch(&self.backend)).await
                 };
                 let reason = match select(Box::pin(call), pin!(watch)).await {
                     Either::Left((result, _)) => return result,
                     Either::Right((reason, _)) => reason,
                 };
-                tracing::warn!("{reason}");
-                self.pools.connection_abandoned();
                 self.abandoned.get_or_init(|| reason)
             }
         };
         Err(io::Error::new(ErrorKind::TimedOut, reason.clone()).into())
     }
 
-    /// Performs the watch on new connections, because the pool may be exhausted.
-    fn watch(&self) -> BoxFuture<'_, String> {
-        Box::pin(async {
-            let (mut watch, began) = (self.marks.watch(&self.backend), Instant::now());
+    /// Performs a watch on new connections, because the pool may be exhausted.
+    pub(crate) fn perform(&self, mut watch: Operation<String, Cause>) -> BoxFuture<'_, String> {
+        Box::pin(async move {
+            let began = Instant::now();
             let (mut reply, mut connection) = (Reply::Done, None);
             loop {
                 let watchdog = Self::new(self.marks, self.pools, watch.backend());
                 let step = match watch.resume(Time::ZERO + began.elapsed(), reply) {
                     Next::Step(step) => step,
-                    Next::End(reason) => return reason,
+                    Next::End(reason) => {
+                        tracing::warn!("{reason}");
+                        self.pools.connection_abandoned();
+                        return reason;
+                    }
                 };
                 reply = Reply::Done;
                 match (step, &mut connection) {
