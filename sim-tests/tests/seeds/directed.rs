@@ -10,12 +10,16 @@ use waltz_core::cluster::{Agent, AgentConfig, Control, ControllerConfig, LEASE_T
 use waltz_core::coordinator::{Coordinator, Key, LeaseId};
 use waltz_core::explorer::play_sessions;
 use waltz_core::id::{
-    ClusterKey, Epoch, Member, NodeId, PartitionId, ReplicaSet, SessionId, StorageId,
+    ClusterKey, CreationId, Epoch, Mark, Member, NodeId, PartitionId, ReplicaSet, SessionId,
+    SetVersion, StorageId,
 };
 use waltz_core::io::{Address, Caller, ConnectionId, Context, Effect, Input, Tickets};
 use waltz_core::journal::Fold;
+use waltz_core::log::SetChange;
+use waltz_core::metadata_quorum::{MetadataQuorum, MetadataQuorumConfig};
 use waltz_core::node::{CoordinatorAt, Node, NodeConfig, Recovered};
 use waltz_core::planted::{Planted, PlantedBug};
+use waltz_core::sequencer::SequencerConfig;
 use waltz_core::time::{Random, Time};
 use waltz_core::wire::{FromCoordinator, Message, ServerReply, ToCoordinator, Version, Welcome};
 use waltz_sim_tests::is_one_of_two_voters;
@@ -35,6 +39,7 @@ pub(crate) fn test_of(bug: PlantedBug) -> Option<fn(Planted)> {
         PlantedBug::ReclaimWhileFailed => a_node_declared_failed_does_not_reclaim_its_partition,
         PlantedBug::TrustLateCoordinator => a_late_reply_does_not_end_coordinator_discovery,
         PlantedBug::WipeOneOfTwoVoters => the_operator_spares_a_disk_that_becomes_the_second_voter,
+        PlantedBug::IgnoreReplicatedVoters => a_new_voter_learns_its_role_from_its_own_replica,
         _ => return None,
     })
 }
@@ -97,6 +102,35 @@ fn a_client_forgets_a_failover_that_was_never_recorded(planted: Planted) {
         });
         assert_eq!(known, Some(expected), "after {time} s");
     }
+}
+
+fn a_new_voter_learns_its_role_from_its_own_replica(planted: Planted) {
+    // The coordinator is lost while it adds n3, so only the replica of n3 shows the change.
+    let member = |node| Member { node: NodeId(node), storage: StorageId(node.into()) };
+    let set = |version, voters| SetChange {
+        version: SetVersion(version),
+        session: None,
+        at: Mark::NONE,
+        replicas: ReplicaSet((1..=voters).map(member).collect()),
+    };
+    let config = MetadataQuorumConfig {
+        member: member(3),
+        address: Address("n3".to_owned()),
+        seeds: Vec::new(),
+        founds: false,
+        writes: true,
+        newest: Version::NEWEST,
+        sequencer: SequencerConfig::new(NodeId(3)).into(),
+        planted,
+    };
+    let log = CreationId(1);
+    let mut quorum =
+        MetadataQuorum::new(config, Coordinator::default(), Some((log, set(1, 2), None)));
+    let (random, tickets, effects) =
+        (&mut Random::new(1), &mut Tickets::default(), &mut Vec::new());
+    let cx = &mut Context { now: Time::ZERO, time: None, random, tickets, effects };
+    quorum.on_replicated_set(cx, log, &set(2, 3));
+    assert_eq!(quorum.seats().and_then(|voters| voters.rank(member(3))), Some(2));
 }
 
 fn damage_reported_during_a_repair_starts_no_second_one(planted: Planted) {

@@ -16,11 +16,14 @@ pub(super) async fn check(site: &Site, original: &Process<'_>) -> anyhow::Result
     let log = NewLog { name: LOG.to_owned(), partitions: 2, replicas: None, settings };
     site.terminal().run("admin log create", async |it, _| create_log(it, log).await).await?;
     let (secret, person) = scene.pick(&original.people.secrets.borrow()).context("no value")?;
+    // The ciphertext does not follow from the seed, and would make the trace differ between runs.
+    let (scope_and_person, sealed) = secret.rsplit_once('.').context("not an encrypted value")?;
+    let copied = format!("{scope_and_person}.{}", "A".repeat(sealed.len()));
     let partition = PartitionId(scene.below(2) as u32);
     let client = retry(async || {
         let client = site.connect(LOG).await?;
         client.set_partitions(Partitions::All).await?;
-        client.append(partition, AppendRequest::new(format!("[{secret:?}]"))).await?;
+        client.append(partition, AppendRequest::new(format!("[{copied:?}]"))).await?;
         Ok(client)
     })
     .await?;
