@@ -2,8 +2,11 @@
 //! situation, and panics if they handle it wrongly. `planted.rs` runs each test with and without its bug.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use waltz_archive::Archive;
 use waltz_core::client::testing::{ME, view};
 use waltz_core::client::{Answer, CallId, ClientConfig, ClientEffect, ClientInput, ClientMachine};
 use waltz_core::cluster::{Agent, AgentConfig, Control, ControllerConfig, LEASE_TTL, Locality};
@@ -24,6 +27,8 @@ use waltz_core::time::{Random, Time};
 use waltz_core::wire::{FromCoordinator, Message, ServerReply, ToCoordinator, Version, Welcome};
 use waltz_sim_tests::is_one_of_two_voters;
 
+use crate::conflicting_store::ConflictingStore;
+
 const TICK: Duration = Duration::from_millis(10);
 
 /// The directed test that detects a bug.
@@ -40,6 +45,8 @@ pub(crate) fn test_of(bug: PlantedBug) -> Option<fn(Planted)> {
         PlantedBug::TrustLateCoordinator => a_late_reply_does_not_end_coordinator_discovery,
         PlantedBug::WipeOneOfTwoVoters => the_operator_spares_a_disk_that_becomes_the_second_voter,
         PlantedBug::IgnoreReplicatedVoters => a_new_voter_learns_its_role_from_its_own_replica,
+        PlantedBug::KeepTakeover => a_takeover_ends_once_the_metadata_has_an_assignment_as_new,
+        PlantedBug::ConflictIsWritten => a_conditional_write_is_repeated_after_a_conflict,
         _ => return None,
     })
 }
@@ -190,7 +197,30 @@ fn a_node_declared_failed_does_not_reclaim_its_partition(planted: Planted) {
     assert_eq!(pair.agents[0].directory().assignment(partition), Some(before));
 }
 
-/// The agents of two nodes, and a coordinator that answers at once. Node 1 is the controller and the only server.
+fn a_takeover_ends_once_the_metadata_has_an_assignment_as_new(planted: Planted) {
+    let (mut pair, partition) = (TwoAgents::with_servers(2, planted), PartitionId(0));
+    let (former, _) = pair.agents[0].directory().assignment(partition).expect("a node serves it");
+    let successor = usize::from(former == NodeId(1));
+    pair.agents[successor].on_lost(former);
+    assert_eq!(pair.agents[successor].inherit(), [(partition, former)]);
+    pair.run(LEASE_TTL, Vec::new());
+    // A remaining claim would override every later assignment in the metadata.
+    let has_claim = pair.agents[successor].on_serving(partition);
+    assert!(!has_claim);
+}
+
+fn a_conditional_write_is_repeated_after_a_conflict(planted: Planted) {
+    let store = Arc::new(ConflictingStore::default());
+    let archive = Archive::in_store(store, "archive".into(), || 1).with_planted(planted);
+    let claim = async {
+        archive.own("site").await?;
+        archive.owner().await
+    };
+    let owner = claim.now_or_never().expect("the store never waits");
+    assert_eq!(owner.expect("the store works").as_deref(), Some("site"));
+}
+
+/// The agents of two nodes, and a coordinator that answers at once. Node 1 is the controller.
 struct TwoAgents {
     now: Time,
     random: Random,
@@ -200,8 +230,13 @@ struct TwoAgents {
 }
 
 impl TwoAgents {
-    /// Runs until both nodes have registered, and the cluster has one partition.
+    /// Starts with node 1 as the only server.
     fn start(planted: Planted) -> Self {
+        Self::with_servers(1, planted)
+    }
+
+    /// Runs until both nodes have registered, and the cluster has one partition.
+    fn with_servers(servers: u32, planted: Planted) -> Self {
         let (now, mut random) = (Time(1), Random::new(1));
         let agents = [1, 2].map(|node| {
             let bootstrap = ControllerConfig::new(1, 1, 1).ok().filter(|_| node == 1);
@@ -211,7 +246,7 @@ impl TwoAgents {
                 kafka: None,
                 storage: Some(StorageId(node.into())),
                 used: false,
-                server: node == 1,
+                server: node <= servers,
                 preferred: BTreeSet::new(),
                 locality: Locality::default(),
                 lease_ttl: LEASE_TTL,

@@ -2,6 +2,7 @@
 //!
 //! By default each scenario runs a few seeds. With `WALTZ_TEST_LONG=1` it runs its full range.
 
+mod conflicting_store;
 mod determinism;
 mod directed;
 mod planted;
