@@ -119,7 +119,7 @@ class Layer:
                 scheme, arguments = "postgresql+psycopg", {"options": f"-c search_path={store.name}"}
             case _:
                 scheme, arguments = "mysql+aiomysql", {"db": store.name}
-        url = store.url._replace(scheme=scheme).geturl()
+        url = store.url._replace(scheme=scheme, query="").geturl()
         return waltz.sqlalchemy.AsyncDatabase(create_async_engine(url, connect_args=arguments), apply)
 
 
