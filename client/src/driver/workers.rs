@@ -1,4 +1,4 @@
-//! What the driver does for workers: it registers the holds that timers need.
+//! Registers the retention holds that the timers of workers need.
 
 use waltz_core_client::Draft;
 use waltz_protocol::id::PartitionId;

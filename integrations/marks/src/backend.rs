@@ -1,4 +1,4 @@
-//! What an operation knows about the server's session at the other end of its connection.
+//! The identity and settings of the database session that an operation uses.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

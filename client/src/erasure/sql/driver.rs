@@ -1,4 +1,4 @@
-//! What the rules of the SQL key stores need from a database driver.
+//! The interface between the rules of the SQL key stores and a database driver.
 
 use std::time::Duration;
 
