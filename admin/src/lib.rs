@@ -11,6 +11,8 @@ pub mod command;
 pub mod logs;
 pub mod node;
 pub mod operate;
+#[doc(hidden)]
+pub mod planted;
 pub mod status;
 pub mod values;
 pub mod workers;

@@ -27,6 +27,8 @@ mod expiry;
 mod format;
 mod index;
 mod manifest;
+#[doc(hidden)]
+pub mod planted;
 mod polling;
 mod prune;
 mod read;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use anyhow::Context;
 use waltz_core::id::{LogId, Mark, PartitionId};
-use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 use waltz_runtime::Clock;
 
+use crate::planted::ArchiveBug;
 use crate::store::tombstones::highest;
 use crate::write::compaction::split_all;
 use crate::{Archive, ArchiveObject, IndexSource, LogName, ObjectSource};
@@ -158,7 +158,7 @@ async fn known_logs(archive: &Archive) -> anyhow::Result<BTreeMap<LogId, Known>>
                     one.lineage.names().map(|(creation, _)| LogName { partition, creation })
                 {
                     // A restored log also names the folders of its original, which may still exist.
-                    if owned.insert(folder) || archive.planted.has(PlantedBug::PruneSharedFolder) {
+                    if owned.insert(folder) || archive.planted.has(ArchiveBug::PruneSharedFolder) {
                         known.names.insert(folder);
                     }
                 }

@@ -25,7 +25,6 @@ use std::task::Poll;
 use thiserror::Error;
 use waltz_core_client::Conflict;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::AppendRefusal;
@@ -35,6 +34,7 @@ use crate::client::Client;
 use crate::context::{AppendRequest, EmptyCondition};
 use crate::error::{AppendError, FeedError, RefusedAppend};
 use crate::newest::unread;
+use crate::planted::ClientBug;
 use crate::request_name::RequestName;
 
 /// How often an append is sent again with a newer mark, if the log grows faster than it is searched.
@@ -205,9 +205,9 @@ impl<'a> ConditionalAppend<'a> {
         let Some((since, at)) = self.since.zip(self.request.at) else { return Ok(()) };
         let planted = self.lookup.client.planted;
         // The server checks that the log reaches `at`, which covers every earlier mark.
-        if since > at && !planted.has(PlantedBug::TrustSinceMark) {
+        if since > at && !planted.has(ClientBug::TrustSinceMark) {
             self.check_that_log_reaches(since).await?;
-        } else if since < at && !planted.has(PlantedBug::SkipRequestSearch) {
+        } else if since < at && !planted.has(ClientBug::SkipRequestSearch) {
             let lookup =
                 Lookup { conflicts: Vec::new(), name: self.lookup.name.clone(), ..self.lookup };
             self.earlier = self
@@ -264,7 +264,7 @@ impl<'a> ConditionalAppend<'a> {
                 Ok(Found { upto, .. }) if newer_marks.next().is_some() => at = upto,
                 Err(error) if is_named => return Err(OnceError::Search(error)),
                 Err(FeedError::TimedOut(reason))
-                    if !self.lookup.client.planted.has(PlantedBug::ConflictNeedsFetch) =>
+                    if !self.lookup.client.planted.has(ClientBug::ConflictNeedsFetch) =>
                 {
                     return Err(
                         AppendError::TimedOut { partition: self.lookup.partition, reason }.into()

@@ -16,7 +16,6 @@ use waltz_core_client::{Answer, NodeQuestion};
 use waltz_protocol::cluster::{CopyStep, HoldsChange, RetentionHolds, unknown};
 use waltz_protocol::codec::hash::stable_hash;
 use waltz_protocol::id::{ClientId, LogId, Mark, NodeId, PartitionId, TransactionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{OperatorRefusal, OperatorRequest, PartitionStatus, ReplicaStatus};
 
@@ -24,6 +23,7 @@ use crate::channel::call::{Question, ask};
 use crate::client::Client;
 use crate::driver::CompanionScope;
 use crate::error::OperateError;
+use crate::planted::ClientBug;
 
 /// How long [`OperatorRequest::DeleteLog`] waits for the archives.
 pub(crate) const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -149,7 +149,7 @@ impl<'a> Deletion<'a> {
     }
 
     async fn stop_appends(&mut self) -> Result<(), OperateError> {
-        if self.client.planted.has(PlantedBug::DeleteWhileAppending) {
+        if self.client.planted.has(ClientBug::DeleteWhileAppending) {
             return Ok(());
         }
         let attempt = self.attempt.insert(format!("{:016x}", self.client.id().0));
@@ -346,7 +346,7 @@ impl<'a> Deletion<'a> {
         // Any partition shows the node's configuration, also while it serves none of this log.
         let is_unclaimed = status.partitions.iter().any(|one| one.awaits_claim(&holds))
             && !holds.is_exempt(self.log)
-            && !self.client.planted.has(PlantedBug::DeleteBeforeClaim);
+            && !self.client.planted.has(ClientBug::DeleteBeforeClaim);
         round.is_archived |= is_unclaimed || !archives.is_empty();
         for view in status.cluster.partitions.iter().filter(|one| one.partition.log() == self.log) {
             round.partitions.entry(view.partition).or_default();

@@ -3,12 +3,12 @@
 mod archived;
 
 use waltz_protocol::id::{CreationId, Mark, PartitionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 use waltz_protocol::search::{Order, Search};
 
 use crate::client::Client;
 use crate::error::FeedError;
+use crate::planted::ClientBug;
 use crate::search::{History, page};
 
 /// Options for [`Client::history_with`]. By default the whole history is read, oldest first.
@@ -148,7 +148,7 @@ impl Client {
             false => page(&self.calls, partition, search, log, false).await,
         };
         let mut search = Search { query: query.clone(), ..search };
-        if self.planted.has(PlantedBug::IgnoreDigests) {
+        if self.planted.has(ClientBug::IgnoreDigests) {
             search.query = query.alternatives().iter().cloned().collect();
         }
         let mut history = next(&search, log).await?;

@@ -172,6 +172,8 @@ mod watches;
 
 mod carrier;
 
+#[doc(hidden)]
+pub mod planted;
 #[cfg(feature = "testing")]
 pub mod testing;
 #[cfg(test)]

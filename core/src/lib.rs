@@ -17,7 +17,9 @@ pub use waltz_core_node::{metadata_quorum, node};
 #[cfg(feature = "planted-bugs")]
 pub use waltz_explorer as explorer;
 pub use waltz_leader::{partition, sequencer};
-pub use waltz_protocol::{access, codec, id, limits, log, planted, record, text, time, version};
+pub use waltz_protocol::{
+    access, codec, id, limits, log, planted_bugs, record, text, time, version,
+};
 pub use waltz_replica::{journal, storage};
 
 /// The client's state machine.
@@ -85,6 +87,30 @@ pub mod locks {
 }
 
 /// Queries, searches and append conditions.
+pub mod planted {
+    pub use waltz_cluster::planted::*;
+    pub use waltz_core_client::planted::*;
+    pub use waltz_core_node::planted::*;
+    pub use waltz_io::planted::*;
+    pub use waltz_leader::planted::*;
+    pub use waltz_protocol::planted::*;
+    pub use waltz_replica::planted::*;
+
+    /// Lists the planted bugs of all crates of the core.
+    pub fn core_bugs() -> Vec<PlantedBug> {
+        [
+            ProtocolBug::ALL,
+            ClientMachineBug::ALL,
+            IoBug::ALL,
+            ReplicaBug::ALL,
+            LeaderBug::ALL,
+            ClusterBug::ALL,
+            NodeBug::ALL,
+        ]
+        .concat()
+    }
+}
+
 pub mod query {
     pub use waltz_protocol::query::*;
     pub use waltz_protocol::search::*;

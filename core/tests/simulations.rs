@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::thread;
 
 use waltz_core::explorer::{Simulation, Start, Violation, sessions_story};
+use waltz_core::planted::core_bugs;
 use waltz_core::planted::{Planted, PlantedBug};
 
 /// The first violation of so many runs.
@@ -48,7 +49,7 @@ fn nothing_promised_is_broken_in_many_more_runs() {
 /// A rule without an explorer has to show in whole clusters: `sim-tests` demands it.
 #[test]
 fn every_broken_rule_shows() {
-    for bug in PlantedBug::ALL {
+    for bug in core_bugs() {
         let Some(simulation) = Simulation::of(bug) else { continue };
         let violation = first_violation(simulation, 5_000, Planted::bug(bug));
         assert!(violation.is_some(), "5000 runs of {simulation} did not notice {bug:?}");
@@ -117,7 +118,8 @@ fn an_exploration_says_how_far_it_left_nothing_out() {
 
 /// What shows a broken rule, after so many steps from a start.
 #[track_caller]
-fn assert_caught(bug: PlantedBug, name: &str, steps: usize, what: &str) {
+fn assert_caught(bug: impl Into<PlantedBug>, name: &str, steps: usize, what: &str) {
+    let bug = bug.into();
     let found = start(name).explore(Planted::bug(bug), 40, &|_| true);
     let shown = found.counterexample.expect("the broken rule shows");
     assert_eq!(shown.steps, steps, "{}", shown.transcript);

@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, Weak};
 use futures_util::future::BoxFuture;
 use waltz_client::{Address, Client, ClientConfig, ConnectError, NodeId};
 use waltz_core::codec::hash::stable_hash;
-use waltz_core::planted::PlantedBug;
 use waltz_core::text::secret::Secret;
 use waltz_runtime::{Clock, Runtime};
 
@@ -15,6 +14,7 @@ use crate::admission::Admission;
 use crate::caller::{Caller, Connect};
 use crate::group::Groups;
 use crate::lock;
+use crate::planted::KafkaBug;
 use crate::read::{Gaps, ReadBudget};
 use crate::tenant::Tenant;
 
@@ -77,7 +77,7 @@ impl Broker {
             groups: Groups::new(config.node, runtime.clone(), planted),
             budget: ReadBudget::new(config.read_memory, config.feeds, planted),
             admission: Admission::new(u32::MAX as usize, planted),
-            shared_gaps: planted.has(PlantedBug::GapOfOtherReader).then(Gaps::default),
+            shared_gaps: planted.has(KafkaBug::GapOfOtherReader).then(Gaps::default),
             spawn: Box::new(move |task| runtime.spawn(task)),
             statistics: Arc::default(),
             connect: Arc::new(move |config| Box::pin(connect(config))),

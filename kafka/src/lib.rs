@@ -17,6 +17,8 @@ mod connection;
 mod epoch;
 mod error;
 pub mod group;
+#[doc(hidden)]
+pub mod planted;
 mod read;
 mod tenant;
 mod wire;

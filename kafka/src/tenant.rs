@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use waltz_core::codec::hash::stable_hash;
-use waltz_core::planted::{Planted, PlantedBug};
+use waltz_core::planted::Planted;
 use waltz_core::text::secret::Secret;
 
 use crate::lock;
+use crate::planted::KafkaBug;
 
 /// All clients that present one token, or none. It stays the same when they disconnect and return.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -27,7 +28,7 @@ impl Tenant {
 
 /// Returns how much more a holder of `held` may take while `free` is unused.
 pub(crate) fn room(free: usize, held: usize, planted: Planted) -> usize {
-    if planted.has(PlantedBug::OneTokenTakesAll) {
+    if planted.has(KafkaBug::OneTokenTakesAll) {
         return free;
     }
     free.saturating_mul(3).saturating_sub(held).div_ceil(4)

@@ -41,6 +41,7 @@ mod operations;
 mod operator;
 mod peaks;
 mod plan;
+pub mod planted;
 mod proofs;
 mod record;
 mod recordings;

@@ -19,7 +19,7 @@ use waltz_client::{
 use waltz_core::id::{Member, NodeId, PartitionId, ReplicaSet, TransactionId};
 use waltz_core::io::Address;
 use waltz_core::journal::Place;
-use waltz_core::planted::{Planted, PlantedBug};
+use waltz_core::planted::Planted;
 use waltz_core::time::Random;
 use waltz_runtime_sim::{Event, SimWorld};
 
@@ -27,6 +27,7 @@ use crate::cluster::{Cluster, address};
 use crate::copies::Copies;
 use crate::history::JournalHistory;
 use crate::plan::Plan;
+use crate::planted::HarnessBug;
 use crate::replicas::Replicas;
 use crate::workloads::followers::Followers;
 
@@ -435,5 +436,5 @@ pub fn is_one_of_two_voters(
     planted: Planted,
 ) -> bool {
     voter_sets.any(|set| set.0.len() == 2 && set.contains(disk))
-        && !planted.has(PlantedBug::WipeOneOfTwoVoters)
+        && !planted.has(HarnessBug::WipeOneOfTwoVoters)
 }

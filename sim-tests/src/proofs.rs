@@ -7,6 +7,7 @@ use std::fmt;
 use waltz_core::planted::PlantedBug;
 
 use crate::plan::Overrides;
+use crate::planted::all_bugs;
 
 /// How the tests detect one planted bug.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,8 +61,8 @@ pub fn parse_proofs(table: &str) -> Result<Vec<(PlantedBug, Proof)>, String> {
 fn parse_row(line: &str) -> Result<(PlantedBug, Proof), String> {
     let mut words = line.split_whitespace();
     let name = words.next().unwrap_or_default();
-    let bug = PlantedBug::ALL.into_iter().find(|bug| format!("{bug:?}") == name);
-    let bug = bug.ok_or("`PlantedBug::ALL` has no such bug")?;
+    let bug = all_bugs().into_iter().find(|bug| format!("{bug:?}") == name);
+    let bug = bug.ok_or("no crate has this planted bug")?;
     let symptom = match words.next() {
         Some("directed") => return Ok((bug, Proof::Directed)),
         Some("fails") => Symptom::Fails,

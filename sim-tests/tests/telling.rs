@@ -6,7 +6,8 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 use waltz_core::id::{PartitionId, TransactionId};
-use waltz_core::planted::{Planted, PlantedBug};
+use waltz_core::planted::Planted;
+use waltz_core::planted::ReplicaBug;
 use waltz_sim_tests::{Request, run};
 use waltz_trace_viewer::{Event, Filter, Kind, Timeline};
 
@@ -16,7 +17,7 @@ const SHOWN_EARLY: &str = "was shown while";
 /// A run whose replicas acknowledge what is not on their disks, and that shows a record too early. With
 /// several replicas, it takes an acknowledgement to do so.
 static EARLY: LazyLock<(u64, Timeline)> = LazyLock::new(|| {
-    let planted = Planted::bug(PlantedBug::AcknowledgeBeforeSync);
+    let planted = Planted::bug(ReplicaBug::AcknowledgeBeforeSync);
     let requests = (0..200).map(|seed| Request { planted, is_told: true, ..Request::new(seed) });
     let replicated = requests.filter(|request| request.plan().shape.replicas > 1);
     let mut told =

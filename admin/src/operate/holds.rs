@@ -10,10 +10,10 @@ use anyhow::Context;
 use waltz_client::tools::holds::required_holds;
 use waltz_client::tools::survey::{Survey, terms};
 use waltz_client::{LogId, Mark, OperatorRequest};
-use waltz_core::planted::PlantedBug;
 use waltz_core::wire::Version;
 
 use super::operator::Operator;
+use crate::planted::AdminBug;
 
 /// After this time, a command says why it is still running.
 const SILENCE: Duration = Duration::from_secs(5);
@@ -26,7 +26,7 @@ pub async fn restore_holds(operator: &mut Operator) -> anyhow::Result<bool> {
     let client = operator.client.clone();
     let log = client.log_number().unwrap_or(LogId::DEFAULT);
     if !terms(&client).await?.of(log).is_some_and(|holds| holds.is_held)
-        || client.planted().has(PlantedBug::ConfirmWithoutHolds)
+        || client.planted().has(AdminBug::ConfirmWithoutHolds)
     {
         return Ok(true);
     }

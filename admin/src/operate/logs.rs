@@ -6,13 +6,13 @@ use anyhow::{Context, bail};
 use waltz_client::tools::survey::terms;
 use waltz_client::{HoldsChange, Log, LogId, LogSettings, OperatorRefusal, OperatorRequest};
 use waltz_core::cluster::{DEFAULT_LOG, replicas_beside};
-use waltz_core::planted::PlantedBug;
 
 use super::connector::Connector;
 use super::holds::restore_holds;
 use super::operator::Operator;
 use super::roster::Roster;
 use crate::command::exit::Exit;
+use crate::planted::AdminBug;
 
 /// How often to look whether a new log has its partitions.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -143,7 +143,7 @@ pub async fn delete_log(
     if operator.dry_run {
         return Ok(Exit::granted(operator.ask(request).await?));
     }
-    let waits = !operator.client.planted().has(PlantedBug::DeleteUnarchived);
+    let waits = !operator.client.planted().has(AdminBug::DeleteUnarchived);
     let result = operator.client.delete_log(name, id, archive_timeout.filter(|_| waits)).await;
     Ok(Exit::granted(operator.report(request, result).await?))
 }

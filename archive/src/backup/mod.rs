@@ -8,9 +8,9 @@ use anyhow::{Context, ensure};
 pub use source::{Source, while_held};
 use waltz_client::tools::survey::describe;
 use waltz_client::{Client, FeedError, Mark, PartitionId};
-use waltz_core::planted::PlantedBug;
 
 use crate::census::{Census, HoldSearch};
+use crate::planted::ArchiveBug;
 use crate::polling::retry_for;
 use crate::{
     Archive, LogName, ManifestLog, ManifestPartition, ObjectFormat, ObjectSource, Progress, Upload,
@@ -45,7 +45,7 @@ impl Backup<'_> {
     ) -> anyhow::Result<()> {
         let view = describe(self.client).await?;
         let mut partitions: Vec<_> = view.partitions.iter().map(|it| it.partition).collect();
-        if self.to.planted.has(PlantedBug::BackupWithoutHold) {
+        if self.to.planted.has(ArchiveBug::BackupWithoutHold) {
             partitions.clear();
         }
         while_held(self.client, &partitions, self.write(connect), interrupted).await

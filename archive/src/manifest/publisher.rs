@@ -6,10 +6,10 @@ use std::time::Duration;
 use waltz_client::tools::explain;
 use waltz_client::{Client, Lineage, Mark, NodeId, PartitionId, TransactionId};
 use waltz_core::id::SessionId;
-use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
 use crate::census::{Census, HoldSearch};
+use crate::planted::ArchiveBug;
 use crate::{Archive, ArchiveError, ArchiveStatistics, Chain, Manifest, ObjectSource, Stall};
 
 /// So many manifests are taken within the archive's lag.
@@ -185,7 +185,7 @@ impl Written {
             !can_be_completed(earlier, now)
                 || now.partitions().count() > earlier.partitions().count()
         });
-        if archive.planted.has(PlantedBug::ForgetRestorePoint) {
+        if archive.planted.has(ArchiveBug::ForgetRestorePoint) {
             before.clear();
         }
         for mut earlier in before {

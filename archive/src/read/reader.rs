@@ -9,13 +9,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use waltz_core::id::{Mark, PartitionId, TransactionId};
 use waltz_core::io::{ArchiveFailure, ArchiveRead};
-use waltz_core::planted::PlantedBug;
 
 use super::resolver::Resolver;
 use crate::format::blocks::{HEAD_BYTES, Index};
 use crate::format::object::{ArchiveObject, LogName, PIECE_BYTES};
 use crate::format::verified::VerifiedObject;
 use crate::index::search::IndexMemory;
+use crate::planted::ArchiveBug;
 use crate::statistics::ArchiveStatistics;
 use crate::store::objects::ObjectSource;
 
@@ -258,7 +258,7 @@ impl<A: ObjectSource> ArchiveReader<A> {
     async fn list(&self, log: LogName, id: TransactionId) -> Result<Resolver, A::Error> {
         let objects = self.archive.list(log, TransactionId::FIRST).await?;
         let objects = Resolver::of(log, objects);
-        if !objects.has(id) && !self.index.planted.has(PlantedBug::MovedArchiveIsGap) {
+        if !objects.has(id) && !self.index.planted.has(ArchiveBug::MovedArchiveIsGap) {
             self.archive.confirm_gap().await?;
         }
         let mut memory = self.lock();

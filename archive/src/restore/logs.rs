@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
 use waltz_client::{CopyStep, HoldsChange, Log, LogChange, LogId, OperatorRequest};
-use waltz_core::planted::PlantedBug;
+use waltz_core::planted::NodeBug;
 use waltz_core::time::WallTime;
 
 use super::target::{AHEAD, Asker};
+use crate::planted::ArchiveBug;
 use crate::{Archive, ArchiveError, ManifestLog, Manifests, State, StateLog};
 
 const UNCHANGED: LogChange = LogChange { name: None, partitions: None, settings: None };
@@ -21,8 +22,8 @@ pub(super) async fn delete_others(
     archive: &Archive,
     state: &State,
 ) -> anyhow::Result<()> {
-    let is_blind = archive.planted.has(PlantedBug::RewindFollower)
-        || archive.planted.has(PlantedBug::FollowAfterTakeover)
+    let is_blind = archive.planted.has(ArchiveBug::RewindFollower)
+        || archive.planted.has(NodeBug::FollowAfterTakeover)
             && asker.client.lineages(None).await?.source.is_none();
     for (id, Log { name, .. }) in asker.client.logs().await? {
         if state.logs.iter().any(|wanted| wanted.id == id) {

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use waltz_core::id::{LogId, Mark, PartitionId};
 use waltz_core::log::lineage::Lineage;
-use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
 use super::point::{AT_ONCE, RestoreTime, RestoreTimeError, StateLog, StatePartition};
 use crate::error::ArchiveError;
 use crate::manifest::{Manifest, ManifestLog, ManifestPartition};
+use crate::planted::ArchiveBug;
 use crate::read::chain::{Chain, first_time};
 use crate::store::Archive;
 use crate::{ArchiveObject, BACKUP_CONSUMER, LogName, ObjectSource};
@@ -86,7 +86,7 @@ impl<'a> Around<'a> {
             next = found
                 .previous
                 .filter(is_unlisted)
-                .filter(|_| !archive.planted.has(PlantedBug::SkipLostManifest));
+                .filter(|_| !archive.planted.has(ArchiveBug::SkipLostManifest));
             if found.time <= time {
                 around.then = Some(found);
                 break;

@@ -24,9 +24,9 @@ use anyhow::{anyhow, ensure};
 use target::{AHEAD, Target};
 use waltz_client::Client;
 use waltz_client::tools::shown_moment;
-use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
+use crate::planted::ArchiveBug;
 use crate::{Archive, ArchiveError, Omitted, Progress, RestoreTime, RestoreTimeError, State};
 
 /// The settings of a restore.
@@ -184,7 +184,7 @@ impl<'a> Restore<'a> {
             let Err(error) = self.copy(archive, &mut state).await else { return Ok(state) };
             let newest = archive.newest_catalog().await.ok().flatten().map(|newest| newest.time);
             ensure!(newest > state.time && attempts.next().is_some(), error);
-            let gives_way = goes_on && !archive.planted.has(PlantedBug::ChaseFollower);
+            let gives_way = goes_on && !archive.planted.has(ArchiveBug::ChaseFollower);
             if gives_way && error.root_cause().to_string().ends_with(AHEAD) {
                 return Ok(state);
             }

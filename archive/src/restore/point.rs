@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use thiserror::Error;
 use waltz_core::cluster::LogSettings;
 use waltz_core::id::{LogId, Mark, PartitionId, TransactionId};
-use waltz_core::planted::PlantedBug;
 use waltz_core::time::WallTime;
 
 use super::lookup::{Around, has_past};
+use crate::planted::ArchiveBug;
 use crate::{Archive, ArchiveError, Chain, LogName, ManifestLog, Manifests};
 
 /// So many partitions are looked up at a time.
@@ -155,7 +155,7 @@ impl State {
             tracing::warn!("{error}");
         }
         let (time, copied) = (Some(around.time).filter(|time| time.0 < u64::MAX), around.copied);
-        let checks_time = !archive.planted.has(PlantedBug::RestoreBeforeArchive);
+        let checks_time = !archive.planted.has(ArchiveBug::RestoreBeforeArchive);
         if checks_time {
             around.check_not_before_restore().await?;
         }

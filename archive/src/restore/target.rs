@@ -12,13 +12,15 @@ use waltz_client::{
     ArchiveId, Client, CopyStep, HoldsChange, Lineage, LogId, Mark, OperateError, OperatorRefusal,
     OperatorRequest, PartitionId,
 };
-use waltz_core::planted::{Planted, PlantedBug};
+use waltz_core::planted::NodeBug;
+use waltz_core::planted::Planted;
 use waltz_runtime::Clock;
 
 use super::logs;
 use super::records::{self, CopyOptions, Tally};
 use super::room::Room;
 use crate::census::Census;
+use crate::planted::ArchiveBug;
 use crate::polling::{PAUSE, retry_for};
 use crate::{Archive, BACKUP_CONSUMER, Manifest, Progress, RestoreOptions, State};
 
@@ -67,7 +69,7 @@ impl Asker {
                 // Another follower has renamed the log, so the caller has to list the logs again.
                 answer @ Err(OperateError::Refused(UnknownLog { .. }))
                     if matches!(request, OperatorRequest::AlterLog { .. })
-                        && !self.planted.has(PlantedBug::WaitForRenamedLog) =>
+                        && !self.planted.has(ArchiveBug::WaitForRenamedLog) =>
                 {
                     return answer;
                 }
@@ -207,10 +209,10 @@ impl Target {
     ) -> anyhow::Result<()> {
         self.asker.planted = archive.planted;
         // The archive may have taken long to answer. Nodes of protocol version 13 don't check this themselves.
-        if !archive.planted.has(PlantedBug::FollowAfterTakeover) {
+        if !archive.planted.has(NodeBug::FollowAfterTakeover) {
             self.require_copy().await?;
         }
-        if !archive.planted.has(PlantedBug::TrimRestored) {
+        if !archive.planted.has(ArchiveBug::TrimRestored) {
             self.hold(state).await?;
         }
         logs::delete_others(&self.asker, archive, state).await?;
@@ -275,7 +277,7 @@ impl Target {
                     continue;
                 }
                 let (room, tally, name) = (&room, &tally, &log.name);
-                let is_exempt = log.is_exempt && !planted.has(PlantedBug::ExclusionStopsFollower);
+                let is_exempt = log.is_exempt && !planted.has(ArchiveBug::ExclusionStopsFollower);
                 let options = CopyOptions { name, is_new, is_exempt, accept_gap: self.accept_gap };
                 copies.push(async move {
                     let (copied, number) =

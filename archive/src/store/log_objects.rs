@@ -8,7 +8,6 @@ use bytes::Bytes;
 use object_store::ObjectMeta;
 use object_store::path::{Path, PathPart};
 use waltz_core::id::TransactionId;
-use waltz_core::planted::PlantedBug;
 
 use super::directory::IfExists;
 use super::objects::ObjectSource;
@@ -16,6 +15,7 @@ use super::{Archive, IDENTITY};
 use crate::error::ArchiveError;
 use crate::format::object::{ArchiveObject, LogName};
 use crate::format::stream::StreamError;
+use crate::planted::ArchiveBug;
 
 impl Archive {
     /// Lists the archive objects of all logs, with their sizes in bytes.
@@ -138,7 +138,7 @@ impl ObjectSource for Archive {
     }
 
     async fn confirm_gap(&self) -> Result<(), ArchiveError> {
-        if self.planted.has(PlantedBug::MovedArchiveIsGap) {
+        if self.planted.has(ArchiveBug::MovedArchiveIsGap) {
             return Ok(());
         }
         self.successor().await?;

@@ -6,13 +6,13 @@ use bytes::Bytes;
 use object_store::ObjectMeta;
 use object_store::path::Path;
 use waltz_core::id::ArchiveId;
-use waltz_core::planted::PlantedBug;
 
 use super::directory::IfExists;
 use super::retry::CONFLICT_ATTEMPTS;
 use super::{Archive, IDENTITY, OWNER, SUCCESSOR, identity_in};
 use crate::error::ArchiveError;
 use crate::format::stream::StreamError;
+use crate::planted::ArchiveBug;
 
 /// The size limit for metadata objects, such as manifests.
 const LONGEST_NOTE: u64 = 64 << 20;
@@ -121,7 +121,7 @@ impl Archive {
         let (object, bytes) = (self.beside(name), Bytes::from(format!("{line}\n")));
         for attempt in 0..CONFLICT_ATTEMPTS {
             self.put_object(&object, bytes.clone(), IfExists::Stays).await?;
-            if self.planted.has(PlantedBug::ConflictIsWritten) {
+            if self.planted.has(ArchiveBug::ConflictIsWritten) {
                 return Ok(line.to_string());
             }
             match self.text(name).await? {

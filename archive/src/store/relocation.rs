@@ -13,11 +13,11 @@ use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use object_store::ObjectMeta;
-use waltz_core::planted::PlantedBug;
 
 use super::{Archive, IDENTITY, OWNER, SUCCESSOR};
 use crate::manifest::publisher::stored_newest;
 use crate::manifest::{NEWEST, name_of};
+use crate::planted::ArchiveBug;
 use crate::{ArchiveError, Progress};
 
 const INCOMING: &str = "archive-incoming";
@@ -68,7 +68,7 @@ impl Archive {
         };
         ensure!(incoming == Some(id.to_string()) && target.identity().await?.is_none(), occupied());
         source.copy_missing(target, progress).await?;
-        if !self.planted.has(PlantedBug::MoveWithoutFence) && !source.has_moved_to(target).await? {
+        if !self.planted.has(ArchiveBug::MoveWithoutFence) && !source.has_moved_to(target).await? {
             source.create(SUCCESSOR, format!("{MOVED_TO}{}", target.url)).await?;
             ensure!(source.has_moved_to(target).await?, "{} has lost its `{SUCCESSOR}`", self.url);
         }
@@ -76,7 +76,7 @@ impl Archive {
             // The restore point is read first, so that all of its objects are listed after it.
             let newest = source.note(NEWEST).await?;
             if source.copy_missing(target, progress).await? == source.names().await? {
-                if !self.planted.has(PlantedBug::MoveOnlyListed) {
+                if !self.planted.has(ArchiveBug::MoveOnlyListed) {
                     source.copy_recent_manifests(target).await?;
                 }
                 if let Some(newest) = newest {

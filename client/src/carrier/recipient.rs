@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::log::lineage::Lineage;
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 
 use super::origin::Origin;
 use crate::context::{TransactionBuilder, TransactionContext};
 use crate::error::CallbackError;
+use crate::planted::ClientBug;
 use crate::transaction::Transaction;
 
 /// The application's logic for a [`Carrier`](crate::Carrier): it routes source transactions and builds the transactions
@@ -109,7 +110,7 @@ impl<R: Recipient> TransactionContext for Give<R> {
         }
         // Whoever gives something of that partition changes it: of two carriers one is refused, applies
         // what the other has given, and finds it above.
-        if !self.planted.has(PlantedBug::DeliverMessageTwice) {
+        if !self.planted.has(ClientBug::DeliverMessageTwice) {
             builder.write_lock(origin.lock());
         }
         if last.is_none_or(|last| last.log != origin.log) {

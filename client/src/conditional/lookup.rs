@@ -3,7 +3,6 @@
 use waltz_core_client::Conflict;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::locks::LockId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 
 use crate::channel::call::fetch;
@@ -11,6 +10,7 @@ use crate::client::Client;
 use crate::error::{FeedError, FetchError};
 use crate::feed::FeedOptions;
 use crate::history::HistoryOptions;
+use crate::planted::ClientBug;
 use crate::transaction::Transaction;
 
 /// The first search of a partition builds its index. A named request scans up to this many transactions instead.
@@ -49,7 +49,7 @@ impl Lookup<'_> {
             let mut found = Found::default();
             match self.client.fetch(self.partition, id).await {
                 Ok(transaction) => self.inspect(&transaction, &mut found),
-                Err(_) if self.client.planted.has(PlantedBug::ConflictNeedsFetch) => {}
+                Err(_) if self.client.planted.has(ClientBug::ConflictNeedsFetch) => {}
                 // Without the transaction, the server's verdict stands.
                 Err(_) => found.conflict = Some((id, lock)),
             }

@@ -36,7 +36,6 @@ use waltz_core_client::{
 };
 use waltz_protocol::cluster::{ALL_LOGS, DEFAULT_LOG};
 use waltz_protocol::id::{ClientId, Mark, PartitionId, TransactionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::report::{Level, Report};
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::FeedMode;
@@ -51,6 +50,7 @@ use crate::erased::{AnyCallbacks, AnyContext};
 use crate::error::{AppendError, CallbackError, ClientEnd, FeedError};
 use crate::interrupt::Interrupt;
 use crate::mark_checks;
+use crate::planted::ClientBug;
 use crate::shared::{Shared, SharedMachine};
 use crate::telemetry::{Count, Tally, Telemetry};
 use crate::transaction::Loader;
@@ -212,7 +212,7 @@ impl<R: Runtime> Driver<R> {
     }
 
     fn start_mark_checks(&self) {
-        if !self.has_application() || self.config.planted.has(PlantedBug::TrustQuietPartition) {
+        if !self.has_application() || self.config.planted.has(ClientBug::TrustQuietPartition) {
             return;
         }
         let (clock, interrupt) = (Clock::of(self.runtime.clone()), self.interrupt.clone());

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use waltz_protocol::id::{CreationId, Mark, TransactionId};
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 
 use super::format::{Entry, Name};
+use crate::planted::ClientBug;
 use crate::transaction::Transaction;
 use crate::watches::FeedPlace;
 
@@ -60,7 +61,7 @@ impl Cursor {
 
     /// Returns whether the feed continues the state, given the newest change that the watch did not keep.
     pub(super) fn follows(&mut self, feed: FeedPlace, missed: Mark, planted: Planted) -> bool {
-        if missed > self.mark && !planted.has(PlantedBug::EntityIgnoresGap)
+        if missed > self.mark && !planted.has(ClientBug::EntityIgnoresGap)
             || self.lacks_history(feed)
         {
             self.fed_since = None;
@@ -90,7 +91,7 @@ impl Cursor {
                 }
                 (_, Ok(Entry::Repair(replaced, _)))
                     if !self.repaired_at.includes(id)
-                        && !planted.has(PlantedBug::EntityIgnoresRepair) =>
+                        && !planted.has(ClientBug::EntityIgnoresRepair) =>
                 {
                     advance.obstacle = Some((id, format!("it repairs transaction {replaced}")));
                     break;

@@ -29,13 +29,14 @@ use serde::de::IgnoredAny;
 use waltz_core_client::Draft;
 use waltz_protocol::id::{Mark, TransactionId};
 use waltz_protocol::locks::{LockId, PartitionLocalLock};
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
 
 use super::EntityError;
 use crate::batch::{Batch, BatchError};
 use crate::context::AppendRequest;
 use crate::error::{CallbackError, FeedError};
+use crate::planted::ClientBug;
 use crate::transaction::Transaction;
 
 const CLAIM: &str = "waltz-claim";
@@ -87,7 +88,7 @@ impl Name<'_> {
         transaction: &Transaction,
         planted: Planted,
     ) -> Result<Entry, String> {
-        let lock = match planted.has(PlantedBug::EntityByLockAlone) {
+        let lock = match planted.has(ClientBug::EntityByLockAlone) {
             true => self.lock().into(),
             false => lock_of(self.kind, self.key),
         };
@@ -112,7 +113,7 @@ impl Name<'_> {
         let collides =
             |(_, key)| event.into_iter().chain([self.kind]).any(|kind| lock_of(kind, key) == lock);
         if !is_named {
-            if keys(transaction).any(collides) && !planted.has(PlantedBug::EntityByLockAlone) {
+            if keys(transaction).any(collides) && !planted.has(ClientBug::EntityByLockAlone) {
                 return nothing;
             }
             headers.push(position as u32);

@@ -13,7 +13,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::OnceCell;
 use waltz_protocol::cluster::ENTITY_HOLD;
 use waltz_protocol::id::{CreationId, Mark, PartitionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 use waltz_protocol::wire::OperatorRefusal;
 
@@ -26,6 +25,7 @@ use crate::client::Client;
 use crate::error::{AppendError, OperateError};
 use crate::history::HistoryOptions;
 use crate::partitioning::partition_of;
+use crate::planted::ClientBug;
 
 const FIRST: PartitionId = PartitionId(0);
 /// The check of a partition's existing entities ends after this many keys or this many transactions.
@@ -127,7 +127,7 @@ async fn look_up<M: Model>(engine: &Engine<M>) -> Result<Recorded, EntityError> 
             ),
         ));
     };
-    if partitions != engine.partitions && !engine.planted.has(PlantedBug::EntityIgnoresLayout) {
+    if partitions != engine.partitions && !engine.planted.has(ClientBug::EntityIgnoresLayout) {
         return Err(mismatch(engine, format!("the log records {partitions} partitions for them")));
     }
     if let Some((key, home)) = example.filter(|_| partitions > 1) {

@@ -24,7 +24,6 @@ use std::task::Poll;
 use std::time::Duration;
 
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
-use waltz_protocol::planted::PlantedBug;
 
 use super::attachments::{Attachments, Subject};
 use super::cache::{Jobs, Queue};
@@ -34,6 +33,7 @@ use super::model::{Change, Model, Proposal, try_out};
 use super::{EntityError, format};
 use crate::batch::Batch;
 use crate::error::AppendError;
+use crate::planted::ClientBug;
 use crate::watches::FeedPlace;
 
 /// A transaction takes no further decision once its changes would be longer than this.
@@ -126,7 +126,7 @@ impl<M: Model> Round<'_, M> {
             };
             let Some(request) = request else {
                 needed = self.log_end().await?;
-                if at >= needed || self.engine.planted.has(PlantedBug::EntityReadsStale) {
+                if at >= needed || self.engine.planted.has(ClientBug::EntityReadsStale) {
                     return staging.map_or(Ok(()), |it| it.add(&subject, None, false, unless));
                 }
                 continue;
@@ -181,7 +181,7 @@ impl<M: Model> Round<'_, M> {
                 None => Proposal::default(),
             };
             builder.take_if(|_| {
-                index > 0 && self.engine.planted.has(PlantedBug::EntityDropsAttachments)
+                index > 0 && self.engine.planted.has(ClientBug::EntityDropsAttachments)
             });
             let attachments = builder.map_or(Ok(None), |it| Attachments::of(it, subject));
             let is_alone = job.staging.is_some() || !matches!(attachments, Ok(None));

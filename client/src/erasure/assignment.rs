@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use waltz_protocol::id::CreationId;
 use waltz_protocol::log::lineage::Lineage;
-use waltz_protocol::planted::PlantedBug;
 
 use super::replay::{Position, REPLAYED, erased_entries, erasures};
 use super::scope::{LogScopes, Scope};
@@ -24,6 +23,7 @@ use super::store::{BATCH, get_or_insert};
 use super::{FIRST, KeyStore, TOMBSTONE, Vault, VaultError};
 use crate::error::FeedError;
 use crate::history::HistoryOptions;
+use crate::planted::ClientBug;
 
 /// The entry that names the store's first log. Logs that race for an empty store are decided by its insert.
 const OWNER: &str = "owner";
@@ -130,7 +130,7 @@ impl<S: KeyStore> Vault<S> {
         let first = u64::from_str_radix(owner.trim_end_matches(ADOPTED), 16).ok().map(CreationId);
         if first.is_some_and(|first| origin.includes(first))
             || last_user.is_some_and(|user| origin.includes(user))
-            || self.client.planted.has(PlantedBug::SharePersonsOfLogs)
+            || self.client.planted.has(ClientBug::SharePersonsOfLogs)
         {
             return Ok(Ok(Scope::Default.to_string()));
         }

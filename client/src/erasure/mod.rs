@@ -43,11 +43,11 @@ use store::{BATCH, Entries, get_or_insert, insert_all, put_all};
 pub use table::KeyTable;
 use thiserror::Error;
 use waltz_protocol::id::{Mark, PartitionId};
-use waltz_protocol::planted::PlantedBug;
 
 use crate::client::Client;
 use crate::context::AppendRequest;
 use crate::error::{AppendError, CallbackError, ClientError, FeedError, OperateError};
+use crate::planted::ClientBug;
 
 /// The event that [`Vault::erase`] appends to every partition. Its data is the person's id.
 pub const ERASED_EVENT: &str = "waltz-erased";
@@ -273,7 +273,7 @@ impl<S: KeyStore> Vault<S> {
         let new: Entries = missing.into_iter().cloned().zip(keys).collect();
         // This refuses a store that has lost its contents.
         self.blinding_key().await?;
-        let own = self.client.planted.has(PlantedBug::IgnoreRivalKeys).then(|| new.clone());
+        let own = self.client.planted.has(ClientBug::IgnoreRivalKeys).then(|| new.clone());
         let stored = insert_all(&self.store, new).await?;
         lookup.entries.extend(own.unwrap_or(stored));
         Ok(())

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use waltz_protocol::id::{CreationId, Mark, TransactionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 
 use super::scope::{LogScopes, Scope};
@@ -16,6 +15,7 @@ use super::store::{Entries, get_or_insert, put_all};
 use super::{ERASED_EVENT, FIRST, KeyStore, TOMBSTONE, Vault, VaultError};
 use crate::error::{CallbackError, FeedError};
 use crate::history::HistoryOptions;
+use crate::planted::ClientBug;
 use crate::search::History;
 
 pub(super) const REPLAYED: &str = "replayed";
@@ -126,8 +126,8 @@ impl<S: KeyStore> Vault<S> {
                 found => found?,
             };
             self.apply_erasures(scope, &found, false).await?;
-            if !self.client.planted.has(PlantedBug::KeepKeysAfterReplay)
-                && !self.client.planted.has(PlantedBug::SkipErasureReplay)
+            if !self.client.planted.has(ClientBug::KeepKeysAfterReplay)
+                && !self.client.planted.has(ClientBug::SkipErasureReplay)
             {
                 let erased = erased_entries(scope, &found).into_iter();
                 entries.extend(erased.map(|name| (name, TOMBSTONE.to_owned())));
@@ -175,9 +175,7 @@ impl<S: KeyStore> Vault<S> {
         self.register().await?;
         let (shared, cause) = match position {
             // After a restore or a recovery, the position counts only as far as the two logs are the same.
-            Position::At(user, mark)
-                if !self.client.planted.has(PlantedBug::ReplayOnlyRetained) =>
-            {
+            Position::At(user, mark) if !self.client.planted.has(ClientBug::ReplayOnlyRetained) => {
                 let forked = self.origin(log).await?.lineage.forked_after(user);
                 let cause = "the key store was last used with another log, or with an earlier identity of this one";
                 (forked.unwrap_or(Mark::NONE).min(mark), cause)
@@ -206,7 +204,7 @@ impl<S: KeyStore> Vault<S> {
         {
             return Ok(found.after);
         }
-        if !self.client.planted.has(PlantedBug::SkipErasureReplay) {
+        if !self.client.planted.has(ClientBug::SkipErasureReplay) {
             put_all(&self.store, &erased_entries(scope, found), TOMBSTONE).await?;
         }
         let position = format!("{:x}/{}", found.log.0, found.mark.count());

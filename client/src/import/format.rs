@@ -13,7 +13,7 @@ use std::time::SystemTime;
 
 use waltz_protocol::id::{ClientId, Generation, Mark, ReqId};
 use waltz_protocol::locks::{LockKind, PartitionLocalLock};
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
 use waltz_protocol::record::{NewRecord, RecordView};
 
@@ -21,6 +21,7 @@ use super::{ImportError, ImportRow};
 use crate::context::AppendRequest;
 use crate::event_kind::EventKind;
 use crate::imported::{IMPORT_LABEL, TIME_LABEL, import_id_of};
+use crate::planted::ClientBug;
 use crate::transaction::Transaction;
 
 const JOB_LABEL: &str = "waltz-import-job";
@@ -29,7 +30,7 @@ const JOB_LABEL: &str = "waltz-import-job";
 pub(crate) fn is_exempt_from_jobs(record: &RecordView<'_>, planted: Planted) -> bool {
     import_id_of(record).is_some()
         && record.labels().get(JOB_LABEL).is_none()
-        && !planted.has(PlantedBug::ImportedEventIsJob)
+        && !planted.has(ClientBug::ImportedEventIsJob)
 }
 
 /// A row that is ready to be appended.
@@ -65,7 +66,7 @@ pub(super) struct Format {
 
 impl Format {
     pub(super) fn new(id: String, makes_jobs: bool, planted: Planted) -> Self {
-        let lock_kind = match planted.has(PlantedBug::ImportIgnoresRival) {
+        let lock_kind = match planted.has(ClientBug::ImportIgnoresRival) {
             true => LockKind::Append,
             false => LockKind::Write,
         };

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use futures_util::future::try_join_all;
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_protocol::locks::PartitionLocalLock;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 
 use super::filter::KeyFilter;
@@ -18,6 +17,7 @@ use crate::client::Client;
 use crate::error::FeedError;
 use crate::history::HistoryOptions;
 use crate::newest::unread;
+use crate::planted::ClientBug;
 use crate::search::History;
 
 /// The most keys that a server takes in one request.
@@ -103,7 +103,7 @@ impl StoredRows {
     pub(super) async fn catch_up(&mut self, partition: PartitionId) -> Result<(), ImportError> {
         let (index, query) = (partition.0 as usize, self.format.query());
         let since = self.since.get(&partition).copied().unwrap_or(Mark::NONE);
-        let ignores_trim = self.client.planted.has(PlantedBug::ImportIgnoresTrim);
+        let ignores_trim = self.client.planted.has(ClientBug::ImportIgnoresTrim);
         let mut options = self.partitions[index].history().partial();
         loop {
             let rest = options.clone().after(self.partitions[index].mark);
@@ -170,7 +170,7 @@ impl StoredRows {
         keys: &[PartitionLocalLock],
     ) -> Result<Vec<bool>, ImportError> {
         let mut found: Vec<_> = keys.iter().map(|key| self.filter.may_contain(key.id())).collect();
-        if self.client.planted.has(PlantedBug::ImportTrustsFilter) {
+        if self.client.planted.has(ClientBug::ImportTrustsFilter) {
             return Ok(found);
         }
         let suspects: Vec<_> = (0..keys.len()).filter(|index| found[*index]).collect();

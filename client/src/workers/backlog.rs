@@ -6,12 +6,13 @@ use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{Mark, TransactionId};
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::time::{Time, WallTime};
 
 use super::cache::Cache;
 use super::format::KeyHash;
 use super::roster::{SLOTS, each_slot, slot_of};
+use crate::planted::ClientBug;
 use crate::transaction::Transaction;
 
 /// What a job takes in all collections, if it has a key of its own.
@@ -167,7 +168,7 @@ impl Backlog {
                 self.ready[slot_of(entry.key)].remove(&first);
             }
             self.offer(entry.key, position);
-        } else if self.planted.has(PlantedBug::JobsOutOfOrder)
+        } else if self.planted.has(ClientBug::JobsOutOfOrder)
             && first.is_some_and(|it| self.is_held(it.1))
         {
             self.offer(entry.key, position);

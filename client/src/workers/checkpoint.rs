@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::time::WallTime;
 
 use super::backlog::{Entry, Failure};
@@ -13,6 +13,7 @@ use super::claims::Claims;
 use super::definitions::{Definition, Definitions, Selection};
 use super::format::{self, CheckpointHead, KeyHash, MemberId, Sent};
 use super::roster::{Priority, Roster};
+use crate::planted::ClientBug;
 
 #[derive(Debug, PartialEq, Eq, Default)]
 pub(super) struct Checkpoint {
@@ -68,7 +69,7 @@ impl Checkpoint {
         let Base { jobs, pending, outbox, mark, scanned, .. } = &self.base;
         let ids = jobs.iter().map(|(id, _)| id).chain(pending.iter().map(|((_, id), _)| id));
         let oldest = ids.chain(outbox.values().filter_map(BTreeSet::first)).min();
-        let oldest = oldest.filter(|_| !planted.has(PlantedBug::TrimUnfinishedJobs));
+        let oldest = oldest.filter(|_| !planted.has(ClientBug::TrimUnfinishedJobs));
         let hold = oldest.map_or(*mark, |id| Mark::before(*id)).min(*scanned);
         CheckpointHead { parts: Vec::new(), scanned: *scanned, hold, partitions }
     }

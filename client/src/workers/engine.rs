@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures_util::future::select;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::time::{Time, WallTime};
 
 use super::companion::Companion;
@@ -20,6 +19,7 @@ use super::queue::Queue;
 use super::{JobError, WorkerError, WorkerOptions, task};
 use crate::channel::call::Call;
 use crate::client::Client;
+use crate::planted::ClientBug;
 use crate::taps::{Tap, locked};
 
 /// A job is not started while this process still runs so many of its earlier attempts.
@@ -107,7 +107,7 @@ impl State {
         let is_same = |it: &&Handler| (it.partition, it.job) == (*partition, assignment.job);
         if assignment.attempt > 1
             && self.handlers.values().filter(is_same).count() >= MOST_OVERLAPS
-            && !self.partitions[partition].member.queue.planted.has(PlantedBug::RetryWhileStuck)
+            && !self.partitions[partition].member.queue.planted.has(ClientBug::RetryWhileStuck)
         {
             let error = "two earlier attempts have timed out, and their handlers still run";
             assignment.verdict.get_or_insert(Outcome::Failed(error.to_owned()));

@@ -10,7 +10,6 @@ use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 use waltz_core_client::Draft;
 use waltz_protocol::id::Mark;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 
 use super::JobError;
@@ -24,6 +23,7 @@ use crate::entities::format::json_of;
 use crate::entities::staging::Staging;
 use crate::entities::{Entities, Entity};
 use crate::error::CallbackError;
+use crate::planted::ClientBug;
 use crate::request_name::RequestName;
 use crate::stall::{StaleSnapshot, is_caused_by};
 use crate::taps::locked;
@@ -75,7 +75,7 @@ impl Job {
         // A restore can deliver a message again, as another transaction.
         let has_origin = transaction.event() == Some(DELIVERY)
             && self.definitions.is_upgraded_at(transaction.id())
-            && !engine.client.planted.has(PlantedBug::MessageIdFromDelivery);
+            && !engine.client.planted.has(ClientBug::MessageIdFromDelivery);
         let origin = transaction.label("from").filter(|_| has_origin).and_then(Origin::parse);
         let (partition, id, salt) = match origin {
             Some(Origin { partition, sent: Sent(id, time), .. }) => (partition, id, time.0),
@@ -183,7 +183,7 @@ impl Job {
         let has_own_checks = !additions.conditions.is_empty()
             || result.as_ref().is_some_and(|it| it.draft.checked_locks().next().is_some());
         let read_at = match staged.at {
-            Some(_) if engine.client.planted.has(PlantedBug::JobChangesStaleEntity) => {
+            Some(_) if engine.client.planted.has(ClientBug::JobChangesStaleEntity) => {
                 engine.with_queue(self.handle.partition, |queue| queue.mark).unwrap_or(own_mark)
             }
             // The entities were read after the attempt began. Changes in between are no reason to run it again.

@@ -17,7 +17,6 @@ use std::time::Duration;
 pub(super) use attempts::{Assignment, Outcome, Output, Ticket};
 use attempts::{Attempt, Finished, Rerun};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 use waltz_protocol::time::{Random, Time};
 use waltz_protocol::wire::AppendRefusal;
@@ -34,6 +33,7 @@ use super::roster::{Membership, Priority, slot_of};
 use super::{JobError, WorkerError, WorkerOptions};
 use crate::context::AppendRequest;
 use crate::error::{AppendError, RefusedAppend};
+use crate::planted::ClientBug;
 
 /// The limits of a batch. The count is halved whenever a server refuses a batch.
 pub(super) const BATCH_JOBS: usize = 512;
@@ -143,7 +143,7 @@ impl Member {
         let mut random = Random::new(seed);
         let id = MemberId(random.bits());
         Self {
-            database: Database::new(has_callbacks && !queue.planted.has(PlantedBug::TrustDatabase)),
+            database: Database::new(has_callbacks && !queue.planted.has(ClientBug::TrustDatabase)),
             starved_since: None,
             // A process whose database is being rebuilt could not run its share of the jobs.
             resumes_at: Some(queue.mark),
@@ -403,7 +403,7 @@ impl Member {
     fn send(&mut self, mut steps: Vec<Step>, mut notes: Vec<Note>, flight: Flight) -> Write {
         let (planted, owned) = (self.queue.planted, self.membership().map_or(0, |it| it.owned));
         let evicted = steps.iter().filter_map(|step| match step {
-            Step::Evict { member, .. } if !planted.has(PlantedBug::CommitLostJob) => {
+            Step::Evict { member, .. } if !planted.has(ClientBug::CommitLostJob) => {
                 Some(member.fence())
             }
             _ => None,
@@ -414,7 +414,7 @@ impl Member {
         // The progress record comes first, so that a timer's handler can schedule the same timer again.
         let request = self.queue.name.progress_with(Some(self.id), steps, notes);
         let timers = flight.results.iter().filter_map(|result| result.output.timer);
-        let timers = timers.filter(|_| !planted.has(PlantedBug::CompleteCancelledTimer));
+        let timers = timers.filter(|_| !planted.has(ClientBug::CompleteCancelledTimer));
         let mut request = timers.fold(
             fences.into_iter().fold(request, AppendRequest::append_lock),
             AppendRequest::write_lock,

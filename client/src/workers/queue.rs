@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
 use waltz_protocol::record::RecordView;
 use waltz_protocol::time::WallTime;
@@ -29,6 +29,7 @@ use super::format::{
 };
 use super::roster::{Roster, mix};
 use crate::import::is_exempt_from_jobs;
+use crate::planted::ClientBug;
 use crate::transaction::Transaction;
 
 /// If few jobs can run, the window grows by up to this factor to reach other keys.
@@ -127,7 +128,7 @@ impl Queue {
     }
 
     pub(super) fn checkpoint(&self) -> Checkpoint {
-        let kept = if self.planted.has(PlantedBug::CheckpointDropsTimers) { 0 } else { usize::MAX };
+        let kept = if self.planted.has(ClientBug::CheckpointDropsTimers) { 0 } else { usize::MAX };
         let Definitions { original, changes } = Definitions::clone(&self.definitions);
         let mut roster = self.roster.clone();
         let extension = Extension {
@@ -389,7 +390,7 @@ impl Queue {
             known.heard = id.mark();
         }
         steps.into_iter().for_each(|step| self.step(member, step));
-        let early = if self.planted.has(PlantedBug::FireTimerEarly) { 100_000 } else { 0 };
+        let early = if self.planted.has(ClientBug::FireTimerEarly) { 100_000 } else { 0 };
         while let Some(due) =
             self.pending.first_entry().filter(|next| next.key().0.0 <= time.0 + early)
         {

@@ -8,7 +8,6 @@
 
 use futures_util::TryStreamExt;
 use waltz_protocol::id::{PartitionId, TransactionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 
 use super::WorkerError;
@@ -19,6 +18,7 @@ use super::queue::Queue;
 use super::store::Store;
 use crate::context::AppendRequest;
 use crate::error::AppendError;
+use crate::planted::ClientBug;
 use crate::transaction::Transaction;
 
 #[derive(Debug, Clone, Copy)]
@@ -95,7 +95,7 @@ async fn send(
     messages: &[Transaction],
     is_late: bool,
 ) -> Result<(), AppendError> {
-    let (client, repeats) = (&engine.log, engine.log.planted.has(PlantedBug::DeliverMessageTwice));
+    let (client, repeats) = (&engine.log, engine.log.planted.has(ClientBug::DeliverMessageTwice));
     loop {
         let (new, mark) = read(engine, to, |queue| {
             let is_new = |message: &&Transaction| repeats || !queue.has_received(message, is_late);

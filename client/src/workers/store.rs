@@ -5,7 +5,6 @@ use std::time::SystemTime;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_protocol::locks::PartitionLocalLock;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 use waltz_protocol::record::RecordView;
 use waltz_protocol::wire::{OperatorRefusal, Version};
@@ -24,6 +23,7 @@ use crate::client::Client;
 use crate::context::AppendRequest;
 use crate::error::{AppendError, FeedError, FetchError, OperateError};
 use crate::history::HistoryOptions;
+use crate::planted::ClientBug;
 use crate::search::History;
 use crate::transaction::{Transaction, wall_time_of};
 
@@ -195,7 +195,7 @@ impl<'a> Store<'a> {
                 continue;
             };
             match queue.definitions.relation_of(own) {
-                Relation::Outdated if self.client.planted.has(PlantedBug::RevertDefinition) => {
+                Relation::Outdated if self.client.planted.has(ClientBug::RevertDefinition) => {
                     self.define(&queue, own.clone()).await?;
                 }
                 Relation::Current | Relation::Outdated => return Ok(queue),

@@ -42,6 +42,7 @@ pub use io::{Attachment, ClientEffect, ClientInput, NodeQuestion, NotApplied};
 pub use machine::{ClientMachine, ResolvedLog};
 pub use partition::{Obstacle, PartitionProgress};
 
+pub mod planted;
 #[cfg(any(test, feature = "planted-bugs"))]
 pub mod testing;
 #[cfg(test)]

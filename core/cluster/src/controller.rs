@@ -23,7 +23,7 @@ use waltz_protocol::cluster::{
 use waltz_protocol::id::{
     CreationId, Generation, LogId, NodeId, PartitionId, ReplicaSet, SetVersion,
 };
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::report::Level;
 use waltz_protocol::text::lists::listed;
 use waltz_protocol::time::Time;
@@ -37,6 +37,7 @@ use crate::placement::healing::Healing;
 use crate::placement::leveling::Shift;
 use crate::placement::servers::{assignable, target};
 use crate::placement::{PlacementRequest, growth, healing, leveling, place};
+use crate::planted::ClusterBug;
 
 /// How long the servers must have been the same before partitions move between live ones.
 const SETTLE: Duration = Duration::from_secs(1);
@@ -203,7 +204,7 @@ impl Controller {
         }
         let is_formed = mirror.revision(Name::Cluster).is_some();
         let holds_off = self.holds_off(cx.now, is_formed);
-        let processes = match planted.has(PlantedBug::ShareProcess) {
+        let processes = match planted.has(ClusterBug::ShareProcess) {
             true => Processes::default(),
             false => mirror.directory.processes(),
         };
@@ -249,7 +250,7 @@ impl Controller {
 
     /// Releases former names for reuse, once a node that has not heard of their change can no longer have a lease.
     fn free_names(&mut self, now: Time, logs: &Logs, planted: Planted) -> Option<Logs> {
-        let kept_back = match planted.has(PlantedBug::ReuseLogName) {
+        let kept_back = match planted.has(ClusterBug::ReuseLogName) {
             true => Duration::ZERO,
             false => LEASE_GRACE,
         };

@@ -25,5 +25,6 @@ pub mod controller;
 pub mod coordinator;
 pub mod metadata;
 pub mod placement;
+pub mod planted;
 #[cfg(test)]
 mod tests;

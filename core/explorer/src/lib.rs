@@ -20,7 +20,10 @@ use std::fmt;
 
 pub use explore::Violation;
 pub use sessions::{Counterexample, Exploration, Start, play_sessions, sessions_story};
+use waltz_core_client::planted::ClientMachineBug;
+use waltz_leader::planted::LeaderBug;
 use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_replica::planted::ReplicaBug;
 
 /// Which machines run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -59,47 +62,70 @@ impl Simulation {
 
     /// The one that is to notice when this rule is broken. Rules without one show in whole clusters.
     pub fn of(bug: PlantedBug) -> Option<Self> {
-        use PlantedBug::*;
-        match bug {
-            AcknowledgeBeforeSync
-            | PromiseBeforeSync
-            | JoinBeforeSync
-            | SkipPromiseCheck
-            | OpenBeforeInFlight
-            | StaleCompletion
-            | QuorumMinusOne
-            | CountBeforeJoin
-            | ChooseByLength
-            | TrustStaleSet
-            | KeepLongerTail
-            | CutToLowWater
-            | JoinAnywhere
-            | ReuseSession
-            | ResumeBlindly
-            | CopyAsOwn
-            | SuspectVotes
-            | RepairUnchecked
-            | ReplaceInOneStep
-            | ChangeBeforeCommitted
-            | CountLearner
-            | CountEmptied
-            | DropDonor
-            | TrimUncommitted => Some(Self::Sessions),
-            FeedGap | SkipUnarchived | ForgetUnarchived | ReadyWithoutDrain | ReadyWithoutRound
-            | AcceptStaleMount => Some(Self::Mounts),
-            DuplicateRequest | ResolveUndecided | WithdrawSent | ResendInReverse
-            | ResendOvertaken => Some(Self::Clients),
-            ForgetLocks | IgnoreInFlightLocks | IgnoreLockFloor | CheckBeforeBackfill
-            | OvertakeHeldAppend | FeedUncommitted => Some(Self::Locks),
-            OldBytesRevive => Some(Self::Journal),
-            IndexSurvivesCut
-            | IndexSurvivesReset
-            | TrustShedIndex
-            | TableOutlivesLog
-            | KeepIndexGap
-            | HistoryOutlivesSession
-            | SearchSkipsDamage => Some(Self::Searches),
-            _ => None,
+        Self::ALL.into_iter().find(|simulation| simulation.bugs().contains(&bug))
+    }
+
+    fn bugs(self) -> Vec<PlantedBug> {
+        match self {
+            Self::Sessions => vec![
+                ReplicaBug::AcknowledgeBeforeSync.into(),
+                ReplicaBug::PromiseBeforeSync.into(),
+                ReplicaBug::JoinBeforeSync.into(),
+                ReplicaBug::SkipPromiseCheck.into(),
+                ReplicaBug::OpenBeforeInFlight.into(),
+                ReplicaBug::StaleCompletion.into(),
+                LeaderBug::QuorumMinusOne.into(),
+                LeaderBug::CountBeforeJoin.into(),
+                LeaderBug::ChooseByLength.into(),
+                LeaderBug::TrustStaleSet.into(),
+                ReplicaBug::KeepLongerTail.into(),
+                ReplicaBug::CutToLowWater.into(),
+                ReplicaBug::JoinAnywhere.into(),
+                LeaderBug::ReuseSession.into(),
+                LeaderBug::ResumeBlindly.into(),
+                ReplicaBug::CopyAsOwn.into(),
+                ReplicaBug::SuspectVotes.into(),
+                ReplicaBug::RepairUnchecked.into(),
+                LeaderBug::ReplaceInOneStep.into(),
+                LeaderBug::ChangeBeforeCommitted.into(),
+                LeaderBug::CountLearner.into(),
+                LeaderBug::CountEmptied.into(),
+                LeaderBug::DropDonor.into(),
+                ReplicaBug::TrimUncommitted.into(),
+            ],
+            Self::Mounts => vec![
+                LeaderBug::FeedGap.into(),
+                LeaderBug::SkipUnarchived.into(),
+                LeaderBug::ForgetUnarchived.into(),
+                LeaderBug::ReadyWithoutDrain.into(),
+                LeaderBug::ReadyWithoutRound.into(),
+                LeaderBug::AcceptStaleMount.into(),
+            ],
+            Self::Clients => vec![
+                ClientMachineBug::DuplicateRequest.into(),
+                ClientMachineBug::ResolveUndecided.into(),
+                ClientMachineBug::WithdrawSent.into(),
+                ClientMachineBug::ResendInReverse.into(),
+                ClientMachineBug::ResendOvertaken.into(),
+            ],
+            Self::Locks => vec![
+                LeaderBug::ForgetLocks.into(),
+                LeaderBug::IgnoreInFlightLocks.into(),
+                LeaderBug::IgnoreLockFloor.into(),
+                LeaderBug::CheckBeforeBackfill.into(),
+                LeaderBug::OvertakeHeldAppend.into(),
+                LeaderBug::FeedUncommitted.into(),
+            ],
+            Self::Journal => vec![ReplicaBug::OldBytesRevive.into()],
+            Self::Searches => vec![
+                ReplicaBug::IndexSurvivesCut.into(),
+                ReplicaBug::IndexSurvivesReset.into(),
+                ReplicaBug::TrustShedIndex.into(),
+                ReplicaBug::TableOutlivesLog.into(),
+                ReplicaBug::KeepIndexGap.into(),
+                ReplicaBug::HistoryOutlivesSession.into(),
+                ReplicaBug::SearchSkipsDamage.into(),
+            ],
         }
     }
 

@@ -11,6 +11,7 @@
 pub mod index;
 pub mod journal;
 pub mod outputs;
+pub mod planted;
 pub mod transcript;
 
 use core::net::IpAddr;

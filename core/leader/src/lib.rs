@@ -7,4 +7,5 @@
 pub mod locks;
 pub mod measure;
 pub mod partition;
+pub mod planted;
 pub mod sequencer;

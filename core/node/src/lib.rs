@@ -6,4 +6,5 @@
 pub mod measure;
 pub mod metadata_quorum;
 pub mod node;
+pub mod planted;
 pub mod recorder;

@@ -7,4 +7,5 @@
 
 pub mod index;
 pub mod journal;
+pub mod planted;
 pub mod storage;

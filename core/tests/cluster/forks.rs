@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use waltz_core::cluster::HoldsChange;
 use waltz_core::id::{CreationId, LogId, Mark, MountId, NodeId, PartitionId, TransactionId};
+use waltz_core::planted::LeaderBug;
 use waltz_core::planted::Planted;
 use waltz_core::wire::{
     ClientRequest, FeedMode, MountRefusal, OperatorRefusal, OperatorRequest, ServerReply, Version,
@@ -237,9 +238,7 @@ fn nodes_of_former_releases_recover_as_they_did() {
 
 #[test]
 fn a_log_that_kept_its_name_would_take_marks_of_what_is_lost() {
-    use waltz_core::planted::PlantedBug;
-
-    let (mut rig, former) = grown_with(Version::NEWEST, Planted::bug(PlantedBug::KeepLogName));
+    let (mut rig, former) = grown_with(Version::NEWEST, Planted::bug(LeaderBug::KeepLogName));
     recover(&mut rig);
     assert_eq!(mount(&mut rig, mark(49), Some(former)), Ok(former));
 }

@@ -61,7 +61,7 @@ fn a_majority_follows_no_cluster_that_took_its_place() {
 
 #[test]
 fn nodes_that_follow_every_record_lose_theirs() {
-    assert!(!majority_goes_on(Planted::bug(waltz_core::planted::PlantedBug::JoinStrangers)));
+    assert!(!majority_goes_on(Planted::bug(waltz_core::planted::NodeBug::JoinStrangers)));
 }
 
 #[test]

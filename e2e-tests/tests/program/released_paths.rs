@@ -177,7 +177,7 @@ const _: () = {
     use waltz_core::partition::tail::Tail;
 };
 const _: () = {
-    use waltz_core::planted::{Planted, PlantedBug};
+    use waltz_core::planted::Planted;
 };
 const _: () = {
     use waltz_core::query::{

@@ -5,7 +5,6 @@ use std::num::NonZeroUsize;
 use std::ops::{ControlFlow, Range};
 
 use waltz_protocol::id::{PartitionId, TransactionId};
-use waltz_protocol::planted::PlantedBug;
 
 use crate::backoff::Backoff;
 use crate::dialect::Dialect;
@@ -13,6 +12,7 @@ use crate::error::{Error, Stale};
 use crate::failure::Severity;
 use crate::marks::Options;
 use crate::operation::{Loaded, Mode, Reply, Step};
+use crate::planted::MarksBug;
 use crate::progress::{Boundaries, Progress};
 use crate::session::{Session, Setback, bigint, retry};
 use crate::skipped::Selection;
@@ -177,7 +177,7 @@ impl<E> Session<E> {
                 None => ahead.pop_front().expect("at least one transaction was loaded"),
             };
             (length, bytes) = (length + 1, bytes.saturating_add(one.bytes));
-            if !one.group_continues || planted.has(PlantedBug::ApplyPartOfGroup) {
+            if !one.group_continues || planted.has(MarksBug::ApplyPartOfGroup) {
                 boundaries.push(length);
                 if length >= most || bytes >= max_bytes {
                     break;
@@ -197,7 +197,7 @@ impl<E> Session<E> {
             (batch.partition, self.options().dialect, self.options().planted);
         let layout = self.layout().await?;
         let (first, last) = (bigint(partition, batch.first)?, bigint(partition, batch.last)?);
-        let claim = match planted.has(PlantedBug::MarkBeforeApply) {
+        let claim = match planted.has(MarksBug::MarkBeforeApply) {
             true => layout.encode(last + 1),
             false => claim_of(first),
         };
@@ -212,7 +212,7 @@ impl<E> Session<E> {
         {
             return Ok(Attempt::AppliedElsewhere(count));
         }
-        let from = Some(layout.encode(first)).filter(|_| !planted.has(PlantedBug::ClaimAnyMark));
+        let from = Some(layout.encode(first)).filter(|_| !planted.has(MarksBug::ClaimAnyMark));
         let log = self.followed(partition).filter(|_| layout == Layout::Current);
         let claiming = Purpose::Claim { partition, from, to: claim, log };
         match self.claim(layout, partition, claiming).await {
@@ -228,7 +228,7 @@ impl<E> Session<E> {
             self.warn(warning).await;
         }
         if matches!(outcome, Err(Setback::Transient { severity: Severity::Contention, .. }))
-            && !planted.has(PlantedBug::IgnoreCollisions)
+            && !planted.has(MarksBug::IgnoreCollisions)
         {
             let is_again = std::mem::replace(&mut self.has_conflicted, true);
             self.marks.known().collisions.conflicted(is_again);
@@ -287,7 +287,7 @@ impl<E> Session<E> {
             return Ok(Attempt::Ended);
         }
         if let Some(table) = finished.text(0)
-            && !planted.has(PlantedBug::ApplyToRewrittenTable)
+            && !planted.has(MarksBug::ApplyToRewrittenTable)
         {
             return Err(migrated(table.to_owned()));
         }
@@ -295,7 +295,7 @@ impl<E> Session<E> {
             Ok(()) => Ok(Attempt::Committed(end)),
             // A deferred constraint, for example.
             Err(Setback::Final(error)) => Ok(Attempt::NotCommitted(error)),
-            Err(_) if planted.has(PlantedBug::TrustLostCommit) => Ok(Attempt::Committed(end)),
+            Err(_) if planted.has(MarksBug::TrustLostCommit) => Ok(Attempt::Committed(end)),
             Err(transient) => Err(transient),
         }
     }
@@ -309,7 +309,7 @@ impl<E> Session<E> {
         let &Batch { partition, offsets: Range { start, end }, boundaries, first, last, .. } =
             batch;
         let is_one_group = boundaries.group_end(start) >= end;
-        if is_one_group || self.options().planted.has(PlantedBug::NeverSplitBatch) {
+        if is_one_group || self.options().planted.has(MarksBug::NeverSplitBatch) {
             return outcome;
         }
         let half = |warning| Ok(Attempt::Split { most: (end - start) / 2, warning });
@@ -452,7 +452,7 @@ impl<E> Session<E> {
         let &Options { dialect, explicit_begin, planted, .. } = self.options();
         // Other databases have no common syntax for savepoints. If their transaction was rolled
         // back, the claim is gone, which the next statement notices.
-        if dialect == Dialect::Other || planted.has(PlantedBug::SkipSavepointCheck) {
+        if dialect == Dialect::Other || planted.has(MarksBug::SkipSavepointCheck) {
             return Ok(None);
         }
         // ORMs and SQLite roll back by themselves after some errors. That is an ordinary failure if

@@ -1,13 +1,13 @@
 //! Opens the database transaction of a batch, and locks the partition's mark in it.
 
 use waltz_protocol::id::PartitionId;
-use waltz_protocol::planted::PlantedBug;
 
 use crate::backend::Identity;
 use crate::collisions::Collisions;
 use crate::dialect::Dialect;
 use crate::failure::Severity;
 use crate::operation::Mode;
+use crate::planted::MarksBug;
 use crate::session::{Session, Setback};
 use crate::settings::{self, LOCK_TIMEOUT, mysql, postgres};
 use crate::statement::{self, Layout, Purpose, Statement};
@@ -20,7 +20,7 @@ impl<E> Session<E> {
     pub(crate) async fn begin_batch(&mut self) -> Result<(), Setback<E>> {
         let options = self.options();
         let (dialect, lock) = (options.dialect, statement::lock_all_marks(options));
-        let idle_timeout = match options.planted.has(PlantedBug::WaitForFrozenInstance) {
+        let idle_timeout = match options.planted.has(MarksBug::WaitForFrozenInstance) {
             true => settings::idle_timeout(std::time::Duration::MAX),
             false => settings::idle_timeout(self.longest_step),
         };

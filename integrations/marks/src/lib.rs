@@ -69,6 +69,8 @@ mod marks;
 mod migrate;
 mod observe;
 mod operation;
+#[doc(hidden)]
+pub mod planted;
 mod position;
 mod progress;
 mod schema;

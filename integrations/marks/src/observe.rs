@@ -9,9 +9,9 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use waltz_protocol::id::{PartitionId, TransactionId};
-use waltz_protocol::planted::PlantedBug;
 
 use crate::operation::{Mode, Step};
+use crate::planted::MarksBug;
 use crate::session::{Session, Setback, bigint};
 
 /// The pauses between an observer's reads double from the first to the last, which makes 16 ms in all.
@@ -35,10 +35,10 @@ impl<E> Session<E> {
             self.release().await;
             match applied {
                 Ok(0) if pause <= LAST_PAUSE => {}
-                Ok(0) if planted.has(PlantedBug::NeverTakeOverApplying) => pause = LAST_PAUSE,
+                Ok(0) if planted.has(MarksBug::NeverTakeOverApplying) => pause = LAST_PAUSE,
                 // The claim meets the same error, and retries or reports it.
                 Ok(0) | Err(_) => break,
-                Ok(_) if planted.has(PlantedBug::AnyProgressIsAll) => return Some(count.get()),
+                Ok(_) if planted.has(MarksBug::AnyProgressIsAll) => return Some(count.get()),
                 Ok(applied) => return Some(applied.min(count.get())),
             }
             self.port.ask(Step::Sleep(pause)).await;

@@ -1,12 +1,12 @@
 //! Opens the snapshots of decisions, and confirms afterwards that no [migration](crate::schema) has spoiled them.
 
 use waltz_protocol::id::{Mark, PartitionId};
-use waltz_protocol::planted::PlantedBug;
 
 use crate::backend::{self, Identity};
 use crate::dialect::Dialect;
 use crate::error::{Error, Stale};
 use crate::operation::Mode;
+use crate::planted::MarksBug;
 use crate::position::parse;
 use crate::schema;
 use crate::session::{Session, Setback, retry};
@@ -52,7 +52,7 @@ impl<E> Session<E> {
     pub(crate) async fn end_snapshot(&mut self, is_open: bool) -> Result<(), Stale> {
         let (snapshot, options) = (self.backend.lock().clone(), self.options());
         let dialect = options.dialect;
-        if !dialect.has_server() || options.planted.has(PlantedBug::DecideOnRewrittenTable) {
+        if !dialect.has_server() || options.planted.has(MarksBug::DecideOnRewrittenTable) {
             return Ok(());
         }
         let failure = self.guard.snapshot_failure();

@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use waltz_core::planted::PlantedBug;
-
 use super::OPERATIONS_OMITTED;
 use crate::Caller;
 use crate::error::{ErrorCode, Result};
 use crate::group::{GroupHandle, Groups, Join, JoinOutcome, Joined, Offset};
+use crate::planted::KafkaBug;
 use crate::wire::request::GroupCall;
 use crate::wire::{ByTopic, Writer};
 
@@ -129,7 +128,7 @@ async fn fetch_offsets(group: GroupHandle<'_>, topics: Option<ByTopic<()>>, w: &
         error = offsets.as_ref().err().copied().filter(|code| is_about_group(*code));
         results.push((topic, each_partition(&partitions, offsets)));
     }
-    if error.is_some() && group.planted().has(PlantedBug::OutageAsNoOffset) {
+    if error.is_some() && group.planted().has(KafkaBug::OutageAsNoOffset) {
         results.clear();
     }
     // In this response, aiokafka and librdkafka don't retry COORDINATOR_NOT_AVAILABLE.

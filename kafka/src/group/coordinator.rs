@@ -11,12 +11,12 @@ use std::time::Duration;
 use waltz_client::{CreationId, LogId};
 use waltz_core::cluster::kafka::{FencingToken, GroupAction};
 use waltz_core::codec::hash::stable_hash;
-use waltz_core::planted::PlantedBug;
 use waltz_core::time::{Time, WallTime};
 
 use super::Membership;
 use super::rebalance::{ITEM_BYTES, Members, Step};
 use crate::error::{ErrorCode, Result};
+use crate::planted::KafkaBug;
 use crate::tenant::{Tenant, room};
 
 /// The memory for all groups.
@@ -155,7 +155,7 @@ impl Group {
         };
         if logs.get(..known.partitions).map(hash) == Some(known.logs) {
             (known.partitions, known.logs) = (logs.len(), hash(logs));
-        } else if !step.planted.has(PlantedBug::KeepMembersOfReplacedLog) {
+        } else if !step.planted.has(KafkaBug::KeepMembersOfReplacedLog) {
             tracing::warn!(
                 "expelled the members of a Kafka group, because {topic} was forked, restored or replaced"
             );
@@ -186,7 +186,7 @@ impl Group {
         self.compare_logs(step, topic, logs);
         let is_own = last.is_some_and(|last| self.has_written(last));
         let is_fenced = !is_own && self.baselines.get(topic).is_some_and(|old| old.token != last);
-        if is_fenced && !step.planted.has(PlantedBug::KeepMembersWhenFenced) {
+        if is_fenced && !step.planted.has(KafkaBug::KeepMembersWhenFenced) {
             // The members of the other coordinator may have consumed what these members own.
             self.expel_all(step);
         }

@@ -4,12 +4,13 @@ use waltz_client::{CreationId, LogId, Mark, TransactionId};
 use waltz_core::cluster::kafka::{
     CommittedOffset, FencingToken, GroupOffsets, KafkaView, MAX_OFFSET_METADATA,
 };
-use waltz_core::planted::{Planted, PlantedBug};
+use waltz_core::planted::Planted;
 
 use super::coordinator::Observed;
 use super::{Membership, Offset};
 use crate::caller::Topics;
 use crate::error::{ErrorCode, Result};
+use crate::planted::KafkaBug;
 
 /// The error for an offset of another history. Clients neither retry it nor apply `auto.offset.reset`.
 pub(super) const OTHER_HISTORY: ErrorCode = ErrorCode::PolicyViolation;
@@ -75,7 +76,7 @@ impl<'a> Stored<'a> {
         // Some clients take UNKNOWN_TOPIC_OR_PARTITION for "no offset", and the log may yet be restored.
         let epochs = self.topics.epochs(self.topic, partition).map_err(|_| OTHER_HISTORY)?;
         if epochs.lineage.translated(*log, *mark) < *mark
-            && !self.planted.has(PlantedBug::OffsetOfOtherHistory)
+            && !self.planted.has(KafkaBug::OffsetOfOtherHistory)
         {
             return Err(OTHER_HISTORY);
         }

@@ -14,12 +14,13 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
-use waltz_core::planted::{Planted, PlantedBug};
+use waltz_core::planted::Planted;
 use waltz_core::time::Time;
 
 use super::messages::{Description, MemberDescription};
 use super::{Join, JoinOutcome, Joined, MemberName, Membership};
 use crate::error::{ErrorCode, Result};
+use crate::planted::KafkaBug;
 
 const SESSION_TIMEOUTS: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(1800);
@@ -278,7 +279,7 @@ impl Members {
     /// Checks that a member may commit. It may while the group is joining, when it gives up its partitions.
     pub(super) fn check_commit(&mut self, step: &Step, who: &Membership) -> Result<()> {
         if who.generation < 0 && self.is_empty()
-            || step.planted.has(PlantedBug::CommitOfOldGeneration)
+            || step.planted.has(KafkaBug::CommitOfOldGeneration)
         {
             return Ok(());
         }
@@ -305,7 +306,7 @@ impl Members {
         let now = step.now;
         self.invited.retain(|_, expiry| *expiry > now);
         let is_overdue = matches!(self.phase, Phase::Joining { deadline } | Phase::Syncing { deadline } if deadline <= now);
-        let has_sessions = !step.planted.has(PlantedBug::KeepSilentMember);
+        let has_sessions = !step.planted.has(KafkaBug::KeepSilentMember);
         self.expel(step, |member| {
             let is_silent = has_sessions && member.heard + member.request.session_timeout <= now;
             member.joining.or(member.syncing).is_none() && (is_overdue || is_silent)

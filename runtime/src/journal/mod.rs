@@ -55,7 +55,8 @@ use waltz_core::journal::{
     Batch, Entry, EntryHead, Fold, HeaderVersion, Layout, Place, SegmentHeader, segment_name,
 };
 use waltz_core::limits::Limits;
-use waltz_core::planted::{Planted, PlantedBug};
+use waltz_core::planted::Planted;
+use waltz_core::planted::ReplicaBug;
 
 use crate::disk::Disk;
 
@@ -332,7 +333,7 @@ impl<D: Disk> Journal<D> {
         let kept = self.segments.split_off(&first_segment);
         let released = std::mem::replace(&mut self.segments, kept);
         let released: Vec<_> = released.into_iter().map(Released::new).collect();
-        match self.planted.has(PlantedBug::OldBytesRevive) {
+        match self.planted.has(ReplicaBug::OldBytesRevive) {
             true => self.spares.take_over(&mut self.disk, &released),
             false => {
                 self.released.extend(released);

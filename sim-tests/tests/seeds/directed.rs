@@ -33,20 +33,20 @@ const TICK: Duration = Duration::from_millis(10);
 
 /// The directed test that detects a bug.
 pub(crate) fn test_of(bug: PlantedBug) -> Option<fn(Planted)> {
-    Some(match bug {
-        PlantedBug::LeaseForEver => an_expired_lease_unregisters_its_node,
-        PlantedBug::NeverShrinkFullSet => a_full_replica_set_drops_a_lost_member_to_add_a_new_one,
-        PlantedBug::KeepReplacedDisk => a_replaced_disk_leaves_while_another_learner_is_away,
-        PlantedBug::KeepUnrecordedRoute => a_client_forgets_a_failover_that_was_never_recorded,
-        PlantedBug::RepairTwice => damage_reported_during_a_repair_starts_no_second_one,
-        PlantedBug::SendPastTrimmedChange => a_replica_behind_a_trimmed_set_change_starts_over,
-        PlantedBug::SilentWhileFull => a_server_blocked_by_a_full_disk_learns_that_it_is_fenced,
-        PlantedBug::ReclaimWhileFailed => a_node_declared_failed_does_not_reclaim_its_partition,
-        PlantedBug::TrustLateCoordinator => a_late_reply_does_not_end_coordinator_discovery,
-        PlantedBug::WipeOneOfTwoVoters => the_operator_spares_a_disk_that_becomes_the_second_voter,
-        PlantedBug::IgnoreReplicatedVoters => a_new_voter_learns_its_role_from_its_own_replica,
-        PlantedBug::KeepTakeover => a_takeover_ends_once_the_metadata_has_an_assignment_as_new,
-        PlantedBug::ConflictIsWritten => a_conditional_write_is_repeated_after_a_conflict,
+    Some(match bug.name() {
+        "LeaseForEver" => an_expired_lease_unregisters_its_node,
+        "NeverShrinkFullSet" => a_full_replica_set_drops_a_lost_member_to_add_a_new_one,
+        "KeepReplacedDisk" => a_replaced_disk_leaves_while_another_learner_is_away,
+        "KeepUnrecordedRoute" => a_client_forgets_a_failover_that_was_never_recorded,
+        "RepairTwice" => damage_reported_during_a_repair_starts_no_second_one,
+        "SendPastTrimmedChange" => a_replica_behind_a_trimmed_set_change_starts_over,
+        "SilentWhileFull" => a_server_blocked_by_a_full_disk_learns_that_it_is_fenced,
+        "ReclaimWhileFailed" => a_node_declared_failed_does_not_reclaim_its_partition,
+        "TrustLateCoordinator" => a_late_reply_does_not_end_coordinator_discovery,
+        "WipeOneOfTwoVoters" => the_operator_spares_a_disk_that_becomes_the_second_voter,
+        "IgnoreReplicatedVoters" => a_new_voter_learns_its_role_from_its_own_replica,
+        "KeepTakeover" => a_takeover_ends_once_the_metadata_has_an_assignment_as_new,
+        "ConflictIsWritten" => a_conditional_write_is_repeated_after_a_conflict,
         _ => return None,
     })
 }

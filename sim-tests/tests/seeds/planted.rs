@@ -1,14 +1,13 @@
 //! Checks every row of `tests/planted.txt`: its run or test must pass without the bug, and must notice the bug.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::panic::catch_unwind;
 use std::sync::Mutex;
 
-use serde::Deserialize;
-use serde::de::value::{Error, U32Deserializer};
 use waltz_core::explorer::Simulation;
 use waltz_core::planted::{Planted, PlantedBug};
+use waltz_sim_tests::planted::all_bugs;
 use waltz_sim_tests::{
     Outcome, Overrides, Proof, Request, SeedProof, Symptom, parse_proofs, run, sweep,
 };
@@ -26,12 +25,12 @@ fn proofs() -> Vec<(PlantedBug, Proof)> {
 /// `core/tests/simulations.rs` tests the bugs that have a component simulation.
 #[test]
 fn every_planted_bug_has_a_row_or_a_component_simulation() {
-    let variant = |index| PlantedBug::deserialize(U32Deserializer::<Error>::new(index)).ok();
-    let variants: Vec<_> = (0..).map_while(variant).collect();
-    assert_eq!(variants, PlantedBug::ALL, "`PlantedBug::ALL` must list every variant, in order");
+    let bugs = all_bugs();
+    let names: BTreeSet<_> = bugs.iter().map(|bug| bug.name()).collect();
+    assert_eq!(names.len(), bugs.len(), "two crates have a planted bug of the same name");
     let with_row: Vec<_> = proofs().into_iter().map(|(bug, _)| bug).collect();
     let is_untested = |bug: &PlantedBug| Simulation::of(*bug).is_none() && !with_row.contains(bug);
-    let untested: Vec<_> = variants.into_iter().filter(is_untested).collect();
+    let untested: Vec<_> = bugs.into_iter().filter(is_untested).collect();
     assert!(untested.is_empty(), "no test detects {untested:?}: add a row to {TABLE}");
 }
 

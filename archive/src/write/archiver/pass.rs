@@ -8,7 +8,6 @@ use waltz_client::{ClientError, Feed, FeedError, FeedOptions, Lineage, Start};
 use waltz_core::id::{IdRange, Mark, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
 use waltz_core::log::archiving::{ARCHIVE_HOLD, Listing};
-use waltz_core::planted::PlantedBug;
 use waltz_core::record::Run;
 use waltz_core::time::Time;
 use waltz_runtime::{Runtime, Timer};
@@ -16,6 +15,7 @@ use waltz_runtime::{Runtime, Timer};
 use super::batch::Round;
 use super::{Archiver, Failure, Followed, Reporter};
 use crate::format::object::{ArchiveObject, LogName, ObjectFormat, ObjectWriter};
+use crate::planted::ArchiveBug;
 use crate::read::resolver::Resolver;
 use crate::store::objects::ObjectSource;
 use crate::write::tail::Tail;
@@ -153,7 +153,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
                 self.advance(followed, log, start).await?;
                 continue;
             }
-            if self.config.planted.has(PlantedBug::TrimUnarchived) {
+            if self.config.planted.has(ArchiveBug::TrimUnarchived) {
                 self.advance(followed, log, committed).await?;
             }
             if let Some((batches, object)) = round.section_after(log, archived) {
@@ -210,7 +210,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         mut after: Mark,
         round: &Round<'_>,
     ) -> Result<Option<ArchiveObject>, Failure> {
-        if self.config.planted.has(PlantedBug::ResumeAtLogEnd) && followed.failing.is_some() {
+        if self.config.planted.has(ArchiveBug::ResumeAtLogEnd) && followed.failing.is_some() {
             after = after.max(Mark::before(TransactionId(followed.status.committed.count() - 1)));
         }
         let tail = self.fill(followed, log, after).await?;

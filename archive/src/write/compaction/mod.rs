@@ -20,12 +20,12 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use plan::Plan;
 use waltz_client::tools::explain;
 use waltz_client::{Client, NodeId};
-use waltz_core::planted::PlantedBug;
 use waltz_runtime::Clock;
 
 use super::writer::{store, store_batch, wait_until_listed};
 use crate::format::batch::{BatchName, Section, Sections};
 use crate::manifest::publisher::serves_first_partition;
+use crate::planted::ArchiveBug;
 use crate::store::batches::Batch;
 use crate::stream::StreamError;
 use crate::{
@@ -134,7 +134,7 @@ impl<'a> Compactor<'a> {
 
     async fn compact(&mut self, batches: &[Arc<Batch>], plan: &Plan) -> anyhow::Result<()> {
         self.archive.confirm().await?;
-        if self.archive.planted.has(PlantedBug::DropBatchEarly) {
+        if self.archive.planted.has(ArchiveBug::DropBatchEarly) {
             self.remove(batches).await?;
         }
         let mut inputs: Vec<Input<'_>> = batches

@@ -6,13 +6,13 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use waltz_protocol::id::{Mark, TransactionId};
 use waltz_protocol::locks::LockId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Query;
 use waltz_protocol::time::Time;
 
 use super::{Member, PAUSE};
 use crate::context::AppendRequest;
 use crate::mark_checks::Checked;
+use crate::planted::ClientBug;
 use crate::transaction::Transaction;
 use crate::watches::FeedPlace;
 use crate::workers::JobError;
@@ -139,7 +139,7 @@ impl Member {
 
     /// The mark that the application has applied.
     fn applied(&self) -> Option<Mark> {
-        match self.queue.planted.has(PlantedBug::StartBeforeApply) {
+        match self.queue.planted.has(ClientBug::StartBeforeApply) {
             true => Some(self.queue.mark),
             false => self.database.applied(),
         }
@@ -189,7 +189,7 @@ impl Member {
         let may_be_interrupted = *left > 0 && eviction.includes(job);
         *left = left.saturating_sub(1);
         match self.queue.claims.get(&job) {
-            _ if self.queue.planted.has(PlantedBug::IgnoreCrashes) => Ok(None),
+            _ if self.queue.planted.has(ClientBug::IgnoreCrashes) => Ok(None),
             None => Ok(may_be_interrupted.then_some(Watch::Announced)),
             Some(&Claim { member: Some(own), watch })
                 if [self.id, self.former_id].contains(&own) =>
@@ -334,7 +334,7 @@ impl Member {
             return self.settle(result, ending);
         }
         let count = self.conflicts.remove(&job).unwrap_or(0) + 1;
-        if count >= MOST_CONFLICTS && !self.queue.planted.has(PlantedBug::ConflictForEver) {
+        if count >= MOST_CONFLICTS && !self.queue.planted.has(ClientBug::ConflictForEver) {
             self.result_bytes -= result.output.bytes();
             self.settled.push((result.attempt.ticket, ending));
             let error = match cause {

@@ -10,7 +10,6 @@ use std::time::Duration;
 pub use log::ResolvedLog;
 use waltz_protocol::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{ClusterView, OperatorRequest, Version};
@@ -23,6 +22,7 @@ use crate::flush::Flush;
 use crate::io::{Attachment, ClientEffect, ClientInput, NodeQuestion};
 use crate::links::Links;
 use crate::partition::{Partition, PartitionProgress, Past};
+use crate::planted::ClientMachineBug;
 use crate::requests::{MarkPurpose, Marked, Requests};
 
 /// While a partition is not ready, another node is asked about the cluster this often.
@@ -109,7 +109,7 @@ impl ClientMachine {
     pub fn append_only(mut self, is_append_only: bool) -> Self {
         self.base.is_append_only = is_append_only;
         self.base.skips_trimmed =
-            is_append_only && !self.base.config.planted.has(PlantedBug::StopWriterOnTrim);
+            is_append_only && !self.base.config.planted.has(ClientMachineBug::StopWriterOnTrim);
         self
     }
 
@@ -446,7 +446,7 @@ impl ClientMachine {
         if !std::mem::take(&mut self.stirred) {
             return;
         }
-        if !self.base.config.planted.has(PlantedBug::KeepUnrecordedRoute) {
+        if !self.base.config.planted.has(ClientMachineBug::KeepUnrecordedRoute) {
             self.cluster.expire(self.base.now, |conn| self.links.is_open(conn));
         }
         let wanted: Vec<_> = (self.partitions.keys())
@@ -456,7 +456,7 @@ impl ClientMachine {
         let wanted = wanted.into_iter().chain(self.informants()).collect();
         for conn in self.links.keep(&mut self.base, &self.cluster, &wanted) {
             // Unanswered requests to a partition's former server are resent to its new server.
-            if !self.base.config.planted.has(PlantedBug::ForgetClosedRequest) {
+            if !self.base.config.planted.has(ClientMachineBug::ForgetClosedRequest) {
                 self.requests.lost(conn);
             }
         }

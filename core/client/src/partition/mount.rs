@@ -7,7 +7,6 @@ use std::time::Duration;
 use waltz_protocol::access::AccessRefusal;
 use waltz_protocol::id::{Generation, Mark, MountId, NodeId, SessionId};
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{ClientRequest, MountRefusal, Skip, Version};
@@ -17,6 +16,7 @@ use super::window::Gate;
 use super::{Partition, Violation};
 use crate::base::Base;
 use crate::call::{Failure, LogFork};
+use crate::planted::ClientMachineBug;
 
 /// The first pause before mounting again after a refusal; it doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
@@ -86,7 +86,7 @@ impl Partition {
             (Some((node, _)), Some((_, version)))
                 if base.config.needs_labels
                     && version < Version::LABELS
-                    && !base.config.planted.has(PlantedBug::FeedWithoutLabels) =>
+                    && !base.config.planted.has(ClientMachineBug::FeedWithoutLabels) =>
             {
                 self.problem = format!("its server, {node}, lacks label support: upgrade it");
             }
@@ -127,7 +127,9 @@ impl Partition {
         let (after, mode) = (self.feed.received, base.config.feed);
         let skip = if !base.is_append_only || version < Version::HOLDS {
             Skip::Nothing
-        } else if self.window.is_settled() || base.config.planted.has(PlantedBug::SkipUndecided) {
+        } else if self.window.is_settled()
+            || base.config.planted.has(ClientMachineBug::SkipUndecided)
+        {
             Skip::OthersAndBacklog
         } else {
             Skip::Others
@@ -277,7 +279,7 @@ impl Partition {
                 self.retry_at = base.now;
             }
             MountRefusal::Trimmed { start }
-                if base.config.planted.has(PlantedBug::GiveUpOnTrim) =>
+                if base.config.planted.has(ClientMachineBug::GiveUpOnTrim) =>
             {
                 self.fail(base, Failure::Trimmed { client: self.feed.received, start });
             }

@@ -6,7 +6,6 @@
 //! partition to itself with the recorded generation plus 2.
 
 use waltz_protocol::id::{Generation, NodeId, PartitionId, SessionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::time::Time;
 
 use super::epochs::GivingWay;
@@ -15,6 +14,7 @@ use crate::metadata::directory::{Claim, Lost};
 use crate::metadata::edit_queue::Write;
 use crate::metadata::{Assignment, Directory, MetadataEntry, Name};
 use crate::placement::failover::failover_candidates;
+use crate::planted::ClusterBug;
 
 impl Agent {
     /// Notes a node's failure. Unless it was already known, returns whether the node's partitions need a failover.
@@ -100,7 +100,7 @@ impl Agent {
             directory.entries.assignments.get(&partition).map(|recorded| recorded.generation);
         let is_newer = |claim: &Claim| recorded < Some(claim.assignment.generation);
         if !directory.claims.get(&partition).is_some_and(is_newer)
-            && !self.planted.has(PlantedBug::KeepTakeover)
+            && !self.planted.has(ClusterBug::KeepTakeover)
         {
             directory.claims.remove(&partition);
         }
@@ -140,8 +140,8 @@ impl Agent {
             directory.claims.iter().map(|(partition, claim)| (*partition, claim.assignment));
         // A node that others have declared failed is named only by stale metadata, so it reclaims nothing.
         let is_live = self.mirror.holder(self.config.node) == Some(self.lease)
-            || self.planted.has(PlantedBug::ReclaimWhileFailed);
-        let renews = is_live && !self.planted.has(PlantedBug::GiveWayForEver);
+            || self.planted.has(ClusterBug::ReclaimWhileFailed);
+        let renews = is_live && !self.planted.has(ClusterBug::GiveWayForEver);
         let renewed = self.renewals.iter().filter(|(_, one)| one.until.is_none() && renews);
         let renewed = renewed.filter_map(|(partition, _)| {
             let Assignment { server, generation } =

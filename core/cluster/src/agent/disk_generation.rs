@@ -23,12 +23,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use waltz_io::Context;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
 
 use super::{Agent, AgentEvent};
 use crate::metadata::{DiskGeneration, DiskRecord, MetadataEntry};
+use crate::planted::ClusterBug;
 
 /// How often a new disk generation is created while the replicas write.
 const RENEW: Duration = Duration::from_secs(60);
@@ -115,7 +115,7 @@ impl Agent {
         let is_foreign = recorded.newest.is_some_and(|newest| !generations.may_be_named(newest));
         if is_foreign
             && generations.status != DiskStatus::Suspect
-            && !self.planted.has(PlantedBug::TrustSetBack)
+            && !self.planted.has(ClusterBug::TrustSetBack)
         {
             (generations.status, generations.renews_at) = (DiskStatus::Suspect, None);
             let text = "this node's disk was rolled back to an older state, for example from a snapshot, \

@@ -32,7 +32,7 @@ use waltz_protocol::cluster::{Locality, MetadataCopy, OperatorRefusal};
 use waltz_protocol::coordinator::{FromCoordinator, Key, LeaseId, ToCoordinator, Versioned};
 use waltz_protocol::id::{Epoch, NodeId, PartitionId, StorageId};
 use waltz_protocol::net::Address;
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::time::{Random, Time};
 
 use crate::controller::{Control, Controller};
@@ -40,6 +40,7 @@ use crate::metadata::edit_queue::{Edits, Write};
 use crate::metadata::mirror::Mirror;
 use crate::metadata::schema::Role;
 use crate::metadata::{Directory, DiskGeneration, EditId, Name};
+use crate::planted::ClusterBug;
 
 /// How long a node's lease lives without being prolonged, unless configured.
 pub const LEASE_TTL: Duration = Duration::from_secs(3);
@@ -359,7 +360,7 @@ impl Agent {
         }
         // A plan that is in flight is answered first: until then its deadline asks for nothing.
         let waits =
-            self.in_flight.is_planning() && !self.planted.has(PlantedBug::SpinWhilePlanning);
+            self.in_flight.is_planning() && !self.planted.has(ClusterBug::SpinWhilePlanning);
         let plans = self.controls() && !waits;
         let controller = self.controller.as_ref().filter(|_| plans);
         let settles_at = controller.and_then(Controller::deadline);
@@ -537,7 +538,7 @@ impl Agent {
         }
         let plans = self.controls() && !self.in_flight.is_planning();
         let heal_after = self.config.heal_after;
-        let heal_after = heal_after.filter(|_| !self.planted.has(PlantedBug::NeverHeal));
+        let heal_after = heal_after.filter(|_| !self.planted.has(ClusterBug::NeverHeal));
         if let Some(controller) = &mut self.controller
             && plans
             && std::mem::take(&mut self.is_plan_stale)

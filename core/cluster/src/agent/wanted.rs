@@ -2,7 +2,6 @@
 //! controller key. Also detects a lost registration.
 
 use waltz_io::Context;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
 
@@ -10,6 +9,7 @@ use super::Agent;
 use crate::agent::AgentConfig;
 use crate::controller::Control;
 use crate::metadata::{MetadataEntry, Name, NodeRecord, StorageRecord};
+use crate::planted::ClusterBug;
 
 impl Agent {
     /// Notices when this life's registration is made or lost. Only the metadata tells: the answer to a request can get
@@ -85,7 +85,7 @@ impl Agent {
         let is_out = self.was_registered && self.mirror.holder(node).is_none();
         let has_others = self.mirror.directory.entries.nodes.keys().any(|other| *other != node);
         let is_alone = self.heard_at <= self.out_since;
-        is_out && is_alone && has_others && !self.planted.has(PlantedBug::ReturnAlone)
+        is_out && is_alone && has_others && !self.planted.has(ClusterBug::ReturnAlone)
     }
 
     /// The controller's key while nobody holds it. A node that is not registered does not stand,

@@ -12,12 +12,13 @@ use waltz_protocol::coordinator::{
     Change, CoordinatorRefusal, FromCoordinator, Key, LeaseId, Revision, Snapshot, SnapshotSource,
     ToCoordinator, Versioned,
 };
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
 
 use crate::coordinator::leases::{LEASE_GRACE, Leases};
 use crate::coordinator::limits;
+use crate::planted::ClusterBug;
 
 /// Answers on their way, with whom they are for.
 type Replies = Vec<(Caller, FromCoordinator)>;
@@ -222,7 +223,7 @@ impl Coordinator {
     /// Ends the leases that are due, and deletes their keys.
     pub fn on_timer(&mut self, cx: &mut Context<'_>, replies: &mut Replies) {
         let expired = self.leases.expire(cx.now);
-        if self.planted.has(PlantedBug::LeaseForEver) {
+        if self.planted.has(ClusterBug::LeaseForEver) {
             for lease in &expired {
                 self.leases.keep_alive(*lease, cx.now, LEASE_GRACE);
             }

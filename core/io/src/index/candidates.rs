@@ -4,8 +4,10 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{IdRange, Mark, TransactionId};
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::search::{Order, Search};
+
+use crate::planted::IoBug;
 
 /// The candidates within a range of ids.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -40,7 +42,7 @@ impl Candidates {
     /// Makes every id between two marks a candidate, for a range that has no table.
     pub fn unindexed(order: Order, (after, upto): (Mark, Mark), planted: Planted) -> Self {
         let covered = mirror(order, after.count()..upto.count());
-        let has_ids = after < upto && !planted.has(PlantedBug::SkipUnindexed);
+        let has_ids = after < upto && !planted.has(IoBug::SkipUnindexed);
         Self { order, spans: Vec::from_iter(has_ids.then(|| covered.clone())), covered }
     }
 

@@ -32,9 +32,11 @@ pub use hot::HotLocks;
 use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{Mark, TransactionId};
 use waltz_protocol::locks::LockId;
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::query::{Condition, HashedAlternative};
 use waltz_protocol::record::RecordView;
+
+use crate::planted::LeaderBug;
 
 /// The lookup budget for the conditions of one append, per record of the window. It suffices for any condition of up to
 /// this many parts. A condition that exhausts it gets an inexact conflict, so that it can't stall the node.
@@ -200,7 +202,7 @@ impl LockTable {
             return Err(LockConflict { id, lock, exact: false });
         }
         let is_unknown = |id: &TransactionId| {
-            !computed_at.includes(*id) && !self.planted.has(PlantedBug::IgnoreLockFloor)
+            !computed_at.includes(*id) && !self.planted.has(LeaderBug::IgnoreLockFloor)
         };
         match (at.id().filter(|_| at > computed_at), self.floor.id().filter(is_unknown)) {
             (Some(id), _) => Err(LockConflict { id, lock, exact: true }),
@@ -237,7 +239,7 @@ impl LockTable {
             if locks.iter().all(is_changed) && (events.is_empty() || events.iter().any(is_its)) {
                 return (lock, at);
             }
-            at = if self.planted.has(PlantedBug::ConditionSeesNewest) { after } else { former };
+            at = if self.planted.has(LeaderBug::ConditionSeesNewest) { after } else { former };
         }
         (lock, Mark::NONE)
     }

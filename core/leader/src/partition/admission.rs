@@ -4,7 +4,6 @@
 use waltz_io::outputs::OutboundMessage;
 use waltz_protocol::id::{Generation, SessionId};
 use waltz_protocol::limits::Limits;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::query::Condition;
 use waltz_protocol::record::{
     GroupPosition, RecordView, TIME_BYTES, parse, without_digests_and_groups,
@@ -17,6 +16,7 @@ use super::mounts::{MountName, MountsOutputs};
 use super::server::{PartitionOutput, PartitionOutputs};
 use super::serving::Serving;
 use crate::locks::LockTable;
+use crate::planted::LeaderBug;
 use crate::sequencer::SequencerOutputs;
 
 /// The sender and context of one append request.
@@ -212,7 +212,7 @@ impl Serving {
         outputs: &mut PartitionOutputs,
     ) {
         let last = members.len() - 1;
-        let unchecked = if self.planted.has(PlantedBug::CheckLastOfGroup) { last } else { 0 };
+        let unchecked = if self.planted.has(LeaderBug::CheckLastOfGroup) { last } else { 0 };
         match self.locks.check_all(&members[unchecked..]) {
             Ok(()) => {
                 let mut sent = SequencerOutputs::new();
@@ -221,7 +221,7 @@ impl Serving {
                     self.counts.appended += 1;
                     self.copying.last = Some(record.req_id());
                     self.admissions.admitted(id, append.at);
-                    if !self.planted.has(PlantedBug::IgnoreInFlightLocks) {
+                    if !self.planted.has(LeaderBug::IgnoreInFlightLocks) {
                         self.locks.note(id, record);
                     }
                     self.boundaries.note(id, record);
@@ -238,7 +238,7 @@ impl Serving {
                 };
                 assert!(
                     members.iter().all(is_final)
-                        || self.planted.has(PlantedBug::CheckBeforeBackfill),
+                        || self.planted.has(LeaderBug::CheckBeforeBackfill),
                     "an append was refused before the lock table reached back to its mark"
                 );
                 let (sequence, mut said) = (members[last].req_id().sequence, MountsOutputs::new());

@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 use waltz_io::{ArchiveFailure, ArchiveRead, ArchiveTicket, Context};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, SessionId, TransactionId};
 use waltz_protocol::log::lineage::Lineage;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::record::{Run, parse};
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
 
 use super::mounts::MountsOutputs;
 use super::server::{PartitionOutputs, PartitionServer, State};
+use crate::planted::LeaderBug;
 use crate::sequencer::{Driver, SequencerOutputs};
 
 /// The delay before a feed's failed archive read is retried.
@@ -128,7 +128,7 @@ impl PartitionServer {
             }
             Ok(Err(reason)) => Some((Level::Error, reason)),
             Err(ArchiveFailure::Failed { .. })
-                if serving.planted.has(PlantedBug::FailedIsLacking) =>
+                if serving.planted.has(LeaderBug::FailedIsLacking) =>
             {
                 serving.mounts.not_archived(ticket.request, &mut said);
                 None

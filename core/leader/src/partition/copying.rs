@@ -10,13 +10,13 @@ use waltz_io::outputs::OutboundMessage;
 use waltz_protocol::cluster::CopyStep;
 use waltz_protocol::id::{Mark, ReqId, TransactionId};
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::record::RecordView;
 use waltz_protocol::wire::{AppendRefusal, OperatorRefusal, ServerReply, Version};
 
 use super::instructions::Instructions;
 use super::server::PartitionOutputs;
 use super::serving::Serving;
+use crate::planted::LeaderBug;
 use crate::sequencer::SequencerOutputs;
 
 /// How many batches of a copy may be in flight.
@@ -132,7 +132,7 @@ impl Serving {
 
     fn check_place(&self, after: Mark, previous: Option<ReqId>) -> Result<(), OperatorRefusal> {
         let (end, last) = (self.sequencer.sequenced(), self.copying.last);
-        let is_blind = self.planted.has(PlantedBug::CopyAfterAnything);
+        let is_blind = self.planted.has(LeaderBug::CopyAfterAnything);
         let refused = |reason: &str| Err(OperatorRefusal::Refused { reason: reason.to_owned() });
         // While batches are uncommitted, only their direct successor is accepted. Any other batch must be retried once
         // they are committed.

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use waltz_io::outputs::OutboundMessage;
 use waltz_protocol::id::{ClientId, Mark, SessionId};
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::record::parse;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::AppendRefusal;
@@ -21,6 +20,7 @@ use super::refuse::refuse_appends;
 use super::server::PartitionOutputs;
 use super::serving::Serving;
 use crate::locks::LockTable;
+use crate::planted::LeaderBug;
 
 /// One append request that waits for the lock table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,10 +102,10 @@ impl Serving {
         let Some(backfill) = &mut self.backfill else { return false };
         let (held, &Append { name, session, count, at, .. }) = (&mut backfill.held, append);
         // A request of a mount that is not ready must be refused now, because the mount may be ready later.
-        if !self.mounts.admits(name, session) || self.planted.has(PlantedBug::CheckBeforeBackfill) {
+        if !self.mounts.admits(name, session) || self.planted.has(LeaderBug::CheckBeforeBackfill) {
             return false;
         }
-        if self.planted.has(PlantedBug::OvertakeHeldAppend) {
+        if self.planted.has(LeaderBug::OvertakeHeldAppend) {
             held.clients.clear();
         }
         let checked = parse(payload).flatten().filter(LockTable::is_checked);

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use waltz_io::Context;
 use waltz_protocol::id::{Mark, TransactionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::record::Run;
 use waltz_protocol::report::Level;
 
@@ -27,6 +26,7 @@ use super::serving::Serving;
 use super::times::Times;
 use super::waiting::Waiting;
 use crate::locks::{LockTable, LockWindow};
+use crate::planted::LeaderBug;
 use crate::sequencer::SequencerOutputs;
 
 /// The bytes read at once to rebuild the lock table.
@@ -54,7 +54,7 @@ impl PartitionServer {
         let set = sequencer.set().clone();
         let window = self.config.locks;
         let oldest = LockTable::rebuild_from(committed, window).max(sequencer.start().next());
-        let (first, floor) = match planted.has(PlantedBug::ForgetLocks) {
+        let (first, floor) = match planted.has(LeaderBug::ForgetLocks) {
             true => (committed.next(), Mark::NONE),
             false => {
                 let newest = committed.count().saturating_sub(records_before_serving(window));

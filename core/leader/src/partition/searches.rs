@@ -15,13 +15,14 @@ use waltz_io::outputs::OutboundMessage;
 use waltz_io::{ArchiveFailure, ArchiveTicket};
 use waltz_protocol::id::{CreationId, Mark};
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::search::{Order, Page, Search};
 use waltz_protocol::wire::{FetchRefusal, ServerReply};
 
 use super::mounts::MountsOutputs;
 use super::server::PartitionOutputs;
 use super::serving::Serving;
+use crate::planted::LeaderBug;
 use crate::sequencer::SequencerOutputs;
 
 /// The maximum number of searches that are in flight, or have their page and wait for a quorum round.
@@ -59,7 +60,7 @@ impl SearchCall {
     fn is_trimmed(&self, start: Mark, planted: Planted) -> bool {
         let Search { after, upto, order, .. } = self.search;
         let is_trimmed = after < start && (order == Order::OldestFirst || upto <= start);
-        is_trimmed && !planted.has(PlantedBug::SearchSkipsTrimmed)
+        is_trimmed && !planted.has(LeaderBug::SearchSkipsTrimmed)
     }
 }
 
@@ -108,7 +109,7 @@ impl Serving {
     ) {
         let committed = self.sequencer.committed();
         let needs_round =
-            search.upto > committed && !self.planted.has(PlantedBug::SearchWithoutRound);
+            search.upto > committed && !self.planted.has(LeaderBug::SearchWithoutRound);
         search.upto = search.upto.min(committed);
         let mut call = SearchCall {
             conn,

@@ -28,7 +28,7 @@ use waltz_protocol::limits::Limits;
 use waltz_protocol::log::SetChange;
 use waltz_protocol::log::lineage::{ForkPoint, Lineage};
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{
@@ -48,6 +48,7 @@ use super::serving::Serving;
 use super::times::Times;
 use crate::locks::{LockTable, LockWindow};
 use crate::measure::PartitionCounts;
+use crate::planted::LeaderBug;
 use crate::sequencer::{Driver, Sequencer, SequencerConfig, SequencerOutput, SequencerOutputs};
 
 /// How a partition is served.
@@ -577,7 +578,7 @@ impl Driver for PartitionServer {
             if matches!(request.request, ReplicaRequest::Repair { .. }) {
                 self.counted().repairs += 1;
             }
-            if self.config.planted.has(PlantedBug::FeedUncommitted)
+            if self.config.planted.has(LeaderBug::FeedUncommitted)
                 && let State::Serving(serving) = &mut self.state
             {
                 serving.feed_early(request, payload, outputs);

@@ -9,7 +9,7 @@ use waltz_io::outputs::OutboundMessage;
 use waltz_io::{ArchiveRead, ArchiveTicket};
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::record::Run;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{ReplicaRequest, ServerReply, ToReplica};
@@ -29,6 +29,7 @@ use super::times::Times;
 use super::waiting::Waiting;
 use crate::locks::LockTable;
 use crate::measure::PartitionCounts;
+use crate::planted::LeaderBug;
 use crate::sequencer::{Sequencer, SequencerOutput, SequencerOutputs};
 
 /// The request number of reads for [`Retention`]. The mounts' request numbers start at 1.
@@ -158,23 +159,23 @@ impl Serving {
     }
 
     fn on_committed(&mut self, now: Time, run: &Run, said: &mut MountsOutputs) {
-        if !self.planted.has(PlantedBug::GiveUpBusy) {
+        if !self.planted.has(LeaderBug::GiveUpBusy) {
             self.unanswered_since = None;
         }
         self.admissions.committed(run, now, &mut self.counts);
         self.retention.committed(now, run.last(), run.bytes.len());
         self.waiting.committed(run);
-        if self.planted.has(PlantedBug::IgnoreInFlightLocks) {
+        if self.planted.has(LeaderBug::IgnoreInFlightLocks) {
             for record in run.records() {
                 self.locks.note(record.id(), &record);
             }
         }
-        if !self.planted.has(PlantedBug::FeedUncommitted) || self.mounts.is_next(run.first) {
+        if !self.planted.has(LeaderBug::FeedUncommitted) || self.mounts.is_next(run.first) {
             self.mounts.committed(run, said);
         }
     }
 
-    /// The bug [`PlantedBug::FeedUncommitted`]: feeds records to clients as soon as they are sent to replicas.
+    /// The bug [`LeaderBug::FeedUncommitted`]: feeds records to clients as soon as they are sent to replicas.
     pub(super) fn feed_early(
         &mut self,
         request: &ToReplica,

@@ -4,7 +4,6 @@
 use waltz_io::Context;
 use waltz_io::outputs::OutboundMessage;
 use waltz_protocol::id::{IdRange, Mark};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::wire::{OperatorRefusal, ServerReply};
 
 use super::boundaries::TrimRequest;
@@ -12,6 +11,7 @@ use super::inherited::Question;
 use super::mounts::MountsOutputs;
 use super::server::{PartitionOutputs, PartitionServer, State};
 use super::serving::{BOUNDARY_READ, RETENTION_READ, Serving, WAITING_READ};
+use crate::planted::LeaderBug;
 use crate::sequencer::Driver;
 
 /// How many trim requests may wait for a read. Further requests are refused, and their clients retry.
@@ -36,7 +36,7 @@ impl Serving {
         self.boundaries.is_known(mark)
             || mark <= self.sequencer.start()
             || mark == self.sequencer.committed()
-            || self.planted.has(PlantedBug::TrimInsideGroup)
+            || self.planted.has(LeaderBug::TrimInsideGroup)
     }
 
     /// Decides a request to trim up to `start`. `None`: the next record has to be read first.
@@ -126,7 +126,7 @@ impl PartitionServer {
         let State::Serving(serving) = &mut self.state else {
             return;
         };
-        if serving.planted.has(PlantedBug::TrimUnconsumed) {
+        if serving.planted.has(LeaderBug::TrimUnconsumed) {
             serving.retention.consumed(None);
         }
         let due = serving.retention.due(cx.now, serving.locks.window_start());
@@ -134,7 +134,7 @@ impl PartitionServer {
         let slowest = self.instructions.kept_for.first();
         assert!(
             slowest.is_none_or(|slowest| due <= *slowest)
-                || serving.planted.has(PlantedBug::TrimUnconsumed),
+                || serving.planted.has(LeaderBug::TrimUnconsumed),
             "up to {due} would be trimmed by itself, and the log is kept from {slowest:?} on"
         );
         let due = if current && serving.sequencer.can_trim() { due } else { Mark::NONE };

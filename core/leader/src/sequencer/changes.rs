@@ -14,11 +14,11 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use waltz_protocol::id::{Member, NodeId, Position, ReplicaSet};
 use waltz_protocol::log::SetChange;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::ReplicaRequest;
 
 use super::{Phase, Sequencer, SequencerOutput, SequencerOutputs, Stage};
+use crate::planted::LeaderBug;
 
 impl Sequencer {
     /// Sets the target replica set, which the session approaches as soon as each step is safe. `None` leaves the set
@@ -64,7 +64,7 @@ impl Sequencer {
             return;
         }
         let next = match ready {
-            Some(member) if self.config.planted.has(PlantedBug::NeverShrinkFullSet) => {
+            Some(member) if self.config.planted.has(LeaderBug::NeverShrinkFullSet) => {
                 self.added(&set, *member, &surplus)
             }
             // If the set has its maximum size, a member is removed first.
@@ -72,7 +72,7 @@ impl Sequencer {
                 self.added(&set, *member, &surplus).or_else(|| self.removed(&set, &surplus))
             }
             None if missing.is_empty() => self.removed(&set, &surplus),
-            None if self.config.planted.has(PlantedBug::KeepReplacedDisk) => None,
+            None if self.config.planted.has(LeaderBug::KeepReplacedDisk) => None,
             // A learner may stay away for good. Meanwhile a replaced disk would only raise the quorum.
             None => surplus
                 .iter()
@@ -87,7 +87,7 @@ impl Sequencer {
 
     fn added(&self, set: &ReplicaSet, member: Member, surplus: &[Member]) -> Option<ReplicaSet> {
         let with = set.with(member);
-        if self.config.planted.has(PlantedBug::ReplaceInOneStep) {
+        if self.config.planted.has(LeaderBug::ReplaceInOneStep) {
             return Some(surplus.iter().fold(with, |set, gone| set.without(*gone)));
         }
         with.is_sound().then_some(with)
@@ -97,7 +97,7 @@ impl Sequencer {
     /// removed only if no replica is damaged, because it might be needed for the repair.
     fn removed(&self, set: &ReplicaSet, surplus: &[Member]) -> Option<ReplicaSet> {
         let lost = surplus.iter().find(|member| !self.is_joined(**member));
-        let careless = self.config.planted.has(PlantedBug::DropDonor);
+        let careless = self.config.planted.has(LeaderBug::DropDonor);
         let spare = surplus.first().filter(|_| self.is_whole() || careless);
         lost.or(spare).map(|member| set.without(*member))
     }
@@ -171,7 +171,7 @@ impl Sequencer {
 
     /// Commits the pending change if a quorum of its set durably has it, and every record before.
     pub(super) fn commit_change(&mut self, outputs: &mut SequencerOutputs) -> bool {
-        let unchecked = self.config.planted.has(PlantedBug::ChangeBeforeCommitted);
+        let unchecked = self.config.planted.has(LeaderBug::ChangeBeforeCommitted);
         let Phase::Open { pending: Some(change), log } = &self.phase else {
             return false;
         };

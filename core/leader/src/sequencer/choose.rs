@@ -8,10 +8,11 @@ use waltz_protocol::id::{
     Fork, IdRange, Mark, Member, NodeId, Position, ReplicaSet, SessionId, StorageId, TransactionId,
 };
 use waltz_protocol::log::{LogSummary, SetChange};
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::wire::MAX_RANGES;
 
 use super::archive_plan::SurvivingLog;
+use crate::planted::LeaderBug;
 
 /// One replica's answer to `Open`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -112,7 +113,7 @@ pub(super) fn choose(
     planted: Planted,
 ) -> Choice {
     // Ties go to the lowest node, so that the choice does not depend on who answered first.
-    let greatness = |vote: &Vote| match planted.has(PlantedBug::ChooseByLength) {
+    let greatness = |vote: &Vote| match planted.has(LeaderBug::ChooseByLength) {
         true => (None, vote.log.position()),
         false => (vote.normal, vote.log.position()),
     };
@@ -122,7 +123,7 @@ pub(super) fn choose(
     };
     let mut log = best.log.clone();
     loop {
-        let set = match planted.has(PlantedBug::TrustStaleSet) {
+        let set = match planted.has(LeaderBug::TrustStaleSet) {
             true => hint.clone(),
             false => log.set().replicas.clone(),
         };
@@ -217,7 +218,7 @@ fn vote_in<'a>(
 ) -> Option<&'a Vote> {
     let vote = votes.get(&member.node).filter(|vote| vote.storage == member.storage)?;
     let emptied_at = vote.normal.and_then(SessionId::emptied_at);
-    (emptied_at < Some(set.version) || planted.has(PlantedBug::CountEmptied)).then_some(vote)
+    (emptied_at < Some(set.version) || planted.has(LeaderBug::CountEmptied)).then_some(vote)
 }
 
 fn has_voted(votes: &Votes, member: &Member) -> bool {
@@ -311,7 +312,7 @@ fn before(log: &LogSummary, id: TransactionId) -> LogSummary {
 
 /// The quorum size of a replica set.
 pub(super) fn quorum(replicas: &ReplicaSet, planted: Planted) -> usize {
-    if planted.has(PlantedBug::QuorumMinusOne) {
+    if planted.has(LeaderBug::QuorumMinusOne) {
         return (replicas.quorum() - 1).max(1);
     }
     replicas.quorum()

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{Epoch, NodeId, SessionId};
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
+
+use crate::planted::LeaderBug;
 
 /// How a session replicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -51,7 +53,7 @@ impl SequencerConfig {
     /// Creates a unique id for a session of this node. Even if the node restarts and reuses an epoch, the random nonce
     /// differs.
     pub fn session(&self, epoch: Epoch, nonce: u64) -> SessionId {
-        match self.planted.has(PlantedBug::ReuseSession) {
+        match self.planted.has(LeaderBug::ReuseSession) {
             true => SessionId { epoch: Epoch(epoch.0 & !1), server: self.node, nonce: 0 },
             false => SessionId { epoch, server: self.node, nonce },
         }

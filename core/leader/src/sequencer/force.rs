@@ -14,7 +14,6 @@ use waltz_protocol::codec::hash::stable_hash;
 use waltz_protocol::id::{Mark, Member, NodeId, PartitionId, ReplicaSet, SetVersion};
 use waltz_protocol::log::lineage::ForkPoint;
 use waltz_protocol::log::{LogSummary, SetChange};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::record::Run;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{ReplicaRequest, Version};
@@ -24,6 +23,7 @@ use super::choose::{
     Choice, Vote, Votes, choose, choose_by_force, choose_with_archive, known_up_to,
 };
 use super::{Phase, Sequencer, SequencerOutput, SequencerOutputs, Stage};
+use crate::planted::LeaderBug;
 
 /// The number of the read of the survivors' last record. Other reads count up from one.
 pub(super) const COMPARISON: u64 = 0;
@@ -213,7 +213,7 @@ impl Sequencer {
         if is_extended {
             log.cut(log.position_at(plan.keep));
             log.extend(self.session, plan.keep.next(), plan.end);
-            if plan.starts_at_end() || self.config.planted.has(PlantedBug::RecoveryDiscardsSurvivor)
+            if plan.starts_at_end() || self.config.planted.has(LeaderBug::RecoveryDiscardsSurvivor)
             {
                 log.trim(plan.end);
             }
@@ -257,7 +257,7 @@ impl Sequencer {
         let (before, newest) = (log.set().version, log.set().version.max(self.hint.version));
         let random = stable_hash(self.session.nonce.to_le_bytes()) as u32;
         let forks =
-            self.speaks(Version::IDENTITIES) && !self.config.planted.has(PlantedBug::KeepLogName);
+            self.speaks(Version::IDENTITIES) && !self.config.planted.has(LeaderBug::KeepLogName);
         let forked = newest.forked(random).filter(|_| forks)?;
         let at = known_up_to(votes, log);
         Some((forked, ForkPoint { from: before.fork(), to: forked.fork(), at }))

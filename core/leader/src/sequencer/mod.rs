@@ -65,11 +65,12 @@ use waltz_protocol::id::{
 };
 use waltz_protocol::log::lineage::ForkPoint;
 use waltz_protocol::log::{LogSummary, SetChange};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::record::{Encoding, RecordView, Run, TIME_BYTES};
 use waltz_protocol::search::Page;
 use waltz_protocol::time::{Time, WallTime};
 use waltz_protocol::wire::{ReplicaAnswer, ReplicaRequest, ToReplica, Version};
+
+use crate::planted::LeaderBug;
 
 /// The phase of a session.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -218,7 +219,7 @@ impl Sequencer {
         let bytes = record.plain_bytes() + TIME_BYTES;
         // A group stays in one run, which replicas store and acknowledge as a whole.
         let is_full = self.pipeline.building_bytes() + bytes > self.config.run_bytes;
-        let splits = self.config.planted.has(PlantedBug::SplitGroup) && record.position().index > 0;
+        let splits = self.config.planted.has(LeaderBug::SplitGroup) && record.position().index > 0;
         if is_full && record.position().index == 0 || splits {
             self.flush(outputs);
         }

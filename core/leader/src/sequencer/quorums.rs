@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{Member, NodeId, ReplicaSet};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::ReplicaRequest;
 
 use super::choose::quorum;
 use super::{Sequencer, SequencerOutput, SequencerOutputs, Stage};
+use crate::planted::LeaderBug;
 
 /// A quorum round in flight.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -80,7 +80,7 @@ impl Sequencer {
 
     /// Whether a replica set names this node with the disk that it has.
     pub(super) fn is_member(&self, node: NodeId, set: &ReplicaSet) -> bool {
-        if self.config.planted.has(PlantedBug::CountLearner) {
+        if self.config.planted.has(LeaderBug::CountLearner) {
             return true;
         }
         let storage = self.replicas.get(&node).and_then(|progress| progress.storage);

@@ -6,12 +6,12 @@
 //! a time.
 
 use waltz_protocol::id::{IdRange, Mark, NodeId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::record::Run;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::ReplicaRequest;
 
 use super::{Phase, ReadPurpose, Sequencer, SequencerOutput, SequencerOutputs, Stage};
+use crate::planted::LeaderBug;
 
 impl Sequencer {
     pub(super) fn on_suspect(
@@ -46,7 +46,7 @@ impl Sequencer {
         outputs: &mut SequencerOutputs,
     ) {
         let is_reading =
-            self.reads.repairs(node) && !self.config.planted.has(PlantedBug::RepairTwice);
+            self.reads.repairs(node) && !self.config.planted.has(LeaderBug::RepairTwice);
         let progress = self.progress(node);
         if !matches!(progress.stage, Stage::Repairing | Stage::Joined) {
             return;

@@ -4,13 +4,13 @@
 use bytes::Bytes;
 use waltz_protocol::id::{IdRange, Mark, NodeId, Position, ReplicaSet, SetVersion};
 use waltz_protocol::log::LogSummary;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::record::Run;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::ReplicaRequest;
 
 use super::choose::quorum;
 use super::{Phase, Progress, ReadPurpose, Sequencer, SequencerOutput, SequencerOutputs, Stage};
+use crate::planted::LeaderBug;
 
 impl Sequencer {
     /// Asks a replica to promise this session or, if it already has, for its log position.
@@ -95,7 +95,7 @@ impl Sequencer {
     }
 
     fn resumed_at(&self, node: NodeId, at: Position) -> Position {
-        match self.config.planted.has(PlantedBug::ResumeBlindly) {
+        match self.config.planted.has(LeaderBug::ResumeBlindly) {
             true => {
                 let progress = &self.replicas[&node];
                 Position { last: progress.sent, version: progress.sent_version }.max(at)
@@ -288,7 +288,7 @@ impl Sequencer {
     }
 
     fn has_joined(&self, progress: &Progress) -> bool {
-        let early = self.config.planted.has(PlantedBug::CountBeforeJoin);
+        let early = self.config.planted.has(LeaderBug::CountBeforeJoin);
         let catches_up = matches!(progress.stage, Stage::Copying | Stage::Joining);
         progress.stage == Stage::Joined || early && catches_up
     }
@@ -352,7 +352,7 @@ impl Sequencer {
         assert!(due <= progress.sent_version, "records follow the changes of the set before them");
         let copying = progress.stage == Stage::Copying;
         assert!(
-            !run.ends_inside_group() || self.config.planted.has(PlantedBug::SplitGroup),
+            !run.ends_inside_group() || self.config.planted.has(LeaderBug::SplitGroup),
             "a replica is sent whole groups"
         );
         let Run { session: origin, first, count, .. } = run;

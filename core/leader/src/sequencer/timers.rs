@@ -3,11 +3,11 @@
 
 use bytes::Bytes;
 use waltz_protocol::id::NodeId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::ReplicaRequest;
 
 use super::{Phase, Progress, Sequencer, SequencerOutputs, Stage};
+use crate::planted::LeaderBug;
 
 impl Sequencer {
     /// When [`Self::on_timer`] wants to be called.
@@ -60,7 +60,7 @@ impl Sequencer {
     fn untold(&self) -> impl Iterator<Item = NodeId> + '_ {
         let committed = self.committed();
         let (open, waits) = (self.is_open(), self.pipeline.sealed() > committed);
-        let waits = waits && !self.config.planted.has(PlantedBug::SilentWhileFull);
+        let waits = waits && !self.config.planted.has(LeaderBug::SilentWhileFull);
         self.replicas.iter().filter_map(move |(node, progress)| {
             let untold = progress.stage == Stage::Joined
                 && (progress.told < committed || waits)

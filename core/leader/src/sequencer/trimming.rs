@@ -5,10 +5,10 @@
 
 use bytes::Bytes;
 use waltz_protocol::id::{Mark, NodeId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::wire::{ReplicaRequest, Version};
 
 use super::{Phase, Sequencer, SequencerOutputs, Stage};
+use crate::planted::LeaderBug;
 
 impl Sequencer {
     /// Everything up to here was trimmed.
@@ -51,7 +51,7 @@ impl Sequencer {
     /// because the records that it lacks are trimmed, possibly along with a membership change. Once it has nothing in
     /// flight, it is asked to start over at the log's start.
     pub(super) fn start_over(&mut self, node: NodeId, outputs: &mut SequencerOutputs) -> bool {
-        if self.config.planted.has(PlantedBug::SendPastTrimmedChange) {
+        if self.config.planted.has(LeaderBug::SendPastTrimmedChange) {
             return false;
         }
         let start = self.start();

@@ -13,7 +13,6 @@ use waltz_leader::sequencer::{Driver, Sequencer, SequencerOutputs};
 use waltz_protocol::cluster::Voters;
 use waltz_protocol::id::{CreationId, NodeId, ReplicaSet, SetVersion};
 use waltz_protocol::log::SetChange;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::record::Run;
 use waltz_protocol::report::Level;
 use waltz_protocol::text::lists::listed;
@@ -23,6 +22,7 @@ use waltz_protocol::wire::{FromCoordinator, ToCoordinator, Version};
 use super::ledger::{Ledger, RecordLog};
 use super::reads::Reads;
 use super::{MetadataQuorum, MetadataQuorumOutput, MetadataQuorumOutputs, Role};
+use crate::planted::NodeBug;
 
 /// How long a voter may be down before another node, if available, replaces it.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -339,7 +339,7 @@ impl MetadataQuorum {
         if is_in_memory {
             coordinator.take_changes();
         }
-        if is_in_memory || self.config.planted.has(PlantedBug::AnswerUnrecorded) {
+        if is_in_memory || self.config.planted.has(NodeBug::AnswerUnrecorded) {
             let mut replies = Vec::new();
             coordinator.on_recorded(coordinator.revision(), &mut replies);
             reply(replies, out);

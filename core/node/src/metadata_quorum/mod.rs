@@ -57,10 +57,12 @@ use waltz_protocol::cluster::{MetadataCopy, Voters};
 use waltz_protocol::id::{CreationId, Epoch, Member, NodeId, SessionId};
 use waltz_protocol::log::SetChange;
 use waltz_protocol::net::Address;
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{FromCoordinator, Version};
+
+use crate::planted::NodeBug;
 
 /// How much longer each member waits than the one before it until it opens a session: who waits less
 /// has usually opened one by then.
@@ -325,8 +327,7 @@ impl MetadataQuorum {
             return;
         };
         let replicated = Voters::unlocated(log, set);
-        if replicated.follow(known) && !self.config.planted.has(PlantedBug::IgnoreReplicatedVoters)
-        {
+        if replicated.follow(known) && !self.config.planted.has(NodeBug::IgnoreReplicatedVoters) {
             self.adopt_voters(cx, replicated.located(|node| self.address(node).cloned()));
         }
     }
@@ -376,7 +377,7 @@ impl MetadataQuorum {
         if is_lost && is_founding {
             self.lost = Some(voters.clone());
         }
-        let founds = is_founding && !self.config.planted.has(PlantedBug::FoundAgain);
+        let founds = is_founding && !self.config.planted.has(NodeBug::FoundAgain);
         let is_given_up = self.is_given_up(voters);
         let may_learn = founds || is_given_up || !self.is_hosting();
         let Some(newer) = newer.filter(|_| !is_lost && may_learn) else {

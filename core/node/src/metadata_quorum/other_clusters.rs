@@ -12,9 +12,9 @@ use waltz_protocol::cluster::Voters;
 use waltz_protocol::coordinator::{Key, Versioned};
 use waltz_protocol::id::SetVersion;
 use waltz_protocol::net::Address;
-use waltz_protocol::planted::PlantedBug;
 
 use super::{MetadataQuorum, MetadataQuorumOutput, MetadataQuorumOutputs};
+use crate::planted::NodeBug;
 
 /// Returns the voters in a snapshot of the metadata.
 pub fn seats_in(entries: &[(Key, Versioned)]) -> Option<Voters> {
@@ -35,7 +35,7 @@ impl MetadataQuorum {
     /// Whether these voters belong to a different cluster than this node's disk.
     pub fn is_strange(&self, voters: &Voters) -> bool {
         let knows_another = self.voters.as_ref().is_some_and(|own| own.log != voters.log);
-        knows_another && !self.is_founding() && !self.config.planted.has(PlantedBug::JoinStrangers)
+        knows_another && !self.is_founding() && !self.config.planted.has(NodeBug::JoinStrangers)
     }
 
     /// Whether this node was told to ask there for the coordinator.

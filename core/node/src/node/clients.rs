@@ -11,7 +11,6 @@ use waltz_protocol::cluster::{CopyStep, Scope};
 use waltz_protocol::id::{ClientId, Member, PartitionId};
 use waltz_protocol::locks::HotLock;
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::record::{HEADER_BYTES, said_count};
 use waltz_protocol::time::WallTime;
 use waltz_protocol::wire::{
@@ -20,6 +19,7 @@ use waltz_protocol::wire::{
 };
 
 use super::Body;
+use crate::planted::NodeBug;
 
 /// How many hot locks a node tells of.
 const MOST_HOT_LOCKS: usize = 1000;
@@ -250,7 +250,7 @@ impl Body {
             replica.wiped = status.members.0.iter().any(wiped);
         }
         let archives =
-            self.config.archives && !self.config.planted.has(PlantedBug::ArchiveIgnoresFork);
+            self.config.archives && !self.config.planted.has(NodeBug::ArchiveIgnoresFork);
         let listed = directory.listed_consumers(status.partition, archives);
         status.consumers = listed.iter().map(|one| (one.name.to_string(), one.applied)).collect();
         status

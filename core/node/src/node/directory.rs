@@ -13,13 +13,13 @@ use waltz_protocol::id::{Mark, NodeId, PartitionId};
 use waltz_protocol::log::SetChange;
 use waltz_protocol::log::lineage::ForkPoint;
 use waltz_protocol::net::Address;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::report::Level;
 use waltz_protocol::wire::MountRefusal;
 
 use super::links::Peer;
 use super::timers::Alarm;
 use super::{Body, Context};
+use crate::planted::NodeBug;
 
 impl Body {
     /// The cluster changed: connects to who is new, serves what is assigned here and nothing else.
@@ -110,7 +110,7 @@ impl Body {
         };
         let archives = self.config.archives
             && !directory.terms().is_exempt(partition.log())
-            && !self.config.planted.has(PlantedBug::TrimBeforeArchive);
+            && !self.config.planted.has(NodeBug::TrimBeforeArchive);
         let mut settings = directory
             .logs()
             .get(partition.log())
@@ -123,7 +123,7 @@ impl Body {
         let hold = directory.terms().archive_hold();
         let archived = directory.consumed(partition).find(|(name, _)| *name == hold);
         let archived = Some(archived.map_or(Mark::NONE, |(_, mark)| mark))
-            .filter(|_| archives && !self.config.planted.has(PlantedBug::RecoverWithoutArchive));
+            .filter(|_| archives && !self.config.planted.has(NodeBug::RecoverWithoutArchive));
         let instructions = Instructions {
             archived,
             fork: hint.version.fork(),
@@ -131,7 +131,7 @@ impl Body {
             descent: directory.descent(partition).cloned(),
             is_copy: directory.source().is_some() || directory.is_staging(partition.log()),
             is_sealed: directory.is_sealed()
-                && !self.config.planted.has(PlantedBug::AppendWhileSealed),
+                && !self.config.planted.has(NodeBug::AppendWhileSealed),
             is_being_deleted: directory.terms().is_being_deleted(partition.log()),
             target: directory.target(partition).cloned(),
             measured: kept_for.iter().copied().chain(directory.group_marks(partition)).collect(),

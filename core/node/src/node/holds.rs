@@ -5,10 +5,10 @@ use waltz_protocol::access::{Rights, Role};
 use waltz_protocol::cluster::is_system_consumer;
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::wire::{OperatorRefusal, OperatorRequest, Version};
 
 use super::Body;
+use crate::planted::NodeBug;
 
 impl Body {
     /// Lets an operator who has turned archiving off remove the hold by the name that listings show. While this node
@@ -25,7 +25,7 @@ impl Body {
             OperatorRequest::AdvanceConsumer { consumer, .. }
             | OperatorRequest::SetConsumer { consumer, .. }
                 if consumer == ARCHIVE_CONSUMER
-                    && self.config.planted.has(PlantedBug::ConsumerMovesHold) =>
+                    && self.config.planted.has(NodeBug::ConsumerMovesHold) =>
             {
                 ARCHIVE_HOLD.clone_into(consumer);
             }
@@ -50,7 +50,7 @@ impl Body {
     pub(super) fn entity_trim_limit(&self, partition: PartitionId) -> Option<Mark> {
         let reads_archive = self.config.partition.mounts.archive_reads > 0;
         let limit = self.agent.directory().entity_trim_limit(partition, reads_archive);
-        limit.filter(|_| !self.config.planted.has(PlantedBug::TrimEntities))
+        limit.filter(|_| !self.config.planted.has(NodeBug::TrimEntities))
     }
 
     /// Refuses a trim of a partition that this node serves, if entities could not be loaded afterwards.

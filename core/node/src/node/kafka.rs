@@ -6,11 +6,11 @@ use waltz_protocol::access::Role;
 use waltz_protocol::cluster::kafka::{KafkaQuestion, KafkaView};
 use waltz_protocol::id::LogId;
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::wire::{FetchRefusal, Message, ServerReply};
 
 use super::Body;
 use super::operators::{Asked, ELECTION_TIMEOUT};
+use crate::planted::NodeBug;
 
 impl Body {
     /// Answers from the node's cache. A question about one group in one topic first waits until the coordinator has
@@ -21,7 +21,7 @@ impl Body {
         asked: Asked,
         question: KafkaQuestion,
     ) {
-        let is_confirming = !self.config.planted.has(PlantedBug::OffsetsFromCache);
+        let is_confirming = !self.config.planted.has(NodeBug::OffsetsFromCache);
         let Some(key) = question.group_key().filter(|_| is_confirming) else {
             return self.answer_kafka_question(cx, asked, question, true);
         };

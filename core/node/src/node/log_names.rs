@@ -9,11 +9,11 @@ use waltz_io::Context;
 use waltz_protocol::cluster::{ALL_LOGS_OF_COPY, CONFIRM_NAME, LogRefusal, Scope, WHILE_NAMED};
 use waltz_protocol::id::LogId;
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply};
 
 use super::Body;
+use crate::planted::NodeBug;
 
 impl Body {
     /// A client uses another log from now on.
@@ -56,7 +56,7 @@ impl Body {
     /// whose name was confirmed.
     pub(super) fn confirm_names(&mut self, cx: &mut Context<'_>) {
         let may_confirm = self.agent.is_current(cx.now)
-            || self.config.planted.has(PlantedBug::ConfirmNameWithoutLease);
+            || self.config.planted.has(NodeBug::ConfirmNameWithoutLease);
         while may_confirm && let Some(conn) = self.unconfirmed_names.pop_first() {
             let Scope::Log(log) = self.links.scope(conn) else { continue };
             let name = self.agent.directory().log_name(Scope::Log(log));
@@ -72,7 +72,7 @@ impl Body {
     pub(super) fn confirms_reads(&self, now: Time, log: LogId) -> bool {
         log != LogId::DEFAULT
             && !self.agent.is_current(now)
-            && !self.config.planted.has(PlantedBug::ReadWithoutLease)
+            && !self.config.planted.has(NodeBug::ReadWithoutLease)
     }
 
     /// The name and log of a connection, if this admin request is about that log and another log may have the name.
@@ -88,7 +88,7 @@ impl Body {
                 OperatorRequest::Prefer { .. } | OperatorRequest::ChangeTerms { .. }
             );
         let is_trusted =
-            self.agent.is_current(now) || self.config.planted.has(PlantedBug::EditUnconfirmedLog);
+            self.agent.is_current(now) || self.config.planted.has(NodeBug::EditUnconfirmedLog);
         if is_trusted || !is_about_log {
             return None;
         }

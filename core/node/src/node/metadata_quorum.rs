@@ -8,7 +8,6 @@ use waltz_io::{Context, Effect};
 use waltz_protocol::cluster::Voters;
 use waltz_protocol::id::{NodeId, PartitionId};
 use waltz_protocol::net::{Address, ConnectionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::report::Level;
 use waltz_protocol::wire::{FromCoordinator, Message, OperatorRefusal, OperatorRequest, Version};
 
@@ -18,6 +17,7 @@ use super::{Body, CoordinatorAt};
 use crate::metadata_quorum::{
     MetadataQuorum, MetadataQuorumOutput, MetadataQuorumOutputs, kept_outside, needless, seats_in,
 };
+use crate::planted::NodeBug;
 
 impl Body {
     /// Whether the nodes keep the cluster metadata themselves.
@@ -96,7 +96,7 @@ impl Body {
         let newest = self.config.newest;
         let oldest = self.links.oldest_agreed().map_or(newest, |oldest| oldest.min(newest));
         let has_cluster = self.agent.directory().cluster().is_some()
-            || self.config.planted.has(PlantedBug::SpreadBeforeBootstrap);
+            || self.config.planted.has(NodeBug::SpreadBeforeBootstrap);
         oldest >= Version::COUNCIL && has_cluster
     }
 
@@ -118,7 +118,7 @@ impl Body {
             // Whoever said that another one coordinates may do so itself a moment later. It is asked anew:
             // what it says to former questions comes too late.
             _ if !self.agent.is_connected()
-                && !self.config.planted.has(PlantedBug::TrustLateCoordinator) =>
+                && !self.config.planted.has(NodeBug::TrustLateCoordinator) =>
             {
                 return;
             }

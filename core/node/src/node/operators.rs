@@ -12,10 +12,10 @@ use waltz_protocol::cluster::CopyStep;
 use waltz_protocol::cluster::kafka::KafkaQuestion;
 use waltz_protocol::id::LogId;
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply, Version};
 
 use super::Body;
+use crate::planted::NodeBug;
 
 /// How long the coordinator may take to record what an operator wants, or the next part of it.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -97,7 +97,7 @@ impl Body {
         {
             self.operators.set_restore(conn, !matches!(step, CopyStep::End { .. }));
         }
-        let is_fenced = !self.config.planted.has(PlantedBug::FollowAfterTakeover);
+        let is_fenced = !self.config.planted.has(NodeBug::FollowAfterTakeover);
         let edits_of = match self.operators.restores.contains(&conn) && is_fenced {
             true => edits_of_restore,
             false => edits_of,

@@ -17,7 +17,8 @@
 use std::cmp::Reverse;
 
 use crate::id::{IdRange, Mark};
-use crate::planted::{Planted, PlantedBug};
+use crate::planted::Planted;
+use crate::planted::ProtocolBug;
 
 /// The system consumer whose mark says how much of a partition's log the nodes have archived.
 pub const ARCHIVE_HOLD: &str = "__waltz.archive";
@@ -70,7 +71,7 @@ impl Listing {
 
     /// The redundant objects, each paired with an object that contains it and must be verified before the deletion.
     pub fn spare(&self) -> &[(IdRange, IdRange)] {
-        match self.planted.has(PlantedBug::KeepDoubles) {
+        match self.planted.has(ProtocolBug::KeepDoubles) {
             true => &[],
             false => &self.spare,
         }

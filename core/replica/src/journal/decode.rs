@@ -2,7 +2,7 @@
 //! entry table.
 
 use bytes::{Buf, Bytes};
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 
 use super::batch::{BATCH_HEADER_BYTES, BatchHeader, TABLE_ENTRY_BYTES, entry_checksum};
 use super::damage::BatchFault;
@@ -11,6 +11,7 @@ use super::layout::{BLOCK_BYTES, Layout, align};
 use super::seal::{Seal, Sectors, encode_seal};
 use super::segment::{Identity, SegmentEnd};
 use super::{Place, SegmentHeader};
+use crate::planted::ReplicaBug;
 
 /// A segment's bytes, and the identity that distinguishes its batches from stale ones.
 #[derive(Debug, Clone, Copy)]
@@ -90,7 +91,7 @@ impl<'a> Contents<'a> {
     /// The valid header of the batch at `start`.
     fn header(self, start: SegmentEnd, limit: u32) -> Result<BatchHeader, BatchFault> {
         let room = &self.bytes[start.offset as usize..limit as usize];
-        if self.planted.has(PlantedBug::OldBytesRevive)
+        if self.planted.has(ReplicaBug::OldBytesRevive)
             && let Some(header) = BatchHeader::parse(room)
             && header.offset == start.offset
             && header.length as usize <= room.len()

@@ -13,7 +13,7 @@ use waltz_io::Caller;
 use waltz_io::journal::{Entry, EntryHead};
 use waltz_protocol::id::{Mark, SessionId, StorageId, TransactionId};
 use waltz_protocol::log::LogSummary;
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::record::Run;
 use waltz_protocol::wire::{ReplicaAnswer, ReplicaRequest};
 
@@ -21,6 +21,7 @@ use super::ranges::{RangeMap, named_ranges};
 use super::refusal::Refusal;
 use super::searches::SearchIndex;
 use super::{Asker, ReplayError, Replica, named};
+use crate::planted::ReplicaBug;
 
 /// The inputs of every decision, apart from the replica itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -114,7 +115,7 @@ impl Hosted {
         is_its_own.then_some(asker)
     }
 
-    /// For the planted bug [`PlantedBug::StaleCompletion`]: the promised session, once it has written to this replica.
+    /// For the planted bug [`ReplicaBug::StaleCompletion`]: the promised session, once it has written to this replica.
     /// It wrongly receives the responses that were meant for a lower session.
     pub(super) fn successor(&self) -> Option<Asker> {
         let has_written = |asker: &Asker| self.replica.last_session() == Some(asker.session);
@@ -242,7 +243,7 @@ impl Hosted {
         // The planted bug treats a lower session as the last joined session, provided that the log's sessions still
         // ascend. That way only the missing fencing can reveal the bug.
         let normal = self.replica.normal().filter(|n| self.replica.last_session() <= Some(*n));
-        match normal.filter(|_| planted.has(PlantedBug::SkipPromiseCheck)) {
+        match normal.filter(|_| planted.has(ReplicaBug::SkipPromiseCheck)) {
             Some(normal) => Ok(normal),
             None => Err(Refusal::Fenced { promise }),
         }
@@ -258,7 +259,7 @@ impl Hosted {
     fn opened(&self, context: DecisionContext) -> ReplicaAnswer {
         let replica = &self.replica;
         let mut log = replica.summary().clone();
-        if context.planted.has(PlantedBug::OpenBeforeInFlight) {
+        if context.planted.has(ReplicaBug::OpenBeforeInFlight) {
             let durable = replica.index().readable(log.last).max(log.start);
             log.cut(log.position_at(durable));
         }

@@ -65,8 +65,10 @@ use waltz_io::{Caller, Context, Ticket};
 use waltz_protocol::id::{CreationId, LogId, Mark, Member, PartitionId, SessionId};
 use waltz_protocol::limits::Limits;
 use waltz_protocol::log::SetChange;
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::wire::{FromReplica, ReplicaAnswer, ReplicaRequest, ToReplica};
+
+use crate::planted::ReplicaBug;
 
 /// A replica's response, with its recipient.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -215,7 +217,7 @@ impl Storage {
         let asker = Asker { to: from, partition, session };
         let is_read = request.only_reads();
         let is_suspect = self.suspect || self.is_set_back && partition != PartitionId::RECORD;
-        if is_suspect && !is_read && !self.planted.has(PlantedBug::SuspectVotes) {
+        if is_suspect && !is_read && !self.planted.has(ReplicaBug::SuspectVotes) {
             let replica = self.hosted.get(&partition).map(|hosted| &hosted.replica);
             let last = replica.filter(|replica| replica.creation() == creation);
             let last = last.map_or(Mark::NONE, Replica::last);
@@ -419,9 +421,9 @@ impl Storage {
         replies: &mut Vec<StorageReply>,
     ) {
         let early = match answer {
-            ReplicaAnswer::Acked { .. } => self.planted.has(PlantedBug::AcknowledgeBeforeSync),
-            ReplicaAnswer::Opened { .. } => self.planted.has(PlantedBug::PromiseBeforeSync),
-            ReplicaAnswer::Joined => self.planted.has(PlantedBug::JoinBeforeSync),
+            ReplicaAnswer::Acked { .. } => self.planted.has(ReplicaBug::AcknowledgeBeforeSync),
+            ReplicaAnswer::Opened { .. } => self.planted.has(ReplicaBug::PromiseBeforeSync),
+            ReplicaAnswer::Joined => self.planted.has(ReplicaBug::JoinBeforeSync),
             _ => false,
         };
         match early {
@@ -476,11 +478,11 @@ impl Storage {
 /// lower sessions are replaced by `Fenced`.
 fn judge(hosted: &BTreeMap<PartitionId, Box<Hosted>>, planted: Planted, asker: &Asker) -> Fate {
     let unfenced =
-        planted.has(PlantedBug::SkipPromiseCheck) || planted.has(PlantedBug::OpenBeforeInFlight);
+        planted.has(ReplicaBug::SkipPromiseCheck) || planted.has(ReplicaBug::OpenBeforeInFlight);
     let hosted = hosted.get(&asker.partition);
     let promise = hosted.and_then(|hosted| hosted.replica.promise());
     match promise.filter(|promise| asker.session < *promise) {
-        Some(_) if planted.has(PlantedBug::StaleCompletion) => {
+        Some(_) if planted.has(ReplicaBug::StaleCompletion) => {
             let successor = hosted.and_then(|hosted| hosted.successor());
             successor.map_or(Fate::Late, Fate::Leaves)
         }

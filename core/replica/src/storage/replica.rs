@@ -7,13 +7,14 @@ use waltz_protocol::id::{
     CreationId, IdRange, Mark, PartitionId, Position, SessionId, SetVersion, TransactionId,
 };
 use waltz_protocol::log::{LogSummary, SetChange};
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 
 use super::checkpoint::{IndexPart, ReplicaState};
 use super::inconsistency::{Inconsistency, ReplayError};
 use super::index::{Body, RunIndex, StoredRun};
 use super::named;
 use super::ranges::RangeMap;
+use crate::planted::ReplicaBug;
 
 /// One storage node's replica of a partition. All fields except `damage` are derived from journal entries. In a running
 /// node they include the entries that are still in flight.
@@ -295,7 +296,7 @@ impl Replica {
 
     /// How far the log may be trimmed.
     pub(super) fn trimmable(&self, planted: Planted) -> Mark {
-        match planted.has(PlantedBug::TrimUncommitted) {
+        match planted.has(ReplicaBug::TrimUncommitted) {
             true => self.last(),
             false => self.low_water,
         }

@@ -16,11 +16,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rules::Verdict;
 use thiserror::Error;
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 
 use crate::dialect::Dialect;
 use crate::failure::{Failure, Severity};
 use crate::marks::Options;
+use crate::planted::MarksBug;
 
 /// Judges the application's statements within one operation. Clones share their state.
 #[derive(Debug, Clone)]
@@ -151,7 +152,7 @@ impl Guard {
 
     /// Records that a statement failed, whether or not the application catches the error.
     pub fn statement_failed(&self, failure: &Failure) {
-        if self.planted.has(PlantedBug::IgnoreCaughtDeadlock) {
+        if self.planted.has(MarksBug::IgnoreCaughtDeadlock) {
             return;
         }
         let mut state = self.lock();

@@ -8,6 +8,7 @@ use clap::{ArgGroup, Parser};
 use waltz_core::explorer::Start;
 use waltz_core::id::{NotAPartition, PartitionId, TransactionId};
 use waltz_core::planted::{Planted, PlantedBug};
+use waltz_sim_tests::planted::all_bugs;
 use waltz_sim_tests::{Overrides, Request, Size};
 use waltz_trace_viewer::Filter;
 
@@ -118,9 +119,9 @@ pub(crate) fn name_of(bug: PlantedBug) -> String {
 }
 
 fn rule(name: &str) -> Result<PlantedBug, String> {
-    let rule = PlantedBug::ALL.into_iter().find(|bug| name_of(*bug) == name);
+    let rule = all_bugs().into_iter().find(|bug| name_of(*bug) == name);
     rule.ok_or_else(|| {
-        let names: Vec<_> = PlantedBug::ALL.into_iter().map(name_of).collect();
+        let names: Vec<_> = all_bugs().into_iter().map(name_of).collect();
         format!("the rules are {}", names.join(", "))
     })
 }

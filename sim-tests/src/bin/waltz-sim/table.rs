@@ -8,6 +8,7 @@ use std::sync::Mutex;
 use serde_json::{Value, json};
 use waltz_core::explorer::Simulation;
 use waltz_core::planted::{Planted, PlantedBug};
+use waltz_sim_tests::planted::all_bugs;
 use waltz_sim_tests::{Overrides, Proof, Request, Symptom, parse_proofs, sweep};
 
 use crate::arguments::name_of;
@@ -125,7 +126,7 @@ pub(crate) fn print(range: (u64, u64), only: Option<PlantedBug>, as_json: bool) 
         println!("|---|---|---|---|");
     }
     let mut all_noticed = true;
-    for bug in PlantedBug::ALL.into_iter().filter(|bug| only.is_none_or(|only| only == *bug)) {
+    for bug in all_bugs().into_iter().filter(|bug| only.is_none_or(|only| only == *bug)) {
         let row = row(bug, range);
         all_noticed &= row.is_noticed();
         println!("{}", if as_json { row.json().to_string() } else { row.to_string() });

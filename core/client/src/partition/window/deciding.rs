@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use waltz_protocol::id::{Mark, TransactionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::wire::AppendRefusal;
 
 use super::{Attempt, Kind, Outstanding, Waiting, Window};
 use crate::base::Base;
 use crate::call::{CallId, Conflict, Failure, Resolution};
 use crate::io::ClientEffect;
+use crate::planted::ClientMachineBug;
 
 /// How long a context waits after the server was busy, or after it read stale state.
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
@@ -60,7 +60,7 @@ impl Window {
         self.retry_all(base, lost);
         let blocked = std::mem::take(&mut self.blocked);
         self.wait_again(base, blocked.into_values());
-        if !base.config.planted.has(PlantedBug::DuplicateRequest) {
+        if !base.config.planted.has(ClientMachineBug::DuplicateRequest) {
             self.draw_sequences(base);
         }
     }
@@ -153,7 +153,7 @@ impl Window {
     /// Handles attempts that a later attempt has passed in the log. The server has refused them, and its replies were
     /// lost. Plain appends fail, because resending them would commit them out of order.
     fn overtaken(&mut self, base: &mut Base, mut lost: Vec<Attempt>) {
-        if !base.config.planted.has(PlantedBug::ResendOvertaken) {
+        if !base.config.planted.has(ClientMachineBug::ResendOvertaken) {
             let appends = lost.iter_mut().filter(|attempt| attempt.kind == Kind::Append);
             appends.for_each(|attempt| attempt.retries = Some(0));
         }
@@ -216,7 +216,7 @@ impl Window {
             let (Waiting::Execute(attempt) | Waiting::Send(attempt, ..)) = &mut waiting;
             attempt.since = base.now;
             let call = attempt.call;
-            let place = match base.config.planted.has(PlantedBug::ResendInReverse) {
+            let place = match base.config.planted.has(ClientMachineBug::ResendInReverse) {
                 true => 0,
                 false => self.waiting_before(call).count(),
             };

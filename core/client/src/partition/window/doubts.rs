@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use waltz_protocol::id::{Mark, TransactionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::time::Time;
 
 use crate::base::Base;
 use crate::call::{Answer, CallId, InDoubt, Resolution, Unanswered};
+use crate::planted::ClientMachineBug;
 
 /// The maximum number of outcomes that are cached per partition.
 const REMEMBERED: usize = 16_384;
@@ -45,7 +45,7 @@ impl Doubts {
     }
 
     pub(super) fn ask(&mut self, base: &mut Base, call: CallId, in_doubt: &InDoubt) {
-        if base.config.planted.has(PlantedBug::ResolveUndecided) {
+        if base.config.planted.has(ClientMachineBug::ResolveUndecided) {
             return base.answer(call, Ok(Answer::Resolved(Resolution::NotCommitted)));
         }
         let asked = Asked { mark: in_doubt.mark, since: base.now };

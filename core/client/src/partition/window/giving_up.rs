@@ -4,12 +4,12 @@
 use std::collections::VecDeque;
 
 use waltz_protocol::id::ReqId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::time::Time;
 
 use super::{Attempt, Outstanding, SLOW, Window};
 use crate::base::Base;
 use crate::call::{Answer, CallId, Ending, Failure, InDoubt, Resolution, Unanswered};
+use crate::planted::ClientMachineBug;
 
 impl Window {
     /// Resumes paused contexts, and ends calls whose deadline or mount timeout has passed. If appends can't be sent,
@@ -105,7 +105,7 @@ impl Window {
             let first = !std::mem::replace(&mut one.given_up, true);
             if first {
                 let given_up = *one;
-                let certain = base.config.planted.has(PlantedBug::WithdrawSent);
+                let certain = base.config.planted.has(ClientMachineBug::WithdrawSent);
                 if certain && failure == Failure::Cancelled {
                     self.fail(base, &given_up.attempt, failure);
                 } else {

@@ -39,7 +39,6 @@ use turns::{Needs, Turns};
 use waltz_protocol::codec::by_number::ByNumber;
 use waltz_protocol::id::{Generation, Mark, MountId, PartitionId, SessionId, TransactionId};
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::record::{Encoding, RunWriter};
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::Version;
@@ -48,6 +47,7 @@ use crate::base::Base;
 use crate::call::{CallId, CallLimits, Draft, Ending, Executed, Failure};
 use crate::io::ClientEffect;
 use crate::partition::QUIET;
+use crate::planted::ClientMachineBug;
 
 /// The number of low bits of a sequence that count records. The higher bits are drawn at random for each mount.
 const COUNT_BITS: u32 = 32;
@@ -411,7 +411,7 @@ impl Window {
     /// lost.
     pub(super) fn closed(&mut self, base: &Base) {
         self.frame = RunWriter::new(Encoding::default());
-        if base.config.planted.has(PlantedBug::DuplicateRequest) {
+        if base.config.planted.has(ClientMachineBug::DuplicateRequest) {
             let undecided = self.outstanding.front().map(|one| one.sequence);
             self.next_sequence = undecided.unwrap_or(self.next_sequence);
         }

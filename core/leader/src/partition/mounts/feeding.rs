@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 
 use waltz_io::outputs::OutboundMessage;
 use waltz_protocol::id::{ClientId, Mark, PartitionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::record::Run;
 use waltz_protocol::wire::{FeedMode, ServerReply};
 
@@ -15,6 +14,7 @@ use super::pacing::FEW;
 use super::reads::{Keeper, MountReadPurpose};
 use super::recent::Recent;
 use super::{Mounts, MountsOutput, MountsOutputs, receipts};
+use crate::planted::LeaderBug;
 
 impl Mounts {
     /// Feeds the next committed run to the mounted clients.
@@ -36,7 +36,7 @@ impl Mounts {
         let at_head = std::mem::take(&mut self.at_head);
         for (client, mut own) in authors {
             if let Some(mount) = self.mounts.get_mut(&client).filter(|mount| mount.gets_receipts) {
-                if self.planted.has(PlantedBug::DropReceipt) && own[0].count > 1 {
+                if self.planted.has(LeaderBug::DropReceipt) && own[0].count > 1 {
                     own.remove(0);
                 }
                 mount.send_receipts(self.partition, self.committed, own, out);
@@ -164,16 +164,16 @@ impl Mounts {
                     mount.source = Source::Stuck;
                     match Keeper::asked(request) {
                         Keeper::Storage => self.stuck.insert(client),
-                        Keeper::Archive if self.planted.has(PlantedBug::ForgetUnarchived) => false,
+                        Keeper::Archive if self.planted.has(LeaderBug::ForgetUnarchived) => false,
                         Keeper::Archive => self.unarchived.insert(client),
                     };
                 } else {
                     mount.source = Source::Any;
-                    if self.planted.has(PlantedBug::FeedGap) {
+                    if self.planted.has(LeaderBug::FeedGap) {
                         skip_run(mount, &self.recent, self.committed);
                     }
                     if Keeper::asked(request) == Keeper::Archive
-                        && self.planted.has(PlantedBug::SkipUnarchived)
+                        && self.planted.has(LeaderBug::SkipUnarchived)
                     {
                         mount.next = mount.next.max(self.start.next());
                     }
@@ -222,7 +222,7 @@ impl Mounts {
     }
 }
 
-/// The bug [`PlantedBug::FeedGap`]: advances the feed past the next cached run without sending it.
+/// The bug [`LeaderBug::FeedGap`]: advances the feed past the next cached run without sending it.
 fn skip_run(mount: &mut Mount, recent: &Recent, committed: Mark) {
     if let Some(run) = recent.read(mount.mode, mount.next, committed, usize::MAX) {
         mount.next = run.last().next();

@@ -63,10 +63,11 @@ use waltz_protocol::id::{
 };
 use waltz_protocol::log::lineage::Lineage;
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::wire::{FeedMode, MountRefusal, ServerReply, Skip};
 
 use crate::measure::MountMeasurements;
+use crate::planted::LeaderBug;
 
 /// Bounds of one partition's mounts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -327,7 +328,7 @@ impl Mounts {
         }
         let round = self.rounds.add_mount(name.client);
         let numbered = self.unsettled.take(name.client);
-        let status = match self.planted.has(PlantedBug::ReadyWithoutRound) {
+        let status = match self.planted.has(LeaderBug::ReadyWithoutRound) {
             true => MountStatus::Confirmed { target: numbered.max(self.committed) },
             false => MountStatus::Unconfirmed { round, after, delays_feed: self.confirms_reads },
         };
@@ -437,7 +438,7 @@ impl Mounts {
         session == self.session
             && self.mounts.get(&name.client).is_some_and(|mount| {
                 let is_newest = (mount.id, mount.conn) == (name.mount, name.conn);
-                (is_newest || self.planted.has(PlantedBug::AcceptStaleMount))
+                (is_newest || self.planted.has(LeaderBug::AcceptStaleMount))
                     && mount.status == MountStatus::Ready
             })
     }
@@ -494,7 +495,7 @@ impl Mounts {
             out.send(self.unmounted(conn, id, reason));
             return;
         }
-        let target = match self.planted.has(PlantedBug::ReadyWithoutDrain) {
+        let target = match self.planted.has(LeaderBug::ReadyWithoutDrain) {
             true => mark,
             false => mount.numbered.max(mark),
         };

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use waltz_protocol::id::ClientId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::time::Time;
 
 use super::{Mounts, MountsOutputs};
+use crate::planted::LeaderBug;
 
 /// Serving this many clients causes no pause.
 pub(super) const FEW: usize = 2;
@@ -176,7 +176,7 @@ impl Mounts {
         mount.is_deferred = true;
         if !mount.is_queued
             && !mount.awaits_receipt(self.committed)
-            && !self.planted.has(PlantedBug::ForgetDeferred)
+            && !self.planted.has(LeaderBug::ForgetDeferred)
         {
             mount.is_queued = true;
             let queue =

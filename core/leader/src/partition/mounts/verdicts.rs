@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 use waltz_io::outputs::OutboundMessage;
 use waltz_protocol::id::{Mark, TransactionId};
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::wire::{
     AppendRefusal, FetchRefusal, MountRefusal, OperatorRefusal, ServerReply,
 };
 
 use super::{Mounts, MountsOutputs};
+use crate::planted::LeaderBug;
 
 /// The verdicts that wait for a quorum, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -72,7 +72,7 @@ impl Mounts {
         next: Option<TransactionId>,
         out: &mut MountsOutputs,
     ) {
-        if self.planted.has(PlantedBug::RefuseUnconfirmed) {
+        if self.planted.has(LeaderBug::RefuseUnconfirmed) {
             out.send(OutboundMessage::reply(conn, reply));
         } else if self.verdicts.0.len() >= self.config.calls {
             out.send(OutboundMessage::reply(conn, retryable(reply)));

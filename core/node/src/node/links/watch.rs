@@ -13,11 +13,11 @@ use serde::{Deserialize, Serialize};
 use waltz_io::Context;
 use waltz_protocol::id::NodeId;
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::Message;
 
 use super::{LinkConfig, LinkEvent, Links, Peer, State, Wanted};
+use crate::planted::NodeBug;
 
 /// How much later than this one another node may start and not be missed.
 const LATE_START: Duration = Duration::from_secs(1);
@@ -294,7 +294,7 @@ impl Links {
             let heard = link.map_or(wanted.heard, |link| link.heard);
             return Some(wanted.pulse.testify(now.since(heard)));
         }
-        if self.planted.has(PlantedBug::ConfirmUnwatchedSilence) {
+        if self.planted.has(NodeBug::ConfirmUnwatchedSilence) {
             return None;
         }
         // A node that only stores does not dial a node that only serves, but receives its pings.

@@ -9,11 +9,11 @@ use waltz_io::{Context, Effect, Ticket};
 use waltz_protocol::codec::crc::crc32c;
 use waltz_protocol::coordinator::SnapshotSource;
 use waltz_protocol::id::{CheckpointNumber, Mark, PartitionId, TransactionId};
-use waltz_protocol::planted::PlantedBug;
 use waltz_protocol::report::Level;
 
 use super::parts::Part;
 use super::{BATCH_BYTES, Complete, HEAD_BYTES, Taken};
+use crate::planted::ReplicaBug;
 use crate::storage::reads::Wanted;
 use crate::storage::{CheckpointConfig, Owner, Replica, Storage};
 
@@ -389,7 +389,7 @@ impl Storage {
             // Neither the two valid checkpoints nor any live record needs the segments below `below`. The release waits
             // for the writes in flight, because a crash could lose them and bring back an older state of a log.
             let records = live.keys().next().map_or(segment, |lowest| segment.min(*lowest));
-            let below = match self.planted.has(PlantedBug::GiveUpHeld) {
+            let below = match self.planted.has(ReplicaBug::GiveUpHeld) {
                 true => older.segment,
                 false => records.min(older.segment),
             };

@@ -4,11 +4,12 @@
 use waltz_io::journal::EntryHead;
 use waltz_protocol::id::{Mark, Position, SessionId};
 use waltz_protocol::log::LogSummary;
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::record::Run;
 use waltz_protocol::wire::ReplicaAnswer;
 
 use super::{Decision, Hosted, Refusal};
+use crate::planted::ReplicaBug;
 use crate::storage::ranges::named_ranges;
 
 impl Hosted {
@@ -61,16 +62,16 @@ impl Hosted {
             }
             return Err(Refusal::BelowLowWater { keep: keep.last, low_water });
         }
-        let keep = match planted.has(PlantedBug::CutToLowWater) {
+        let keep = match planted.has(ReplicaBug::CutToLowWater) {
             true => own.position_at(keep.last.min(low_water.max(own.start))).min(keep),
             false => keep,
         };
-        let keeps_tail = planted.has(PlantedBug::KeepLongerTail) && keep == goal;
+        let keeps_tail = planted.has(ReplicaBug::KeepLongerTail) && keep == goal;
         let partition = self.replica.partition();
         let differs = own.position() > keep && !keeps_tail;
         let cut = differs.then_some(EntryHead::Cut { partition, keep });
         self.adopted = Some(Box::new(chosen));
-        match planted.has(PlantedBug::JoinAnywhere) {
+        match planted.has(ReplicaBug::JoinAnywhere) {
             true => Ok(self.adopted(goal, cut)),
             false => Ok(self.adopted(keep, cut)),
         }
@@ -159,7 +160,7 @@ impl Hosted {
             return Err(Refusal::NotChosen { first: run.first });
         }
         let mut run = run.clone();
-        if planted.has(PlantedBug::CopyAsOwn) {
+        if planted.has(ReplicaBug::CopyAsOwn) {
             run.session = session;
         }
         let entry = self.unknown_part(&run, self.replica.low_water());
@@ -185,8 +186,8 @@ impl Hosted {
         }
         let chosen = self.adopted.as_ref().ok_or(Refusal::NotAdopted)?.position();
         let equals = at == own
-            || at < own && planted.has(PlantedBug::KeepLongerTail)
-            || planted.has(PlantedBug::JoinAnywhere);
+            || at < own && planted.has(ReplicaBug::KeepLongerTail)
+            || planted.has(ReplicaBug::JoinAnywhere);
         if at != chosen || !equals {
             return Err(Refusal::JoinElsewhere { at, own, chosen });
         }

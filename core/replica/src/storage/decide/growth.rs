@@ -4,11 +4,12 @@
 use waltz_io::journal::{Entry, EntryHead};
 use waltz_protocol::id::{IdRange, Mark, SessionId, TransactionId};
 use waltz_protocol::log::SetChange;
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::record::Run;
 use waltz_protocol::wire::ReplicaAnswer;
 
 use super::{Decision, Hosted, Refusal};
+use crate::planted::ReplicaBug;
 use crate::storage::ranges::{RangeMap, named_ranges};
 
 impl Hosted {
@@ -102,7 +103,7 @@ impl Hosted {
         let (kept, last) = (own.start.next(), own.last.min(run.last()));
         if let Some(part) = run.slice(kept, last) {
             let wrote = own.session_at(part.first);
-            if planted.has(PlantedBug::RepairUnchecked) {
+            if planted.has(ReplicaBug::RepairUnchecked) {
                 run.session = wrote.unwrap_or(run.session);
             }
             let same = |id: TransactionId| own.session_at(id) == Some(run.session);

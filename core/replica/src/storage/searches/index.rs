@@ -10,11 +10,12 @@ use waltz_io::index::{TableEntry, TableName, cover};
 use waltz_io::journal::{EntryHead, Place};
 use waltz_protocol::codec::hash::stable_hash;
 use waltz_protocol::id::{Mark, TransactionId};
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::record::Records;
 
 use super::layouts::Layouts;
 use super::postings::Postings;
+use crate::planted::ReplicaBug;
 use crate::storage::Replica;
 use crate::storage::index::StoredRun;
 
@@ -76,12 +77,12 @@ impl SearchIndex {
                 let new_upto = Mark::NONE;
                 self.awaited.push_back(AwaitedBody { ticket, first, count, new_upto, body });
             }
-            EntryHead::Cut { keep, .. } if !planted.has(PlantedBug::IndexSurvivesCut) => {
+            EntryHead::Cut { keep, .. } if !planted.has(ReplicaBug::IndexSurvivesCut) => {
                 self.cuts += 1;
                 self.postings.cut(keep.last);
                 self.awaited.iter_mut().for_each(|one| one.new_upto = one.new_upto.min(keep.last));
             }
-            EntryHead::Reset { ref base, .. } if !planted.has(PlantedBug::IndexSurvivesReset) => {
+            EntryHead::Reset { ref base, .. } if !planted.has(ReplicaBug::IndexSurvivesReset) => {
                 *self = Self {
                     cuts: self.cuts + 1,
                     tables: std::mem::take(&mut self.tables),
@@ -129,7 +130,7 @@ impl SearchIndex {
         if self.bytes() > bytes {
             self.layouts = Layouts::default();
         }
-        if planted.has(PlantedBug::TrustShedIndex) {
+        if planted.has(ReplicaBug::TrustShedIndex) {
             self.postings.forget_floor();
         }
     }
@@ -144,7 +145,7 @@ impl SearchIndex {
         let start = replica.summary().start;
         let is_valid = |table: &TableName| {
             let is_own =
-                |origin| origin == table.origin || planted.has(PlantedBug::TableOutlivesLog);
+                |origin| origin == table.origin || planted.has(ReplicaBug::TableOutlivesLog);
             table.upto > start && origin(replica, table.upto).is_some_and(is_own)
         };
         let mut all = [&self.tables, added].concat();
@@ -155,7 +156,7 @@ impl SearchIndex {
                 self.stored = table.upto;
             }
         }
-        if self.stored < before && planted.has(PlantedBug::KeepIndexGap) {
+        if self.stored < before && planted.has(ReplicaBug::KeepIndexGap) {
             self.postings.forget_floor();
         } else if self.stored < before {
             self.restart();

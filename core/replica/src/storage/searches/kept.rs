@@ -9,11 +9,12 @@ use std::collections::{BTreeMap, VecDeque};
 use serde::{Deserialize, Serialize};
 use waltz_protocol::codec::hash::stable_hash;
 use waltz_protocol::id::{Mark, PartitionId, SessionId};
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
 use waltz_protocol::search::{Order, Search};
 
 use super::page::CountedPage;
+use crate::planted::ReplicaBug;
 use crate::storage::Asker;
 
 /// The approximate overhead of a cached result, excluding its records and the parts of its query.
@@ -41,7 +42,7 @@ impl CachedMatches {
     }
 
     fn is_of(&self, asker: Asker, search: &Search, planted: Planted) -> bool {
-        (self.session == asker.session || planted.has(PlantedBug::HistoryOutlivesSession))
+        (self.session == asker.session || planted.has(ReplicaBug::HistoryOutlivesSession))
             && (self.partition, self.after) == (asker.partition, search.after)
             && (&self.query, self.with_readers) == (&search.query, search.with_readers)
     }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use waltz_io::index::StoredCandidates;
 use waltz_io::journal::Place;
 use waltz_protocol::id::{IdRange, Mark, TransactionId};
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 use waltz_protocol::record::{RecordHead, RecordView, append_with_id, parse};
 use waltz_protocol::search::{Order, Page, Search};
 
@@ -15,6 +15,7 @@ use super::cost::PageWork;
 use super::index::SearchIndex;
 use super::layouts::narrow_by;
 use super::postings::Candidates;
+use crate::planted::ReplicaBug;
 use crate::storage::Replica;
 use crate::storage::index::StoredRun;
 use crate::storage::reads::Wanted;
@@ -170,7 +171,7 @@ impl Plan {
         let (mut bytes, mut taken) = (known.len(), 0);
         'stretches: for (stretch, part) in self.stretches.iter().zip(parts) {
             match stretch.matches(search, part, &mut found) {
-                Err(_) if planted.has(PlantedBug::SearchSkipsDamage) => {}
+                Err(_) if planted.has(ReplicaBug::SearchSkipsDamage) => {}
                 result => result.map_err(|fault| Corruption { body: stretch.body, fault })?,
             }
             if search.order == Order::NewestFirst {

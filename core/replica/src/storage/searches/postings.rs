@@ -206,7 +206,7 @@ impl Postings {
         true
     }
 
-    /// The bug [`TrustShedIndex`](waltz_protocol::planted::PlantedBug::TrustShedIndex).
+    /// The bug [`TrustShedIndex`](crate::planted::ReplicaBug::TrustShedIndex).
     pub(super) fn forget_floor(&mut self) {
         self.floor = Mark::NONE;
     }

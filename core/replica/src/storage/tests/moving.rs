@@ -6,6 +6,7 @@ use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::planted::Planted;
 use waltz_protocol::wire::{ReplicaAnswer, ReplicaRequest, ToReplica};
 
+use crate::planted::ReplicaBug;
 use crate::storage::testing::{
     CREATION, PARTITION, Rig, caller, empty_log, member, open, position, run, session,
 };
@@ -143,9 +144,7 @@ fn without_compaction_an_old_record_pins_all_later_segments() {
 #[test]
 #[should_panic(expected = "nothing is read that was given up")]
 fn planted_bug_releases_segments_that_have_live_records() {
-    use waltz_protocol::planted::PlantedBug;
-
-    let mut rig = rig_with(1 << 40, Planted::bug(PlantedBug::GiveUpHeld));
+    let mut rig = rig_with(1 << 40, Planted::bug(ReplicaBug::GiveUpHeld));
     churn(&mut rig, 0, 600, |_| ());
     assert!(rig.released > 1);
     idle_records(&mut rig);

@@ -1,17 +1,18 @@
 //! Tests the effect of each planted bug on one replica.
 
-use waltz_protocol::planted::{Planted, PlantedBug};
+use waltz_protocol::planted::Planted;
 
 use super::script::check_planted;
+use crate::planted::ReplicaBug;
 
-fn check(bug: PlantedBug, transcript: &str) {
+fn check(bug: ReplicaBug, transcript: &str) {
     check_planted(Planted::bug(bug), transcript);
 }
 
 #[test]
 fn planted_bug_acknowledges_an_append_before_the_sync() {
     check(
-        PlantedBug::AcknowledgeBeforeSync,
+        ReplicaBug::AcknowledgeBeforeSync,
         "> s1 open
            journal create
            journal promise s1
@@ -27,7 +28,7 @@ fn planted_bug_acknowledges_an_append_before_the_sync() {
 #[test]
 fn planted_bug_answers_open_before_the_sync() {
     check(
-        PlantedBug::PromiseBeforeSync,
+        ReplicaBug::PromiseBeforeSync,
         "> s1 open
            journal create
            journal promise s1
@@ -38,7 +39,7 @@ fn planted_bug_answers_open_before_the_sync() {
 #[test]
 fn planted_bug_answers_join_before_the_sync() {
     check(
-        PlantedBug::JoinBeforeSync,
+        ReplicaBug::JoinBeforeSync,
         "> s1 open
            journal create
            journal promise s1
@@ -55,7 +56,7 @@ fn planted_bug_answers_join_before_the_sync() {
 #[test]
 fn planted_bug_accepts_requests_of_a_fenced_session() {
     check(
-        PlantedBug::SkipPromiseCheck,
+        ReplicaBug::SkipPromiseCheck,
         "> s1 begins
          > s2 open
            journal promise s2
@@ -73,7 +74,7 @@ fn planted_bug_accepts_requests_of_a_fenced_session() {
 #[test]
 fn planted_bug_omits_writes_in_flight_from_the_open_response() {
     check(
-        PlantedBug::OpenBeforeInFlight,
+        ReplicaBug::OpenBeforeInFlight,
         "> s1 begins with 0..1 committed none
          > s1 append 2..3 committed none
            journal records 2..3 of s1, low water none
@@ -89,7 +90,7 @@ fn planted_bug_omits_writes_in_flight_from_the_open_response() {
 #[test]
 fn planted_bug_sends_a_stale_acknowledgement_to_the_new_session() {
     check(
-        PlantedBug::StaleCompletion,
+        ReplicaBug::StaleCompletion,
         "> s1 begins
          > s1 append 0..1 committed none
            journal records 0..1 of s1, low water none
@@ -114,7 +115,7 @@ fn planted_bug_sends_a_stale_acknowledgement_to_the_new_session() {
 #[test]
 fn planted_bug_keeps_records_beyond_the_chosen_log() {
     check(
-        PlantedBug::KeepLongerTail,
+        ReplicaBug::KeepLongerTail,
         "> s1 begins with 0..4 committed none
          > s2 open
            journal promise s2
@@ -131,7 +132,7 @@ fn planted_bug_keeps_records_beyond_the_chosen_log() {
 #[test]
 fn planted_bug_truncates_to_the_low_water_mark() {
     check(
-        PlantedBug::CutToLowWater,
+        ReplicaBug::CutToLowWater,
         "> s1 begins with 0..4 committed 1
          > s2 open
            journal promise s2
@@ -146,7 +147,7 @@ fn planted_bug_truncates_to_the_low_water_mark() {
 #[test]
 fn planted_bug_joins_without_having_the_chosen_log() {
     check(
-        PlantedBug::JoinAnywhere,
+        ReplicaBug::JoinAnywhere,
         "> s2 open
            journal create
            journal promise s2
@@ -163,7 +164,7 @@ fn planted_bug_joins_without_having_the_chosen_log() {
 #[test]
 fn planted_bug_stores_copied_records_under_the_new_session() {
     check(
-        PlantedBug::CopyAsOwn,
+        ReplicaBug::CopyAsOwn,
         "> s2 open
            journal create
            journal promise s2
@@ -183,7 +184,7 @@ fn planted_bug_stores_copied_records_under_the_new_session() {
 #[test]
 fn planted_bug_lets_a_suspect_replica_vote() {
     check(
-        PlantedBug::SuspectVotes,
+        ReplicaBug::SuspectVotes,
         "> s1 begins with 0..2 3..4 committed 2
          > lose 4
            report Error: the journal lost entries, and nobody can tell which: the replicas of this node are suspect; they only give the records that they still have; replace them by replicas on other disks
@@ -198,7 +199,7 @@ fn planted_bug_lets_a_suspect_replica_vote() {
 #[test]
 fn planted_bug_accepts_a_repair_with_records_of_another_session() {
     check(
-        PlantedBug::RepairUnchecked,
+        ReplicaBug::RepairUnchecked,
         "> s1 begins with 0..2 committed none
          > s1 read 0..2 max 10000
          > fail read
@@ -215,7 +216,7 @@ fn planted_bug_accepts_a_repair_with_records_of_another_session() {
 #[test]
 fn planted_bug_trims_uncommitted_records() {
     check(
-        PlantedBug::TrimUncommitted,
+        ReplicaBug::TrimUncommitted,
         "> s1 open
            journal create
            journal promise s1

@@ -1,0 +1,79 @@
+//! The planted bugs of this crate: rules that a simulation breaks on purpose, to show that a check notices.
+
+waltz_protocol::planted_bugs! {
+    ClientBug:
+    /// A client returns a history as the server has matched it, by the ids of locks alone.
+    IgnoreDigests,
+    /// A client does not search for an earlier attempt of a named request.
+    SkipRequestSearch,
+    /// An entity applies the changes of another key whose lock has the same hash.
+    EntityByLockAlone,
+    /// A cached entity is used although the client's feed has left out one of its changes.
+    EntityIgnoresGap,
+    /// A decision without changes is answered from the cache, without asking for the log's end.
+    EntityReadsStale,
+    /// Entities are used with another number of partitions than the log records.
+    EntityIgnoresLayout,
+    /// An instance that could read a transaction keeps its changes after a repair has replaced them.
+    EntityIgnoresRepair,
+    /// A worker commits results without checking that it has not been evicted.
+    CommitLostJob,
+    /// A job runs while an earlier job of its key waits for a retry.
+    JobsOutOfOrder,
+    /// A timer fires shortly before the partition's commit time reaches its deadline.
+    FireTimerEarly,
+    /// A timer's result is committed without the timer's lock.
+    CompleteCancelledTimer,
+    /// A worker's retention hold covers only its checkpoint.
+    TrimUnfinishedJobs,
+    /// A worker's checkpoint leaves out the pending timers.
+    CheckpointDropsTimers,
+    /// A worker delivers messages without checking what their destination has received.
+    DeliverMessageTwice,
+    /// A key store is used without replaying the erasures that it lacks.
+    SkipErasureReplay,
+    /// A key store from before a restore is used although erasures that it lacks were trimmed.
+    ReplayOnlyRetained,
+    /// A log is deleted without waiting for an archive that the nodes have not claimed yet.
+    DeleteBeforeClaim,
+    /// A client reports an exact conflict as inexact if it can't fetch the transaction or search the log in time.
+    ConflictNeedsFetch,
+    /// A client trusts that the `since` mark of a named request is in the log.
+    TrustSinceMark,
+    /// A process with an earlier definition of a worker makes that definition current again.
+    RevertDefinition,
+    /// A message's job id is derived from its delivery, which a restore can repeat.
+    MessageIdFromDelivery,
+    /// A job starts although the application has not applied its transaction.
+    StartBeforeApply,
+    /// A worker does not check whether the database still has what it has applied.
+    TrustDatabase,
+    /// An attempt that ends with its process never counts as failed.
+    IgnoreCrashes,
+    /// A job whose result keeps conflicting never fails.
+    ConflictForEver,
+    /// A job is retried however many of its earlier attempts still hang.
+    RetryWhileStuck,
+    /// A decision on an entity that shares a transaction with earlier ones loses what it has attached.
+    EntityDropsAttachments,
+    /// A job's changes of an entity are committed although the entity has changed since they were decided.
+    JobChangesStaleEntity,
+    /// A vault uses keys that it has read before it replayed the erasures of their persons.
+    KeepKeysAfterReplay,
+    /// A vault encrypts with the keys that it has generated, although a rival has stored other ones first.
+    IgnoreRivalKeys,
+    /// All logs of a key store share their persons.
+    SharePersonsOfLogs,
+    /// An import appends its rows without checking that no other run has appended any since it read the log.
+    ImportIgnoresRival,
+    /// An import takes a key that its Bloom filter may contain for one that is in the log.
+    ImportTrustsFilter,
+    /// An import assumes that the trimmed part of a log has none of its rows.
+    ImportIgnoresTrim,
+    /// A worker runs its handler for imported events.
+    ImportedEventIsJob,
+    /// A client does not read the stored mark of a partition that has nothing to apply.
+    TrustQuietPartition,
+    /// A log's deletion waits for the archive without stopping appends first.
+    DeleteWhileAppending,
+}

@@ -1,0 +1,28 @@
+//! The planted bugs of this crate: rules that a simulation breaks on purpose, to show that a check notices.
+
+waltz_protocol::planted_bugs! {
+    ClientMachineBug:
+    /// A client sends an undecided append again under its old ReqId.
+    DuplicateRequest,
+    /// A client that is asked about an attempt in doubt tells that it is not in the log, as long as
+    /// that is not decided.
+    ResolveUndecided,
+    /// A client tells of what was sent and is withdrawn that it never will be in the log.
+    WithdrawSent,
+    /// A client lets the server skip a backlog that may contain its own undecided appends.
+    SkipUndecided,
+    /// A client does not repeat a request whose connection it has closed because the partition has moved.
+    ForgetClosedRequest,
+    /// A client whose feed was trimmed fails without asking whether its shared database is further ahead.
+    GiveUpOnTrim,
+    /// A client keeps routing to a server whose failover was never recorded, although no node names that server any more.
+    KeepUnrecordedRoute,
+    /// A feed that needs labels and times reads from a server of 0.1.0 (01b2313), which leaves them out.
+    FeedWithoutLabels,
+    /// A client puts each refused append at the front of its queue, so a batch is resent in reverse order.
+    ResendInReverse,
+    /// A client resends a lost append although a later append has committed.
+    ResendOvertaken,
+    /// A client without callbacks fails permanently when retention passes its mark.
+    StopWriterOnTrim,
+}

@@ -1,0 +1,41 @@
+//! The planted bugs of this crate: rules that a simulation breaks on purpose, to show that a check notices.
+
+waltz_protocol::planted_bugs! {
+    NodeBug:
+    /// The coordinator says that a change is made before a quorum has it.
+    AnswerUnrecorded,
+    /// A founder whose disk is empty makes a cluster, although others know it as a part of theirs.
+    FoundAgain,
+    /// A node follows any cluster metadata that it finds, even another cluster's.
+    JoinStrangers,
+    /// A server that archives trims a log before the archive is registered there.
+    TrimBeforeArchive,
+    /// An application's consumer named `archive` moves the retention hold of the nodes' archive.
+    ConsumerMovesHold,
+    /// A server ignores the retention hold of entities.
+    TrimEntities,
+    /// A Kafka group's offsets are read from a node's cache, without asking the coordinator whether it is current.
+    OffsetsFromCache,
+    /// A cluster carries out the requests of a follower after it has taken over.
+    FollowAfterTakeover,
+    /// After a fork, the archiver goes on at its mark from before the fork.
+    ArchiveIgnoresFork,
+    /// A sealed cluster goes on taking appends.
+    AppendWhileSealed,
+    /// A recovery by force gives up transactions that the archive has.
+    RecoverWithoutArchive,
+    /// A node confirms that a server is silent if it does not dial that server, even while it receives its records.
+    ConfirmUnwatchedSilence,
+    /// The cluster metadata gets more voters while only the first node knows how to bootstrap the cluster.
+    SpreadBeforeBootstrap,
+    /// A late reply ends a node's search for the coordinator, although its agent has given that connection up.
+    TrustLateCoordinator,
+    /// A node looks for the voters in its own replica of the metadata only when it starts.
+    IgnoreReplicatedVoters,
+    /// A node without a lease confirms that a name belongs to a log.
+    ConfirmNameWithoutLease,
+    /// A node without a lease serves reads of a named log without a quorum round.
+    ReadWithoutLease,
+    /// A node without a lease queues an admin request for a log whose name it has not confirmed.
+    EditUnconfirmedLog,
+}

@@ -1,0 +1,31 @@
+//! The planted bugs of this crate: rules that a simulation breaks on purpose, to show that a check notices.
+
+waltz_protocol::planted_bugs! {
+    MarksBug:
+    /// SQL callbacks commit a database transaction in the middle of an atomic group.
+    ApplyPartOfGroup,
+    /// A consumer applies a batch to its database wherever the stored mark is.
+    ClaimAnyMark,
+    /// A consumer stores the final mark before it applies a batch, so an early commit skips transactions.
+    MarkBeforeApply,
+    /// A consumer does not check that its database transaction lasted through the whole batch.
+    SkipSavepointCheck,
+    /// A consumer assumes that a commit succeeded when the connection was lost during it.
+    TrustLostCommit,
+    /// A consumer goes on with a batch after the application caught a deadlock error.
+    IgnoreCaughtDeadlock,
+    /// A consumer retries a batch at its full size, although its database has too few locks for it.
+    NeverSplitBatch,
+    /// An instance waits for ever for another one to apply a batch, although that one is gone.
+    NeverTakeOverApplying,
+    /// An instance takes any progress of another one for the whole batch that it waits for.
+    AnyProgressIsAll,
+    /// Partitions that abort each other in the database keep applying at the same time.
+    IgnoreCollisions,
+    /// A batch commits although a migration has rewritten a table since its snapshot.
+    ApplyToRewrittenTable,
+    /// A decision counts although a migration has rewritten a table since its snapshot.
+    DecideOnRewrittenTable,
+    /// An instance that is frozen inside a batch keeps its locks in the database.
+    WaitForFrozenInstance,
+}
