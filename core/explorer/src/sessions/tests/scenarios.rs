@@ -1,6 +1,6 @@
 //! Golden tests of the replication protocol. Each transcript lists the commands of a scenario and all of their effects.
 //!
-//! After a change of the protocol, `cargo test -p waltz-explorer-unit rewrite -- --ignored` writes
+//! After a change of the protocol, `cargo test -p waltz-explorer rewrite -- --ignored` writes
 //! down the present effects of the commands; the diff shows what has changed.
 
 use super::script::{check, rewritten};
@@ -18,7 +18,7 @@ macro_rules! transcripts {
         #[ignore = "it writes into the sources"]
         #[expect(clippy::disallowed_methods, reason = "a tool, not a machine")]
         fn rewrite() {
-            let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../src/sessions/tests/transcripts");
+            let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/sessions/tests/transcripts");
             for (name, transcript) in [
                 $((stringify!($name), include_str!(concat!("transcripts/", stringify!($name), ".txt")))),*
             ] {
