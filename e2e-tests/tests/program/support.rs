@@ -1,11 +1,14 @@
 //! Test helpers that run `waltz` processes, each with its own directory and port.
 
+use std::cell::RefCell;
 use std::io::{BufRead, BufReader};
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
 use rustix::process::{Pid, Signal, WaitOptions};
 use serde_json::Value;
+use waltz_databases::Held;
 
 /// The program under test.
 pub(crate) const WALTZ: &str = env!("CARGO_BIN_EXE_waltz-tested");
@@ -72,6 +75,16 @@ pub(crate) fn signal(child: &Child, signal: Signal) {
     }
 }
 
+/// Reserves a port until the test ends. A node's peers keep dialing its address after it has stopped. If a new node of
+/// another test got that port, it would take itself for a wiped member of their cluster, and not create its own.
+fn reserve_port() -> u16 {
+    thread_local!(static RESERVED: RefCell<Vec<Held>> = RefCell::default());
+    let port = Held::new(Ipv4Addr::LOCALHOST.into()).expect("a free port");
+    let number = port.number();
+    RESERVED.with_borrow_mut(|reserved| reserved.push(port));
+    number
+}
+
 /// A single node, killed when dropped.
 pub(crate) struct Node {
     child: Child,
@@ -115,7 +128,7 @@ impl Node {
 
     fn start_by(mut program: Command, data: &Path, args: &[&str], log: Stdio) -> Self {
         if !args.iter().any(|arg| arg.starts_with("--listen=")) {
-            program.env("WALTZ_NODE__LISTEN", "127.0.0.1:0");
+            program.env("WALTZ_NODE__LISTEN", format!("127.0.0.1:{}", reserve_port()));
         }
         let mut child = program
             .args(["serve", "--json", "--while-stdin-open"])
