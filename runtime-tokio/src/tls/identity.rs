@@ -13,6 +13,12 @@ pub(crate) fn identity_of(connection: &Secured) -> Option<Identity> {
 /// The names in a certificate. One that can't be read names nobody.
 pub(super) fn names_in(certificate: &[u8]) -> Option<Identity> {
     let certificate = Certificate::parse(certificate)?;
-    let alternative = certificate.alternative_names().unwrap_or_default();
-    Some(certificate.common_names()?.into_iter().chain(alternative).collect())
+    let alternative = certificate.alternative_names();
+    Some(
+        certificate
+            .common_names()
+            .into_iter()
+            .chain(alternative.iter().map(String::as_str))
+            .collect(),
+    )
 }

@@ -19,7 +19,7 @@ pub(super) enum Left {
 impl Validity {
     /// That of a chain, which is as good as its shortest part.
     pub(super) fn of_chain(chain: &[CertificateDer<'_>]) -> Option<Self> {
-        let times = chain.iter().map(|der| Certificate::parse(der)?.validity());
+        let times = chain.iter().map(|der| Some(Certificate::parse(der)?.validity()));
         let times = times.collect::<Option<Vec<_>>>()?;
         let until = times.iter().map(|validity| validity.until).min()?;
         Some(Self { from: times.first()?.from, until })
