@@ -113,7 +113,7 @@ pub struct AppendArgs {
     ///
     /// The exit status is 0 only if every line is committed. Otherwise standard error names the
     /// first line that is not, and summarizes the others.
-    #[arg(value_name = "-", value_parser = ["-"], group = "input", verbatim_doc_comment)]
+    #[arg(value_name = "-", value_parser = ["-"], group = "input")]
     lines: Option<String>,
 
     /// Maximum record size in bytes, including header and locks
