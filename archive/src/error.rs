@@ -6,7 +6,6 @@ use thiserror::Error;
 use waltz_core::id::ArchiveId;
 
 use crate::format::stream::StreamError;
-use crate::store::credentials::without_request_details;
 
 /// What S3 answers to those whom it does not let in.
 const REFUSALS: [&str; 8] = [
@@ -218,6 +217,19 @@ impl ArchiveError {
 fn code(text: &str) -> Option<&str> {
     let (_, rest) = text.split_once("<Code>")?;
     Some(rest.split_once("</Code>")?.0)
+}
+
+/// Cuts an S3 error response after its message. When S3 refuses a request, the elements that follow repeat the
+/// access key id, the signature and the session token.
+fn without_request_details(error: object_store::Error) -> object_store::Error {
+    match error.to_string().split_once("</Message>") {
+        Some((start, _)) => {
+            let start = start.trim_start_matches("Generic S3 error: ");
+            let source = format!("{start}</Message></Error>").into();
+            object_store::Error::Generic { store: "S3", source }
+        }
+        None => error,
+    }
 }
 
 #[cfg(test)]

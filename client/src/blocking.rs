@@ -34,16 +34,18 @@ use waltz_core_client::{ClientConfig, InDoubt, Partitions, Resolution, Start};
 use waltz_protocol::id::{ClientId, Mark, PartitionId, TransactionId};
 use waltz_protocol::wire::ClusterView;
 
-use crate::applied::WaitError;
-use crate::callbacks::ClientCallbacks;
-use crate::closure::{self, Decision};
-use crate::context::{AppendRequest, SubmitOptions, TransactionBuilder, TransactionContext};
-use crate::error::{self, CallbackError, ClientError, FeedError, FetchError};
-use crate::feed::FeedOptions;
-use crate::health::Health;
-use crate::marks::Marks;
-use crate::submission;
-use crate::transaction::Transaction;
+use crate::connection::applied::WaitError;
+use crate::connection::health::Health;
+use crate::reading::feed::FeedOptions;
+use crate::values::callbacks::ClientCallbacks;
+use crate::values::context::{
+    AppendRequest, SubmitOptions, TransactionBuilder, TransactionContext,
+};
+use crate::values::error::{self, CallbackError, ClientError, FeedError, FetchError};
+use crate::values::marks::Marks;
+use crate::values::transaction::Transaction;
+use crate::writing::closure::{self, Decision};
+use crate::writing::submission;
 
 /// A blocking client of a Waltz cluster. Clones share one client. Its thread stops once all clones, and all feeds and
 /// pending calls created from them, are dropped.

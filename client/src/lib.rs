@@ -93,140 +93,130 @@
 //! | `blocking` | | `blocking::Client`, for programs without async code |
 //! | `testing` | | `testing::TestCluster`: a whole cluster within a test; `testing::execute`: a context without one |
 
-// The private modules form these layers, from the bottom up:
-// 1. Value types and traits (`error`, `transaction`, `context`, `callbacks`, ...), and their trait objects in `erased`.
-// 2. `channel` and `shared`: the calls and the state that handles exchange with the driver task.
-// 3. `driver`, which runs the state machine, and `feed`.
-// 4. `client`: the `Client` handle.
-// 5. Features built on `Client` (`history`, `entities`, `carrier`, `health`, `blocking`, ...).
-//
-// rustdoc lists the `impl Client` blocks in the order of these declarations, so the everyday ones come first.
-mod client;
-mod closure;
+// The layers, from the bottom up. Each uses only those before it; ARCHITECTURE.md has a diagram.
+mod values;
+
+mod connection;
+
+mod reading;
+mod writing;
+
 #[cfg(feature = "json")]
 mod entities;
 #[cfg(feature = "workers")]
 pub mod workers;
 
-#[cfg(feature = "workers")]
-pub mod import;
-
-mod applied;
-mod at_once;
-mod batch;
-#[cfg(feature = "blocking")]
-pub mod blocking;
-mod callbacks;
-mod catch_up;
-mod channel;
-#[doc(hidden)]
-pub mod classify;
-mod compat;
-mod conditional;
-mod consumers;
-mod context;
-mod deletion;
-mod driver;
-mod erased;
 #[cfg(feature = "erasure")]
 pub mod erasure;
-mod error;
-pub mod errors;
-mod event_kind;
-mod feed;
-mod final_checks;
-mod health;
-mod history;
-mod imported;
-mod interrupt;
-mod kafka;
-pub mod legacy;
-mod mark_checks;
-mod marks;
-mod named;
-mod newest;
-mod notices;
-pub mod operator;
-mod partitioning;
-pub mod prelude;
-mod rebuild;
-mod request_name;
-#[cfg(any(feature = "json", feature = "erasure"))]
-mod retained;
-mod search;
-mod serializer;
-mod settings;
-mod shared;
-mod stall;
-mod submission;
 #[cfg(feature = "workers")]
-mod taps;
-mod telemetry;
-mod time_search;
-#[cfg(feature = "tools")]
-#[doc(hidden)]
-pub mod tools;
-mod trace;
-mod transaction;
-mod watches;
+pub mod import;
+mod rebuild;
 
-mod carrier;
-
-#[doc(hidden)]
-pub mod planted;
+#[cfg(feature = "blocking")]
+pub mod blocking;
+pub mod legacy;
+pub mod operator;
 #[cfg(feature = "testing")]
 pub mod testing;
-#[cfg(test)]
-mod tests;
 
-pub use at_once::AtOnce;
-pub use callbacks::{ClientCallbacks, NoDatabase};
-#[doc(hidden)]
-pub use catch_up::CatchUp;
-pub use catch_up::RebuildProgress;
-pub use client::Client;
-pub use closure::{Decided, Deciding, Decision};
-#[doc(hidden)]
-pub use compat::*;
-pub use conditional::AppendedOnce;
-#[doc(hidden)]
-pub use conditional::ConditionalAppend;
-pub use context::{AppendRequest, SubmitOptions, TransactionBuilder, TransactionContext};
+/// The names that most services need: for `submit` with a database, for entities without one, and for workers.
+///
+/// ```
+/// use waltz_client::prelude::*;
+/// ```
+pub mod prelude {
+    #[cfg(feature = "json")]
+    #[doc(no_inline)]
+    pub use crate::errors::DecideError;
+    #[doc(no_inline)]
+    pub use crate::errors::{AppendError, CallbackError, NotYetKnown, OutcomeError};
+    #[cfg(feature = "workers")]
+    #[doc(no_inline)]
+    pub use crate::workers::{Completion, Job, JobError, Timer, Worker, WorkerOptions, message};
+    #[doc(no_inline)]
+    pub use crate::{
+        AppendRequest, Client, ClientCallbacks, ClientConfig, FeedOptions, FromSettings, Mark,
+        NoDatabase, Outcome, PartitionId, PartitionLocalLock, Query, SubmitOptions, Transaction,
+        TransactionBuilder, TransactionContext, TransactionId, partition_of,
+    };
+    #[cfg(feature = "json")]
+    #[doc(no_inline)]
+    pub use crate::{Entities, Entity, Json};
+}
+
+/// The errors of the client's calls, and the reasons that they carry. `workers` and `erasure` have their own.
+pub mod errors {
+    pub use waltz_core_client::Conflict;
+    pub use waltz_protocol::access::AccessRefusal;
+    pub use waltz_protocol::locks::NotALock;
+    pub use waltz_protocol::query::QueryError;
+    pub use waltz_protocol::record::{RecordError, ReservedLabel};
+    pub use waltz_protocol::wire::{AppendRefusal, Refusal, TooLong};
+
+    pub use crate::connection::applied::WaitError;
+    #[cfg(feature = "json")]
+    pub use crate::entities::{DecideError, EntityError};
+    pub use crate::rebuild::RebuildError;
+    pub use crate::values::context::EmptyCondition;
+    pub use crate::values::error::{
+        AppendError, CallbackError, ClientEnd, ClientError, ConnectError, DataError, FeedError,
+        FetchError, OutcomeError, RefusedAppend, SubmitError,
+    };
+    pub use crate::values::partitioning::LayoutError;
+    #[cfg(any(feature = "json", feature = "postcard"))]
+    pub use crate::values::serializer::FormatError;
+    pub use crate::values::settings::SettingsError;
+    pub use crate::values::stall::{DatabaseWentBack, NotYetKnown, StaleSnapshot};
+    pub use crate::writing::conditional::OnceError;
+}
+
+pub use connection::client::Client;
+pub use connection::health::{Health, PartitionHealth, PartitionState};
 #[cfg(feature = "json")]
 #[doc(hidden)]
 pub use entities::untyped_entities;
 #[cfg(feature = "json")]
 pub use entities::{Entities, Entity};
-pub use error::Outcome;
+#[cfg(feature = "tools")]
 #[doc(hidden)]
-pub use event_kind::SkipRule;
-pub use event_kind::{EventKind, SkipRecords};
+pub use operator::tools;
 #[doc(hidden)]
-pub use feed::SharedFeed;
-pub use feed::{Feed, FeedAll, FeedOptions};
-pub use health::{Health, PartitionHealth, PartitionState};
-pub use history::HistoryOptions;
+pub use reading::feed::SharedFeed;
+pub use reading::feed::{Feed, FeedAll, FeedOptions};
+pub use reading::history::HistoryOptions;
+pub use reading::named::NamedLog;
 #[doc(hidden)]
-pub use imported::time_of_micros;
-pub use marks::Marks;
-pub use named::NamedLog;
+pub use reading::newest::BackwardSearch;
+pub use reading::search::History;
 #[doc(hidden)]
-pub use newest::BackwardSearch;
-pub use partitioning::{Layout, Layouts, partition_of};
+pub use rebuild::catch_up::CatchUp;
+pub use rebuild::catch_up::RebuildProgress;
 pub use rebuild::{Rebuild, RebuildOptions};
-pub use request_name::RequestName;
-pub use search::History;
+pub use values::at_once::AtOnce;
+pub use values::callbacks::{ClientCallbacks, NoDatabase};
+pub use values::context::{AppendRequest, SubmitOptions, TransactionBuilder, TransactionContext};
+pub use values::error::Outcome;
+#[doc(hidden)]
+pub use values::event_kind::SkipRule;
+pub use values::event_kind::{EventKind, SkipRecords};
+#[doc(hidden)]
+pub use values::import_labels::time_of_micros;
+pub use values::marks::Marks;
+pub use values::partitioning::{Layout, Layouts, partition_of};
+pub use values::request_name::RequestName;
 #[cfg(feature = "json")]
-pub use serializer::Json;
+pub use values::serializer::Json;
 #[cfg(feature = "postcard")]
-pub use serializer::Postcard;
-pub use serializer::{RawBytes, Serializer, Utf8};
-pub use settings::{FromSettings, read_settings};
-pub use submission::{Append, Submission};
-pub use trace::TraceContext;
-pub use transaction::Transaction;
+pub use values::serializer::Postcard;
+pub use values::serializer::{RawBytes, Serializer, Utf8};
+pub use values::settings::{FromSettings, read_settings};
+pub use values::trace::TraceContext;
+pub use values::transaction::Transaction;
+#[doc(hidden)]
+pub use values::{classify, planted};
 pub use waltz_core_client::{
-    ClientConfig, FeedStart, InDoubt, LogFork, Partitions, Resolution, Start, Token,
+    ClientConfig, DatabaseFact, FeedStart, InDoubt, LogFork, Partitions, Resolution, Start,
+    StoredFact, Token,
 };
 pub use waltz_protocol::id::{
     ClientId, ClusterKey, CreationId, Mark, PartitionId, ReqId, TransactionId,
@@ -239,7 +229,18 @@ pub use waltz_protocol::planted::Planted;
 pub use waltz_protocol::query::{Alternative, Query};
 pub use waltz_protocol::wire::FeedMode;
 pub use waltz_runtime::Runtime;
+pub use writing::closure::{Decided, Deciding, Decision};
+pub use writing::conditional::AppendedOnce;
+#[doc(hidden)]
+pub use writing::conditional::ConditionalAppend;
+pub use writing::submission::{Append, Submission};
 
 // These items are documented in their modules, and keep their released paths at the root.
 #[doc(hidden)]
 pub use self::{errors::*, legacy::*, operator::*};
+// The names that released versions had.
+#[doc(hidden)]
+pub use crate::{
+    ArchiveHold as ArchiveTerms, HoldsChange as TermsChange, LogHolds as LogTerms,
+    NodeInfo as NodeStanding, RetentionHolds as Terms,
+};

@@ -1,4 +1,5 @@
-//! Checks that no crate of the core has an import cycle between its top-level modules. Cargo does that between crates.
+//! Checks that no product crate has an import cycle between its top-level modules, and that the client's modules keep
+//! to their layers. Cargo does that between crates.
 
 #![expect(clippy::disallowed_methods, reason = "this test reads the sources")]
 
@@ -9,16 +10,50 @@ use std::path::{Path, PathBuf};
 /// For each top-level module, the other top-level modules that it names.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
+/// The folders at the repository's root that contain no product code.
+const NOT_PRODUCT: [&str; 6] =
+    ["e2e-tests", "examples", "runtime-sim", "sim-tests", "target", "testkit"];
+
+/// The layers of `client/src`, from the bottom up. ARCHITECTURE.md has the same as a diagram.
+const CLIENT_LAYERS: [&[&str]; 8] = [
+    &["values"],
+    &["connection"],
+    &["reading"],
+    &["writing"],
+    &["entities", "erasure", "rebuild"],
+    &["workers"],
+    &["import"],
+    &["blocking", "legacy", "operator", "testing"],
+];
+
 #[test]
 fn top_level_modules_form_no_cycle() {
-    let crates = entries(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
-    let sources = crates.into_iter().map(|folder| folder.join("src"));
+    let is_product =
+        |path: &PathBuf| path.is_dir() && !NOT_PRODUCT.iter().any(|name| path.ends_with(name));
+    let folders = entries(&repository()).into_iter().filter(is_product);
+    let crates = folders.flat_map(|folder| entries(&folder).into_iter().chain([folder]));
+    let sources = crates.flat_map(|folder| [folder.join("src"), folder.join("native/src")]);
     let sources: Vec<_> = sources.filter(|folder| folder.join("lib.rs").exists()).collect();
-    assert!(sources.len() >= 8, "the crates have moved: {sources:?}");
+    assert!(sources.len() >= 25, "the crates have moved: {sources:?}");
     for folder in sources {
-        let imports = imports_in(&folder);
-        assert!(imports.values().any(|used| !used.is_empty()), "no imports found in {folder:?}");
-        assert_eq!(in_cycles(imports), Imports::new(), "modules of {folder:?} import each other");
+        assert_eq!(
+            in_cycles(imports_in(&folder)),
+            Imports::new(),
+            "modules of {folder:?} import each other"
+        );
+    }
+}
+
+#[test]
+fn the_modules_of_the_client_import_only_from_lower_layers() {
+    let imports = imports_in(&repository().join("client/src"));
+    assert!(imports["workers"].contains("connection"), "imports were not found: {imports:?}");
+    let layer = |module: &str| CLIENT_LAYERS.iter().position(|layer| layer.contains(&module));
+    for (module, used) in &imports {
+        assert!(layer(module).is_some(), "add `{module}` to a layer");
+        for other in used {
+            assert!(layer(other) < layer(module), "`{module}` imports `{other}`");
+        }
     }
 }
 
@@ -37,6 +72,10 @@ fn a_cycle_is_reported_without_the_modules_around_it() {
     };
     let cycle = [("b", "c"), ("c", "b")];
     assert_eq!(in_cycles(imports(&[("a", "b"), cycle[0], cycle[1], ("d", "e")])), imports(&cycle));
+}
+
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
 fn entries(folder: &Path) -> Vec<PathBuf> {
@@ -64,10 +103,14 @@ fn in_cycles(mut imports: Imports) -> Imports {
 fn imports_in(source: &Path) -> Imports {
     // A name that the root re-exports counts as an import of its module.
     let mut modules = BTreeMap::new();
-    for statement in read(&source.join("lib.rs")).split("\npub use ").skip(1) {
-        let path = statement.split(';').next().unwrap();
+    for statement in read(&source.join("lib.rs")).split("pub use ").skip(1) {
+        let path = statement.split(';').next().unwrap().trim_start_matches("crate::");
         let names: Vec<_> = path.split(|char| !is_in_name(char)).collect();
-        modules.extend(names[1..].iter().map(|name| (name.to_string(), names[0].to_owned())));
+        let is_module = |name: &str| {
+            source.join(name).is_dir() || source.join(name).with_extension("rs").is_file()
+        };
+        let items = names[1..].iter().filter(|name| !names[0].is_empty() && !is_module(name));
+        modules.extend(items.map(|name| (name.to_string(), names[0].to_owned())));
     }
     let mut imports = Imports::new();
     let mut pending = entries(source);

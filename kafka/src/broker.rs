@@ -3,10 +3,9 @@
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use waltz_client::{Address, Client, ClientConfig, ConnectError, NodeId};
-use waltz_core::codec::hash::stable_hash;
 use waltz_core::text::secret::Secret;
 use waltz_runtime::{Clock, Runtime};
 
@@ -15,7 +14,7 @@ use crate::caller::{Caller, Connect};
 use crate::group::Groups;
 use crate::lock;
 use crate::planted::KafkaBug;
-use crate::read::{Gaps, ReadBudget};
+use crate::read::{Gaps, ReadBudget, SharedReads};
 use crate::tenant::Tenant;
 
 /// The settings of a listener.
@@ -52,16 +51,13 @@ pub struct Statistics {
 pub struct Broker {
     pub(crate) config: BrokerConfig,
     pub(crate) clock: Clock,
-    pub(crate) spawn: Box<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>,
-    pub(crate) budget: ReadBudget,
+    pub(crate) reads: SharedReads,
     pub(crate) admission: Admission,
     /// The consumer groups that this listener coordinates.
     pub groups: Groups,
     /// What the listener has done so far.
     pub statistics: Arc<Statistics>,
     pub(crate) connect: Connect,
-    /// The gaps of all connections. Only a planted bug shares them.
-    pub(crate) shared_gaps: Option<Gaps>,
     callers: Mutex<HashMap<Option<Secret>, Weak<Caller>>>,
 }
 
@@ -75,10 +71,14 @@ impl Broker {
         let (clock, planted) = (Clock::of(runtime.clone()), config.client.planted);
         Self {
             groups: Groups::new(config.node, runtime.clone(), planted),
-            budget: ReadBudget::new(config.read_memory, config.feeds, planted),
             admission: Admission::new(u32::MAX as usize, planted),
-            shared_gaps: planted.has(KafkaBug::GapOfOtherReader).then(Gaps::default),
-            spawn: Box::new(move |task| runtime.spawn(task)),
+            reads: SharedReads {
+                clock: clock.clone(),
+                key_label: config.key_label.clone(),
+                spawn: Box::new(move |task| runtime.spawn(task)),
+                budget: ReadBudget::new(config.read_memory, config.feeds, planted),
+                gaps: planted.has(KafkaBug::GapOfOtherReader).then(Gaps::default),
+            },
             statistics: Arc::default(),
             connect: Arc::new(move |config| Box::pin(connect(config))),
             callers: Mutex::default(),
@@ -92,6 +92,12 @@ impl Broker {
     #[must_use]
     pub fn with_connection_limit(self, limit: usize) -> Self {
         Self { admission: Admission::new(limit, self.config.client.planted), ..self }
+    }
+
+    /// Deletes the offsets of this listener's groups once they are unused for `retention`. It never returns.
+    /// `client` must be a reader of all logs.
+    pub async fn expire_offsets(&self, client: ClientConfig, retention: Duration) {
+        self.groups.expire_offsets(&self.connect, client, retention).await;
     }
 
     /// Returns the cluster clients of a token. Connections with the same token share them.
@@ -113,14 +119,4 @@ impl Broker {
         callers.insert(token, Arc::downgrade(&caller));
         Ok(caller)
     }
-}
-
-/// Chooses a broker by rendezvous hashing, so that a broker which joins or leaves moves only its own share of keys.
-pub(crate) fn choose<'a>(
-    brokers: &'a [(NodeId, Address)],
-    key: &[u8],
-) -> Option<&'a (NodeId, Address)> {
-    brokers
-        .iter()
-        .max_by_key(|(node, _)| stable_hash(key.iter().copied().chain(node.0.to_le_bytes())))
 }

@@ -11,10 +11,11 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use waltz_core::text::secret::Secret;
 
 use crate::admission::Permit;
+use crate::error::Malformed;
 use crate::error::{Disconnect, ErrorCode};
 use crate::read::Fetcher;
 use crate::wire::request::{Request, decode};
-use crate::wire::{APIS, Api, Malformed, Writer};
+use crate::wire::{APIS, Api, Writer};
 use crate::{Broker, Caller, api};
 
 /// The longest request. It lets a producer with default settings get its error.
@@ -55,7 +56,7 @@ impl Broker {
         stream: Box<dyn Stream>,
         from: IpAddr,
     ) -> futures_util::future::BoxFuture<'_, ()> {
-        let (stream, fetcher) = (BufReader::new(stream), Fetcher::new(self));
+        let (stream, fetcher) = (BufReader::new(stream), Fetcher::new(&self.reads));
         Box::pin(async move {
             let permit = &self.admission.admit();
             let mut connection = Connection {
@@ -200,7 +201,7 @@ impl Connection<'_> {
                 }
             }
         }
-        let (budget, caller) = (&self.broker.budget, self.caller.clone());
+        let (budget, caller) = (&self.broker.reads.budget, self.caller.clone());
         let _unsent =
             caller.as_ref().map(|caller| budget.hold(caller, w.own_bytes())).transpose()?;
         self.send(&w.finish()).await?;

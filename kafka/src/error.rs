@@ -3,8 +3,6 @@
 use thiserror::Error;
 use waltz_client::{ClientError, ConnectError};
 
-use crate::wire::Malformed;
-
 /// The error codes that the listener returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(missing_docs, reason = "Kafka's protocol defines the codes under these names")]
@@ -88,3 +86,23 @@ impl From<ConnectError> for Disconnect {
         }
     }
 }
+
+/// Why a request can't be decoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub(crate) enum Malformed {
+    #[error(
+        "it announced a request of {bytes} bytes, and the limit is {limit}; does it use Kafka's protocol, with TLS only if this node does?"
+    )]
+    TooLong { bytes: u32, limit: u32 },
+    #[error(
+        "it sent version {version} of API key {key}, which this listener does not advertise; let it negotiate versions, or configure it for Kafka 2.3"
+    )]
+    Unsupported { key: i16, version: i16 },
+    #[error("its request lists more than {MAX_ITEMS} items")]
+    TooManyItems,
+    #[error("its request is malformed: {0}")]
+    Invalid(&'static str),
+}
+
+/// The most array elements in one request. It is enough to name every partition of a cluster several times.
+pub(crate) const MAX_ITEMS: usize = 1 << 16;

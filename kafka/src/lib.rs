@@ -16,6 +16,7 @@ mod caller;
 mod connection;
 mod epoch;
 mod error;
+mod filter;
 pub mod group;
 #[doc(hidden)]
 pub mod planted;

@@ -14,4 +14,5 @@ pub mod health;
 mod http;
 mod listener;
 pub mod metrics;
+mod own_client;
 pub mod serve;

@@ -8,20 +8,15 @@ use anyhow::bail;
 use clap::Args;
 use waltz_client::tools::survey::describe;
 use waltz_client::{
-    Client, ClientCallbacks, ClientConfig, ConnectError, NoDatabase, PartitionId, Partitions,
-    TlsFiles,
+    Client, ClientCallbacks, ClientConfig, ConnectError, PartitionId, Partitions, TlsFiles,
 };
-use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
+use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::io::address::Address;
 use waltz_core::text;
 use waltz_core::text::duration::parse_duration;
-use waltz_core::text::lists::LogNames;
 use waltz_core::text::secret::Secret;
 
-use crate::command::output::Output;
 use crate::node::cluster_key;
-use crate::operate::connector::Connector;
-use crate::operate::operator::Operator;
 use crate::values::address::parse_node_address;
 use crate::values::log_mark::{LogMark, had_others};
 
@@ -112,27 +107,6 @@ impl ServerArgs {
     /// The same, of all logs: for commands that compare what nodes keep, whichever log that is of.
     pub fn of_all_logs(&self) -> Self {
         Self { log: None, ..self.clone() }
-    }
-
-    /// Connects clients as [`Self::looking`] describes them. Without a log, they see the partitions of all logs.
-    pub fn connector(&self) -> Connector {
-        let args = self.clone();
-        let open = move |addresses: &[String], log: &str| {
-            let config = Self { server: addresses.to_vec(), ..args.clone() }.looking();
-            connect(config.log(log), NoDatabase::newest())
-        };
-        Connector::new(self.server.clone(), open).of_log(self.log.as_deref().unwrap_or(ALL_LOGS))
-    }
-
-    /// Connects an operator who only looks. Without a log, the partitions of all logs are seen.
-    ///
-    /// # Errors
-    /// When no node answers, or it refuses this client.
-    pub async fn operator(&self) -> anyhow::Result<Operator> {
-        let client = self.connector().connect().await?;
-        let (output, json, timeout) = (Output::aside(), self.json, self.timeout);
-        let names = LogNames::default();
-        Ok(Operator { client, output, json, timeout, dry_run: false, yes: false, names })
     }
 
     /// Makes sure that a mark can't be one of a log that had the name before that a command uses.

@@ -9,6 +9,7 @@
 
 pub mod cluster;
 pub mod connector;
+mod from_flags;
 pub mod holds;
 pub mod identities;
 pub mod logs;

@@ -8,7 +8,8 @@ use waltz_core::index::{
     BlockCache, Geometry, TableError, TableFile, TableName, TableStore, cover, merge,
 };
 
-use super::{IndexSource, Tables};
+use super::Tables;
+use crate::store::index_files::IndexSource;
 use crate::{Archive, LogName, PIECE_BYTES};
 
 impl Archive {

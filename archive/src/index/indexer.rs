@@ -19,8 +19,9 @@ use waltz_core::index::{
 use waltz_runtime::{Clock, Runtime};
 
 use super::search::UNINDEXED;
-use super::{IndexSource, Tables, discard, of_store};
+use super::{Tables, discard, of_store};
 use crate::read::resolver::Resolver;
+use crate::store::index_files::IndexSource;
 use crate::{Archive, ArchiveStatistics, ArchiverConfig, LogName, PIECE_BYTES};
 
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);

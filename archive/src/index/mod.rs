@@ -20,34 +20,8 @@ use bytes::Bytes;
 use waltz_core::id::CreationId;
 use waltz_core::index::{BlockCache, LONGEST_FILE, TableError, TableFile, TableName, TableStore};
 
+use crate::IndexSource;
 use crate::{LogName, ObjectSource};
-
-/// A store that also keeps the files of index tables.
-pub trait IndexSource: ObjectSource {
-    /// The index files of one log.
-    fn list_index(
-        &self,
-        log: LogName,
-    ) -> impl Future<Output = Result<Vec<TableFile>, Self::Error>> + Send;
-
-    /// A file's bytes within a range, as far as it has any.
-    fn get_index(
-        &self,
-        file: TableFile,
-        range: Range<u64>,
-    ) -> impl Future<Output = Result<Bytes, Self::Error>> + Send;
-
-    /// Creates or replaces a file.
-    fn put_index(
-        &self,
-        file: TableFile,
-        bytes: Bytes,
-    ) -> impl Future<Output = Result<(), Self::Error>> + Send;
-
-    /// Removes a file, if it exists.
-    fn remove_index(&self, file: TableFile)
-    -> impl Future<Output = Result<(), Self::Error>> + Send;
-}
 
 impl From<TableName> for LogName {
     fn from(table: TableName) -> Self {

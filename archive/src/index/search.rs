@@ -3,18 +3,19 @@
 //! A short range without a table is scanned. A page ends before a longer one, and a search that begins there fails, so
 //! that the client streams those records through a feed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use waltz_core::id::{CreationId, IdRange, Mark, PartitionId, TransactionId};
-use waltz_core::index::{BlockCache, Candidates, Table, TableError, TableFile, TableName, cover};
+use waltz_core::index::{Candidates, Table, TableError, TableFile, TableName, cover};
 use waltz_core::io::ArchiveFailure;
 use waltz_core::planted::Planted;
 use waltz_core::query::{Order, Page, Search};
 
-use super::{IndexSource, Tables, discard, of_store};
+use super::{Tables, discard, of_store};
+use crate::store::index_files::IndexSource;
 use crate::{ArchiveReader, LogName, VerifiedObject};
 
 /// The longest range without a table that a search scans.
@@ -26,31 +27,6 @@ const RANGES: usize = 1024;
 const BLOCKS: usize = 64;
 /// The most logs whose listings of tables are cached.
 const LISTED: usize = 4096;
-
-/// What a reader remembers of the index.
-#[derive(Debug, Default)]
-pub(crate) struct IndexMemory {
-    cache: Mutex<BlockCache>,
-    listings: Mutex<BTreeMap<LogName, Listing>>,
-    pub(crate) planted: Planted,
-}
-
-#[derive(Debug, Default)]
-struct Listing {
-    tables: Vec<TableName>,
-    /// The highest end of a search for which the tables were listed.
-    upto: Mark,
-    /// The tables whose filters have not been loaded yet.
-    cold: BTreeSet<TableName>,
-}
-
-impl IndexMemory {
-    pub(crate) fn new(cache_bytes: u64) -> Self {
-        let memory = Self::default();
-        lock(&memory.cache).set_bound(cache_bytes);
-        memory
-    }
-}
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)

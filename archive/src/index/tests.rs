@@ -12,8 +12,8 @@ use waltz_core::locks::{LockId, LockKind};
 use waltz_core::query::{Order, Page, Query, Search};
 use waltz_core::record::{Encoding, Labels, NewRecord, RecordView, RunWriter, parse};
 
-use super::IndexSource;
 use super::indexer::index_log;
+use crate::store::index_files::IndexSource;
 use crate::testing::LOG;
 use crate::{Archive, ArchiveReader, ArchiveStatistics, ObjectFormat, ObjectSource, ObjectWriter};
 

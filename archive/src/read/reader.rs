@@ -14,8 +14,8 @@ use super::resolver::Resolver;
 use crate::format::blocks::{HEAD_BYTES, Index};
 use crate::format::object::{ArchiveObject, LogName, PIECE_BYTES};
 use crate::format::verified::VerifiedObject;
-use crate::index::search::IndexMemory;
 use crate::planted::ArchiveBug;
+use crate::read::index_memory::IndexMemory;
 use crate::statistics::ArchiveStatistics;
 use crate::store::objects::ObjectSource;
 

@@ -17,19 +17,6 @@ pub(crate) fn parse_without_credentials(text: &str) -> Result<Url, String> {
     Ok(url)
 }
 
-/// Cuts an S3 error response after its message. When S3 refuses a request, the elements that follow repeat the
-/// access key id, the signature and the session token.
-pub(crate) fn without_request_details(error: object_store::Error) -> object_store::Error {
-    match error.to_string().split_once("</Message>") {
-        Some((start, _)) => {
-            let start = start.trim_start_matches("Generic S3 error: ");
-            let source = format!("{start}</Message></Error>").into();
-            object_store::Error::Generic { store: "S3", source }
-        }
-        None => error,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use crate::ArchiveError;

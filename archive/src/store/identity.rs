@@ -13,7 +13,7 @@ use super::{Archive, IDENTITY};
 use crate::error::ArchiveError;
 use crate::format::object::{ArchiveObject, LogName};
 use crate::store::directory::IfExists;
-use crate::verify::audit::Objects;
+use crate::store::objects::Objects;
 
 const PROPOSALS: &str = "proposed-ids";
 

@@ -6,11 +6,10 @@ pub(crate) mod credentials;
 mod deadline;
 mod directory;
 mod identity;
-mod index_files;
+pub(crate) mod index_files;
 mod log_objects;
 mod notes;
 pub(crate) mod objects;
-pub(crate) mod relocation;
 mod requests;
 mod retry;
 #[cfg_attr(not(feature = "s3"), path = "s3_absent.rs")]
@@ -44,9 +43,9 @@ use crate::store::requests::of_disk;
 use crate::store::retry::Requests;
 
 /// The object that says which archive it is, in 16 hexadecimal digits.
-const IDENTITY: &str = "archive-id";
+pub(crate) const IDENTITY: &str = "archive-id";
 /// The object that names the cluster whose nodes write the archive.
-const OWNER: &str = "archive-owner";
+pub(crate) const OWNER: &str = "archive-owner";
 /// The object that says when another cluster has taken over from that one.
 pub(crate) const SUCCESSOR: &str = "archive-successor";
 
@@ -56,11 +55,11 @@ pub struct Archive {
     store: Arc<dyn ObjectStore>,
     requests: Requests,
     /// The folder of it.
-    folder: Path,
+    pub(crate) folder: Path,
     /// Where that is, for people.
     url: String,
     /// A local one's directory.
-    directory: Option<PathBuf>,
+    pub(crate) directory: Option<PathBuf>,
     /// Which archive it has to be.
     expected: Option<ArchiveId>,
     /// Whether an empty place would mean that the archive is unmounted or removed, rather than not written yet.
@@ -200,7 +199,7 @@ impl Archive {
         self.is_empty().await.map(drop)
     }
 
-    async fn is_empty(&self) -> Result<bool, ArchiveError> {
+    pub(crate) async fn is_empty(&self) -> Result<bool, ArchiveError> {
         Ok(self.select(&self.folder, None, 1, |_| Some(())).await?.is_empty())
     }
 
@@ -240,7 +239,7 @@ impl Archive {
     }
 
     /// An object's name within the folder.
-    fn below(&self, object: &Path) -> String {
+    pub(crate) fn below(&self, object: &Path) -> String {
         let parts: Vec<_> = object.prefix_match(&self.folder).into_iter().flatten().collect();
         parts.iter().map(AsRef::as_ref).collect::<Vec<_>>().join("/")
     }

@@ -63,7 +63,7 @@ impl Archive {
         self.create(SUCCESSOR, when).await.map(drop)
     }
 
-    pub(super) async fn text(&self, name: &str) -> Result<Option<String>, ArchiveError> {
+    pub(crate) async fn text(&self, name: &str) -> Result<Option<String>, ArchiveError> {
         let bytes = self.note(name).await?;
         Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).trim().to_owned()))
     }
@@ -97,7 +97,7 @@ impl Archive {
         self.select(&self.beside(folder), None, usize::MAX, name).await
     }
 
-    pub(super) fn beside(&self, name: &str) -> Path {
+    pub(crate) fn beside(&self, name: &str) -> Path {
         name.split('/').fold(self.folder.clone(), Path::join)
     }
 
@@ -113,7 +113,7 @@ impl Archive {
     /// has afterwards.
     ///
     /// Only that read shows who has won. S3 also refuses the write while another one is in flight, which may then fail.
-    pub(super) async fn create(
+    pub(crate) async fn create(
         &self,
         name: &str,
         line: impl Display,

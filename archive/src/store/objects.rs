@@ -1,5 +1,6 @@
 //! The `ObjectSource` trait, through which archive objects are listed, read, written and removed.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
 use std::ops::Range;
@@ -87,3 +88,6 @@ pub trait ObjectSource: Send + Sync + 'static {
         }
     }
 }
+
+/// The objects in each folder of an archive, with their sizes in bytes.
+pub(crate) type Objects = BTreeMap<LogName, BTreeMap<ArchiveObject, u64>>;

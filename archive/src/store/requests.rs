@@ -19,7 +19,7 @@ const PAGE_BYTES: u64 = 512 << 10;
 
 impl Archive {
     /// Lists a folder, and returns the first `limit` values that `pick` makes of its objects.
-    pub(super) async fn select<T>(
+    pub(crate) async fn select<T>(
         &self,
         folder: &Path,
         after: Option<&Path>,
@@ -102,7 +102,7 @@ impl Archive {
         }
     }
 
-    pub(super) async fn fetch(
+    pub(crate) async fn fetch(
         &self,
         object: &Path,
         range: Option<Range<u64>>,
@@ -131,7 +131,7 @@ impl Archive {
     }
 
     /// Reads a new object back, and removes it if it is damaged.
-    pub(super) async fn check_written(
+    pub(crate) async fn check_written(
         &self,
         object: &Path,
         bytes: &Bytes,

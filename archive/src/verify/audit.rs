@@ -15,14 +15,12 @@ use waltz_core::id::{LogId, Mark, PartitionId};
 use waltz_core::log::lineage::Lineage;
 use waltz_core::time::WallTime;
 
-use crate::format::object::{ArchiveObject, LogName};
+use crate::format::object::LogName;
 use crate::manifest::{Manifest, ManifestLog, ManifestPartition};
 use crate::read::resolver::Resolver;
+use crate::store::objects::Objects;
 use crate::store::tombstones::Tombstones;
 use crate::verify::finding::{Finding, Gap, GapCause};
-
-/// The objects in each folder of an archive, with their sizes in bytes.
-pub(crate) type Objects = BTreeMap<LogName, BTreeMap<ArchiveObject, u64>>;
 
 /// The first and the last time that can be restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

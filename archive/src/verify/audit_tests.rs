@@ -8,7 +8,8 @@ use waltz_core::log::lineage::Lineage;
 use waltz_core::time::WallTime;
 
 use crate::GapCause::{Abandoned, Excluded, Lost};
-use crate::verify::audit::{Manifests, ManifestsBuilder, Objects};
+use crate::store::objects::Objects;
+use crate::verify::audit::{Manifests, ManifestsBuilder};
 use crate::{ArchiveObject, Finding, GapCause, LogName, Manifest, ManifestLog, ManifestPartition};
 
 fn mark(count: u64) -> Mark {

@@ -8,7 +8,8 @@ use waltz_core::id::{Mark, TransactionId};
 
 use crate::format::blocks::{HEAD_BYTES, Index};
 use crate::read::resolver::Resolver;
-use crate::verify::audit::{Manifests, ManifestsBuilder, Objects, RestoreWindow};
+use crate::store::objects::Objects;
+use crate::verify::audit::{Manifests, ManifestsBuilder, RestoreWindow};
 use crate::{
     Archive, ArchiveError, ArchiveObject, Finding, Gap, GapCause, LogName, ObjectSource,
     VerifiedObject,

@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex};
 use futures_util::future::{Either, select};
 use tokio::sync::{mpsc, oneshot};
 use waltz_client::{
-    CallbackError, DatabaseWentBack, FeedStart, Mark, NotYetKnown, RequestName, StaleSnapshot,
-    Start,
+    CallbackError, DatabaseFact, DatabaseWentBack, FeedStart, Mark, NotYetKnown, RequestName,
+    StaleSnapshot, Start, StoredFact,
 };
 
-use crate::call::Call;
 use crate::draft::{Draft, take_request_name};
 use crate::engine::{Listener, locked};
-use crate::fault::Fault;
+use crate::value::call::Call;
+use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value};
 
 /// The application's answer to a task.
@@ -22,6 +22,7 @@ pub(crate) enum Answer {
     Position(FeedStart),
     /// `None` from callbacks that are not a database integration.
     StoredMark(Option<Mark>),
+    Fact(StoredFact),
     /// With the mark of the state that was read, if it is known.
     Append(Draft, Option<Mark>),
     /// After so many transactions of a batch were applied.
@@ -78,6 +79,12 @@ impl Target for Asker {
                 Answer::Position(FeedStart { start, log: arguments.log()? })
             }
             "stored_mark" => Answer::StoredMark(arguments.optional(Arguments::mark)?),
+            "fact" => Answer::Fact(match arguments.optional(|it| it.list("a fact"))? {
+                None => StoredFact::Unsupported,
+                Some(mut fact) => {
+                    fact.log()?.map_or(StoredFact::Absent, |value| StoredFact::Value(value.0))
+                }
+            }),
             "append" => {
                 let at = arguments.optional(Arguments::mark)?;
                 Answer::Append(Draft::take(&mut arguments)?, at)

@@ -3,12 +3,12 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use waltz_client::{
-    CallbackError, ClientCallbacks, CreationId, FeedError, FeedStart, LogFork, Mark, PartitionId,
-    Start, Transaction,
+    CallbackError, ClientCallbacks, CreationId, DatabaseFact, FeedError, FeedStart, LogFork, Mark,
+    PartitionId, Start, StoredFact, Transaction,
 };
 
 use crate::asking::{Answer, Asking};
-use crate::fault::Fault;
+use crate::value::fault::Fault;
 use crate::value::list;
 
 pub(crate) struct Callbacks {
@@ -20,6 +20,20 @@ pub(crate) struct Callbacks {
 impl Callbacks {
     pub(crate) fn new(asking: Asking) -> Self {
         Self { asking, has_stored_mark: true.into() }
+    }
+
+    /// The language passes the request to its marks table, and the result back, without looking into either. Values
+    /// cross as text, like log ids. The task runs in the queue of partition 0.
+    async fn fact(
+        &self,
+        fact: &DatabaseFact,
+        new: Option<u64>,
+    ) -> Result<StoredFact, CallbackError> {
+        let request = list![fact.key(), new.map(CreationId)];
+        match self.asking.ask(|asker| list!["fact", PartitionId(0), asker, request]).await {
+            Answer::Fact(stored) => Ok(stored),
+            other => Err(other.into_error()),
+        }
     }
 }
 
@@ -49,6 +63,14 @@ impl ClientCallbacks for Callbacks {
             }
             other => Err(other.into_error()),
         }
+    }
+
+    async fn read_fact(&self, fact: &DatabaseFact) -> Result<StoredFact, CallbackError> {
+        self.fact(fact, None).await
+    }
+
+    async fn record_fact(&self, fact: &DatabaseFact, value: u64) -> Result<(), CallbackError> {
+        self.fact(fact, Some(value)).await.map(drop)
     }
 
     async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), CallbackError> {

@@ -6,9 +6,9 @@ use std::task::{Poll, Wake, Waker};
 
 use rustc_hash::FxHashMap;
 
-use crate::call::{Call, Ended};
 use crate::engine::locked;
-use crate::fault::Fault;
+use crate::value::call::{Call, Ended};
+use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value};
 
 /// In-flight calls, keyed by numbers that the binding chooses. Completed calls are reported in batches.

@@ -9,7 +9,7 @@ use waltz_client::{
     SubmitOptions, Tag, TransactionBuilder,
 };
 
-use crate::fault::Fault;
+use crate::value::fault::Fault;
 use crate::value::{Arguments, Value};
 
 /// A transaction, or an atomic group, that is not in the log yet.

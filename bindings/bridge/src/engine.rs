@@ -11,9 +11,9 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::watch;
 use tracing::Dispatch;
 
-use crate::call::Call;
-use crate::fault::Fault;
 use crate::value::Value;
+use crate::value::call::Call;
+use crate::value::fault::Fault;
 
 const LONGEST_HOLD: Duration = Duration::from_millis(2);
 

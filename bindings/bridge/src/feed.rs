@@ -10,10 +10,10 @@ use waltz_client::{
     Client, Feed, FeedAll, FeedError, FeedOptions, Mark, Marks, PartitionId, Transaction,
 };
 
-use crate::call::{Call, Ended};
 use crate::draft::take_query;
 use crate::engine::{Listener, Signal, locked};
-use crate::fault::Fault;
+use crate::value::call::{Call, Ended};
+use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value};
 
 /// A batch ends with so many transactions, or bytes of data.

@@ -13,9 +13,9 @@ use tokio::task::JoinHandle;
 use waltz_client::import::{Import, ImportError, ImportOptions, ImportProgress, ImportRow};
 use waltz_client::{Client, time_of_micros};
 
-use crate::call::Call;
 use crate::draft::Draft;
-use crate::fault::Fault;
+use crate::value::call::Call;
+use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
 
 struct Importing {

@@ -10,15 +10,12 @@
 //! A mark is passed as a number: the id of the last transaction, or -1. A position is a list of a mark and a log id.
 
 mod asking;
-mod call;
 mod callbacks;
-mod cluster;
 mod completions;
 mod connection;
 mod draft;
 mod engine;
 mod entities;
-mod fault;
 mod feed;
 mod health;
 mod import;
@@ -37,8 +34,8 @@ mod workers;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-pub use call::{Call, Ended};
 pub use completions::Completions;
-pub use fault::Fault;
 pub use library::library;
+pub use value::call::{Call, Ended};
+pub use value::fault::Fault;
 pub use value::{Arguments, Object, Target, Value, lock_kind_name, mark_number, micros};

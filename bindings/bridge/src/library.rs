@@ -12,11 +12,11 @@ use waltz_client::{
     AppendRequest, Batch, BatchRecord, Layout, Layouts, Transaction, TransactionId, partition_of,
 };
 
-use crate::call::Call;
-use crate::cluster::Cluster;
 use crate::connection::Connection;
+use crate::connection::cluster::Cluster;
 use crate::draft::{Draft, take_lock};
-use crate::fault::Fault;
+use crate::value::call::Call;
+use crate::value::fault::Fault;
 use crate::value::{Arguments, Object, Target, Value, list};
 
 /// Returns the root object, through which all other objects are created.

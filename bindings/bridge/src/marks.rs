@@ -15,16 +15,16 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use waltz_client::{LogFork, SkipRule, TransactionId};
+use waltz_client::{DatabaseFact, LogFork, SkipRule, StoredFact, TransactionId};
 use waltz_core::time::Time;
 use waltz_marks::{
     Applied, Backend, Cell, Failure, FailureKind, Guard, Loaded, Marks, Mode, Next, Operation,
     Options, Position, Refusal, Reply, Rows, Skipped, Step, TableName, continuing_groups,
 };
 
-use crate::call::Call;
 use crate::engine::locked;
-use crate::fault::Fault;
+use crate::value::call::Call;
+use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
 
 type Error = waltz_marks::Error<i64>;
@@ -103,6 +103,13 @@ impl Target for Table {
                     .map(|read| read.map(|Position { mark, log }| list![mark, log])),
             ),
             "stored_mark" => start(marks, marks.stored_mark(given.partition()?)),
+            "fact" => {
+                let mut request = given.list("a request")?;
+                let key = request.text("a fact")?;
+                let fact = DatabaseFact::from_key(&key).ok_or_else(|| Fault::unknown(&key))?;
+                let operation = marks.fact(fact, request.log()?.map(|value| value.0));
+                start(marks, operation.map(|stored| stored.map(encode_fact)))
+            }
             "follow" => {
                 let (partition, log) = (given.partition()?, take_log(&mut given)?);
                 match given.optional(|it| it.list("the former position"))? {
@@ -121,6 +128,14 @@ impl Target for Table {
             }
             _ => return Err(Fault::unknown(name)),
         })
+    }
+}
+
+fn encode_fact(stored: StoredFact) -> Option<Value> {
+    match stored {
+        StoredFact::Unsupported => None,
+        StoredFact::Absent => Some(list![()]),
+        StoredFact::Value(value) => Some(list![CreationId(value)]),
     }
 }
 

@@ -6,8 +6,8 @@ use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 use waltz_client::{CatchUp, Rebuild, RebuildProgress};
 
-use crate::call::Call;
-use crate::fault::Fault;
+use crate::value::call::Call;
+use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
 
 pub(crate) enum Source {

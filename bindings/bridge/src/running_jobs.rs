@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use waltz_client::untyped_entities::Staging;
 
 use crate::engine::locked;
-use crate::fault::Fault;
+use crate::value::fault::Fault;
 
 /// All clients share this counter, so that no client finds a job under the number of another client's job.
 static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);

@@ -15,9 +15,9 @@ use waltz_client::{
 };
 
 use crate::asking::{Answer, Asking};
-use crate::call::{Call, Ended};
 use crate::engine::{Listener, locked};
-use crate::fault::Fault;
+use crate::value::call::{Call, Ended};
+use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
 
 /// The step that asks the language to execute the decision.

@@ -17,11 +17,11 @@ use waltz_client::Client;
 use waltz_client::workers::{self, JobError, WorkerOptions, WorkerStart};
 
 use crate::asking::take_error;
-use crate::call::{Call, Ended};
 use crate::draft::{Draft, take_request_name};
 use crate::engine::locked;
-use crate::fault::Fault;
 use crate::running_jobs::{Listed, RunningJobs};
+use crate::value::call::{Call, Ended};
+use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
 
 /// How many stuck runners of a worker are replaced. Further ones count towards its concurrency.

@@ -9,11 +9,12 @@ use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use waltz_bridge::{Call, Fault, Value};
 
-use crate::convert::{error_named, python_of, result_of};
 use crate::locked;
-use crate::object::Object;
 use crate::process::Local;
-use crate::waiting::wait;
+use crate::process::error_named;
+use crate::values::convert::{python_of, result_of};
+use crate::values::object::Object;
+use crate::values::waiting::wait;
 
 /// Shared by the client's [`Appends`] and, until the application drops it, a [`Pending`].
 type Shared = Arc<Mutex<Append>>;

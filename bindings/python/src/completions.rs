@@ -8,10 +8,10 @@ use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use waltz_bridge::Value;
 
-use crate::convert::{python_of, result_of};
 use crate::notifier::Notifier;
-use crate::object::Object;
 use crate::process::Local;
+use crate::values::convert::{python_of, result_of};
+use crate::values::object::Object;
 
 #[pyclass(frozen, module = "waltz._native")]
 pub(crate) struct Completions(Local<State>);

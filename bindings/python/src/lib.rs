@@ -2,12 +2,9 @@
 
 mod appends;
 mod completions;
-mod convert;
 mod notifier;
-mod object;
 mod process;
-mod transaction;
-mod waiting;
+mod values;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -10,8 +10,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use pyo3::prelude::*;
 
-use crate::convert::error_named;
-
 static FORKS: AtomicU32 = AtomicU32::new(0);
 
 /// Starts counting forks.
@@ -93,4 +91,12 @@ impl ProcessLocal {
     fn get(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         Ok(self.0.get()?.clone_ref(py))
     }
+}
+
+/// An exception of a class in `waltz._errors`.
+pub(crate) fn error_named(class: &str, message: &str) -> PyErr {
+    Python::attach(|py| {
+        let error = py.import("waltz._errors").and_then(|all| all.call_method1(class, (message,)));
+        error.map_or_else(|failure| failure, PyErr::from_value)
+    })
 }

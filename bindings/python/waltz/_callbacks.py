@@ -85,6 +85,10 @@ class DatabaseCallbacks(Callbacks):
         """Returns the mark in the marks table, or `None` if a subclass gets its `position` from elsewhere."""
         raise NotImplementedError
 
+    def _fact(self, request: object) -> object:
+        """Reads or records a fact about the database. Like `_read_stored_mark`, it may return `None`."""
+        raise NotImplementedError
+
 
 async def _one_after(transaction: Transaction, applying: Awaitable[None]) -> int:
     with _tracing.applying(transaction):
@@ -164,13 +168,16 @@ class Worker:
                 except BaseException as error:
                     asker.ask("fail", *failure_of(error), 0)
 
-    def _locate(self, name: str, partition: int, asker: Object, log: str = "", former: list[Any] | None = None) -> None:
+    def _locate(self, name: str, partition: int, asker: Object, *arguments: Any) -> None:
+        is_database = isinstance(self._callbacks, DatabaseCallbacks)
         if name == "follow":
+            log, former = arguments
             self._call("follow", partition, log, Position(*former) if former else None)
             asker.ask("done")
         elif name == "stored_mark":
-            is_database = isinstance(self._callbacks, DatabaseCallbacks)
             asker.ask("stored_mark", self._call("_read_stored_mark", partition) if is_database else None)
+        elif name == "fact":
+            asker.ask("fact", self._call("_fact", *arguments) if is_database else None)
         elif (place := self._call("position", partition)) is None:
             raise TypeError("`position` has returned None; return -1 if nothing was applied")
         else:

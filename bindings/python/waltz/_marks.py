@@ -79,6 +79,9 @@ class Marks(Generic[L]):
         mark: int = self._run("stored_mark", partition)
         return mark
 
+    def fact(self, request: object) -> object:
+        return self._run("fact", request)
+
     def follow(self, partition: int, log: str, former: Position | None) -> None:
         self._run("follow", partition, log, former)
 
@@ -118,6 +121,9 @@ class MarksCallbacks(DatabaseCallbacks, Generic[L]):
 
     def _read_stored_mark(self, partition: int) -> int | None:
         return self._marks.stored_mark(partition) if type(self).position is MarksCallbacks.position else None
+
+    def _fact(self, request: object) -> object:
+        return self._marks.fact(request) if type(self).position is MarksCallbacks.position else None
 
     def follow(self, partition: int, log: str, former: Position | None) -> None:
         self._marks.follow(partition, log, former)

@@ -10,13 +10,13 @@ use waltz_protocol::query::Query;
 
 use super::EntityError;
 use super::format::{self, CHANGES, Name};
-use crate::batch::Batch;
-use crate::client::Client;
-use crate::conditional::OnceError;
-use crate::context::{AppendRequest, Built, TransactionBuilder};
-use crate::error::AppendError;
-use crate::history::HistoryOptions;
-use crate::request_name::RequestName;
+use crate::connection::client::Client;
+use crate::reading::history::HistoryOptions;
+use crate::values::batch::Batch;
+use crate::values::context::{AppendRequest, Built, TransactionBuilder};
+use crate::values::error::AppendError;
+use crate::values::request_name::RequestName;
+use crate::writing::conditional::OnceError;
 
 /// The entities that a decision is about, and the mark of their states.
 pub struct Subject {

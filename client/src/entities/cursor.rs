@@ -8,9 +8,9 @@ use waltz_protocol::id::{CreationId, Mark, TransactionId};
 use waltz_protocol::planted::Planted;
 
 use super::format::{Entry, Name};
-use crate::planted::ClientBug;
-use crate::transaction::Transaction;
-use crate::watches::FeedPlace;
+use crate::connection::watches::FeedPlace;
+use crate::values::planted::ClientBug;
+use crate::values::transaction::Transaction;
 
 /// The cost of reading a transaction, as a number of bytes that is added to its size.
 const TRANSACTION_COST: usize = 256;

@@ -16,11 +16,11 @@ use super::model::{Model, try_out};
 use super::registration::Registration;
 use super::staging::Staging;
 use super::{EntityError, round};
-use crate::channel::call::Call;
-use crate::client::Client;
-use crate::error::{AppendError, RefusedAppend};
-use crate::history::HistoryOptions;
-use crate::partitioning::partition_of;
+use crate::connection::channel::call::Call;
+use crate::connection::client::Client;
+use crate::reading::history::HistoryOptions;
+use crate::values::error::{AppendError, RefusedAppend};
+use crate::values::partitioning::partition_of;
 
 /// How many entities stay in memory by default.
 const CAPACITY: usize = 100_000;

@@ -3,7 +3,7 @@
 use thiserror::Error;
 use waltz_protocol::id::{PartitionId, TransactionId};
 
-use crate::error::{AppendError, FeedError, OperateError};
+use crate::values::error::{AppendError, FeedError, OperateError};
 
 /// Why a decision on an entity did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

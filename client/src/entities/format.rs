@@ -33,11 +33,11 @@ use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
 
 use super::EntityError;
-use crate::batch::{Batch, BatchError};
-use crate::context::AppendRequest;
-use crate::error::{CallbackError, FeedError};
-use crate::planted::ClientBug;
-use crate::transaction::Transaction;
+use crate::values::batch::{Batch, BatchError};
+use crate::values::context::AppendRequest;
+use crate::values::error::{CallbackError, FeedError};
+use crate::values::planted::ClientBug;
+use crate::values::transaction::Transaction;
 
 const CLAIM: &str = "waltz-claim";
 const REPAIR: &str = "waltz-repair";

@@ -11,10 +11,10 @@ use super::cursor::{Advance, Cursor};
 use super::engine::Engine;
 use super::format::{self, Snapshots};
 use super::model::{Model, Rejected};
-use crate::error::FeedError;
-use crate::history::HistoryOptions;
-use crate::transaction::Transaction;
-use crate::watches::{Changed, FeedPlace, Watch};
+use crate::connection::watches::{Changed, FeedPlace, Watch};
+use crate::reading::history::HistoryOptions;
+use crate::values::error::FeedError;
+use crate::values::transaction::Transaction;
 
 /// An entity as far as it is known. It must be dropped after an error.
 pub(super) struct Known<M: Model> {

@@ -45,10 +45,10 @@ use typed::{Decider, Typed};
 use waltz_protocol::id::{PartitionId, TransactionId};
 use waltz_protocol::planted::Planted;
 
-use crate::client::Client;
-use crate::context::TransactionBuilder;
-use crate::partitioning::partition_of;
-use crate::transaction::Transaction;
+use crate::connection::client::Client;
+use crate::values::context::TransactionBuilder;
+use crate::values::partitioning::partition_of;
+use crate::values::transaction::Transaction;
 
 /// Entities whose states are not Rust types, for the Python and Java clients.
 pub mod untyped_entities {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::EntityError;
 use super::attachments::Subject;
-use crate::context::TransactionBuilder;
+use crate::values::context::TransactionBuilder;
 
 /// A change as JSON, with the index of its entity among the keys of a decision.
 pub type Change = (usize, Bytes);

@@ -20,12 +20,12 @@ use super::EntityError;
 use super::engine::{BACKOFF, Engine, is_busy};
 use super::format::{self, Layout};
 use super::model::Model;
-use crate::channel::call::Call;
-use crate::client::Client;
-use crate::error::{AppendError, OperateError};
-use crate::history::HistoryOptions;
-use crate::partitioning::partition_of;
-use crate::planted::ClientBug;
+use crate::connection::channel::call::Call;
+use crate::connection::client::Client;
+use crate::reading::history::HistoryOptions;
+use crate::values::error::{AppendError, OperateError};
+use crate::values::partitioning::partition_of;
+use crate::values::planted::ClientBug;
 
 const FIRST: PartitionId = PartitionId(0);
 /// The check of a partition's existing entities ends after this many keys or this many transactions.

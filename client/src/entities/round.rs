@@ -31,10 +31,10 @@ use super::engine::{BACKOFF, Engine, is_busy};
 use super::known::Known;
 use super::model::{Change, Model, Proposal, try_out};
 use super::{EntityError, format};
-use crate::batch::Batch;
-use crate::error::AppendError;
-use crate::planted::ClientBug;
-use crate::watches::FeedPlace;
+use crate::connection::watches::FeedPlace;
+use crate::values::batch::Batch;
+use crate::values::error::AppendError;
+use crate::values::planted::ClientBug;
 
 /// A transaction takes no further decision once its changes would be longer than this.
 const BATCH_BYTES: usize = 256 << 10;

@@ -8,7 +8,7 @@ use waltz_protocol::query::Query;
 
 use super::EntityError;
 use super::attachments::Subject;
-use crate::context::AppendRequest;
+use crate::values::context::AppendRequest;
 
 /// The decisions of one attempt at a job.
 #[derive(Debug)]

@@ -10,8 +10,8 @@ use serde::de::DeserializeOwned;
 use super::attachments::Subject;
 use super::model::{Change, Model, Proposal, Rejected};
 use super::{DecideError, Entity, EntityError};
-use crate::context::TransactionBuilder;
-use crate::erased::said_by;
+use crate::connection::dynamic::said_by;
+use crate::values::context::TransactionBuilder;
 
 #[derive(Clone)]
 pub(super) struct Typed<E> {

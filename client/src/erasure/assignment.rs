@@ -18,12 +18,13 @@ use waltz_protocol::id::CreationId;
 use waltz_protocol::log::lineage::Lineage;
 
 use super::replay::{Position, REPLAYED, erased_entries, erasures};
+use super::scope::ScopeHint;
 use super::scope::{LogScopes, Scope};
 use super::store::{BATCH, get_or_insert};
 use super::{FIRST, KeyStore, TOMBSTONE, Vault, VaultError};
-use crate::error::FeedError;
-use crate::history::HistoryOptions;
-use crate::planted::ClientBug;
+use crate::reading::history::HistoryOptions;
+use crate::values::error::FeedError;
+use crate::values::planted::ClientBug;
 
 /// The entry that names the store's first log. Logs that race for an empty store are decided by its insert.
 const OWNER: &str = "owner";
@@ -61,7 +62,7 @@ impl<S: KeyStore> Vault<S> {
                  scope is `default` or 16 lower-case hex digits"
             ))
         })?);
-        self.client.shared.vault_scopes.set(scopes.clone());
+        self.client.shared.extensions.get::<ScopeHint>().set(scopes.clone());
         Ok(scopes)
     }
 

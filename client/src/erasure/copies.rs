@@ -17,8 +17,8 @@ use super::replay::TRUSTED;
 use super::scope::{LogScopes, Scope};
 use super::store::put_all;
 use super::{ERASED_EVENT, KeyStore, TOMBSTONE, Vault, VaultError};
-use crate::history::HistoryOptions;
-use crate::transaction::Transaction;
+use crate::reading::history::HistoryOptions;
+use crate::values::transaction::Transaction;
 
 /// An operator sets this entry of a scope to [`TRUSTED`], to declare that erasures need not reach other scopes.
 const SEARCHED: &str = "searched";

@@ -36,7 +36,7 @@ use std::collections::BTreeSet;
 use cipher::{Key, Token};
 use replay::{Lookup, Wanted};
 use scope::LogScopes;
-pub(crate) use scope::ScopeHint;
+use scope::ScopeHint;
 pub use store::KeyStore;
 use store::{BATCH, Entries, get_or_insert, insert_all, put_all};
 #[doc(hidden)]
@@ -44,10 +44,10 @@ pub use table::KeyTable;
 use thiserror::Error;
 use waltz_protocol::id::{Mark, PartitionId};
 
-use crate::client::Client;
-use crate::context::AppendRequest;
-use crate::error::{AppendError, CallbackError, ClientError, FeedError, OperateError};
-use crate::planted::ClientBug;
+use crate::connection::client::Client;
+use crate::values::context::AppendRequest;
+use crate::values::error::{AppendError, CallbackError, ClientError, FeedError, OperateError};
+use crate::values::planted::ClientBug;
 
 /// The event that [`Vault::erase`] appends to every partition. Its data is the person's id.
 pub const ERASED_EVENT: &str = "waltz-erased";
@@ -295,7 +295,7 @@ impl<S: KeyStore> Vault<S> {
 
     /// Refuses to replace a lost key, because locks that were blinded with another key would not conflict.
     async fn blinding_key(&self) -> Result<Key, VaultError> {
-        if let Some(hint) = self.client.shared.vault_scopes.get() {
+        if let Some(hint) = self.client.shared.extensions.get::<ScopeHint>().get() {
             // In a store that does not list this log, another log may have created a new key.
             let names = [LogScopes::entry(hint.log), BLINDING.to_owned()];
             let found = self.store.get_entries(&names).await?;

@@ -10,13 +10,14 @@ use std::sync::Arc;
 use waltz_protocol::id::{CreationId, Mark, TransactionId};
 use waltz_protocol::query::Query;
 
+use super::scope::ScopeHint;
 use super::scope::{LogScopes, Scope};
 use super::store::{Entries, get_or_insert, put_all};
 use super::{ERASED_EVENT, FIRST, KeyStore, TOMBSTONE, Vault, VaultError};
-use crate::error::{CallbackError, FeedError};
-use crate::history::HistoryOptions;
-use crate::planted::ClientBug;
-use crate::search::History;
+use crate::reading::history::HistoryOptions;
+use crate::reading::search::History;
+use crate::values::error::{CallbackError, FeedError};
+use crate::values::planted::ClientBug;
 
 pub(super) const REPLAYED: &str = "replayed";
 /// An operator sets [`REPLAYED`] to this to declare that the store has every erasure that was trimmed.
@@ -110,7 +111,9 @@ impl<S: KeyStore> Vault<S> {
 
     /// Returns `None` unless each scope of the client's hint has a position in the current log.
     async fn look_up_with_hint(&self, wanted: &[Wanted<'_>]) -> Result<Option<Lookup>, VaultError> {
-        let Some(scopes) = self.client.shared.vault_scopes.get() else { return Ok(None) };
+        let Some(scopes) = self.client.shared.extensions.get::<ScopeHint>().get() else {
+            return Ok(None);
+        };
         let Ok(names) = entries_of(&scopes, wanted) else { return Ok(None) };
         // The positions come first, for stores that read one entry after another.
         let mut read: Vec<_> = scopes.all.iter().map(|scope| scope.entry(REPLAYED)).collect();

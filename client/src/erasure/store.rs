@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::error::CallbackError;
+use crate::values::error::CallbackError;
 
 /// The most entries that one operation writes, and the most persons whose keys it reads.
 pub(super) const BATCH: usize = 1000;

@@ -3,7 +3,7 @@
 use thiserror::Error;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 
-use crate::error::{AppendError, ClientError, FeedError};
+use crate::values::error::{AppendError, ClientError, FeedError};
 use crate::workers::WorkerError;
 
 /// Why an import has stopped. Rows that it has appended stay in the log, and it is always safe to run it again.

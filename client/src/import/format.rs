@@ -15,23 +15,14 @@ use waltz_protocol::id::{ClientId, Generation, Mark, ReqId};
 use waltz_protocol::locks::{LockKind, PartitionLocalLock};
 use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
-use waltz_protocol::record::{NewRecord, RecordView};
+use waltz_protocol::record::NewRecord;
 
 use super::{ImportError, ImportRow};
-use crate::context::AppendRequest;
-use crate::event_kind::EventKind;
-use crate::imported::{IMPORT_LABEL, TIME_LABEL, import_id_of};
-use crate::planted::ClientBug;
-use crate::transaction::Transaction;
-
-const JOB_LABEL: &str = "waltz-import-job";
-
-/// Whether a record belongs to an import that has not asked for jobs.
-pub(crate) fn is_exempt_from_jobs(record: &RecordView<'_>, planted: Planted) -> bool {
-    import_id_of(record).is_some()
-        && record.labels().get(JOB_LABEL).is_none()
-        && !planted.has(ClientBug::ImportedEventIsJob)
-}
+use crate::values::context::AppendRequest;
+use crate::values::event_kind::EventKind;
+use crate::values::import_labels::{IMPORT_LABEL, JOB_LABEL, TIME_LABEL};
+use crate::values::planted::ClientBug;
+use crate::values::transaction::Transaction;
 
 /// A row that is ready to be appended.
 #[derive(Debug)]
@@ -166,6 +157,8 @@ mod tests {
     use waltz_protocol::id::{PartitionId, TransactionId};
 
     use super::*;
+    use crate::Planted;
+    use crate::values::import_labels::is_exempt_from_jobs;
 
     /// Later runs recognize rows by these bytes, so a change would import them again.
     #[test]

@@ -31,18 +31,17 @@ use std::time::{Duration, SystemTime};
 
 pub use error::ImportError;
 use format::Prepared;
-pub(crate) use format::is_exempt_from_jobs;
 use futures_util::future::join_all;
 use stored::StoredRows;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::wire::Version;
 
-use crate::classify::{Classify, ErrorKind};
-use crate::client::Client;
-use crate::context::AppendRequest;
-use crate::error::{AppendError, ClientError, RefusedAppend};
+use crate::connection::client::Client;
+use crate::values::classify::{Classify, ErrorKind};
+use crate::values::context::AppendRequest;
+use crate::values::envelope::is_valid_name;
+use crate::values::error::{AppendError, ClientError, RefusedAppend};
 use crate::workers::OldWorkers;
-use crate::workers::options::is_valid_name;
 
 /// A batch, the rows that are in memory at a time, ends at so many rows or bytes.
 const BATCH_ROWS: usize = 4096;

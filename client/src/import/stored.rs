@@ -13,12 +13,12 @@ use waltz_protocol::query::Query;
 use super::filter::KeyFilter;
 use super::format::{Format, Prepared};
 use super::{ImportError, ImportOptions};
-use crate::client::Client;
-use crate::error::FeedError;
-use crate::history::HistoryOptions;
-use crate::newest::unread;
-use crate::planted::ClientBug;
-use crate::search::History;
+use crate::connection::client::Client;
+use crate::reading::history::HistoryOptions;
+use crate::reading::newest::unread;
+use crate::reading::search::History;
+use crate::values::error::FeedError;
+use crate::values::planted::ClientBug;
 
 /// The most keys that a server takes in one request.
 const KEYS_PER_LOOKUP: usize = 64;

@@ -3,8 +3,8 @@
 pub use waltz_core::client::Draft;
 use waltz_core::id::Mark;
 
-use crate::context::{TransactionContext, compute};
-use crate::error::CallbackError;
+use crate::values::context::{TransactionContext, compute};
+use crate::values::error::CallbackError;
 
 /// Executes a context once, with `mark` as the high-water mark. Returns the record that it would append, or `None` if
 /// it declines. Only [`TransactionContext::execute`] is called.

@@ -61,10 +61,10 @@ use waltz_runtime::journal::{Journal, JournalConfig};
 use waltz_runtime::node::{World, run_node};
 use waltz_runtime_tokio::TokioRuntime;
 
-use crate::callbacks::ClientCallbacks;
-use crate::client::Client;
-use crate::error::ConnectError;
+use crate::connection::client::Client;
 use crate::rebuild::{Rebuild, RebuildError, RebuildOptions};
+use crate::values::callbacks::ClientCallbacks;
+use crate::values::error::ConnectError;
 
 /// The environment variable that holds the seed of a run to be replayed.
 const SEED_VARIABLE: &str = "WALTZ_TEST_SEED";

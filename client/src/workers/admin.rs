@@ -7,9 +7,9 @@ use super::format::Step;
 use super::status::Inspected;
 use super::store::Store;
 use super::{JobState, Timer, WorkerError, WorkerOptions};
-use crate::client::Client;
-use crate::context::AppendRequest;
-use crate::error::AppendError;
+use crate::connection::client::Client;
+use crate::values::context::AppendRequest;
+use crate::values::error::AppendError;
 
 const STEPS_PER_RECORD: usize = 256;
 

@@ -12,8 +12,8 @@ use waltz_protocol::time::{Time, WallTime};
 use super::cache::Cache;
 use super::format::KeyHash;
 use super::roster::{SLOTS, each_slot, slot_of};
-use crate::planted::ClientBug;
-use crate::transaction::Transaction;
+use crate::values::planted::ClientBug;
+use crate::values::transaction::Transaction;
 
 /// What a job takes in all collections, if it has a key of its own.
 const BYTES_PER_JOB: usize = 256;

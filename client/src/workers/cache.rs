@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use waltz_protocol::id::TransactionId;
 
-use crate::transaction::Transaction;
+use crate::values::transaction::Transaction;
 
 const BYTES: usize = 16 << 20;
 

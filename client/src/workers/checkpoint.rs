@@ -13,7 +13,7 @@ use super::claims::Claims;
 use super::definitions::{Definition, Definitions, Selection};
 use super::format::{self, CheckpointHead, KeyHash, MemberId, Sent};
 use super::roster::{Priority, Roster};
-use crate::planted::ClientBug;
+use crate::values::planted::ClientBug;
 
 #[derive(Debug, PartialEq, Eq, Default)]
 pub(super) struct Checkpoint {

@@ -10,12 +10,13 @@ use waltz_core_client::{Obstacle, Partitions};
 use waltz_protocol::id::{ClientId, PartitionId};
 
 use super::member::PAUSE;
+use super::registry::Registry;
 use super::roster::mix;
-use crate::channel::call::Call;
-use crate::client::Client;
-use crate::driver::CompanionScope;
-use crate::shared::Shared;
-use crate::taps::locked;
+use crate::connection::channel::call::Call;
+use crate::connection::client::Client;
+use crate::connection::driver::CompanionScope;
+use crate::connection::shared::Shared;
+use crate::connection::taps::locked;
 
 /// Closes the companion when the last worker has dropped it.
 #[derive(Debug)]
@@ -33,7 +34,8 @@ impl Companion {
         if !owner.has_callbacks {
             return None;
         }
-        let mut known = locked(&owner.shared.workers.companion);
+        let registry = owner.shared.extensions.get::<Registry>();
+        let mut known = locked(&registry.companion);
         known.upgrade().or_else(|| {
             let companion = Arc::new(Self::unmounted(owner));
             // A closed client drops the task.

@@ -9,8 +9,8 @@ use std::time::Duration;
 use waltz_protocol::id::Mark;
 use waltz_protocol::time::Time;
 
-use crate::mark_checks::Checked;
-use crate::watches::FeedPlace;
+use crate::connection::mark_checks::Checked;
+use crate::connection::watches::FeedPlace;
 
 /// A job starts without a check if the database has just confirmed its mark, by an apply or by another check.
 const FRESH: Duration = Duration::from_millis(2);

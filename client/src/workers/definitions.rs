@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use waltz_protocol::id::{Mark, TransactionId};
 
-use super::format::{DELIVERY, MESSAGE, TIMER, erased_person};
-use crate::transaction::Transaction;
+use super::format::{DELIVERY, erased_person};
+use crate::values::envelope::{MESSAGE, TIMER};
+use crate::values::transaction::Transaction;
 
 /// What format 1 stores of a definition.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -17,10 +17,10 @@ use super::member::{Assignment, Demand, Member, Outcome, PAUSE, Ticket};
 use super::options::Policy;
 use super::queue::Queue;
 use super::{JobError, WorkerError, WorkerOptions, task};
-use crate::channel::call::Call;
-use crate::client::Client;
-use crate::planted::ClientBug;
-use crate::taps::{Tap, locked};
+use crate::connection::channel::call::Call;
+use crate::connection::client::Client;
+use crate::connection::taps::{Tap, locked};
+use crate::values::planted::ClientBug;
 
 /// A job is not started while this process still runs so many of its earlier attempts.
 const MOST_OVERLAPS: usize = 2;
@@ -248,11 +248,14 @@ impl HealthEntry {
     fn update(&mut self) {
         let Self(engine, number) = self;
         let stuck = engine.state().stuck(engine.client.clock().now()).count();
-        let mut entries = locked(&engine.client.shared.workers.stuck);
+        let mut entries = engine.client.shared.monitor.problems();
         if stuck == 0 {
             entries.remove(number);
         } else {
-            entries.insert(*number, (engine.name.text.clone(), stuck));
+            let problem = format!(
+                "{stuck} of its handlers still run after their timeout; give their calls a timeout, or restart the process"
+            );
+            entries.insert(*number, (engine.name.text.clone(), problem));
             engine.changed.notify_waiters();
         }
     }
@@ -260,7 +263,7 @@ impl HealthEntry {
 
 impl Drop for HealthEntry {
     fn drop(&mut self) {
-        locked(&self.0.client.shared.workers.stuck).remove(&self.1);
+        self.0.client.shared.monitor.problems().remove(&self.1);
     }
 }
 

@@ -3,7 +3,7 @@
 use thiserror::Error;
 use waltz_protocol::id::{PartitionId, TransactionId};
 
-use crate::error::{AppendError, ClientError, FeedError, FetchError, OperateError};
+use crate::values::error::{AppendError, ClientError, FeedError, FetchError, OperateError};
 
 /// Why a worker can't be opened, inspected or changed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

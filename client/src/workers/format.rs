@@ -29,17 +29,16 @@ use waltz_protocol::time::WallTime;
 use super::claims::Note;
 use super::definitions::Definition;
 use super::roster::Priority;
-use crate::context::AppendRequest;
-use crate::transaction::Transaction;
+use crate::values::context::AppendRequest;
+use crate::values::envelope::{MESSAGE, TIMER};
+use crate::values::transaction::Transaction;
 
 const FIRST_FORMAT: u8 = 1;
 const NEWEST_FORMAT: u8 = 2;
 /// 1,000 years, in microseconds.
 const LONGEST_DELAY: u64 = 1000 * 366 * 86_400 * 1_000_000;
 
-pub(crate) const TIMER: &str = "waltz-timer";
 pub(super) const CANCELLATION: &str = "waltz-timer-cancelled";
-pub(crate) const MESSAGE: &str = "waltz-message";
 pub(super) const DELIVERY: &str = "waltz-delivery";
 pub(crate) const PROGRESS: &str = "waltz-jobs";
 pub(super) const CHECKPOINT: &str = "waltz-checkpoint";
@@ -58,8 +57,6 @@ pub(super) fn erased_person(transaction: &Transaction) -> Option<Cow<'_, str>> {
 
 /// The prefix of the consumer that stands before a worker's oldest unfinished job.
 pub(super) const BACKLOG_CONSUMER: &str = "worker.";
-/// The prefix of the consumer that retains a worker's checkpoint, and all that it refers to.
-pub(crate) const STATE_CONSUMER: &str = "worker-state.";
 
 /// One period of a process's membership in one partition. It is random, and never used again after an eviction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

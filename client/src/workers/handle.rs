@@ -10,14 +10,16 @@ use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 
 use super::definitions::Definitions;
 use super::engine::{Engine, Handler, Loaded, State};
-use super::format::{CANCELLATION, Control, DELIVERY, KeyHash, MESSAGE, TIMER, erased_person};
+use super::format::{CANCELLATION, Control, DELIVERY, KeyHash, erased_person};
 use super::member::{Assignment, Outcome, PAUSE, Ticket, is_unfit};
 use super::queue::{MALFORMED, Queue};
+use super::registry::Registry;
 use super::store::Store;
 use super::{Completion, Job, JobError, WorkerError, relay};
-use crate::error::FeedError;
-use crate::import::is_exempt_from_jobs;
-use crate::transaction::Transaction;
+use crate::values::envelope::{MESSAGE, TIMER};
+use crate::values::error::FeedError;
+use crate::values::import_labels::is_exempt_from_jobs;
+use crate::values::transaction::Transaction;
 
 /// Holds an attempt's ticket, and returns it to the member when dropped.
 pub(super) struct AttemptHandle {
@@ -144,7 +146,7 @@ impl AttemptHandle {
     /// Waits until the handler may start, and returns the mark that the database has.
     async fn begin(&mut self, runs_alone: bool, timeout: Duration) -> Option<Mark> {
         let engine = self.engine.clone();
-        let registry = &engine.client.shared.workers;
+        let registry = engine.client.shared.extensions.get::<Registry>();
         let closing = || engine.wait_for(|state| state.is_closing.then_some(()));
         let mut permit = match registry.try_admit().filter(|_| !runs_alone) {
             Some(permit) => Some(permit),

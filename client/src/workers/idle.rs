@@ -7,8 +7,8 @@ use futures_util::future::{Either, select};
 use waltz_protocol::id::Mark;
 
 use super::{JobState, JobStatus, WorkerError};
-use crate::client::Client;
-use crate::error::ClientError;
+use crate::connection::client::Client;
+use crate::values::error::ClientError;
 
 /// The time between two inspections of the workers.
 const INTERVAL: Duration = Duration::from_millis(5);

@@ -14,20 +14,21 @@ use waltz_protocol::query::Query;
 
 use super::JobError;
 use super::definitions::Definitions;
-use super::format::{DELIVERY, Origin, Sent, TIMER, check_request};
+use super::format::{DELIVERY, Origin, Sent, check_request};
 use super::handle::AttemptHandle;
 use super::member::{Outcome, Output};
-use crate::channel::call::Call;
-use crate::context::{AppendRequest, EmptyCondition};
+use crate::connection::channel::call::Call;
+use crate::connection::taps::locked;
 use crate::entities::format::json_of;
 use crate::entities::staging::Staging;
 use crate::entities::{Entities, Entity};
-use crate::error::CallbackError;
-use crate::planted::ClientBug;
-use crate::request_name::RequestName;
-use crate::stall::{StaleSnapshot, is_caused_by};
-use crate::taps::locked;
-use crate::transaction::Transaction;
+use crate::values::context::{AppendRequest, EmptyCondition};
+use crate::values::envelope::TIMER;
+use crate::values::error::CallbackError;
+use crate::values::planted::ClientBug;
+use crate::values::request_name::RequestName;
+use crate::values::stall::{StaleSnapshot, is_caused_by};
+use crate::values::transaction::Transaction;
 
 /// One attempt at a job. End it with [`Self::complete`] or [`Self::fail`]; dropping it counts as a failure.
 pub struct Job {

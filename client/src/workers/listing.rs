@@ -6,10 +6,11 @@ use std::time::Duration;
 use waltz_protocol::id::PartitionId;
 
 use super::WorkerError;
-use super::format::{BACKLOG_CONSUMER, STATE_CONSUMER};
+use super::format::BACKLOG_CONSUMER;
 use super::member::PAUSE;
-use crate::client::Client;
-use crate::error::ClientError;
+use crate::connection::client::Client;
+use crate::values::envelope::STATE_CONSUMER;
+use crate::values::error::ClientError;
 
 type Registrations = BTreeSet<(PartitionId, String)>;
 

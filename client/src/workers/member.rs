@@ -31,9 +31,9 @@ use super::queue::Queue;
 use super::relay::Relayed;
 use super::roster::{Membership, Priority, slot_of};
 use super::{JobError, WorkerError, WorkerOptions};
-use crate::context::AppendRequest;
-use crate::error::{AppendError, RefusedAppend};
-use crate::planted::ClientBug;
+use crate::values::context::AppendRequest;
+use crate::values::error::{AppendError, RefusedAppend};
+use crate::values::planted::ClientBug;
 
 /// The limits of a batch. The count is halved whenever a server refuses a batch.
 pub(super) const BATCH_JOBS: usize = 512;

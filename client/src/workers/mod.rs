@@ -36,7 +36,6 @@ mod error;
 pub(crate) mod format;
 mod gauges;
 mod handle;
-pub(crate) mod holds;
 mod idle;
 mod job;
 mod listing;
@@ -72,15 +71,14 @@ pub use job::{Completion, Job};
 use member::Demand;
 pub(crate) use old_workers::OldWorkers;
 pub use options::{WorkerOptions, WorkerStart};
-pub(crate) use registry::Registry;
 pub use requests::{Timer, message};
 pub use status::{JobState, JobStatus, ParkedJob, WorkerStatus};
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::time::Time;
 
-use crate::client::Client;
-use crate::context::AppendRequest;
-use crate::error::{CallbackError, ClientError};
+use crate::connection::client::Client;
+use crate::values::context::AppendRequest;
+use crate::values::error::{CallbackError, ClientError};
 
 /// One process's share of a worker. Created by [`Client::worker`]. If all clones are dropped without [`Self::close`],
 /// other processes take over after the lease.

@@ -12,7 +12,7 @@ use waltz_protocol::time::Time;
 use super::listing::registered_workers;
 use super::store::Store;
 use super::{WorkerError, WorkerOptions};
-use crate::client::Client;
+use crate::connection::client::Client;
 
 /// The workers are read again after this time, because an old process may have created another.
 const REFRESH: Duration = Duration::from_secs(5);
@@ -66,10 +66,10 @@ mod tests {
 
     use super::super::checkpoint::Checkpoint;
     use super::super::definitions::Definitions;
-    use super::super::format::STATE_CONSUMER;
     use super::*;
     use crate::import::{ImportError, ImportOptions, ImportRow};
     use crate::testing::TestCluster;
+    use crate::values::envelope::STATE_CONSUMER;
     use crate::{AppendRequest, NoDatabase};
 
     const P: PartitionId = PartitionId(0);

@@ -8,9 +8,8 @@ use super::WorkerError;
 use super::budget::MemoryBudget;
 use super::definitions::{Definition, Selection};
 use super::format::is_reserved;
+use crate::values::envelope::is_valid_name;
 
-/// The longest name that fits into the names of a worker's consumers.
-const LONGEST_NAME: usize = 48;
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 /// The environment variable that keeps workers in format 1. It does not begin with `WALTZ_CLIENT_`, because older versions
 /// refuse unknown variables with that prefix.
@@ -55,11 +54,6 @@ impl Policy {
         let doubled = self.backoff.saturating_mul(1 << (attempt - 1).min(31));
         (attempt < self.attempts).then(|| doubled.min(self.max_backoff).max(self.backoff).min(YEAR))
     }
-}
-
-pub(crate) fn is_valid_name(name: &str) -> bool {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    (1..=LONGEST_NAME).contains(&name.len()) && name.bytes().all(is_plain)
 }
 
 /// The settings of a [`Worker`](super::Worker). The log records its definition: the events, the key and the

@@ -28,9 +28,9 @@ use super::format::{
     CheckpointHead, Control, KeyHash, MemberId, Name, Progress, Sent, Step, is_reserved, micros,
 };
 use super::roster::{Roster, mix};
-use crate::import::is_exempt_from_jobs;
-use crate::planted::ClientBug;
-use crate::transaction::Transaction;
+use crate::values::import_labels::is_exempt_from_jobs;
+use crate::values::planted::ClientBug;
+use crate::values::transaction::Transaction;
 
 /// If few jobs can run, the window grows by up to this factor to reach other keys.
 const WINDOW_GROWTH: usize = 128;

@@ -16,10 +16,10 @@ use super::format::route_of;
 use super::member::{BATCH_BYTES, PAUSE, is_unfit};
 use super::queue::Queue;
 use super::store::Store;
-use crate::context::AppendRequest;
-use crate::error::AppendError;
-use crate::planted::ClientBug;
-use crate::transaction::Transaction;
+use crate::values::context::AppendRequest;
+use crate::values::error::AppendError;
+use crate::values::planted::ClientBug;
+use crate::values::transaction::Transaction;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Relayed {

@@ -12,12 +12,13 @@ use waltz_protocol::id::PartitionId;
 use super::admin::unknown;
 use super::claims::Note;
 use super::companion::Companion;
-use super::format::{self, BACKLOG_CONSUMER, PROGRESS, Progress, STATE_CONSUMER, Step};
+use super::format::{self, BACKLOG_CONSUMER, PROGRESS, Progress, Step};
 use super::store::Store;
 use super::{WorkerError, WorkerOptions};
-use crate::client::Client;
-use crate::history::HistoryOptions;
-use crate::transaction::Transaction;
+use crate::connection::client::Client;
+use crate::reading::history::HistoryOptions;
+use crate::values::envelope::STATE_CONSUMER;
+use crate::values::transaction::Transaction;
 
 /// How long processes have to answer. With the default lease, members are evicted after half of this time.
 const ANSWER_TIME: Duration = Duration::from_secs(3);

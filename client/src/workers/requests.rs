@@ -5,9 +5,10 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use waltz_protocol::id::PartitionId;
 
-use super::format::{CANCELLATION, MESSAGE, Name, TIMER, micros};
-use crate::context::AppendRequest;
-use crate::transaction::wall_time_of;
+use super::format::{CANCELLATION, Name, micros};
+use crate::values::context::AppendRequest;
+use crate::values::envelope::{MESSAGE, TIMER};
+use crate::values::transaction::wall_time_of;
 
 /// Names a job for a later time. A worker has at most one timer per key and partition, and scheduling it again replaces
 /// it.

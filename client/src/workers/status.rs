@@ -13,9 +13,9 @@ use super::format::system_time_of;
 use super::queue::Queue;
 use super::store::Store;
 use super::{WorkerError, WorkerOptions};
-use crate::client::Client;
-use crate::error::FeedError;
-use crate::transaction::Transaction;
+use crate::connection::client::Client;
+use crate::values::error::FeedError;
+use crate::values::transaction::Transaction;
 
 /// A status lists at most so many parked jobs.
 const LISTED: usize = 1000;

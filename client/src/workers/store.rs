@@ -12,20 +12,19 @@ use waltz_protocol::wire::{OperatorRefusal, Version};
 use super::checkpoint::Checkpoint;
 use super::claims::Note;
 use super::definitions::{Definition, Definitions, Relation};
-use super::format::{
-    self, BACKLOG_CONSUMER, CHECKPOINT, CheckpointHead, Name, Progress, STATE_CONSUMER, Step,
-};
+use super::format::{self, BACKLOG_CONSUMER, CHECKPOINT, CheckpointHead, Name, Progress, Step};
 use super::member::{PAUSE, is_unfit};
 use super::options::FORMAT_VARIABLE;
 use super::queue::{Queue, Scan};
 use super::{WorkerError, WorkerOptions, WorkerStart};
-use crate::client::Client;
-use crate::context::AppendRequest;
-use crate::error::{AppendError, FeedError, FetchError, OperateError};
-use crate::history::HistoryOptions;
-use crate::planted::ClientBug;
-use crate::search::History;
-use crate::transaction::{Transaction, wall_time_of};
+use crate::connection::client::Client;
+use crate::reading::history::HistoryOptions;
+use crate::reading::search::History;
+use crate::values::context::AppendRequest;
+use crate::values::envelope::STATE_CONSUMER;
+use crate::values::error::{AppendError, FeedError, FetchError, OperateError};
+use crate::values::planted::ClientBug;
+use crate::values::transaction::{Transaction, wall_time_of};
 
 /// The largest and smallest part of a checkpoint. The size is halved until the server accepts it.
 const PART_BYTES: (usize, usize) = (256 << 10, 512);

@@ -15,7 +15,7 @@ use waltz_protocol::time::Time;
 
 use super::budget::Usage;
 use super::engine::{Engine, Loaded};
-use super::format::{BACKLOG_CONSUMER, STATE_CONSUMER, system_time_of};
+use super::format::{BACKLOG_CONSUMER, system_time_of};
 use super::gauges::Gauges;
 use super::log_clock::Now;
 use super::member::{BATCH_JOBS, Demand, Member, PAUSE, Write};
@@ -23,10 +23,11 @@ use super::relay::Relayed;
 use super::roster::mix;
 use super::store::Store;
 use super::{WorkerError, relay};
-use crate::error::{AppendError, FeedError};
-use crate::mark_checks::Checked;
-use crate::taps::Tap;
-use crate::watches::FeedPlace;
+use crate::connection::mark_checks::Checked;
+use crate::connection::taps::Tap;
+use crate::connection::watches::FeedPlace;
+use crate::values::envelope::STATE_CONSUMER;
+use crate::values::error::{AppendError, FeedError};
 
 /// The wait after an error.
 const RETRY: Duration = Duration::from_secs(1);

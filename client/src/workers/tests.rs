@@ -15,7 +15,7 @@ use super::member::{Demand, Member, Outcome};
 use super::queue::Queue;
 use super::roster::{Priority, Roster};
 use super::{Timer, WorkerOptions, message};
-use crate::watches::FeedPlace;
+use crate::connection::watches::FeedPlace;
 use crate::{AppendRequest, LockKind, Transaction};
 
 fn options() -> WorkerOptions {

@@ -26,6 +26,7 @@ mod base;
 mod call;
 mod cluster;
 mod config;
+mod fact;
 mod flush;
 mod io;
 mod links;
@@ -38,6 +39,7 @@ pub use call::{
     LogFork, Resolution, SearchPage, Start, Unanswered,
 };
 pub use config::{ClientConfig, Partitions, Token};
+pub use fact::{DatabaseFact, StoredFact};
 pub use io::{Attachment, ClientEffect, ClientInput, NodeQuestion, NotApplied};
 pub use machine::{ClientMachine, ResolvedLog};
 pub use partition::{Obstacle, PartitionProgress};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use waltz_protocol::time::{Random, Time};
 
-use crate::marks::Options;
+use crate::options::Options;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);

@@ -55,45 +55,42 @@
 //! The server ends a batch that is idle for 5 s, so a frozen instance loses its locks. An instance that was merely slow
 //! retries with a longer timeout.
 
-mod apply;
 mod backend;
 mod backoff;
 mod batch_limit;
-mod claim;
 mod collisions;
 mod dialect;
 mod error;
 mod failure;
 mod guard;
+mod instance;
 mod marks;
-mod migrate;
-mod observe;
 mod operation;
+mod options;
 #[doc(hidden)]
 pub mod planted;
-mod position;
 mod progress;
 mod schema;
 mod session;
 mod settings;
 mod skipped;
-mod snapshot;
 mod statement;
 mod table;
 #[cfg(test)]
 mod tests;
-mod watch;
 
-pub use apply::Applied;
 pub use backend::Backend;
 pub use dialect::{Dialect, UnknownDialect};
 pub use error::{Error, Stale, describe_invalid_mark};
 pub use failure::{Failure, FailureKind, Severity};
 pub use guard::{Accepted, Guard, Refusal};
-pub use marks::{Marks, Options};
-pub use operation::{Cell, Loaded, Mode, Next, Operation, Reply, Rows, Step};
-pub use position::Position;
+pub use marks::Marks;
+pub use operation::{Cell, Loaded, Next, Operation, Reply, Rows, Step};
+pub use options::Options;
+pub use session::apply::Applied;
+pub use session::position::Position;
+pub use session::watch::WATCH_AFTER;
 pub use skipped::{Skipped, continuing_groups};
+pub use statement::Mode;
 pub use statement::{Layout, Purpose, Statement};
 pub use table::{TableName, TableNameError};
-pub use watch::WATCH_AFTER;

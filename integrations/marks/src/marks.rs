@@ -1,159 +1,54 @@
-//! A marks table: its options, what is known about it, and the operations on it.
+//! `Marks`, which starts the operations on a marks table.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
-use waltz_core_client::LogFork;
+use waltz_core_client::{DatabaseFact, LogFork, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
-use waltz_protocol::planted::Planted;
-use waltz_protocol::time::Random;
 
-use crate::apply::Applied;
 use crate::backend::Backend;
-use crate::batch_limit::BatchLimit;
-use crate::collisions::Collisions;
 use crate::dialect::Dialect;
 use crate::error::{Error, Stale};
 use crate::guard::Guard;
+use crate::instance::Instance;
 use crate::operation::{Operation, Port};
-use crate::position::Position;
+use crate::options::Options;
 use crate::session::Session;
+use crate::session::apply::Applied;
+use crate::session::position::Position;
 use crate::skipped::{Selection, Skipped};
-use crate::statement::Layout;
-use crate::table::TableName;
-
-/// Describes a marks table and its driver.
-#[derive(Debug, Clone)]
-pub struct Options {
-    /// The kind of database.
-    pub dialect: Dialect,
-    /// The table's name.
-    pub table: TableName,
-    /// Whether connections are in autocommit mode, so that a `BEGIN` statement has to open each
-    /// transaction. Otherwise the driver or its framework opens them.
-    pub explicit_begin: bool,
-    /// Whether the first operation creates or upgrades the table, as [`Marks::migrate`] does.
-    pub create_table: bool,
-    /// Whether the driver supports [`Step::ApplyTogether`](crate::Step::ApplyTogether).
-    pub apply_together: bool,
-    /// Whether a failed statement always fails the transaction that is being applied, unless the
-    /// application rolls back to a savepoint. Otherwise the database decides: PostgreSQL aborts,
-    /// while MySQL and SQLite go on.
-    pub abort_on_error: bool,
-    /// The most transactions in one database transaction.
-    pub max_transactions: NonZeroUsize,
-    /// A database transaction takes no more transactions once their data has this many bytes.
-    pub max_bytes: usize,
-    /// How long transient failures are retried.
-    pub timeout: Duration,
-    /// Seeds the jitter of the pauses between retries.
-    pub seed: u64,
-    /// The rule that a simulation breaks on purpose.
-    pub planted: Planted,
-}
-
-impl Options {
-    /// The defaults: `waltz_marks`, batches of 256 transactions or 4 MiB, and retries for 30 s.
-    pub fn new(dialect: Dialect) -> Self {
-        Self {
-            dialect,
-            table: TableName::default(),
-            explicit_begin: false,
-            create_table: false,
-            apply_together: false,
-            abort_on_error: false,
-            max_transactions: const { NonZeroUsize::new(256).unwrap() },
-            max_bytes: 4 << 20,
-            timeout: Duration::from_secs(30),
-            seed: 0,
-            planted: Planted::NONE,
-        }
-    }
-}
 
 /// A marks table as one instance of a service uses it. Clones share their state.
 #[derive(Debug, Clone)]
 pub struct Marks {
-    shared: Arc<(Options, Mutex<Known>)>,
-    pub(crate) joins_statements: bool,
-    pub(crate) cleans_up: bool,
-}
-
-/// What earlier operations have found out.
-#[derive(Debug)]
-pub(crate) struct Known {
-    pub(crate) layout: Option<Layout>,
-    /// The log that the client follows in each partition, if the table stores it.
-    pub(crate) logs: BTreeMap<PartitionId, CreationId>,
-    batch_limits: BTreeMap<PartitionId, BatchLimit>,
-    /// The partitions that another instance applies.
-    pub(crate) observed: BTreeSet<PartitionId>,
-    pub(crate) collisions: Collisions,
-    /// It is cleared if the role may not lock the marks table or take advisory locks.
-    pub(crate) may_use_optional_locks: bool,
-    /// The longest step of each partition's latest batch.
-    pub(crate) longest_steps: BTreeMap<PartitionId, Duration>,
-    /// How long a connection may take to its first answer, after others were abandoned. Otherwise zero.
-    pub(crate) connect_timeout: Duration,
-    /// How long [`Marks::watch_unseen`] waits, after it has interrupted a decision. Otherwise zero.
-    pub(crate) decision_timeout: Duration,
-    /// The latest [schema version](crate::schema) of PostgreSQL.
-    pub(crate) schema_version: Option<u64>,
-    /// The latest values of the counters that make up MySQL's schema version.
-    pub(crate) mysql_counters: [u64; 2],
-    pub(crate) random: Random,
-}
-
-impl Known {
-    pub(crate) fn batch_limit(&mut self, partition: PartitionId) -> &mut BatchLimit {
-        self.batch_limits.entry(partition).or_default()
-    }
+    instance: Instance,
 }
 
 impl Marks {
     /// Describes a table. The database is not contacted.
     pub fn new(options: Options) -> Self {
-        let known = Known {
-            layout: None,
-            logs: BTreeMap::new(),
-            batch_limits: BTreeMap::new(),
-            observed: BTreeSet::new(),
-            collisions: Collisions::default(),
-            may_use_optional_locks: true,
-            longest_steps: BTreeMap::new(),
-            connect_timeout: Duration::ZERO,
-            decision_timeout: Duration::ZERO,
-            schema_version: None,
-            mysql_counters: [0; 2],
-            random: Random::new(options.seed),
-        };
-        Self {
-            shared: Arc::new((options, Mutex::new(known))),
-            joins_statements: false,
-            cleans_up: false,
-        }
+        Self { instance: Instance::new(options) }
     }
 
     /// Declares that the driver can execute several statements of PostgreSQL in one round trip. The text of a
     /// [`Step::Execute`](crate::Step::Execute) may then contain several, and the reply describes the last one. Other
     /// dialects ignore this.
     #[must_use]
-    pub fn joining_statements(self) -> Self {
-        Self { joins_statements: self.options().dialect == Dialect::Postgres, ..self }
+    pub fn joining_statements(mut self) -> Self {
+        self.instance.joins_statements = self.options().dialect == Dialect::Postgres;
+        self
     }
 
     /// Declares that the driver executes [`Backend::cleanup`] directly after each commit or rollback, and discards the
     /// connection if it can't. Without this, MySQL keeps the locks of a frozen instance.
     #[must_use]
-    pub fn cleaning_up(self) -> Self {
-        Self { cleans_up: true, ..self }
+    pub fn cleaning_up(mut self) -> Self {
+        self.instance.cleans_up = true;
+        self
     }
 
     /// The options.
     pub fn options(&self) -> &Options {
-        &self.shared.0
+        self.instance.options()
     }
 
     /// Creates the table unless it exists, adds the `log_id` column if it is missing, and executes
@@ -211,6 +106,15 @@ impl Marks {
         self.start(
             move |mut session| async move { session.follow(partition, fork.log, former).await },
         )
+    }
+
+    /// Reads a fact about the database. With a `new` value it records the fact, and fails if that has another value.
+    pub fn fact<E: Send + 'static>(
+        &self,
+        fact: DatabaseFact,
+        new: Option<u64>,
+    ) -> Operation<Result<StoredFact, Error<E>>, E> {
+        self.start(move |mut session| async move { session.fact(&fact, new).await })
     }
 
     /// Applies the `count` transactions from `first` on, or as many of them as fit one batch. It
@@ -308,11 +212,7 @@ impl Marks {
         rules: impl FnOnce(Session<E>) -> F,
     ) -> Operation<F::Output, E> {
         let (inner, outer) = Port::pair();
-        let session = Session::new(self.clone(), inner, guard.clone(), backend.clone());
+        let session = Session::new(self.instance.clone(), inner, guard.clone(), backend.clone());
         Operation::new(outer, guard, backend, rules(session))
-    }
-
-    pub(crate) fn known(&self) -> MutexGuard<'_, Known> {
-        self.shared.1.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

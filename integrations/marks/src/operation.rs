@@ -17,6 +17,7 @@ use waltz_protocol::time::Time;
 use crate::backend::Backend;
 use crate::failure::Failure;
 use crate::guard::Guard;
+use crate::statement::Mode;
 use crate::statement::Statement;
 
 /// What the driver has to do next. Indexes count from the first transaction of the batch, and leave out those
@@ -49,17 +50,6 @@ pub enum Step {
     Sleep(Duration),
     /// Log a warning.
     Warn(String),
-}
-
-/// The kind of transaction that [`Step::Begin`] opens.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mode {
-    /// None: each statement commits by itself.
-    Autocommit,
-    /// A transaction that writes.
-    Write,
-    /// A transaction that reads one snapshot.
-    Read,
 }
 
 /// The outcome of a [`Step`].

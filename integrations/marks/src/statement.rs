@@ -6,11 +6,21 @@
 use waltz_protocol::id::{CreationId, PartitionId, TransactionId};
 
 use crate::dialect::Dialect;
-use crate::marks::Options;
-use crate::operation::Mode;
+use crate::options::Options;
 use crate::schema;
 use crate::settings::postgres;
 use crate::table::TableName;
+
+/// The kind of transaction that [`Step::Begin`] opens.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// None: each statement commits by itself.
+    Autocommit,
+    /// A transaction that writes.
+    Write,
+    /// A transaction that reads one snapshot.
+    Read,
+}
 
 /// The savepoint whose existence proves that a database transaction has not ended.
 pub(crate) const SAVEPOINT: &str = "waltz_batch";

@@ -1,4 +1,4 @@
-//! `SqlCallbacks`, which implements the client's callbacks on a SQL database, and the application's trait `SqlApply`.
+//! `SqlCallbacks`, which implements the client's callbacks on a SQL database.
 
 use std::fmt;
 use std::future::Future;
@@ -7,96 +7,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sqlx::Pool;
-use tokio::sync::{Mutex, MutexGuard, OnceCell};
+use tokio::sync::{Mutex, OnceCell};
 use tokio::time::timeout;
 use waltz_client::{
-    CallbackError, ClientCallbacks, CreationId, FeedStart, LogFork, Mark, PartitionId, Transaction,
+    CallbackError, ClientCallbacks, CreationId, DatabaseFact, FeedStart, LogFork, Mark,
+    PartitionId, StoredFact, Transaction,
 };
 use waltz_marks::{
     Applied, Dialect, Marks, Operation, Options, Position, Skipped, continuing_groups,
 };
 
-use crate::connection::Connection;
+use crate::apply::SqlApply;
 use crate::database::SqlDatabase;
 use crate::driver::Driver;
 use crate::error::{Cause, SqlError, callback_error, sql_error};
 use crate::options::SqlOptions;
 use crate::pooler;
 use crate::pools::Pools;
+use crate::shared::Shared;
 
 /// A pooler in session mode may have no sessions left for the check of its mode.
 const POOLER_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Applies committed transactions to the application's SQL database.
-///
-/// An implementation must depend only on the transaction and the database, and have no other side effects. If the
-/// database transaction can't commit, the changes are rolled back and the method is called again.
-pub trait SqlApply<DB: SqlDatabase>: Send + Sync + 'static {
-    /// Applies one committed transaction. It is not called for the records that [`SqlOptions::skip`] names, so ids can
-    /// have gaps.
-    ///
-    /// # Errors
-    /// An error rolls back the changes and is passed to [`Self::uncaught_exception`], and the transaction is retried.
-    /// Transient database errors, such as lost connections and deadlocks, are retried without being reported.
-    /// [`NotYetKnown`](waltz_client::NotYetKnown) is not reported either; it leaves the transaction to a newer version
-    /// of the application.
-    fn apply(
-        &self,
-        transaction: &Transaction,
-        connection: &mut Connection<'_, DB>,
-    ) -> impl Future<Output = Result<(), CallbackError>> + Send;
-
-    /// Applies several consecutive transactions at once, for example with one statement to save round trips. The effect
-    /// must equal that of [`Self::apply`] for each. Returning `false`, as the default does, rolls back any changes and
-    /// applies the transactions one by one. Skipped records are left out here too.
-    ///
-    /// # Errors
-    /// An error also rolls back the changes. The transactions are then applied one by one to find the one that fails.
-    fn apply_together(
-        &self,
-        transactions: &[Transaction],
-        connection: &mut Connection<'_, DB>,
-    ) -> impl Future<Output = Result<bool, CallbackError>> + Send {
-        let _ = (transactions, connection);
-        async { Ok(false) }
-    }
-
-    /// Returns whether [`Self::apply`] reads the transaction's data; `true` by default. If so, the data is fetched
-    /// before the database transaction begins. Fetching it inside [`Self::apply`] would hold database locks during the
-    /// fetch.
-    fn needs_data(&self, transaction: &Transaction) -> bool {
-        let _ = transaction;
-        true
-    }
-
-    /// Called when a transaction has failed to apply. The transaction will be retried. The default logs the error.
-    fn uncaught_exception(&self, transaction: &Transaction, error: &CallbackError) {
-        tracing::error!(
-            partition = %transaction.partition(),
-            id = %transaction.id(),
-            %error,
-            "a transaction failed to apply and will be applied again"
-        );
-    }
-}
 
 /// Callbacks that keep a database up to date with the log: every transaction is applied exactly
 /// once, together with the high-water mark, however many instances share the database. Clones
 /// share everything.
 pub struct SqlCallbacks<DB: SqlDatabase, A> {
     shared: Arc<Shared<DB, A>>,
-}
-
-/// What all partitions use.
-pub(crate) struct Shared<DB: SqlDatabase, A> {
-    pub(crate) pools: Pools<DB>,
-    pub(crate) application: A,
-    pub(crate) options: SqlOptions,
-    pub(crate) marks: Marks,
-    /// Where writers would poll for their turn, those of this process take it in order instead.
-    writer: Option<Mutex<()>>,
-    /// Set once no unsafe pooler was found.
-    pooler_checked: OnceCell<()>,
 }
 
 impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
@@ -189,16 +126,6 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
     }
 }
 
-impl<DB: SqlDatabase, A> Shared<DB, A> {
-    /// To be held while writing.
-    pub(crate) async fn turn(&self) -> Option<MutexGuard<'_, ()>> {
-        match &self.writer {
-            Some(writer) => Some(writer.lock().await),
-            None => None,
-        }
-    }
-}
-
 impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
     async fn high_water_mark(&self, partition: PartitionId) -> Result<Mark, CallbackError> {
         self.run(self.shared.marks.mark(partition)).await.map_err(callback_error)
@@ -213,6 +140,15 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
 
     async fn stored_mark(&self, partition: PartitionId) -> Result<Option<Mark>, CallbackError> {
         self.run(self.shared.marks.stored_mark(partition)).await.map(Some).map_err(callback_error)
+    }
+
+    async fn read_fact(&self, fact: &DatabaseFact) -> Result<StoredFact, CallbackError> {
+        self.run(self.shared.marks.fact(fact.clone(), None)).await.map_err(callback_error)
+    }
+
+    async fn record_fact(&self, fact: &DatabaseFact, value: u64) -> Result<(), CallbackError> {
+        let record = self.shared.marks.fact(fact.clone(), Some(value));
+        self.run(record).await.map(drop).map_err(callback_error)
     }
 
     async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), CallbackError> {

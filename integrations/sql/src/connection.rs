@@ -6,11 +6,11 @@ use std::panic::AssertUnwindSafe;
 
 use futures_util::TryStreamExt;
 use sqlx::{Either, Execute};
-use thiserror::Error;
 use waltz_marks::{Failure, FailureKind, Guard};
 
+use crate::database::statement::Statement;
 use crate::database::{SqlDatabase, describe};
-use crate::statement::Statement;
+use crate::error::StatementError;
 use crate::watchdog::Watchdog;
 
 /// The connection on which an application applies transactions.
@@ -30,31 +30,6 @@ pub struct Connection<'t, DB: SqlDatabase> {
     watchdog: AssertUnwindSafe<&'t Watchdog<'t, DB>>,
     /// It stays set if the application drops the future of a statement.
     is_executing: bool,
-}
-
-/// Why a statement was not executed, or failed.
-#[derive(Debug, Error)]
-pub enum StatementError {
-    /// The statement could end or change the database transaction.
-    #[error(
-        "this {word:?} statement is not allowed while applying a transaction, because it could end or change the database transaction; allowed are savepoints that the same call has set, and {}",
-        allowed.join(", ")
-    )]
-    Refused {
-        /// The statement's first keyword.
-        word: String,
-        /// The keywords that a statement may start with.
-        allowed: &'static [&'static str],
-    },
-    /// The SQL text contains more than one statement.
-    #[error("several statements at once are not allowed while applying a transaction")]
-    Several,
-    /// An earlier statement failed with this error, so the database transaction will be rolled back.
-    #[error("an earlier statement failed, so this one was not executed: {0}")]
-    Ended(String),
-    /// The database failed.
-    #[error(transparent)]
-    Database(#[from] sqlx::Error),
 }
 
 impl<'t, DB: SqlDatabase> Connection<'t, DB> {

@@ -10,11 +10,12 @@ use waltz_client::{CallbackError, FetchError, Transaction, TransactionId};
 use waltz_marks::{Failure, FailureKind, Mode, Next, Operation, Reply, Step};
 use waltz_protocol::time::Time;
 
-use crate::callbacks::{Shared, SqlApply};
+use crate::apply::SqlApply;
 use crate::connection::Connection;
 use crate::database::SqlDatabase;
 use crate::error::Cause;
-use crate::statement::{execute, failed};
+use crate::execute::{execute, failed};
+use crate::shared::Shared;
 use crate::watchdog::Watchdog;
 
 /// A transaction that the application gets, and the last member of its atomic group that the application gets.

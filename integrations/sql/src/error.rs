@@ -144,3 +144,28 @@ pub(crate) fn sql_error(error: MarksError) -> SqlError {
         MarksError::TooLarge { partition, id } => SqlError::TooLarge { partition, id },
     }
 }
+
+/// Why a statement was not executed, or failed.
+#[derive(Debug, Error)]
+pub enum StatementError {
+    /// The statement could end or change the database transaction.
+    #[error(
+        "this {word:?} statement is not allowed while applying a transaction, because it could end or change the database transaction; allowed are savepoints that the same call has set, and {}",
+        allowed.join(", ")
+    )]
+    Refused {
+        /// The statement's first keyword.
+        word: String,
+        /// The keywords that a statement may start with.
+        allowed: &'static [&'static str],
+    },
+    /// The SQL text contains more than one statement.
+    #[error("several statements at once are not allowed while applying a transaction")]
+    Several,
+    /// An earlier statement failed with this error, so the database transaction will be rolled back.
+    #[error("an earlier statement failed, so this one was not executed: {0}")]
+    Ended(String),
+    /// The database failed.
+    #[error(transparent)]
+    Database(#[from] sqlx::Error),
+}

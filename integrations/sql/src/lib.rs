@@ -159,26 +159,30 @@
 //! [does not work over a network file system](https://sqlite.org/wal.html): the file has to be on a disk of the
 //! machine on which all its instances run.
 
+mod apply;
 mod callbacks;
 mod connection;
 mod database;
 mod driver;
 mod error;
+mod execute;
 #[cfg(feature = "erasure")]
 mod keys;
 mod options;
 mod pooler;
 mod pools;
+mod shared;
 mod snapshot;
-mod statement;
 #[cfg(all(test, feature = "sqlite"))]
 mod tests;
 mod watchdog;
 
-pub use callbacks::{SqlApply, SqlCallbacks};
-pub use connection::{Connection, StatementError};
+pub use apply::SqlApply;
+pub use callbacks::SqlCallbacks;
+pub use connection::Connection;
 pub use database::SqlDatabase;
 pub use error::SqlError;
+pub use error::StatementError;
 #[cfg(feature = "erasure")]
 pub use keys::SqlKeyStore;
 pub use options::SqlOptions;

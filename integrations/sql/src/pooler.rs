@@ -8,8 +8,9 @@ use sqlx::pool::PoolConnection;
 use waltz_marks::Cell;
 
 use crate::database::SqlDatabase;
+use crate::database::statement::Statement;
+use crate::execute::{execute, last_result};
 use crate::pools::Pools;
-use crate::statement::{Statement, execute, last_result};
 
 pub(crate) const REFUSAL: &str = "the connections pass through a pooler in transaction mode, such as PgBouncer, where \
     a query of sqlx can return the rows of another one. Use session mode, or PgBouncer's `max_prepared_statements` \

@@ -7,10 +7,12 @@ use sqlx::Transaction;
 use waltz_client::errors::StaleSnapshot;
 use waltz_client::{CallbackError, TransactionBuilder};
 
-use crate::callbacks::{Shared, SqlApply, SqlCallbacks};
+use crate::apply::SqlApply;
+use crate::callbacks::SqlCallbacks;
 use crate::database::{SqlDatabase, describe};
 use crate::driver::Driver;
 use crate::error::callback_error;
+use crate::shared::Shared;
 use crate::watchdog::Watchdog;
 
 impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {

@@ -11,8 +11,8 @@ use waltz_protocol::time::Time;
 
 use crate::database::SqlDatabase;
 use crate::error::Cause;
+use crate::execute::{execute, failed};
 use crate::pools::Pools;
-use crate::statement::{execute, failed};
 
 /// Watches the waits on one connection.
 pub(crate) struct Watchdog<'a, DB: SqlDatabase> {

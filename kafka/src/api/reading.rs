@@ -24,8 +24,11 @@ pub(super) async fn fetch(
     // Session 0 tells the client that no fetch session was created.
     let error = fetch.is_incremental.then_some(ErrorCode::FetchSessionIdNotFound);
     w.throttle(1).since(7, |w| w.error(error).i32(0));
-    let fetched =
-        if error.is_some() { Vec::new() } else { fetcher.fetch(broker, caller, fetch).await? };
+    let fetched = if error.is_some() {
+        Vec::new()
+    } else {
+        fetcher.fetch(&broker.reads, caller, fetch).await?
+    };
     w.by_topic(fetched, |w, one| {
         // Every record is committed, so the last stable offset is the high-water mark, and nothing is aborted.
         let (end, unknown_start, no_read_replica) = (one.end.map_or(-1, |end| end as i64), -1, -1);

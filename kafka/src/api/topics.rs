@@ -7,10 +7,10 @@ use waltz_core::cluster::kafka::{Selection, Topic, TopicPartition};
 use waltz_core::id::SHARD_NUMBERS;
 
 use super::OPERATIONS_OMITTED;
-use crate::broker::choose;
 use crate::caller::{Topics, including};
 use crate::epoch::Epochs;
 use crate::error::ErrorCode;
+use crate::group::choose;
 use crate::wire::Writer;
 use crate::wire::request::Resource;
 use crate::{Broker, Caller};

@@ -13,9 +13,10 @@ use waltz_core::time::{Time, WallTime};
 
 use super::Groups;
 use super::coordinator::{IDLE, Purpose};
+use crate::Caller;
+use crate::caller::Connect;
 use crate::caller::Topics;
 use crate::tenant::Tenant;
-use crate::{Broker, Caller};
 
 /// Sequence numbers from here on are times. No term has this many writes.
 const FIRST_TIME: u64 = 1 << 40;
@@ -41,28 +42,30 @@ fn judge(sequence: u64, is_in_use: bool, now: WallTime, retention: Duration) -> 
     }
 }
 
-impl Broker {
-    /// Deletes the offsets of this listener's groups once they are unused for `retention`. It never returns.
-    /// `client` must be a reader of all logs.
-    pub async fn expire_offsets(&self, client: ClientConfig, retention: Duration) {
+impl Groups {
+    /// Looks for unused offsets periodically. It never returns.
+    pub(crate) async fn expire_offsets(
+        &self,
+        connect: &Connect,
+        client: ClientConfig,
+        retention: Duration,
+    ) {
         let (mut caller, mut overdue) = (None::<Caller>, BTreeMap::new());
         loop {
             self.clock.sleep((retention / RESOLUTION).min(IDLE / 2)).await;
             if caller.as_ref().is_none_or(|caller| caller.client.is_spent()) {
                 let connected =
-                    Caller::connect(client.clone(), self.connect.clone(), Tenant::LISTENER).await;
+                    Caller::connect(client.clone(), connect.clone(), Tenant::LISTENER).await;
                 caller = connected
                     .inspect_err(|error| tracing::warn!("can't expire Kafka offsets now: {error}"))
                     .ok();
             }
             if let Some(caller) = &caller {
-                overdue = self.groups.expire(caller, retention, &overdue).await;
+                overdue = self.expire(caller, retention, &overdue).await;
             }
         }
     }
-}
 
-impl Groups {
     /// Looks at all offsets once. `overdue` says since when entries have been found too old, and the next such map is
     /// returned. Entries stay for one more step of the resolution, in which members return after an outage.
     async fn expire(

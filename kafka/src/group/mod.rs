@@ -18,7 +18,6 @@
 mod coordinator;
 mod expiry;
 mod history;
-mod messages;
 mod offsets;
 mod rebalance;
 mod scope;
@@ -26,5 +25,6 @@ mod service;
 #[cfg(test)]
 mod tests;
 
-pub use messages::{Join, JoinOutcome, Joined, MemberName, Membership, Offset};
+pub use crate::wire::groups::{Join, JoinOutcome, Joined, MemberName, Membership, Offset};
+pub(crate) use service::choose;
 pub use service::{GroupHandle, Groups};

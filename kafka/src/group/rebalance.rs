@@ -17,10 +17,10 @@ use bytes::Bytes;
 use waltz_core::planted::Planted;
 use waltz_core::time::Time;
 
-use super::messages::{Description, MemberDescription};
 use super::{Join, JoinOutcome, Joined, MemberName, Membership};
 use crate::error::{ErrorCode, Result};
 use crate::planted::KafkaBug;
+use crate::wire::groups::{Description, MemberDescription};
 
 const SESSION_TIMEOUTS: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(1800);

@@ -10,18 +10,18 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use waltz_client::{Address, LogId, NodeId, Planted};
 use waltz_core::cluster::kafka::{GroupOffsets, KafkaView, MAX_GROUP_NAME, Selection};
+use waltz_core::codec::hash::stable_hash;
 use waltz_core::time::Time;
 use waltz_runtime::{Clock, Runtime};
 
 use super::coordinator::{Coordinator, Group, GroupId};
-use super::messages::Description;
 use super::rebalance::{Members, Step, Ticket};
 use super::scope::{Visibility, visibility};
 use super::{Join, JoinOutcome, MemberName, Membership};
-use crate::broker::choose;
 use crate::caller::{Topics, including};
 use crate::error::{ErrorCode, Result};
 use crate::tenant::Tenant;
+use crate::wire::groups::Description;
 use crate::{Caller, lock};
 
 /// How often a waiting request checks its group's timeouts.
@@ -368,4 +368,14 @@ impl<'a> GroupHandle<'a> {
         self.unload();
         Ok(())
     }
+}
+
+/// Chooses a broker by rendezvous hashing, so that a broker which joins or leaves moves only its own share of keys.
+pub(crate) fn choose<'a>(
+    brokers: &'a [(NodeId, Address)],
+    key: &[u8],
+) -> Option<&'a (NodeId, Address)> {
+    brokers
+        .iter()
+        .max_by_key(|(node, _)| stable_hash(key.iter().copied().chain(node.0.to_le_bytes())))
 }

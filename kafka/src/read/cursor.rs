@@ -12,11 +12,11 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use waltz_client::{Client, CreationId, FeedError, Mark, SharedFeed};
 use waltz_core::record::{RecordView, Run};
 
-use super::Filter;
+use super::SharedReads;
 use super::budget::Allowance;
-use crate::Broker;
 use crate::epoch::Epochs;
 use crate::error::{ErrorCode, unavailable};
+use crate::filter::Filter;
 use crate::wire::records::{BATCH_HEADER_BYTES, BatchBuilder, RecordBatch};
 use crate::wire::request::FetchPartition;
 
@@ -92,7 +92,7 @@ struct ReadAhead {
 
 impl Cursor {
     pub(super) fn open(
-        broker: &Broker,
+        reads: &SharedReads,
         client: Client,
         (feed, mark): (SharedFeed, Mark),
         epochs: Epochs<'_>,
@@ -113,14 +113,14 @@ impl Cursor {
             log: epochs.lineage.log(),
             epoch,
             filter,
-            key_label: broker.config.key_label.clone(),
+            key_label: reads.key_label.clone(),
             batch_bytes: max_bytes.min(BATCH_BYTES).min(allowance.window()),
             permits: Arc::new(Semaphore::new(allowance.window())),
             allowance: Arc::new(allowance),
             items: sender.clone(),
             shared: shared.clone(),
         };
-        (broker.spawn)(Box::pin(async move {
+        (reads.spawn)(Box::pin(async move {
             tokio::select! {
                 biased;
                 () = sender.closed() => {}

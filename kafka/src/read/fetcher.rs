@@ -8,14 +8,15 @@ use waltz_core::cluster::MAX_PARTITIONS;
 use waltz_core::time::Time;
 
 use super::Gaps;
+use super::SharedReads;
 use super::cursor::Cursor;
 use super::response::{Fetched, Response};
+use crate::Caller;
 use crate::caller::{Topics, including};
 use crate::epoch::Epochs;
 use crate::error::{ErrorCode, Result};
 use crate::wire::ByTopic;
 use crate::wire::request::{Fetch, FetchPartition};
-use crate::{Broker, Caller};
 
 /// The most bytes of records in a response, unless its first record is longer.
 const RESPONSE_BYTES: usize = 8 << 20;
@@ -59,8 +60,8 @@ impl Fetcher {
     /// A cursor is closed when no fetch has named it for this long. No fetch waits longer, either.
     pub(crate) const IDLE: Duration = Duration::from_secs(30);
 
-    pub(crate) fn new(broker: &Broker) -> Self {
-        Self { positions: BTreeMap::new(), gaps: broker.shared_gaps.clone().unwrap_or_default() }
+    pub(crate) fn new(shared: &SharedReads) -> Self {
+        Self { positions: BTreeMap::new(), gaps: shared.gaps.clone().unwrap_or_default() }
     }
 
     pub(crate) fn close_idle(&mut self, now: Time) {
@@ -77,13 +78,13 @@ impl Fetcher {
 
     pub(crate) async fn fetch(
         &mut self,
-        broker: &Broker,
+        shared: &SharedReads,
         caller: &Caller,
         mut fetch: Fetch,
     ) -> Result<ByTopic<Fetched>, ClientError> {
         loop {
             let topics = std::mem::take(&mut fetch.topics);
-            let fetched = self.fetch_once(broker, caller, Fetch { topics, ..fetch }).await?;
+            let fetched = self.fetch_once(shared, caller, Fetch { topics, ..fetch }).await?;
             let entries =
                 || fetched.iter().flat_map(|(_, entries)| entries).map(|(_, entry)| entry);
             // A response that has only passed a gap would be empty, although records are stored.
@@ -101,11 +102,11 @@ impl Fetcher {
 
     async fn fetch_once(
         &mut self,
-        broker: &Broker,
+        shared: &SharedReads,
         caller: &Caller,
         fetch: Fetch,
     ) -> Result<ByTopic<Fetched>, ClientError> {
-        let (now, max_bytes) = (broker.clock.now(), fetch.max_bytes.min(RESPONSE_BYTES));
+        let (now, max_bytes) = (shared.clock.now(), fetch.max_bytes.min(RESPONSE_BYTES));
         let (mut response, mut moved) = (Vec::new(), Vec::new());
         for (topic, partitions) in fetch.topics {
             let (mut entries, mut has_moved) = (Vec::new(), false);
@@ -129,12 +130,12 @@ impl Fetcher {
                 caller.topics(including(moved.iter().map(|index| &response[*index].0))).await?;
             for index in moved {
                 let (topic, entries) = &mut response[index];
-                self.seek(broker, caller, &topics, topic, entries).await;
+                self.seek(shared, caller, &topics, topic, entries).await;
             }
         }
         let (response, max_wait) =
             (Response::new(response, now, max_bytes), fetch.max_wait.min(Self::IDLE));
-        Ok(response.complete(self, &broker.clock, fetch.min_bytes, max_wait).await)
+        Ok(response.complete(self, &shared.clock, fetch.min_bytes, max_wait).await)
     }
 
     fn position(&mut self, topic: &str, partition: u32) -> Option<&mut Position> {
@@ -144,7 +145,7 @@ impl Fetcher {
     /// Opens the missing cursors of one topic, or sets the errors of their entries.
     async fn seek(
         &mut self,
-        broker: &Broker,
+        shared: &SharedReads,
         caller: &Caller,
         topics: &Topics,
         topic: &str,
@@ -180,7 +181,7 @@ impl Fetcher {
         let granted = async {
             Ok((
                 caller.log(topics.get(topic)?).await?,
-                broker.budget.grant(caller.tenant, starts.len())?,
+                shared.budget.grant(caller.tenant, starts.len())?,
             ))
         };
         let (client, allowances) = match granted.await {
@@ -193,13 +194,13 @@ impl Fetcher {
             FeedOptions::new().needs_labels().credit_bytes(allowances[0].window() as u32 / 2);
         let feeds = client.shared_feeds(&starts, &options).into_iter().zip(allowances);
         let (positions, used) =
-            (self.positions.entry(topic.to_owned()).or_default(), broker.clock.now());
+            (self.positions.entry(topic.to_owned()).or_default(), shared.clock.now());
         for ((number, (entry, mark, read, epochs)), (feed, allowance)) in
             opening.into_iter().zip(feeds)
         {
             self.gaps.seek(used, epochs.lineage.log(), mark);
             let cursor =
-                Cursor::open(broker, client.clone(), (feed, read), epochs, allowance, entry.wanted);
+                Cursor::open(shared, client.clone(), (feed, read), epochs, allowance, entry.wanted);
             positions.insert(
                 number,
                 Position {

@@ -2,6 +2,7 @@
 //!
 //! The messages are written by hand, so that memory follows the bytes received and never a count that a client sends.
 
+pub(crate) mod groups;
 mod reader;
 pub(crate) mod records;
 pub(crate) mod request;
@@ -11,7 +12,6 @@ mod writer;
 
 use std::ops::RangeInclusive;
 
-use thiserror::Error;
 pub(crate) use writer::Writer;
 
 /// Values for partitions, grouped by topic in the order of the request.
@@ -71,23 +71,6 @@ impl Api {
                 | (Self::DeleteTopics, 4..)
         )
     }
-}
-
-/// Why a request can't be decoded.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-pub(crate) enum Malformed {
-    #[error(
-        "it announced a request of {bytes} bytes, and the limit is {limit}; does it use Kafka's protocol, with TLS only if this node does?"
-    )]
-    TooLong { bytes: u32, limit: u32 },
-    #[error(
-        "it sent version {version} of API key {key}, which this listener does not advertise; let it negotiate versions, or configure it for Kafka 2.3"
-    )]
-    Unsupported { key: i16, version: i16 },
-    #[error("its request lists more than {} items", reader::MAX_ITEMS)]
-    TooManyItems,
-    #[error("its request is malformed: {0}")]
-    Invalid(&'static str),
 }
 
 /// Whether these bytes, without their length prefix, are a supported request. This is the entry point for fuzzing.

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{ByTopic, Malformed};
-
-/// The most array elements in one request. It is enough to name every partition of a cluster several times.
-pub(super) const MAX_ITEMS: usize = 1 << 16;
+use super::ByTopic;
+use crate::error::MAX_ITEMS;
+use crate::error::Malformed;
 
 pub(super) type Decoded<T> = Result<T, Malformed>;
 

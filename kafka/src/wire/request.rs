@@ -6,10 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use waltz_core::text::secret::Secret;
 
+use super::groups::{Join, MemberName, Membership, Offset};
 use super::reader::{Decoded, Reader};
-use super::{APIS, Api, ByTopic, Malformed};
-use crate::group::{Join, MemberName, Membership, Offset};
-use crate::read::Filter;
+use super::{APIS, Api, ByTopic};
+use crate::error::Malformed;
+use crate::filter::Filter;
 
 #[derive(Debug)]
 pub(crate) struct Header {

@@ -3,7 +3,8 @@
 use waltz_core::time::Random;
 
 use super::request::{Call, Request, decode};
-use super::{APIS, Api, Malformed};
+use super::{APIS, Api};
+use crate::error::Malformed;
 
 fn frame(api: Api, version: i16, body: &[u8]) -> Vec<u8> {
     [&(api as i16).to_be_bytes()[..], &version.to_be_bytes(), &[0; 6], body].concat()

@@ -59,7 +59,7 @@ use waltz_runtime_tokio::Tls;
 use crate::config::Settings;
 use crate::endpoint::Endpoint;
 use crate::listener::HttpListener;
-use crate::serve::own_client;
+use crate::own_client;
 
 /// How much of each partition a feed holds in memory before its reader takes it, and about as much again is
 /// on its way there.

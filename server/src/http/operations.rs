@@ -14,7 +14,7 @@ use super::callers::Caller;
 use super::path_params::named_log;
 use super::query::Query;
 use super::refusal::Refusal;
-use crate::serve::own_client::TIMEOUT;
+use crate::own_client::TIMEOUT;
 
 #[derive(Serialize)]
 struct Answer {

@@ -18,8 +18,9 @@ use waltz_runtime_tokio::TokioRuntime;
 use waltz_runtime_tokio::priority::lower_priority;
 
 use super::shards::Shard;
-use super::{Conflict, own_client, security, shard};
+use super::{Conflict, security, shard};
 use crate::config::{ArchiveUrl, Keep, Settings};
+use crate::own_client;
 
 /// The archive may lack this part of what nodes keep before it is written at once.
 const URGENT_SHARE: u64 = 16;

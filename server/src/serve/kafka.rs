@@ -9,10 +9,11 @@ use waltz_client::{Address, Client, ClientConfig, Limits, NoDatabase, NodeId, Ve
 use waltz_kafka::{Broker, BrokerConfig};
 use waltz_runtime_tokio::{Tls, TokioRuntime};
 
-use super::{Conflict, own_client, security};
+use super::{Conflict, security};
 use crate::config::{Listen, Period, Settings, TlsClients};
 use crate::endpoint::Endpoint;
 use crate::listener::HttpListener;
+use crate::own_client;
 
 /// Idle connections are closed after this time, as by Kafka's `connections.max.idle.ms`.
 const IDLE: Duration = Duration::from_secs(600);

@@ -13,7 +13,6 @@ mod journal;
 mod kafka;
 mod leaving;
 mod node;
-pub(crate) mod own_client;
 mod protocol;
 mod rates;
 mod ready;

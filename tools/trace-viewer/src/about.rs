@@ -2,13 +2,12 @@
 
 use waltz_core::id::{Mark, PartitionId, ReqId, SessionId, TransactionId};
 use waltz_core::journal::EntryHead;
+use waltz_core::locks::{LockId, LockKind};
+use waltz_core::log::LogSummary;
 use waltz_core::record::{RecordView, parse};
 use waltz_core::wire::{
     ClientRequest, FromReplica, Message, ReplicaAnswer, ReplicaRequest, ServerReply, ToReplica,
 };
-
-use crate::locks::LockUse;
-use crate::sessions::Beginning;
 
 /// Where no log comes to.
 fn never() -> Mark {
@@ -219,6 +218,42 @@ fn of_server(reply: &ServerReply) -> About {
         | ServerReply::AppendRefused { partition, .. } => About::partition(*partition),
         _ => About::default(),
     }
+}
+
+/// A record names a lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LockUse {
+    /// Whose record it is.
+    pub attempt: ReqId,
+    /// Up to where its application knew the log.
+    pub computed_at: Mark,
+    /// What it does with the lock.
+    pub kind: LockKind,
+    /// The lock.
+    pub lock: LockId,
+}
+
+/// An event's role in the start of a session.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Beginning {
+    /// A replica has promised it, had joined this one last, and has this log.
+    Vote {
+        /// This session.
+        session: SessionId,
+        /// The one that it had joined.
+        joined: Option<SessionId>,
+        /// Its log.
+        log: LogSummary,
+    },
+    /// It goes on with this log.
+    Choice {
+        /// This session.
+        session: SessionId,
+        /// The log.
+        log: LogSummary,
+    },
+    /// A replica has joined it.
+    Join(SessionId),
 }
 
 #[cfg(test)]

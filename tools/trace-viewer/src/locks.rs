@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use waltz_core::diagnostics::measure::ServingState;
-use waltz_core::id::{Mark, PartitionId, ReqId, TransactionId};
+use waltz_core::id::{PartitionId, TransactionId};
 use waltz_core::locks::{LockId, LockKind};
 
+use crate::about::LockUse;
 use crate::event::{Event, Kind, Lane};
 use crate::sessions::Line;
 use crate::states::{Gauge, Value};
@@ -13,19 +14,6 @@ use crate::timeline::Timeline;
 
 /// So many transactions that name the lock are told of, the last ones before the broken promise.
 const MOST: usize = 8;
-
-/// A record names a lock.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LockUse {
-    /// Whose record it is.
-    pub attempt: ReqId,
-    /// Up to where its application knew the log.
-    pub computed_at: Mark,
-    /// What it does with the lock.
-    pub kind: LockKind,
-    /// The lock.
-    pub lock: LockId,
-}
 
 /// What a record does with a lock, as a verb.
 pub(crate) fn verb(kind: LockKind) -> &'static str {

@@ -6,32 +6,10 @@ use waltz_core::diagnostics::transcript::short;
 use waltz_core::id::{Mark, PartitionId, SessionId};
 use waltz_core::log::LogSummary;
 
+use crate::about::Beginning;
 use crate::event::Lane;
 use crate::states::{Gauge, Value};
 use crate::timeline::Timeline;
-
-/// An event's role in the start of a session.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Beginning {
-    /// A replica has promised it, had joined this one last, and has this log.
-    Vote {
-        /// This session.
-        session: SessionId,
-        /// The one that it had joined.
-        joined: Option<SessionId>,
-        /// Its log.
-        log: LogSummary,
-    },
-    /// It goes on with this log.
-    Choice {
-        /// This session.
-        session: SessionId,
-        /// The log.
-        log: LogSummary,
-    },
-    /// A replica has joined it.
-    Join(SessionId),
-}
 
 /// A sentence about an event.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -14,7 +14,8 @@ use waltz_core::io::Report;
 use waltz_core::time::{Time, WallTime};
 use waltz_runtime::Runtime;
 
-use super::{Archiver, ArchiverConfig, Failure, Followed};
+use super::{Archiver, Failure, Followed};
+use crate::config::ArchiverConfig;
 use crate::format::batch::{BatchName, Sections};
 use crate::write::compaction::plan::full_bytes;
 use crate::write::tail::Tail;

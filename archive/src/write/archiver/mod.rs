@@ -25,15 +25,15 @@ use futures_util::future::select;
 use futures_util::{StreamExt, stream};
 use waltz_client::{Client, ClientError, PartitionStatus, RetentionHolds};
 use waltz_core::cluster::listed_archive_hold;
-use waltz_core::id::{CreationId, Mark, NodeId, PartitionId, TransactionId};
+use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
-use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD, ObjectSizes};
-use waltz_core::planted::Planted;
+use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use waltz_core::text::lists::LogNames;
 use waltz_core::time::Time;
 use waltz_runtime::{Runtime, Timer};
 
 use super::tail::{self, Tail};
+use crate::config::ArchiverConfig;
 use crate::format::object::{ArchiveObject, LogName, PIECE_BYTES};
 use crate::format::packer::Packer;
 use crate::statistics::ArchiveStatistics;
@@ -41,41 +41,12 @@ use crate::store::objects::ObjectSource;
 
 /// So many partitions are written at a time.
 const AT_ONCE: usize = 4;
-/// The node is asked what it has committed this often at least.
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// The archive is listed so many more times after a takeover or a failure: an upload may still arrive.
 const LOOKS_IN_DOUBT: u32 = 8;
 /// So many keep their tails between turns. Each has up to an object in memory.
 const TAILS: usize = 8;
 /// Failures are reported this often at most.
 const BETWEEN_REPORTS: Duration = Duration::from_secs(60);
-
-/// The settings of an archiver.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ArchiverConfig {
-    /// The node whose partitions it writes.
-    pub node: NodeId,
-    /// A committed record is in the archive after this time. Its partition has a turn after half of it.
-    pub lag: Duration,
-    /// A partition's turn comes early once its backlog fills an object, or reaches its share of this many bytes.
-    pub urgent_bytes: u64,
-    /// The size of objects.
-    pub sizes: ObjectSizes,
-    /// The rule that it breaks, in tests.
-    pub planted: Planted,
-}
-
-impl ArchiverConfig {
-    /// The usual settings of a node with this lag.
-    pub fn new(node: NodeId, lag: Duration) -> Self {
-        let sizes = ObjectSizes { bytes: PIECE_BYTES as u64, joined: 16 };
-        Self { node, lag, urgent_bytes: u64::MAX, sizes, planted: Planted::NONE }
-    }
-
-    pub(super) fn pause(&self) -> Duration {
-        (self.lag / 8).min(LONGEST_PAUSE)
-    }
-}
 
 /// Writes the partitions of one node to an archive.
 #[derive(Debug)]

@@ -14,11 +14,11 @@ use waltz_client::{
     AppendRequest, Client, EntityError, LockId, LockKind, Transaction, TransactionId,
 };
 
-use crate::call::Call;
 use crate::draft::{Draft, take_request_name};
 use crate::engine::{Listener, Signal, locked};
-use crate::fault::Fault;
 use crate::running_jobs::RunningJobs;
+use crate::value::call::Call;
+use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list, lock_kind_name};
 
 pub(crate) struct Entities {

@@ -21,7 +21,7 @@ use waltz_client::{EntityError, Mark, RequestName, TransactionBuilder};
 
 use crate::draft::Draft;
 use crate::engine::Listener;
-use crate::fault::Fault;
+use crate::value::fault::Fault;
 use crate::value::{Arguments, Value, list};
 
 pub(super) type Reply = Result<(Arguments, Attached), Rejected>;

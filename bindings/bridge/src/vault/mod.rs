@@ -10,8 +10,8 @@ use steps::Caller;
 use waltz_client::erasure::KeyStore;
 use waltz_client::{CallbackError, Client};
 
-use crate::call::Call;
-use crate::fault::Fault;
+use crate::value::call::Call;
+use crate::value::fault::Fault;
 use crate::value::{Arguments, Value, list};
 
 /// The operations that every key store has. Its bulk operations are the trait's loops over them.

@@ -18,9 +18,9 @@ use waltz_client::erasure::sql::{
 use waltz_marks::{Dialect, Severity};
 
 use super::steps::{self, Caller};
-use crate::call::Call;
-use crate::fault::Fault;
 use crate::marks::take_failure;
+use crate::value::call::Call;
+use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
 
 type Outcome<T> = Result<T, KeyFailure<u32>>;

@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex};
 use futures_util::future::{Either, FutureExt, select};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::call::{Call, Ended};
 use crate::engine::locked;
-use crate::fault::Fault;
+use crate::value::call::{Call, Ended};
+use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
 
 /// The arguments of `answer`, or those of `fail`.

@@ -10,11 +10,11 @@ use waltz_protocol::query::Query;
 use waltz_protocol::time::Time;
 
 use super::{Member, PAUSE};
-use crate::context::AppendRequest;
-use crate::mark_checks::Checked;
-use crate::planted::ClientBug;
-use crate::transaction::Transaction;
-use crate::watches::FeedPlace;
+use crate::connection::mark_checks::Checked;
+use crate::connection::watches::FeedPlace;
+use crate::values::context::AppendRequest;
+use crate::values::planted::ClientBug;
+use crate::values::transaction::Transaction;
 use crate::workers::JobError;
 use crate::workers::backlog::Entry;
 use crate::workers::claims::{Claim, Note, Watch};

@@ -20,7 +20,7 @@ use waltz_protocol::planted::Planted;
 
 use crate::dialect::Dialect;
 use crate::failure::{Failure, Severity};
-use crate::marks::Options;
+use crate::options::Options;
 use crate::planted::MarksBug;
 
 /// Judges the application's statements within one operation. Clones share their state.

@@ -1,5 +1,7 @@
 //! The supported databases, and the differences between their `sqlx` drivers.
 
+pub(crate) mod statement;
+
 use waltz_marks::{Failure, FailureKind};
 
 #[cfg(feature = "mysql")]
@@ -39,7 +41,7 @@ pub(crate) mod dialect {
     use sqlx::{Database, Either};
     use waltz_marks::Failure;
 
-    use crate::statement::Statement;
+    use crate::database::statement::Statement;
 
     /// What a statement comes to, step by step.
     pub(crate) type Steps<'c, DB> = BoxStream<

@@ -6,7 +6,7 @@ use sqlx::{Executor, MySql, Row};
 use waltz_marks::Failure;
 
 use super::dialect::{Dialect, Steps};
-use crate::statement::Statement;
+use crate::database::statement::Statement;
 
 impl Dialect for MySql {
     const DIALECT: waltz_marks::Dialect = waltz_marks::Dialect::MySql;

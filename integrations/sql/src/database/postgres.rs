@@ -7,7 +7,7 @@ use sqlx::{Connection, Executor, Postgres, Row};
 use waltz_marks::{Failure, FailureKind};
 
 use super::dialect::{Dialect, Steps};
-use crate::statement::Statement;
+use crate::database::statement::Statement;
 
 impl Dialect for Postgres {
     const DIALECT: waltz_marks::Dialect = waltz_marks::Dialect::Postgres;

@@ -6,7 +6,7 @@ use sqlx::{Executor, Row, Sqlite};
 use waltz_marks::Failure;
 
 use super::dialect::{Dialect, Steps};
-use crate::statement::Statement;
+use crate::database::statement::Statement;
 
 impl Dialect for Sqlite {
     const DIALECT: waltz_marks::Dialect = waltz_marks::Dialect::Sqlite;

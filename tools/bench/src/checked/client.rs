@@ -20,7 +20,7 @@ use waltz_core::text::duration::parse_duration;
 
 use super::diary::Diary;
 use super::{Counters, Lane, Load, Told};
-use crate::trial::Contents;
+use crate::trial::Prefix;
 
 const DATA_BYTES: usize = 100;
 /// How often it says how far it is.
@@ -69,15 +69,6 @@ pub struct Progress {
     pub stopped: bool,
     /// Whether it has read everything, too.
     pub finished: bool,
-}
-
-/// What was read of a partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Prefix {
-    /// How many transactions.
-    pub transactions: u64,
-    /// Their checksum.
-    pub contents: Contents,
 }
 
 /// Runs one client, whose callbacks apply the log to so many counters in each partition.

@@ -39,3 +39,12 @@ impl std::fmt::Display for Contents {
         write!(f, "{:016x}", self.0)
     }
 }
+
+/// What was read of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Prefix {
+    /// How many transactions.
+    pub transactions: u64,
+    /// Their checksum.
+    pub contents: Contents,
+}

@@ -15,8 +15,7 @@ use waltz_core::record::Run;
 use waltz_runtime::journal::{Journal, Reader};
 use waltz_runtime_tokio::FileDisk;
 
-use super::contents::Contents;
-use crate::checked::Prefix;
+use super::contents::{Contents, Prefix};
 
 /// A summary of a replica's log, for comparing replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

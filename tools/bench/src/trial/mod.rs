@@ -19,7 +19,7 @@ mod work;
 use std::time::Duration;
 
 pub use audit::Evidence;
-pub use contents::Contents;
+pub use contents::{Contents, Prefix};
 pub use logs::Digest;
 pub use pauses::Pauses;
 pub use replicas::{Sets, compare_logs, wait_until_whole};

@@ -123,6 +123,14 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
             new MarksOperation(marks, "stored_mark", partition));
     }
 
+    /** Reads or records a fact about the database. Returns null if a subclass keeps its marks elsewhere. */
+    final Object fact(Object request) {
+        if (!readsMarkFromTable) {
+            return null;
+        }
+        return run("access a fact about the database", new MarksOperation(marks, "fact", request));
+    }
+
     private Position readPosition(int partition) {
         AtomicInteger attempts = new AtomicInteger();
         MarksOperation operation = new MarksOperation(marks, "position", partition)

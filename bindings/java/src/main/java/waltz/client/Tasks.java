@@ -62,6 +62,9 @@ final class Tasks implements Runnable {
             } else if (task.get(0).equals("stored_mark")) {
                 Long mark = callbacks instanceof AbstractClientCallbacksForJDBC own ? own.storedMark(partition) : null;
                 asker.answer(Request.of("stored_mark", mark));
+            } else if (task.get(0).equals("fact")) {
+                Object fact = callbacks instanceof AbstractClientCallbacksForJDBC own ? own.fact(task.get(3)) : null;
+                asker.answer(Request.of("fact", fact));
             } else {
                 Position former =
                     task.get(4) instanceof List<?> was ? new Position((Long) was.get(0), (String) was.get(1)) : null;

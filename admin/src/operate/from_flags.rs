@@ -1,0 +1,34 @@
+//! Connects operators with a command's flags.
+
+use clap::Args;
+use waltz_client::{ClientCallbacks, NoDatabase};
+use waltz_core::cluster::ALL_LOGS;
+use waltz_core::text::lists::LogNames;
+
+use crate::command::connect::{ServerArgs, connect};
+use crate::command::output::Output;
+use crate::operate::connector::Connector;
+use crate::operate::operator::Operator;
+
+impl ServerArgs {
+    /// Connects clients as [`Self::looking`] describes them. Without a log, they see the partitions of all logs.
+    pub fn connector(&self) -> Connector {
+        let args = self.clone();
+        let open = move |addresses: &[String], log: &str| {
+            let config = Self { server: addresses.to_vec(), ..args.clone() }.looking();
+            connect(config.log(log), NoDatabase::newest())
+        };
+        Connector::new(self.server.clone(), open).of_log(self.log.as_deref().unwrap_or(ALL_LOGS))
+    }
+
+    /// Connects an operator who only looks. Without a log, the partitions of all logs are seen.
+    ///
+    /// # Errors
+    /// When no node answers, or it refuses this client.
+    pub async fn operator(&self) -> anyhow::Result<Operator> {
+        let client = self.connector().connect().await?;
+        let (output, json, timeout) = (Output::aside(), self.json, self.timeout);
+        let names = LogNames::default();
+        Ok(Operator { client, output, json, timeout, dry_run: false, yes: false, names })
+    }
+}

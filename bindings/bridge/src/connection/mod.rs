@@ -1,0 +1,327 @@
+//! The client object that Python and Java call. It owns a Rust client, that client's thread and the queue of callback
+//! tasks, and dispatches calls such as `append`, `submit` and `feed` by name.
+
+pub(crate) mod cluster;
+
+use std::sync::{Arc, OnceLock};
+
+use tokio::sync::{Mutex, mpsc};
+use tracing::Dispatch;
+use waltz_client::{
+    AppendRequest, CatchUp, Client, ClientCallbacks, ClientConfig, ConnectError, FeedMode, Health,
+    HistoryOptions, NoDatabase, Partitions, Rebuild, RebuildOptions, RequestName, Resolution,
+    SubmitOptions, TransactionId, read_settings,
+};
+
+use crate::asking::Asking;
+use crate::callbacks::Callbacks;
+use crate::connection::cluster::Cluster;
+use crate::draft::{CallOptions, Draft, take_query, take_request_name};
+use crate::engine::{Engine, Signal};
+use crate::entities::Entities;
+use crate::feed::Wanted;
+use crate::logging::Lines;
+use crate::rebuild::{Reports, Source};
+use crate::recorder::ClientRecorder;
+use crate::running_jobs::RunningJobs;
+use crate::submitted::{Reporter, Submitted};
+use crate::value::call::Call;
+use crate::value::fault::{Fault, parse_attempt};
+use crate::value::{Arguments, Target, Value, list};
+
+pub(crate) struct Connection {
+    config: ClientConfig,
+    cluster: Option<Arc<Cluster>>,
+    has_callbacks: bool,
+    client: OnceLock<Client>,
+    closing: Signal,
+    /// Its thread has the strong end, so tasks end with that.
+    telling: mpsc::WeakUnboundedSender<Value>,
+    tasks: Mutex<mpsc::UnboundedReceiver<Value>>,
+    recorder: Arc<ClientRecorder>,
+    jobs: RunningJobs,
+    engine: Engine,
+}
+
+impl Connection {
+    /// Takes settings, whether the application has callbacks, and whether they get data only when they ask. A
+    /// client of a test cluster heeds no variables.
+    pub(crate) fn open(
+        mut arguments: Arguments,
+        cluster: Option<Arc<Cluster>>,
+    ) -> Result<Call, Fault> {
+        let settings = arguments.pairs("a setting")?;
+        let (tokens, settings): (Vec<_>, Vec<_>) =
+            settings.into_iter().partition(|(key, _)| key == "token");
+        let variables = std::env::vars_os().filter(|_| cluster.is_none());
+        let mut config = read_settings(variables, &settings).map_err(Fault::invalid)?;
+        config = tokens.into_iter().fold(config, |config, (_, token)| config.token(token));
+        if let Some(Cluster { cluster, .. }) = cluster.as_deref() {
+            config.bootstrap = cluster.client_config().bootstrap;
+        }
+        let has_callbacks = arguments.flag("whether there are callbacks")?;
+        if arguments.flag("lazy")? {
+            config = config.feed(FeedMode::Headers);
+        }
+        let (closing, (sender, tasks)) = (Signal::new(), mpsc::unbounded_channel());
+        let (telling, tasks, client) = (sender.downgrade(), Mutex::new(tasks), OnceLock::new());
+        let lines = Lines(Asking { tasks: sender, closing: closing.listener() });
+        let recorder = Arc::<ClientRecorder>::default();
+        let engine = Engine::start("waltz-client", Dispatch::new(lines), recorder.clone())?;
+        let opened = Self {
+            config,
+            cluster,
+            has_callbacks,
+            client,
+            closing,
+            telling,
+            tasks,
+            recorder,
+            jobs: RunningJobs::default(),
+            engine,
+        };
+        Ok(Call::answer(Arc::new(opened)))
+    }
+
+    fn asking(&self) -> Result<Asking, Fault> {
+        let tasks = self.telling.upgrade().ok_or_else(Fault::closed)?;
+        Ok(Asking { tasks, closing: self.closing.listener() })
+    }
+
+    async fn connect(self: Arc<Self>) -> Result<(), Fault> {
+        let client = match self.has_callbacks {
+            true => self.connect_with(Callbacks::new(self.asking()?)).await?,
+            false => self.connect_with(NoDatabase::newest()).await?,
+        };
+        self.connected(client)
+    }
+
+    /// Connects as a rebuild. Takes its name and whether it adopts a copy, and returns its reports and its consumer.
+    async fn rebuild(self: Arc<Self>, mut given: Arguments) -> Result<Value, Fault> {
+        let options = RebuildOptions::new(given.text("a name")?).adopt(given.flag("adopt")?);
+        let (config, callbacks) = (self.config.clone(), Callbacks::new(self.asking()?));
+        let rebuild = match self.cluster.as_deref() {
+            Some(Cluster { cluster, .. }) => cluster.rebuild(config, callbacks, options).await?,
+            None => Rebuild::connect(config, callbacks, options).await?,
+        };
+        self.connected(rebuild.client().clone())?;
+        let consumer = rebuild.consumer().to_owned();
+        Ok(list![Reports::new(Source::Rebuild(rebuild), self.engine.handle()), consumer])
+    }
+
+    fn connected(&self, client: Client) -> Result<(), Fault> {
+        self.client.set(client).map_err(|_| Fault::invalid("the client is connected already"))
+    }
+
+    async fn connect_with(&self, callbacks: impl ClientCallbacks) -> Result<Client, ConnectError> {
+        match self.cluster.as_deref() {
+            Some(Cluster { cluster, .. }) => cluster.connect(self.config.clone(), callbacks).await,
+            None => Client::connect(self.config.clone(), callbacks).await,
+        }
+    }
+
+    fn close(&self) -> Call {
+        let closed = self.client.get().cloned().map(Client::close);
+        self.closing.give();
+        self.engine.stop_after(async {
+            if let Some(closed) = closed {
+                closed.await;
+            }
+            // Appends on condition tell how they ended.
+            tokio::task::yield_now().await;
+        })
+    }
+
+    fn append(
+        &self,
+        client: &Client,
+        name: Option<RequestName>,
+        mut arguments: Arguments,
+    ) -> Result<Call, Fault> {
+        let (partition, at) = (arguments.partition()?, arguments.optional(Arguments::mark)?);
+        let options = CallOptions::take(&mut arguments)?;
+        let mut draft = Draft::take(&mut arguments)?;
+        let unless = draft.unless.take();
+        let request = options.of_append(draft.into_request());
+        let request = at.into_iter().fold(request, AppendRequest::at);
+        Ok(match (name, unless, at) {
+            (_, Some(_), None) => {
+                return Err(Fault::invalid("a condition needs `at`, the mark of what was read"));
+            }
+            (None, None, _) => Call::append(client.append(partition, request)),
+            (None, Some(query), Some(at)) => {
+                let client = client.clone();
+                self.engine.spawn_in_order(async move {
+                    Ok(client.append_unless(partition, request, &query, at).await?)
+                })
+            }
+            (Some(name), unless, _) => {
+                let client = client.clone();
+                self.engine.spawn_in_order(async move {
+                    let appended =
+                        client.append_once(partition, request, name, unless.as_ref()).await?;
+                    Ok(list![appended.id, appended.is_repeated])
+                })
+            }
+        })
+    }
+
+    fn submit(&self, client: &Client, mut arguments: Arguments) -> Result<Call, Fault> {
+        let partition = arguments.partition()?;
+        let options = CallOptions::take(&mut arguments)?.of_submission();
+        let reporter = arguments
+            .optional(|it| Ok(Reporter { tasks: self.asking()?, number: it.number("it")? }))?;
+        let order_key =
+            arguments.optional(|it| it.number("an order key").map(i64::cast_unsigned))?;
+        let how = (partition, order_key.into_iter().fold(options, SubmitOptions::order_key));
+        Ok(Call::answer(Arc::new(Submitted::new(client, how, self.closing.listener(), reporter))))
+    }
+
+    /// The calls that ask the cluster.
+    async fn ask(&self, client: Client, name: &str, mut given: Arguments) -> Result<Value, Fault> {
+        let request_timeout = self.config.request_timeout;
+        Ok(match name {
+            "flush" => client.flush().await?.into(),
+            "wait_until_applied" => {
+                let (partition, mark) = (given.partition()?, given.mark()?);
+                let timeout =
+                    given.optional(|it| it.duration("a timeout"))?.unwrap_or(request_timeout);
+                if let Some(id) = mark.id() {
+                    client.wait_until_applied(partition, id, timeout).await?;
+                }
+                Value::Nothing
+            }
+            "worker" => crate::workers::open(client, self.jobs.clone(), given).await?,
+            "import" => crate::import::open(client, given).await?,
+            "wait_for_jobs" => {
+                let timeout = given.optional(|it| it.duration("a timeout"))?;
+                client.wait_for_jobs(timeout.unwrap_or(request_timeout)).await?.into()
+            }
+            "end_of" => client.end_of(given.partition()?).await?.into(),
+            "fetch" => {
+                let (partition, id) = (given.partition()?, TransactionId(given.number("an id")?));
+                vec![client.fetch(partition, id).await?].into()
+            }
+            "history" => {
+                let (partition, query) = (given.partition()?, take_query(&mut given)?);
+                let mut options = HistoryOptions::new().after(given.mark()?);
+                if let Some(limit) = given.optional(|it| it.number("a limit"))? {
+                    options = options.limit(limit);
+                }
+                if given.flag("newest_first")? {
+                    options = options.newest_first();
+                }
+                let history = client.history_with(partition, &query, options).await?;
+                list![history.transactions, history.mark]
+            }
+            "feed" => {
+                let wanted = Wanted::take(&mut given)?;
+                Arc::new(wanted.open(client, self.closing.listener()).await?).into()
+            }
+            "outcome_of" => {
+                match client.outcome_of(&parse_attempt(&given.text("an attempt")?)?).await? {
+                    Resolution::Committed(id) => id.into(),
+                    Resolution::NotCommitted => Value::Nothing,
+                }
+            }
+            "set_partitions" => {
+                let chosen = given.optional(|it| it.each("partitions", Arguments::partition))?;
+                let chosen = chosen.map_or(Partitions::All, Partitions::from_iter);
+                client.set_partitions(chosen).await?.into()
+            }
+            "consumer_positions" => client.consumer_marks(&given.text("a name")?).await?.into(),
+            "advance_consumer" => {
+                let (consumer, partition) = (given.text("a name")?, given.partition()?);
+                match (given.mark()?, given.log()?) {
+                    (mark, None) => client.advance_consumer(partition, consumer, mark).await?,
+                    (mark, Some(log)) => {
+                        client.advance_consumer_of(partition, log, consumer, mark).await?;
+                    }
+                }
+                Value::Nothing
+            }
+            "remove_consumer" => {
+                let (consumer, partition) = (given.text("a name")?, given.partition()?);
+                client.remove_consumer(partition, consumer).await?.into()
+            }
+            _ => return Err(Fault::unknown(name)),
+        })
+    }
+}
+
+impl Target for Connection {
+    fn call(self: Arc<Self>, name: &str, mut arguments: Arguments) -> Result<Call, Fault> {
+        match name {
+            "connect" => return Ok(self.engine.spawn(self.clone().connect())),
+            "rebuild" => return Ok(self.engine.spawn(self.clone().rebuild(arguments))),
+            "close" => return Ok(self.close()),
+            "health" => {
+                let health = self.client.get().map_or_else(Health::connecting, Client::health);
+                return Ok(Call::answer(health));
+            }
+            "metrics" => {
+                let snapshot = self.client.get().map(|client| self.recorder.snapshot(client));
+                return Ok(Call::answer(snapshot.unwrap_or_else(|| list![])));
+            }
+            "hold" => return Ok(Call::answer(Arc::new(Hold { _holder: self.engine.hold() }))),
+            "begin_to_close" => {
+                self.close();
+                return Ok(Call::answer(()));
+            }
+            // A task for the application; nothing once the client has ended.
+            "next" => {
+                return Ok(Call::polled(
+                    async move { Ok(self.tasks.lock().await.recv().await.into()) },
+                ));
+            }
+            _ => {}
+        }
+        let client = self.client.get().ok_or_else(Fault::closed)?;
+        Ok(match name {
+            "append" => self.append(client, None, arguments)?,
+            "append_once" => {
+                let name = take_request_name(&mut arguments)?;
+                self.append(client, Some(name), arguments)?
+            }
+            "submit" => self.submit(client, arguments)?,
+            "entities" => {
+                Entities::open(client, self.closing.listener(), self.jobs.clone(), arguments)?
+            }
+            "vault" => crate::vault::begin(client, arguments),
+            "catch_up" => {
+                let (client, engine) = (client.clone(), self.engine.handle().clone());
+                self.engine.spawn(async move {
+                    Ok(Reports::new(Source::CatchUp(CatchUp::until_now(client)), &engine))
+                })
+            }
+            "id" => Call::answer(client.id().0),
+            "cluster" => Call::answer(client.cluster_key().map(|key| key.to_string())),
+            "partitions" => Call::answer(client.partitions()),
+            "pending" => Call::answer(client.pending() as u64),
+            "applied" => Call::answer(client.high_water_mark(arguments.partition()?)),
+            "chosen" => Call::answer(match &self.config.partitions {
+                Partitions::All => Value::Nothing,
+                Partitions::Only(chosen) => chosen.iter().copied().collect(),
+            }),
+            "standstills" => {
+                let standstills = client.standstills().into_iter();
+                Call::answer(standstills.map(|(one, why)| list![one, why]).collect::<Value>())
+            }
+            _ => {
+                let (connection, client, name) = (self.clone(), client.clone(), name.to_owned());
+                self.engine.spawn(async move { connection.ask(client, &name, arguments).await })
+            }
+        })
+    }
+}
+
+/// The client's thread goes on when this is dropped.
+struct Hold {
+    _holder: std::sync::mpsc::Sender<()>,
+}
+
+impl Target for Hold {
+    fn call(self: Arc<Self>, name: &str, _: Arguments) -> Result<Call, Fault> {
+        Err(Fault::unknown(name))
+    }
+}

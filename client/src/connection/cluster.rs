@@ -1,0 +1,154 @@
+//! Asks nodes about the cluster, and sends requests that change its metadata.
+
+use std::future::Future;
+
+use waltz_core_client::{Answer, NodeQuestion, Unanswered};
+use waltz_protocol::cluster::{Log, RetentionHolds};
+use waltz_protocol::id::{CreationId, LogId, Mark, NodeId, PartitionId};
+use waltz_protocol::wire::{
+    ClusterView, ConsumerStatus, Lineages, NodeStatus, OperatorRefusal, OperatorRequest, Version,
+};
+use waltz_runtime::Runtime;
+
+use crate::connection::channel::call::{Question, ask};
+use crate::connection::client::Client;
+use crate::connection::dynamic::AnyCallbacks;
+use crate::values::callbacks::ClientCallbacks;
+use crate::values::context::TransactionContext;
+use crate::values::error::{ClientError, OperateError};
+
+/// # Asking about the cluster
+impl Client {
+    /// Returns the cluster's named logs with their ids, excluding the log `default`.
+    ///
+    /// # Errors
+    /// When no node answers in time, or the node's version does not support the request.
+    pub async fn logs(&self) -> Result<Vec<(LogId, Log)>, ClientError> {
+        match self.ask_node(None, NodeQuestion::Logs).await? {
+            Answer::Logs(logs) => Ok(logs),
+            other => unreachable!("logs are told, not {other:?}"),
+        }
+    }
+
+    /// Returns the nodes and partitions of the cluster as this client knows them.
+    ///
+    /// # Errors
+    /// When no node answers in time.
+    pub async fn cluster(&self) -> Result<ClusterView, ClientError> {
+        self.describe(false).await
+    }
+
+    /// Waits until the log's partitions are known. A node without the cluster metadata reports none, so a result
+    /// about all partitions must not be computed from [`Self::cluster`].
+    pub(crate) async fn formed_cluster(&self) -> Result<ClusterView, ClientError> {
+        self.describe(true).await
+    }
+
+    /// Lists the log's partitions, once they are known.
+    pub(crate) async fn all_partitions(&self) -> Result<Vec<PartitionId>, ClientError> {
+        Ok(self.formed_cluster().await?.partitions.iter().map(|view| view.partition).collect())
+    }
+
+    async fn describe(&self, formed: bool) -> Result<ClusterView, ClientError> {
+        match ask(&self.calls, Question::Describe { formed }).await? {
+            Answer::Cluster(view) => Ok(view),
+            other => unreachable!("a description is a cluster, not {other:?}"),
+        }
+    }
+
+    /// Asks a node for its status. With `None`, any node may answer.
+    ///
+    /// # Errors
+    /// When there is no such node, or it does not answer in time.
+    pub async fn status(&self, node: Option<NodeId>) -> Result<NodeStatus, ClientError> {
+        Ok(self.status_with_version(node).await?.0)
+    }
+
+    /// Like [`Self::status`], with the newest version of the protocol that both the node and this client
+    /// speak.
+    ///
+    /// # Errors
+    /// When there is no such node, or it does not answer in time.
+    pub async fn status_with_version(
+        &self,
+        node: Option<NodeId>,
+    ) -> Result<(NodeStatus, Version), ClientError> {
+        match self.ask_node(node, NodeQuestion::Status).await? {
+            Answer::Status(status, version) => Ok((status, version)),
+            other => unreachable!("a status is one, not {other:?}"),
+        }
+    }
+
+    /// Returns the progress of the registered consumers in the partitions that a node serves. With `None`, any node may
+    /// answer.
+    ///
+    /// # Errors
+    /// When the node does not exist or does not answer in time, or its version does not support the request.
+    pub async fn consumers(
+        &self,
+        node: Option<NodeId>,
+    ) -> Result<Vec<ConsumerStatus>, ClientError> {
+        match self.ask_node(node, NodeQuestion::Consumers).await? {
+            Answer::Consumers(consumers) => Ok(consumers),
+            other => unreachable!("consumers are told, not {other:?}"),
+        }
+    }
+
+    /// Returns the cluster's retention holds, which block trimming.
+    ///
+    /// # Errors
+    /// When no node answers in time, or the node's version does not support the request.
+    pub async fn terms(&self) -> Result<RetentionHolds, ClientError> {
+        match self.ask_node(None, NodeQuestion::Terms).await? {
+            Answer::Terms(holds) => Ok(holds),
+            other => unreachable!("expected retention holds, got {other:?}"),
+        }
+    }
+
+    /// Returns the lineage (the current and earlier log ids) of one partition or of all, and whether the cluster is
+    /// being copied from an archive.
+    ///
+    /// # Errors
+    /// When no node answers in time, or the node's version does not support the request.
+    pub async fn lineages(&self, only: Option<PartitionId>) -> Result<Lineages, ClientError> {
+        match self.ask_node(None, NodeQuestion::Lineages(only)).await? {
+            Answer::Lineages(lineages) => Ok(lineages),
+            other => unreachable!("lineages are told, not {other:?}"),
+        }
+    }
+
+    pub(crate) async fn ask_node(
+        &self,
+        node: Option<NodeId>,
+        question: NodeQuestion,
+    ) -> Result<Answer, Unanswered> {
+        ask(&self.calls, Question::AskNode { node, question }).await
+    }
+
+    pub(crate) async fn send_request(&self, request: OperatorRequest) -> Result<(), OperateError> {
+        ask(&self.calls, Question::Operate(request)).await?;
+        Ok(())
+    }
+
+    /// Moves a consumer forwards, and registers it if necessary.
+    pub(crate) async fn advance(
+        &self,
+        partition: PartitionId,
+        consumer: String,
+        mark: Mark,
+        log: Option<CreationId>,
+    ) -> Result<(), OperateError> {
+        let (name, back_from) = (consumer.clone(), None);
+        let set = OperatorRequest::SetConsumer { partition, consumer, mark, log, back_from };
+        match self.send_request(set).await {
+            // The stored mark is already newer.
+            Err(OperateError::Refused(OperatorRefusal::ConsumerAt { log: None, .. })) => Ok(()),
+            Err(OperateError::TooOld { .. }) => {
+                let consumer = name;
+                self.send_request(OperatorRequest::AdvanceConsumer { partition, consumer, mark })
+                    .await
+            }
+            result => result,
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Erases the type of an application's callbacks, so that the driver is compiled once instead of for each application.
+
+use std::any::TypeId;
+use std::pin::Pin;
+
+use waltz_core_client::{DatabaseFact, FeedStart, LogFork, StoredFact};
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
+use waltz_protocol::record::Run;
+
+use crate::values::callbacks::{ClientCallbacks, NoDatabase};
+use crate::values::error::{CallbackError, FeedError};
+use crate::values::transaction::{Loader, Transaction};
+
+pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub(crate) type Done = Result<(), CallbackError>;
+
+/// The next committed records of a partition.
+#[derive(Clone, Copy)]
+pub(crate) struct Fed<'a> {
+    pub(crate) partition: PartitionId,
+    pub(crate) runs: &'a [Run],
+    /// They came without their data, if there is one.
+    pub(crate) loader: Option<&'a Loader>,
+}
+
+/// The methods of [`ClientCallbacks`] that the driver calls. A batch costs one allocation.
+pub(crate) trait AnyCallbacks: Send + Sync {
+    /// Whether they ignore all transactions.
+    fn is_append_only(&self) -> bool {
+        false
+    }
+
+    fn feed_start(&self, partition: PartitionId) -> Boxed<'_, Result<FeedStart, CallbackError>>;
+    fn follow(&self, partition: PartitionId, log: CreationId) -> Boxed<'_, Done>;
+    fn follow_fork<'a>(&'a self, partition: PartitionId, fork: &'a LogFork) -> Boxed<'a, Done>;
+    /// Who wants the transactions of the runs puts them into `batch`, which is empty. Who fails has done so.
+    fn apply<'a>(
+        &'a self,
+        fed: Fed<'a>,
+        batch: &'a mut Vec<Transaction>,
+    ) -> Boxed<'a, (usize, Done)>;
+    fn stored_mark(&self, _: PartitionId) -> Boxed<'_, Result<Option<Mark>, CallbackError>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    fn on_fork(&self, partition: PartitionId, fork: &LogFork);
+    fn on_feed_end(&self, partition: PartitionId, error: &FeedError);
+    fn uncaught_exception(&self, transaction: &Transaction, error: &CallbackError);
+}
+
+impl<C: ClientCallbacks> AnyCallbacks for C {
+    fn is_append_only(&self) -> bool {
+        TypeId::of::<C>() == TypeId::of::<NoDatabase>()
+    }
+
+    fn feed_start(&self, partition: PartitionId) -> Boxed<'_, Result<FeedStart, CallbackError>> {
+        Box::pin(ClientCallbacks::feed_start(self, partition))
+    }
+
+    fn follow(&self, partition: PartitionId, log: CreationId) -> Boxed<'_, Done> {
+        Box::pin(ClientCallbacks::follow(self, partition, log))
+    }
+
+    fn follow_fork<'a>(&'a self, partition: PartitionId, fork: &'a LogFork) -> Boxed<'a, Done> {
+        Box::pin(ClientCallbacks::follow_fork(self, partition, fork))
+    }
+
+    fn apply<'a>(
+        &'a self,
+        fed: Fed<'a>,
+        batch: &'a mut Vec<Transaction>,
+    ) -> Boxed<'a, (usize, Done)> {
+        if !self.is_append_only() {
+            fed.runs.iter().for_each(|run| Transaction::of_run(run, fed.loader, batch));
+        }
+        Box::pin(ClientCallbacks::apply_batch(self, batch))
+    }
+
+    fn stored_mark(
+        &self,
+        partition: PartitionId,
+    ) -> Boxed<'_, Result<Option<Mark>, CallbackError>> {
+        Box::pin(ClientCallbacks::stored_mark(self, partition))
+    }
+
+    fn on_fork(&self, partition: PartitionId, fork: &LogFork) {
+        ClientCallbacks::on_fork(self, partition, fork);
+    }
+
+    fn on_feed_end(&self, partition: PartitionId, error: &FeedError) {
+        ClientCallbacks::on_feed_end(self, partition, error);
+    }
+
+    fn uncaught_exception(&self, transaction: &Transaction, error: &CallbackError) {
+        ClientCallbacks::uncaught_exception(self, transaction, error);
+    }
+}
+
+/// Adds the methods of [`ClientCallbacks`] that concern the whole database.
+pub(crate) trait AnyDatabase: AnyCallbacks {
+    fn read_fact<'a>(
+        &'a self,
+        fact: &'a DatabaseFact,
+    ) -> Boxed<'a, Result<StoredFact, CallbackError>>;
+    fn record_fact<'a>(&'a self, fact: &'a DatabaseFact, value: u64) -> Boxed<'a, Done>;
+}
+
+impl<C: ClientCallbacks> AnyDatabase for C {
+    fn read_fact<'a>(
+        &'a self,
+        fact: &'a DatabaseFact,
+    ) -> Boxed<'a, Result<StoredFact, CallbackError>> {
+        Box::pin(ClientCallbacks::read_fact(self, fact))
+    }
+
+    fn record_fact<'a>(&'a self, fact: &'a DatabaseFact, value: u64) -> Boxed<'a, Done> {
+        Box::pin(ClientCallbacks::record_fact(self, fact, value))
+    }
+}

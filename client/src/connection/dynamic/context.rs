@@ -1,0 +1,103 @@
+//! Erases the type of an application's transaction context, and contains its panics.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::{Pin, pin};
+
+use waltz_core_client::{Conflict, Draft, InDoubt};
+use waltz_protocol::id::{Mark, PartitionId};
+
+use crate::connection::interrupt::Interrupt;
+use crate::values::context::{Built, TransactionContext, compute};
+use crate::values::error::{CallbackError, SubmitError};
+use crate::values::request_name::RequestName;
+
+/// A context that computes; it comes back with what came of that.
+pub(crate) trait Execution: Future<Output = (Box<dyn AnyContext>, Ran)> + Send {}
+
+impl<F: Future<Output = (Box<dyn AnyContext>, Ran)> + Send> Execution for F {}
+
+/// What an execution came to.
+pub(crate) enum Ran {
+    Append {
+        draft: Draft,
+        /// The mark of what the context has read, if it says so.
+        at: Option<Mark>,
+    },
+    Ignored,
+    Failed(CallbackError),
+    /// The outcome counts only if the log has none of these request names.
+    Named(Vec<RequestName>, Box<Ran>),
+}
+
+/// A context without its type.
+pub(crate) trait AnyContext: Send {
+    /// Computes the context's transaction at a mark of its partition.
+    fn execute(
+        self: Box<Self>,
+        partition: PartitionId,
+        at: Mark,
+        interrupt: Interrupt,
+    ) -> Pin<Box<dyn Execution>>;
+    fn on_completion(&mut self, committed: bool);
+    fn on_application(&mut self);
+    fn on_exception(&mut self, error: &SubmitError);
+    fn on_lock_failure(&mut self, conflict: &Conflict);
+    fn on_in_doubt(&mut self, in_doubt: &InDoubt);
+}
+
+/// Calls a context back. It is told what is so: a panic in it changes nothing, and is only logged.
+pub(crate) fn tell(context: &mut dyn AnyContext, what: impl FnOnce(&mut dyn AnyContext)) {
+    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| what(context))) {
+        let said = said_by(&*panic);
+        tracing::error!("a transaction context panicked when it was called back: {said}");
+    }
+}
+
+/// The text of a panic.
+pub(crate) fn said_by(panic: &(dyn Any + Send)) -> &str {
+    let text = panic.downcast_ref::<&str>().copied();
+    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("without a text")
+}
+
+impl<C: TransactionContext> AnyContext for C {
+    fn execute(
+        mut self: Box<Self>,
+        partition: PartitionId,
+        at: Mark,
+        interrupt: Interrupt,
+    ) -> Pin<Box<dyn Execution>> {
+        Box::pin(async move {
+            let computed = interrupt.run(pin!(compute(&mut *self, partition, at))).await;
+            let (built, names) =
+                computed.unwrap_or_else(|| (Err(SubmitError::Closed.into()), Vec::new()));
+            let ran = match built {
+                Ok(Some(Built { draft, computed_at: at, .. })) => Ran::Append { draft, at },
+                Ok(None) => Ran::Ignored,
+                Err(error) => Ran::Failed(error),
+            };
+            let ran = if names.is_empty() { ran } else { Ran::Named(names, Box::new(ran)) };
+            (self as Box<dyn AnyContext>, ran)
+        })
+    }
+
+    fn on_completion(&mut self, committed: bool) {
+        TransactionContext::on_completion(self, committed);
+    }
+
+    fn on_application(&mut self) {
+        TransactionContext::on_application(self);
+    }
+
+    fn on_exception(&mut self, error: &SubmitError) {
+        TransactionContext::on_exception(self, error);
+    }
+
+    fn on_lock_failure(&mut self, conflict: &Conflict) {
+        TransactionContext::on_lock_failure(self, conflict);
+    }
+
+    fn on_in_doubt(&mut self, in_doubt: &InDoubt) {
+        TransactionContext::on_in_doubt(self, in_doubt);
+    }
+}

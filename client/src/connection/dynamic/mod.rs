@@ -1,0 +1,7 @@
+//! Trait objects for an application's callbacks and contexts, so that the driver is compiled only once.
+
+mod callbacks;
+mod context;
+
+pub(crate) use callbacks::{AnyCallbacks, AnyDatabase, Boxed, Done, Fed};
+pub(crate) use context::{AnyContext, Execution, Ran, said_by, tell};

@@ -1,0 +1,23 @@
+//! The `Client` handle and its driver task, which runs the protocol's state machine and calls the application.
+//!
+//! Handles send calls through `channel`, and read the driver's state from `shared`.
+
+pub(crate) mod applied;
+pub(crate) mod channel;
+pub(crate) mod client;
+mod cluster;
+pub(crate) mod driver;
+pub(crate) mod dynamic;
+#[cfg(any(feature = "workers", feature = "erasure"))]
+pub(crate) mod extensions;
+pub(crate) mod health;
+pub(crate) mod interrupt;
+pub(crate) mod mark_checks;
+pub(crate) mod notices;
+pub(crate) mod shared;
+#[cfg(feature = "workers")]
+pub(crate) mod taps;
+pub(crate) mod telemetry;
+#[cfg(test)]
+mod tests;
+pub(crate) mod watches;

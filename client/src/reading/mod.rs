@@ -1,0 +1,12 @@
+//! Reads the log: feeds, histories and searches, and the consumers that hold back retention for readers.
+
+mod calls;
+mod consumers;
+pub(crate) mod feed;
+pub(crate) mod history;
+pub(crate) mod named;
+pub(crate) mod newest;
+#[cfg(any(feature = "json", feature = "erasure"))]
+mod retained;
+pub(crate) mod search;
+mod time_search;

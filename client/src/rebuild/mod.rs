@@ -1,0 +1,317 @@
+//! `Rebuild`: a second client that builds another copy of a read model, and holds back retention for it.
+
+pub(crate) mod catch_up;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use thiserror::Error;
+use waltz_core_client::{ClientConfig, DatabaseFact, FeedStart, Partitions, Start, StoredFact};
+use waltz_protocol::cluster::MAX_CONSUMER_NAME;
+use waltz_protocol::codec::hash::stable_hash;
+use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::time::Time;
+use waltz_protocol::wire::{OperatorRefusal, OperatorRequest};
+use waltz_runtime::Runtime;
+
+use crate::connection::client::Client;
+use crate::connection::dynamic::AnyDatabase;
+use crate::connection::telemetry::Telemetry;
+use crate::rebuild::catch_up::{CatchUp, RebuildProgress};
+use crate::values::callbacks::ClientCallbacks;
+use crate::values::classify::{Classify, ErrorKind};
+use crate::values::error::{CallbackError, ClientError, ConnectError, FeedError, OperateError};
+
+/// Keeps a rebuild's name from being that of a service's, a worker's or the vault's consumer.
+const CONSUMER_PREFIX: &str = "rebuild.";
+/// Each move of the hold is a write to the cluster metadata.
+const MOVE_HOLD_EVERY: Duration = Duration::from_secs(10);
+
+/// The settings of a [`Rebuild`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RebuildOptions {
+    name: String,
+    adopts: bool,
+}
+
+impl RebuildOptions {
+    /// Names the copy, with up to 56 bytes. Use the same name in each run for this copy, and for no other copy.
+    pub fn new(name: impl Into<String>) -> Self {
+        Self { name: name.into(), adopts: false }
+    }
+
+    /// Accepts a copy that this rebuild did not begin, such as a restored backup, or the old copy after a switch. Pass
+    /// it in every run. Every other process that applies to that copy must have the same `apply`.
+    #[must_use]
+    pub fn adopt(self, adopts: bool) -> Self {
+        Self { adopts, ..self }
+    }
+}
+
+/// Why a [`Rebuild`] did not start. Nothing was applied.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum RebuildError {
+    /// The name, the configuration or the callbacks don't suit a rebuild.
+    #[error("{0}")]
+    Invalid(String),
+    /// The marks were written by another client than this rebuild.
+    #[error(
+        "the marks of partition {partition} have already been used, and are not known to belong to the rebuild {name:?}. If they are the serving copy's, each copy would miss the transactions that the other applies: give the rebuild an empty marks table of its own. To continue an existing copy with that copy's own `apply`, use the option `adopt`"
+    )]
+    MarksInUse {
+        /// The rebuild's name.
+        name: String,
+        /// The first partition that has a mark or a log id.
+        partition: PartitionId,
+    },
+    /// The callbacks failed to read a mark.
+    #[error("the copy's marks can't be read: {0}")]
+    Database(CallbackError),
+    /// No cluster was reached.
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    /// The cluster did not answer, or lacks a configured partition.
+    #[error(transparent)]
+    Cluster(#[from] ClientError),
+    /// The consumer can't be registered. That needs the role `writer`.
+    #[error("the retention hold of the rebuild can't be registered: {0}")]
+    Hold(#[from] OperateError),
+}
+
+impl Classify for RebuildError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Invalid(_) => ErrorKind::Invalid,
+            Self::MarksInUse { .. } => ErrorKind::Refused,
+            Self::Database(_) => ErrorKind::Failed,
+            Self::Connect(cause) => cause.kind(),
+            Self::Cluster(cause) => cause.kind(),
+            Self::Hold(cause) => cause.kind(),
+        }
+    }
+}
+
+/// Applies the log to a second copy of a read model while the first one serves, and keeps it current until it is
+/// closed or dropped.
+///
+/// A rebuild has a client of its own, which only applies. It appends nothing, runs no workers, and leaves the metrics
+/// to the serving client. Before it reads anything, it registers the consumer `rebuild.NAME` in its partitions. That
+/// retention hold outlives the process, so a rebuild can be killed and started again. Remove the consumer with
+/// [`Client::remove_consumer`] or `waltz consumer remove` once the rebuild has been stopped for good.
+///
+/// ```no_run
+/// # use waltz_client::{ClientCallbacks, ClientConfig, Rebuild, RebuildOptions};
+/// # async fn example(second: impl ClientCallbacks) -> Result<(), Box<dyn std::error::Error>> {
+/// let config = ClientConfig::new(["127.0.0.1:7400"]);
+/// let mut rebuild = Rebuild::connect(config, second, RebuildOptions::new("v2")).await?;
+/// loop {
+///     println!("{}", rebuild.progress().await?);
+/// }
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct Rebuild {
+    client: Client,
+    consumer: String,
+    catch_up: CatchUp,
+    /// Where this process has last set the hold.
+    held: BTreeMap<PartitionId, Mark>,
+    next_move: Time,
+}
+
+impl Rebuild {
+    /// Connects on the current tokio runtime, registers the hold, and starts applying. `callbacks` must have their own
+    /// tables and their own marks.
+    ///
+    /// # Errors
+    /// When the cluster or the copy's marks are unavailable, or the marks belong to another copy.
+    #[cfg(feature = "plain")]
+    pub async fn connect(
+        config: ClientConfig,
+        callbacks: impl ClientCallbacks,
+        options: RebuildOptions,
+    ) -> Result<Self, RebuildError> {
+        Self::connect_on_tokio(config, Arc::new(callbacks), options).await
+    }
+
+    /// Neither generic nor `async`, so this crate compiles the driver and its callers don't.
+    #[cfg(feature = "plain")]
+    fn connect_on_tokio(
+        config: ClientConfig,
+        callbacks: Arc<dyn AnyDatabase>,
+        options: RebuildOptions,
+    ) -> crate::connection::dynamic::Boxed<'static, Result<Self, RebuildError>> {
+        let runtime = waltz_runtime_tokio::TokioRuntime::current();
+        Box::pin(Self::start(runtime, config, callbacks, options))
+    }
+
+    /// Like [`Self::connect`], on the given runtime.
+    ///
+    /// # Errors
+    /// See [`Self::connect`].
+    pub async fn connect_on<R: Runtime>(
+        runtime: R,
+        config: ClientConfig,
+        callbacks: impl ClientCallbacks,
+        options: RebuildOptions,
+    ) -> Result<Self, RebuildError> {
+        Self::start(runtime, config, Arc::new(callbacks), options).await
+    }
+
+    async fn start<R: Runtime>(
+        runtime: R,
+        config: ClientConfig,
+        callbacks: Arc<dyn AnyDatabase>,
+        options: RebuildOptions,
+    ) -> Result<Self, RebuildError> {
+        let (name, chosen) = (&options.name, config.partitions.clone());
+        let longest = MAX_CONSUMER_NAME - CONSUMER_PREFIX.len();
+        if !(1..=longest).contains(&name.len()) {
+            let problem =
+                format!("the name of a rebuild has 1 to {longest} bytes, unlike {name:?}");
+            return Err(RebuildError::Invalid(problem));
+        }
+        if chosen == Partitions::none() {
+            let problem = "the configuration mounts no partitions, so there is nothing to rebuild";
+            return Err(RebuildError::Invalid(problem.to_owned()));
+        }
+        let unmounted = config.partitions(Partitions::none());
+        let client =
+            Client::connect_with(runtime, unmounted, callbacks.clone(), Telemetry::silent())
+                .await?;
+        let mut rebuild = Self {
+            consumer: format!("{CONSUMER_PREFIX}{name}"),
+            catch_up: CatchUp::following(client.clone()),
+            held: BTreeMap::new(),
+            next_move: client.clock().now(),
+            client,
+        };
+        let partitions = rebuild.existing(&chosen).await?;
+        rebuild.check_marks(&*callbacks, &partitions, &options).await?;
+        for partition in partitions {
+            rebuild.hold(partition, Mark::NONE).await?;
+        }
+        rebuild.client.set_partitions(chosen).await?;
+        Ok(rebuild)
+    }
+
+    /// Waits until the cluster has partitions, and lists the chosen ones.
+    async fn existing(&self, chosen: &Partitions) -> Result<Vec<PartitionId>, ClientError> {
+        let all = self.client.all_partitions().await?.into_iter();
+        Ok(all.filter(|partition| chosen.contains(*partition)).collect())
+    }
+
+    /// Refuses used marks unless they are this rebuild's, and records the owner of an unused marks table.
+    ///
+    /// The hold is registered before a rebuild writes any mark, so marks without a hold were written by another client.
+    /// A hold only proves that some marks are this rebuild's: a restart may name other ones.
+    async fn check_marks(
+        &self,
+        callbacks: &dyn AnyDatabase,
+        partitions: &[PartitionId],
+        RebuildOptions { name, adopts }: &RebuildOptions,
+    ) -> Result<(), RebuildError> {
+        let mut used = None;
+        for &partition in partitions {
+            let stored = callbacks.feed_start(partition).await.map_err(RebuildError::Database)?;
+            let FeedStart { start: Start::After(mark), log } = stored else {
+                let problem =
+                    "the callbacks start at the end of the log, so they would rebuild nothing";
+                return Err(RebuildError::Invalid(problem.to_owned()));
+            };
+            used = used.or((mark != Mark::NONE || log.is_some()).then_some(partition));
+        }
+        let Some(&first) = partitions.first().filter(|_| !adopts) else { return Ok(()) };
+        let in_use =
+            || RebuildError::MarksInUse { name: name.clone(), partition: used.unwrap_or(first) };
+        let hold = self.client.wait_for_consumer_marks(&self.consumer).await?;
+        if used.is_some() && hold.partitions().next().is_none() {
+            return Err(in_use());
+        }
+        let (fact, own) = (DatabaseFact::RebuildOwner, stable_hash(name.bytes()));
+        match callbacks.read_fact(&fact).await.map_err(RebuildError::Database)? {
+            StoredFact::Value(owner) if owner == own => Ok(()),
+            StoredFact::Absent if used.is_none() => {
+                callbacks.record_fact(&fact, own).await.map_err(RebuildError::Database)
+            }
+            StoredFact::Value(_) | StoredFact::Absent => Err(in_use()),
+            StoredFact::Unsupported => {
+                if used.is_some() {
+                    tracing::warn!(
+                        "the rebuild {name:?} continues from marks that may belong to another copy, because its \
+                         callbacks don't record their owner; make sure that they are this copy's"
+                    );
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Moves the hold forwards or backwards: the copy may have been emptied or restored since the hold was set.
+    async fn hold(&mut self, partition: PartitionId, mark: Mark) -> Result<(), OperateError> {
+        let mut back_from = None;
+        while self.held.get(&partition) != Some(&mark) {
+            let consumer = self.consumer.clone();
+            let set =
+                OperatorRequest::SetConsumer { partition, consumer, mark, log: None, back_from };
+            match self.client.send_request(set).await {
+                Ok(()) => _ = self.held.insert(partition, mark),
+                Err(OperateError::Refused(OperatorRefusal::ConsumerAt { applied, .. }))
+                    if back_from != Some(applied) =>
+                {
+                    back_from = Some(applied);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for the next report, which comes about once a second. Call this in a loop: it also moves the hold up to
+    /// what the copy has applied, every 10 s. The copy is applied in between too.
+    ///
+    /// An outage or an error of `apply` does not end the rebuild, and appears as [`RebuildProgress::problem`].
+    ///
+    /// # Errors
+    /// When the copy can never catch up: transactions that it needs are trimmed and not archived, or its marks belong to
+    /// another log.
+    pub async fn progress(&mut self) -> Result<RebuildProgress, FeedError> {
+        let progress = self.catch_up.next().await?;
+        let now = self.client.clock().now();
+        if now >= self.next_move {
+            self.next_move = now + MOVE_HOLD_EVERY;
+            if let Err(error) = self.move_hold().await {
+                let consumer = &self.consumer;
+                tracing::warn!(consumer, %error, "the hold of a rebuild stays where it is for now");
+            }
+        }
+        Ok(progress)
+    }
+
+    async fn move_hold(&mut self) -> Result<(), OperateError> {
+        for partition in self.client.mounted() {
+            if let Some(mark) = self.client.high_water_mark(partition) {
+                self.hold(partition, mark).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the name of the consumer that holds back retention for this copy.
+    pub fn consumer(&self) -> &str {
+        &self.consumer
+    }
+
+    /// Returns the client, which the bindings close.
+    #[doc(hidden)]
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Stops applying. The hold stays, so that a later run can continue.
+    pub async fn close(self) {
+        self.client.close().await;
+    }
+}

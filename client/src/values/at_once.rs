@@ -1,0 +1,100 @@
+//! `AtOnce`, a wrapper around callbacks that limits how many partitions apply transactions concurrently.
+
+use tokio::sync::Semaphore;
+use waltz_core_client::{DatabaseFact, FeedStart, LogFork, Start, StoredFact};
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
+
+use crate::values::callbacks::ClientCallbacks;
+use crate::values::error::{CallbackError, FeedError};
+use crate::values::transaction::Transaction;
+
+/// Wraps callbacks to limit how many partitions apply transactions concurrently; the other partitions wait. Use it if
+/// the database has fewer connections than there are partitions, or the machine has few cores.
+///
+/// ```
+/// # use waltz_client::{AtOnce, Client, ClientCallbacks, ClientConfig, ConnectError};
+/// async fn connect(callbacks: impl ClientCallbacks) -> Result<Client, ConnectError> {
+///     Client::connect(ClientConfig::new(["127.0.0.1:7400"]), AtOnce::new(4, callbacks)).await
+/// }
+/// ```
+#[derive(Debug)]
+pub struct AtOnce<C> {
+    callbacks: C,
+    turns: Semaphore,
+}
+
+impl<C: ClientCallbacks> AtOnce<C> {
+    /// Lets at most `partitions` partitions apply at a time.
+    ///
+    /// # Panics
+    /// If `partitions` is 0.
+    pub fn new(partitions: usize, callbacks: C) -> Self {
+        assert!(partitions > 0, "at least one partition has to apply at a time");
+        Self { callbacks, turns: Semaphore::new(partitions.min(Semaphore::MAX_PERMITS)) }
+    }
+}
+
+impl<C: ClientCallbacks> ClientCallbacks for AtOnce<C> {
+    async fn high_water_mark(&self, partition: PartitionId) -> Result<Mark, CallbackError> {
+        self.callbacks.high_water_mark(partition).await
+    }
+
+    async fn start(&self, partition: PartitionId) -> Result<Start, CallbackError> {
+        self.callbacks.start(partition).await
+    }
+
+    async fn feed_start(&self, partition: PartitionId) -> Result<FeedStart, CallbackError> {
+        self.callbacks.feed_start(partition).await
+    }
+
+    async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), CallbackError> {
+        self.callbacks.follow(partition, log).await
+    }
+
+    async fn follow_fork(
+        &self,
+        partition: PartitionId,
+        fork: &LogFork,
+    ) -> Result<(), CallbackError> {
+        self.callbacks.follow_fork(partition, fork).await
+    }
+
+    fn on_fork(&self, partition: PartitionId, fork: &LogFork) {
+        self.callbacks.on_fork(partition, fork);
+    }
+
+    async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
+        let _turn = self.turns.acquire().await?;
+        self.callbacks.apply_transaction(transaction).await
+    }
+
+    async fn apply_batch(&self, batch: &[Transaction]) -> (usize, Result<(), CallbackError>) {
+        match self.turns.acquire().await {
+            Ok(_turn) => self.callbacks.apply_batch(batch).await,
+            Err(closed) => (0, Err(closed.into())),
+        }
+    }
+
+    async fn stored_mark(&self, partition: PartitionId) -> Result<Option<Mark>, CallbackError> {
+        let _turn = self.turns.acquire().await?;
+        self.callbacks.stored_mark(partition).await
+    }
+
+    async fn read_fact(&self, fact: &DatabaseFact) -> Result<StoredFact, CallbackError> {
+        let _turn = self.turns.acquire().await?;
+        self.callbacks.read_fact(fact).await
+    }
+
+    async fn record_fact(&self, fact: &DatabaseFact, value: u64) -> Result<(), CallbackError> {
+        let _turn = self.turns.acquire().await?;
+        self.callbacks.record_fact(fact, value).await
+    }
+
+    fn on_feed_end(&self, partition: PartitionId, error: &FeedError) {
+        self.callbacks.on_feed_end(partition, error);
+    }
+
+    fn uncaught_exception(&self, transaction: &Transaction, error: &CallbackError) {
+        self.callbacks.uncaught_exception(transaction, error);
+    }
+}

@@ -1,0 +1,115 @@
+//! The calls that append prepared records, and resolve attempts in doubt.
+
+use std::future::Future;
+
+use waltz_core_client::{Answer, InDoubt, Resolution, Unanswered};
+use waltz_protocol::id::PartitionId;
+use waltz_runtime::Runtime;
+
+use crate::connection::channel::call::{Appended, Call, Question, ask};
+use crate::connection::channel::permits::Admitted;
+use crate::connection::client::Client;
+use crate::connection::dynamic::AnyCallbacks;
+use crate::connection::telemetry::{Count, append_span};
+use crate::values::callbacks::ClientCallbacks;
+use crate::values::context::{AppendRequest, TransactionContext};
+use crate::values::error::{AppendError, ClientError, RefusedAppend};
+use crate::writing::submission::Append;
+
+/// # Appending records
+impl Client {
+    /// Appends one record, by default with a single attempt. Appends to one partition commit in call order, also
+    /// through failovers and retries, so you can start many before awaiting the first. One that fails does not stop
+    /// those after it.
+    ///
+    /// Dropping the [`Append`] cancels it, but a record that was already sent may still commit. [`Append::detach`] lets
+    /// it continue.
+    pub fn append(&self, partition: PartitionId, request: AppendRequest) -> Append {
+        if let Some(reserved) = request.reserved_label {
+            return Append::ended(AppendError::invalid(reserved));
+        }
+        let admitted = self.shared.permits.admit(request.draft.data_bytes(), &self.calls);
+        self.append_within(admitted, partition, request)
+    }
+
+    /// Like [`Self::append`], but waits instead of failing while [`ClientConfig::max_pending`] or
+    /// [`ClientConfig::max_pending_bytes`] is reached. Unless the request sets a mark, its locks are checked against
+    /// the client's high-water mark from before the wait.
+    pub async fn append_when_ready(
+        &self,
+        partition: PartitionId,
+        mut request: AppendRequest,
+    ) -> Append {
+        if let Some(reserved) = request.reserved_label {
+            return Append::ended(AppendError::invalid(reserved));
+        }
+        // What the caller has seen counts, not what is applied while it waits.
+        request.at = request.at.or_else(|| self.high_water_mark(partition));
+        let admitted =
+            self.shared.permits.admit_when_ready(request.draft.data_bytes(), &self.calls);
+        self.append_within(admitted.await, partition, request)
+    }
+
+    #[inline]
+    fn append_within(
+        &self,
+        admitted: Admitted,
+        partition: PartitionId,
+        request: AppendRequest,
+    ) -> Append {
+        let (waiter, end) = match admitted {
+            Ok(ends) => ends,
+            Err(pending) => {
+                self.shared.telemetry.turned_away(Count::Appends);
+                let refused = RefusedAppend::TooManyPending(pending);
+                return Append::ended(AppendError::Refused(refused));
+            }
+        };
+        // The mark is taken now: a later one could hide a change the caller has not seen.
+        let at = request.at.or_else(|| self.high_water_mark(partition));
+        let AppendRequest { draft, limits, .. } = request;
+        let span = append_span(partition, end.call());
+        let span = (!span.is_disabled()).then(|| Box::new(span));
+        let append = Appended { waiter, span };
+        match self.calls.send(Call::Append { partition, draft, at, limits, append }) {
+            Ok(()) => Append::waiting(end),
+            Err(_) => Append::ended(AppendError::Closed),
+        }
+    }
+
+    /// Determines whether an attempt that ended in doubt was committed. The attempt may come from this client, another
+    /// client, or an earlier process that saved its [`InDoubt`]. The call waits until the attempt is decided, so the
+    /// answer is final.
+    ///
+    /// Asking about another client's attempt fences that client's mount of the partition. If it is still running, it
+    /// mounts again, and its appends in flight are either committed or lost, as after a broken connection.
+    ///
+    /// # Errors
+    /// [`ClientError::TimedOut`] if there is no answer in time; you can call again. [`ClientError::Trimmed`] if that
+    /// part of the log was trimmed. [`ClientError::OtherCluster`] if the attempt was sent to another cluster.
+    ///
+    /// ```
+    /// # use waltz_client::{AppendError, AppendRequest, Client, ClientError, PartitionId, Resolution};
+    /// # async fn example(client: Client, other: Client) -> Result<(), ClientError> {
+    /// let append = client.append(PartitionId(0), AppendRequest::new("data"));
+    /// client.close().await;
+    /// if let Err(AppendError::InDoubt(in_doubt)) = append.await {
+    ///     match other.outcome_of(&in_doubt).await? {
+    ///         Resolution::Committed(id) => println!("committed as {id}"),
+    ///         Resolution::NotCommitted => println!("to be appended again"),
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn outcome_of(&self, in_doubt: &InDoubt) -> Result<Resolution, ClientError> {
+        let answer = match ask(&self.calls, Question::Resolve(*in_doubt)).await {
+            Err(Unanswered::Forgotten) => ask(&self.calls, Question::Seek(*in_doubt)).await,
+            known => known,
+        };
+        match answer? {
+            Answer::Resolved(resolution) => Ok(resolution),
+            other => unreachable!("what became of an attempt is not {other:?}"),
+        }
+    }
+}

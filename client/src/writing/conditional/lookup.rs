@@ -1,0 +1,145 @@
+//! Searches a range of a log for an earlier attempt of a request, and for transactions that conflict with it.
+
+use waltz_core_client::Conflict;
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::locks::LockId;
+use waltz_protocol::query::Query;
+
+use crate::connection::channel::call::fetch;
+use crate::connection::client::Client;
+use crate::reading::feed::FeedOptions;
+use crate::reading::history::HistoryOptions;
+use crate::values::error::{FeedError, FetchError};
+use crate::values::planted::ClientBug;
+use crate::values::transaction::Transaction;
+
+/// The first search of a partition builds its index. A named request scans up to this many transactions instead.
+const WORTH_AN_INDEX: u64 = 10_000;
+/// Up to this many transactions are fetched one by one, because a feed needs a connection.
+const WORTH_A_FEED: u64 = 256;
+const FETCHES_AT_ONCE: usize = 16;
+
+#[derive(Debug)]
+pub(super) struct Lookup<'a> {
+    pub(super) client: &'a Client,
+    pub(super) partition: PartitionId,
+    /// Matches the attempts of a named request.
+    pub(super) name: Option<Query>,
+    /// Match the transactions that the append conflicts with.
+    pub(super) conflicts: Vec<Query>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    pub(super) request: Option<TransactionId>,
+    /// A conflicting transaction, and the lock to report.
+    pub(super) conflict: Option<(TransactionId, LockId)>,
+    /// If nothing was found: the end of the range that was searched.
+    pub(super) upto: Mark,
+}
+
+impl Lookup<'_> {
+    /// Finds the cause of a conflict that a server has reported for the mark `at`.
+    pub(super) async fn explain(
+        &self,
+        at: Mark,
+        Conflict { id, lock, exact }: Conflict,
+    ) -> Result<Found, FeedError> {
+        if exact {
+            let mut found = Found::default();
+            match self.client.fetch(self.partition, id).await {
+                Ok(transaction) => self.inspect(&transaction, &mut found),
+                Err(_) if self.client.planted.has(ClientBug::ConflictNeedsFetch) => {}
+                // Without the transaction, the server's verdict stands.
+                Err(_) => found.conflict = Some((id, lock)),
+            }
+            // A server reports only the newest conflict, and an attempt of a named request may precede it.
+            if found.request.is_some() || found.conflict.is_some() && self.name.is_none() {
+                return Ok(found);
+            }
+        }
+        let applied = self.client.high_water_mark(self.partition).filter(|_| !exact);
+        self.search(at, id.mark().max(applied.unwrap_or(Mark::NONE)), true).await
+    }
+
+    /// Searches between two marks. If `may_exceed` is set, the search may go on to the end of the log.
+    pub(super) async fn search(
+        &self,
+        after: Mark,
+        upto: Mark,
+        may_exceed: bool,
+    ) -> Result<Found, FeedError> {
+        let count = upto.count().saturating_sub(after.count());
+        if self.name.is_none() || count > WORTH_AN_INDEX {
+            match self.by_index(after, (!may_exceed).then_some(upto)).await {
+                // Request names also work with servers that can't search.
+                Err(FeedError::Failed(_)) if self.name.is_some() => {}
+                found => return found,
+            }
+        }
+        // A feed also reports why transactions can't be fetched.
+        if count <= WORTH_A_FEED
+            && let Ok(found) = self.by_fetches(after, upto).await
+        {
+            return Ok(found);
+        }
+        self.by_feed(after, upto).await
+    }
+
+    async fn by_index(&self, after: Mark, mut upto: Option<Mark>) -> Result<Found, FeedError> {
+        let (mut found, partition) = (Found::default(), self.partition);
+        for query in self.name.iter().chain(&self.conflicts) {
+            let options = HistoryOptions::new().after(after).newest_first().limit(1);
+            let options = upto.into_iter().fold(options, HistoryOptions::upto);
+            let history = self.client.history_with(partition, query, options).await?;
+            found.upto = *upto.get_or_insert(history.newest);
+            if history.newest < found.upto {
+                return Err(FeedError::AheadOfLog {
+                    partition,
+                    client: found.upto,
+                    log: history.newest,
+                });
+            }
+            if let Some(newest) = history.transactions.first() {
+                self.inspect(newest, &mut found);
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    async fn by_fetches(&self, after: Mark, upto: Mark) -> Result<Found, FetchError> {
+        let mut found = Found { upto, ..Found::default() };
+        for first in (after.count()..upto.count()).step_by(FETCHES_AT_ONCE) {
+            let ids = (first..upto.count()).take(FETCHES_AT_ONCE).map(TransactionId);
+            let fetches: Vec<_> =
+                ids.map(|id| fetch(&self.client.calls, self.partition, id)).collect();
+            for record in fetches {
+                self.inspect(&Transaction::of_record(record.await?)?, &mut found);
+            }
+        }
+        Ok(found)
+    }
+
+    async fn by_feed(&self, after: Mark, upto: Mark) -> Result<Found, FeedError> {
+        let (mut found, partition) = (Found { upto: after, ..Found::default() }, self.partition);
+        let mut feed =
+            self.client.feed_with(partition, after, FeedOptions::new().headers_only().until_now());
+        while found.upto < upto {
+            let ended = FeedError::AheadOfLog { partition, client: upto, log: found.upto };
+            for transaction in &feed.next_batch().await.ok_or(ended)?? {
+                self.inspect(transaction, &mut found);
+                found.upto = transaction.id().mark();
+            }
+        }
+        Ok(found)
+    }
+
+    fn inspect(&self, transaction: &Transaction, found: &mut Found) {
+        if self.name.as_ref().is_some_and(|name| transaction.matches(name)) {
+            found.request = Some(transaction.id());
+        }
+        let lock = self.conflicts.iter().find_map(|query| transaction.conflict_with(query));
+        found.conflict = found.conflict.max(lock.map(|lock| (transaction.id(), lock)));
+    }
+}

@@ -1,0 +1,317 @@
+//! Appends that need searches of the log: those with a condition (`Client::append_unless`), and those that are
+//! appended at most once per request name (`Client::append_once`).
+//!
+//! The server checks lock ids within its lock window. The client confirms each conflict against the log, because the
+//! mark may be older than the window, or the id may be that of another key. If nothing matches, it sends the record
+//! again with the mark up to which it has searched.
+//!
+//! All attempts of a named request write the same lock, so only the first one commits:
+//!
+//! ```text
+//!    since            at                    end of the log
+//!  ─────│──────────────│──────────────────────│
+//!       │── searched ──│── checked by locks ──│     any earlier attempt is in one of these ranges
+//! ```
+//!
+//! Everything before `at` is committed, so no attempt can appear there later. The same must hold for `since`: in a log
+//! that ends before it, attempts would commit where nobody looks for them.
+
+mod lookup;
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
+
+use thiserror::Error;
+use waltz_core_client::Conflict;
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::query::Query;
+use waltz_protocol::time::Time;
+use waltz_protocol::wire::AppendRefusal;
+
+use self::lookup::{Found, Lookup};
+use crate::connection::client::Client;
+use crate::reading::newest::unread;
+use crate::values::classify::{Classify, ErrorKind};
+use crate::values::context::{AppendRequest, EmptyCondition};
+use crate::values::error::{AppendError, FeedError, RefusedAppend};
+use crate::values::planted::ClientBug;
+use crate::values::request_name::RequestName;
+
+/// How often an append is sent again with a newer mark, if the log grows faster than it is searched.
+const NEWER_MARKS: usize = 8;
+
+/// The result of [`Client::append_once`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AppendedOnce {
+    /// The request's transaction, or the last one of its group.
+    pub id: TransactionId,
+    /// Whether an earlier attempt has appended it.
+    pub is_repeated: bool,
+}
+
+/// Why [`Client::append_once`] failed. It is always safe to call it again with the same name.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum OnceError {
+    /// This attempt failed or is in doubt. Only a conflict also shows that no earlier attempt has committed.
+    #[error(transparent)]
+    Append(#[from] AppendError),
+    /// The log could not be searched, for example because it was trimmed. This attempt is not in the log.
+    #[error("could not check whether this request was already appended: {0}")]
+    Search(FeedError),
+}
+
+impl Classify for OnceError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Append(cause) => cause.kind(),
+            Self::Search(cause) => cause.kind(),
+        }
+    }
+}
+
+impl Client {
+    /// Appends a record or group, unless a transaction that matches `query` was committed after the mark `after`. Its
+    /// write and read locks are checked against the same mark.
+    ///
+    /// The mark may be of any age. If the server's lock table no longer reaches back to it, the client searches the log
+    /// and its archive, and then resends the record. The request's timeout covers the search.
+    ///
+    /// # Errors
+    /// As for [`Self::append`]. [`AppendError::Conflict`] names a matching transaction. It is inexact only if the log
+    /// can't be searched, was trimmed without an archive, or keeps growing faster than it is searched. A query
+    /// without alternatives would protect nothing, and is refused.
+    pub async fn append_unless(
+        &self,
+        partition: PartitionId,
+        request: AppendRequest,
+        query: &Query,
+        after: Mark,
+    ) -> Result<TransactionId, AppendError> {
+        let append = ConditionalAppend::new(self, partition, request.at(after), None, Some(query))?;
+        match append.settle(append.send().await).await {
+            Ok(appended) => Ok(appended.id),
+            Err(OnceError::Append(error)) => Err(error),
+            Err(OnceError::Search(_)) => unreachable!("only a named request fails for its search"),
+        }
+    }
+
+    /// Appends a record or group at most once per request name, however many clients send it and however often.
+    /// `unless` is a condition as in [`Self::append_unless`], from the request's [mark](AppendRequest::at) on.
+    ///
+    /// ```
+    /// # use waltz_client::{AppendRequest, Client, PartitionId, RequestName};
+    /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let (payment, name) = (AppendRequest::new("25").event("paid"), RequestName::new("payment-17"));
+    /// let first = client.append_once(PartitionId(0), payment.clone(), name, None).await?;
+    /// let second = client.append_once(PartitionId(0), payment, name, None).await?;
+    /// assert!(second.is_repeated && second.id == first.id);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// When the append fails, or the log can't be searched for an earlier attempt.
+    pub async fn append_once(
+        &self,
+        partition: PartitionId,
+        request: AppendRequest,
+        name: RequestName,
+        unless: Option<&Query>,
+    ) -> Result<AppendedOnce, OnceError> {
+        let mut append = ConditionalAppend::new(self, partition, request, Some(name), unless)?;
+        append.look_back().await?;
+        append.settle(append.send().await).await
+    }
+
+    /// Searches for an earlier attempt of a decision, up to the end of the log. That includes the mark of any decision
+    /// that has already run, and the write locks of the names cover the log after that mark.
+    pub(crate) async fn earlier_attempt(
+        &self,
+        partition: PartitionId,
+        names: &[RequestName],
+    ) -> Result<Option<TransactionId>, OnceError> {
+        for &RequestName { lock, since } in names {
+            let end = self.end_of(partition).await.map_err(|it| OnceError::Search(unread(it)))?;
+            require_mark(since, end)?;
+            let name = Some(Query::new().lock(lock));
+            let lookup = Lookup { client: self, partition, name, conflicts: Vec::new() };
+            let found = Box::pin(lookup.search(since, end, false)).await;
+            if let Some(id) = found.map_err(OnceError::Search)?.request {
+                return Ok(Some(id));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Refuses a name's mark that is beyond the end of the log.
+fn require_mark(mark: Mark, log: Mark) -> Result<(), OnceError> {
+    if log < mark {
+        let refusal = AppendRefusal::Ahead { computed_at: mark, log };
+        return Err(AppendError::Refused(RefusedAppend::Server(refusal)).into());
+    }
+    Ok(())
+}
+
+/// The steps of one append. They are separate so that several appends can be sent together, in order.
+#[derive(Debug)]
+pub struct ConditionalAppend<'a> {
+    lookup: Lookup<'a>,
+    request: AppendRequest,
+    since: Option<Mark>,
+    has_condition: bool,
+    deadline: Option<Time>,
+    /// An earlier attempt that precedes the request's mark.
+    earlier: Option<TransactionId>,
+}
+
+impl<'a> ConditionalAppend<'a> {
+    /// Without a name and a condition, it is a plain append.
+    ///
+    /// # Errors
+    /// When the condition is empty.
+    pub fn new(
+        client: &'a Client,
+        partition: PartitionId,
+        mut request: AppendRequest,
+        name: Option<RequestName>,
+        unless: Option<&Query>,
+    ) -> Result<Self, AppendError> {
+        let checked = request.draft.checked_locks().map(|lock| Query::new().lock(lock));
+        let conflicts: Vec<_> =
+            checked.reduce(Query::or).into_iter().chain(unless.cloned()).collect();
+        if let Some(query) = unless {
+            EmptyCondition::check(query).map_err(AppendError::invalid)?;
+            request.draft.labels.add_condition(query);
+        }
+        if let Some(RequestName { lock, since }) = name {
+            // If only the name is checked, the lock table can check all of its range.
+            let applied = || client.high_water_mark(partition).unwrap_or(Mark::NONE);
+            let at =
+                request.at.unwrap_or_else(|| if conflicts.is_empty() { since } else { applied() });
+            request = request.write_lock(lock).at(at);
+        }
+        Ok(Self {
+            lookup: Lookup {
+                client,
+                partition,
+                name: name.map(|name| Query::new().lock(name.lock)),
+                conflicts,
+            },
+            since: name.map(|name| name.since),
+            has_condition: unless.is_some(),
+            deadline: request.limits.timeout.map(|timeout| client.clock().now() + timeout),
+            earlier: None,
+            request,
+        })
+    }
+
+    /// Searches for an earlier attempt before the request's mark.
+    ///
+    /// # Errors
+    /// When the log can't be searched, or ends before the name's mark.
+    pub async fn look_back(&mut self) -> Result<(), OnceError> {
+        let Some((since, at)) = self.since.zip(self.request.at) else { return Ok(()) };
+        let planted = self.lookup.client.planted;
+        // The server checks that the log reaches `at`, which covers every earlier mark.
+        if since > at && !planted.has(ClientBug::TrustSinceMark) {
+            self.check_that_log_reaches(since).await?;
+        } else if since < at && !planted.has(ClientBug::SkipRequestSearch) {
+            let lookup =
+                Lookup { conflicts: Vec::new(), name: self.lookup.name.clone(), ..self.lookup };
+            self.earlier = self
+                .in_time(Box::pin(lookup.search(since, at, false)))
+                .await
+                .map_err(OnceError::Search)?
+                .request;
+        }
+        Ok(())
+    }
+
+    async fn check_that_log_reaches(&self, mark: Mark) -> Result<(), OnceError> {
+        let Lookup { client, partition, .. } = self.lookup;
+        let end = Box::pin(async { client.end_of(partition).await.map_err(unread) });
+        require_mark(mark, self.in_time(end).await.map_err(OnceError::Search)?)
+    }
+
+    /// Sends the record when the future is first polled, unless an earlier attempt was found.
+    ///
+    /// # Errors
+    /// As for [`Client::append`].
+    pub async fn send(&self) -> Result<AppendedOnce, AppendError> {
+        match self.earlier {
+            Some(id) => Ok(AppendedOnce { id, is_repeated: true }),
+            None => self.send_at(self.request.at).await,
+        }
+    }
+
+    /// Checks a reported conflict against the log, and sends the record again if it was a false positive.
+    ///
+    /// # Errors
+    /// As for [`Client::append_once`].
+    pub async fn settle(
+        &self,
+        mut sent: Result<AppendedOnce, AppendError>,
+    ) -> Result<AppendedOnce, OnceError> {
+        let is_named = self.since.is_some();
+        let Some(mut at) = self.request.at.filter(|_| is_named || self.has_condition) else {
+            return Ok(sent?);
+        };
+        let mut newer_marks = 0..NEWER_MARKS;
+        while let Err(AppendError::Conflict { id, lock, exact }) = sent {
+            let unconfirmed = AppendError::Conflict { id, lock, exact: false };
+            match self
+                .in_time(Box::pin(self.lookup.explain(at, Conflict { id, lock, exact })))
+                .await
+            {
+                Ok(Found { request: Some(id), .. }) => {
+                    return Ok(AppendedOnce { id, is_repeated: true });
+                }
+                Ok(Found { conflict: Some((id, lock)), .. }) => {
+                    return Err(AppendError::Conflict { id, lock, exact: true }.into());
+                }
+                Ok(Found { upto, .. }) if newer_marks.next().is_some() => at = upto,
+                Err(error) if is_named => return Err(OnceError::Search(error)),
+                Err(FeedError::TimedOut(reason))
+                    if !self.lookup.client.planted.has(ClientBug::ConflictNeedsFetch) =>
+                {
+                    return Err(
+                        AppendError::TimedOut { partition: self.lookup.partition, reason }.into()
+                    );
+                }
+                Ok(_) | Err(_) => return Err(unconfirmed.into()),
+            }
+            sent = self.send_at(Some(at)).await;
+        }
+        Ok(sent?)
+    }
+
+    async fn send_at(&self, at: Option<Mark>) -> Result<AppendedOnce, AppendError> {
+        let Lookup { client, partition, .. } = self.lookup;
+        let mut request = AppendRequest { at, ..self.request.clone() };
+        request.limits.timeout = self.deadline.map(|deadline| deadline.since(client.clock().now()));
+        Ok(AppendedOnce { id: client.append(partition, request).await?, is_repeated: false })
+    }
+
+    async fn in_time<T>(
+        &self,
+        search: impl Future<Output = Result<T, FeedError>>,
+    ) -> Result<T, FeedError> {
+        let Some(deadline) = self.deadline else { return search.await };
+        let client = self.lookup.client;
+        // The caller need not run on the client's runtime, so the driver keeps the time.
+        let (mut search, mut timeout) =
+            (pin!(search), pin!(client.pause(deadline.since(client.clock().now()))));
+        poll_fn(|cx| match search.as_mut().poll(cx) {
+            Poll::Pending => timeout.as_mut().poll(cx).map(|ended| {
+                ended?;
+                Err(FeedError::TimedOut(
+                    "the append's timeout passed while the log was searched".to_owned(),
+                ))
+            }),
+            found @ Poll::Ready(_) => found,
+        })
+        .await
+    }
+}

@@ -1,0 +1,34 @@
+//! Facts that a database stores about itself, beside its marks.
+
+/// Names a fact about a whole database. Its value is a number, which is recorded once and never changed.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum DatabaseFact {
+    /// A hash of the name of the rebuild that began this copy.
+    RebuildOwner,
+}
+
+impl DatabaseFact {
+    /// Returns a stable text for this fact, under which a database can store it.
+    pub fn key(&self) -> String {
+        match self {
+            Self::RebuildOwner => "rebuild-owner".to_owned(),
+        }
+    }
+
+    /// The inverse of [`Self::key`].
+    pub fn from_key(key: &str) -> Option<Self> {
+        Some(Self::RebuildOwner).filter(|fact| fact.key() == key)
+    }
+}
+
+/// What a database answers when it is asked for a [`DatabaseFact`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StoredFact {
+    /// The database has no place for this fact.
+    Unsupported,
+    /// The fact has not been recorded.
+    Absent,
+    /// The recorded value.
+    Value(u64),
+}

@@ -1,0 +1,84 @@
+//! What the operations of one instance of a service share: its options, and what they have found out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use waltz_protocol::id::{CreationId, PartitionId};
+use waltz_protocol::time::Random;
+
+use crate::batch_limit::BatchLimit;
+use crate::collisions::Collisions;
+use crate::options::Options;
+use crate::statement::Layout;
+
+/// What earlier operations have found out.
+#[derive(Debug)]
+pub(crate) struct Known {
+    pub(crate) layout: Option<Layout>,
+    /// The log that the client follows in each partition, if the table stores it.
+    pub(crate) logs: BTreeMap<PartitionId, CreationId>,
+    batch_limits: BTreeMap<PartitionId, BatchLimit>,
+    /// The partitions that another instance applies.
+    pub(crate) observed: BTreeSet<PartitionId>,
+    pub(crate) collisions: Collisions,
+    /// It is cleared if the role may not lock the marks table or take advisory locks.
+    pub(crate) may_use_optional_locks: bool,
+    /// The longest step of each partition's latest batch.
+    pub(crate) longest_steps: BTreeMap<PartitionId, Duration>,
+    /// How long a connection may take to its first answer, after others were abandoned. Otherwise zero.
+    pub(crate) connect_timeout: Duration,
+    /// How long `Marks::watch_unseen` waits, after it has interrupted a decision. Otherwise zero.
+    pub(crate) decision_timeout: Duration,
+    /// The latest [schema version](crate::schema) of PostgreSQL.
+    pub(crate) schema_version: Option<u64>,
+    /// The latest values of the counters that make up MySQL's schema version.
+    pub(crate) mysql_counters: [u64; 2],
+    pub(crate) random: Random,
+}
+
+impl Known {
+    pub(crate) fn batch_limit(&mut self, partition: PartitionId) -> &mut BatchLimit {
+        self.batch_limits.entry(partition).or_default()
+    }
+}
+
+/// Clones share their state.
+#[derive(Debug, Clone)]
+pub(crate) struct Instance {
+    shared: Arc<(Options, Mutex<Known>)>,
+    pub(crate) joins_statements: bool,
+    pub(crate) cleans_up: bool,
+}
+
+impl Instance {
+    pub(crate) fn new(options: Options) -> Self {
+        let known = Known {
+            layout: None,
+            logs: BTreeMap::new(),
+            batch_limits: BTreeMap::new(),
+            observed: BTreeSet::new(),
+            collisions: Collisions::default(),
+            may_use_optional_locks: true,
+            longest_steps: BTreeMap::new(),
+            connect_timeout: Duration::ZERO,
+            decision_timeout: Duration::ZERO,
+            schema_version: None,
+            mysql_counters: [0; 2],
+            random: Random::new(options.seed),
+        };
+        Self {
+            shared: Arc::new((options, Mutex::new(known))),
+            joins_statements: false,
+            cleans_up: false,
+        }
+    }
+
+    pub(crate) fn options(&self) -> &Options {
+        &self.shared.0
+    }
+
+    pub(crate) fn known(&self) -> MutexGuard<'_, Known> {
+        self.shared.1.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,111 @@
+//! Opens the database transaction of a batch, and locks the partition's mark in it.
+
+use waltz_protocol::id::PartitionId;
+
+use crate::backend::Identity;
+use crate::collisions::Collisions;
+use crate::dialect::Dialect;
+use crate::failure::Severity;
+use crate::planted::MarksBug;
+use crate::session::{Session, Setback};
+use crate::settings::{self, LOCK_TIMEOUT, mysql, postgres};
+use crate::statement::Mode;
+use crate::statement::{self, Layout, Purpose, Statement};
+
+const LOCK_MARK: &str = "lock the high-water mark";
+
+impl<E> Session<E> {
+    /// Begins a serializable transaction with the [settings] of a batch. After repeated collisions, it first waits
+    /// for the batches of all partitions, and holds back later ones. That does not block snapshots.
+    pub(crate) async fn begin_batch(&mut self) -> Result<(), Setback<E>> {
+        let options = self.options();
+        let (dialect, lock) = (options.dialect, statement::lock_all_marks(options));
+        let idle_timeout = match options.planted.has(MarksBug::WaitForFrozenInstance) {
+            true => settings::idle_timeout(std::time::Duration::MAX),
+            false => settings::idle_timeout(self.longest_step),
+        };
+        let mut statements = statement::begin(options, Mode::Write);
+        let is_exclusive = {
+            let known = self.instance.known();
+            self.uses_optional_locks = known.may_use_optional_locks;
+            self.uses_optional_locks && known.collisions.is_exclusive()
+        };
+        let cleanup =
+            (dialect == Dialect::MySql && self.instance.cleans_up).then_some(mysql::CLEANUP);
+        statements.extend(cleanup.map(|_| mysql::before_claim(idle_timeout)));
+        self.begin_joined(Mode::Write, statements, cleanup).await?;
+        self.backend.lock().idle_timeout = idle_timeout;
+        if dialect == Dialect::Postgres {
+            if is_exclusive {
+                let shown = self.query(LOCK_MARK, "SHOW lock_timeout").await?;
+                let own = shown.text(0).filter(|text| text.chars().all(char::is_alphanumeric));
+                for sql in postgres::around_lock(lock, idle_timeout, own.unwrap_or("0")) {
+                    self.send_with_next(LOCK_MARK, sql).await?;
+                }
+            }
+            self.send_with_next(LOCK_MARK, postgres::before_claim(idle_timeout)).await?;
+        } else if dialect == Dialect::MySql && is_exclusive {
+            self.query(LOCK_MARK, lock).await?;
+        }
+        Ok(())
+    }
+
+    /// Executes a [`Purpose::Claim`], and restores the application's settings. Returns whether the row has matched.
+    pub(crate) async fn claim(
+        &mut self,
+        layout: Layout,
+        partition: PartitionId,
+        claim: Purpose,
+    ) -> Result<bool, Setback<E>> {
+        let options = self.options();
+        let (dialect, mut statement) = (options.dialect, Statement::new(options, layout, claim));
+        if dialect == Dialect::Postgres {
+            let (identity, seqscan) = (Identity::expression(dialect), postgres::RESTORE_SEQSCAN);
+            statement.sql +=
+                &format!(" RETURNING {identity}, {seqscan}, {}", postgres::RESTORE_LOCK_TIMEOUT);
+            if self.uses_optional_locks {
+                statement.sql += &format!(", {}", statement::announce_batch(options, partition));
+            }
+        }
+        let rows = self.send(LOCK_MARK, statement).await?;
+        if rows.count != 1 {
+            return Ok(false);
+        }
+        if self.backend.cleanup().is_some() {
+            self.query(LOCK_MARK, mysql::RESTORE_LOCK_TIMEOUT).await?;
+        }
+        self.identify(rows.text(0)).await?;
+        Ok(true)
+    }
+
+    /// Handles a failure of [`Self::begin_batch`] or [`Self::claim`].
+    pub(crate) async fn not_claimed(
+        &mut self,
+        partition: PartitionId,
+        setback: Setback<E>,
+    ) -> Setback<E> {
+        match setback {
+            // A role may be allowed to update the mark's column, but not to lock the table or take advisory locks.
+            Setback::Final(error) if self.was_denied && self.uses_optional_locks => {
+                self.instance.known().may_use_optional_locks = false;
+                Setback::transient(&error.to_string())
+            }
+            Setback::Transient { severity: severity @ Severity::Contention, reason, cause }
+                if self.port.longest_step() >= LOCK_TIMEOUT =>
+            {
+                // Taking turns with a stalled partition would stall this one too.
+                self.instance.known().collisions = Collisions::default();
+                let reason = format!(
+                    "partition {partition} waits for another database session that has locked its mark; an \
+                     instance may be slow or frozen inside a batch ({reason})"
+                );
+                if !std::mem::replace(&mut self.has_reported_wait, true) {
+                    self.release().await;
+                    self.warn(reason.clone()).await;
+                }
+                Setback::Transient { severity, reason, cause }
+            }
+            setback => setback,
+        }
+    }
+}

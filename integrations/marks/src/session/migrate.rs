@@ -1,0 +1,121 @@
+//! Detects the layout of the marks table, and creates or upgrades it.
+
+use waltz_protocol::id::PartitionId;
+
+use crate::dialect::Dialect;
+use crate::error::Error;
+use crate::session::{Session, Setback, retry};
+use crate::statement::Mode;
+use crate::statement::{self, Layout, Purpose};
+
+const CREATE: &str = "create the table of high-water marks";
+const DETECT: &str = "read the high-water mark (has the migration created the marks table?)";
+
+impl<E> Session<E> {
+    pub(crate) async fn migrate(&mut self, definitions: &[String]) -> Result<(), Error<E>> {
+        retry!(self, self.try_migrate(definitions)).map(drop)
+    }
+
+    /// Returns the layout that an earlier operation found, or else detects it.
+    pub(crate) async fn layout(&mut self) -> Result<Layout, Setback<E>> {
+        let known = self.instance.known().layout;
+        match known {
+            Some(layout) => Ok(layout),
+            None => self.current_layout().await,
+        }
+    }
+
+    /// Detects the layout anew, since another instance may have added the `log_id` column.
+    pub(crate) async fn current_layout(&mut self) -> Result<Layout, Setback<E>> {
+        let is_first = self.instance.known().layout.is_none();
+        let layout = match is_first && self.options().create_table {
+            true => self.try_migrate(&[]).await?,
+            false => self.detect().await??,
+        };
+        self.instance.known().layout = Some(layout);
+        Ok(layout)
+    }
+
+    /// Reads the table in each layout until one fits. The inner error says that none does.
+    async fn detect(&mut self) -> Result<Result<Layout, Error<E>>, Setback<E>> {
+        self.begin(Mode::Autocommit).await?;
+        let mut found = None;
+        for layout in [Layout::Current, Layout::WithoutLog, Layout::WePay] {
+            match self.execute(DETECT, layout, Purpose::Read { partition: PartitionId(0) }).await {
+                Ok(_) => {
+                    found = Some(Ok(layout));
+                    break;
+                }
+                Err(Setback::Final(error)) => found = found.or(Some(Err(error))),
+                Err(transient) => return Err(transient),
+            }
+        }
+        self.release().await;
+        Ok(found.expect("there is at least one layout"))
+    }
+
+    /// Changes the table only if it has to: that takes a lock, and a privilege that the service
+    /// may lack.
+    async fn try_migrate(&mut self, definitions: &[String]) -> Result<Layout, Setback<E>> {
+        if let Some(sql) = statement::prepare_database(self.options()) {
+            self.begin(Mode::Autocommit).await?;
+            self.query(CREATE, sql).await?;
+            self.release().await;
+        }
+        let mut layout = match self.detect().await? {
+            Ok(layout) => layout,
+            Err(_) => {
+                let refusal = self.alter(statement::create_table(self.options())).await?;
+                self.detect().await?.map_err(|missing| refusal.unwrap_or(missing))?
+            }
+        };
+        if layout == Layout::WithoutLog {
+            let sql = statement::add_log_column(self.options());
+            let refusal = self.alter(sql.clone()).await?.map(|error| error.to_string());
+            layout = self.detect().await??;
+            if let (Layout::WithoutLog, Some(reason)) = (layout, refusal) {
+                self.warn(format!(
+                    "the marks table has no column for the log that it follows, so another log would not \
+                     be noticed ({reason}); have the table's owner execute: {sql}"
+                ))
+                .await;
+            }
+        }
+        if !definitions.is_empty() {
+            self.define("create the application's tables", definitions).await?;
+        }
+        self.instance.known().layout = Some(layout);
+        Ok(layout)
+    }
+
+    /// Changes the marks table. A permanent error is returned as a value, because it does not
+    /// matter if another instance made the same change first.
+    async fn alter(&mut self, sql: String) -> Result<Option<Error<E>>, Setback<E>> {
+        match self.define(CREATE, &[sql]).await {
+            Ok(()) => Ok(None),
+            Err(Setback::Final(error)) => {
+                self.release().await;
+                Ok(Some(error))
+            }
+            Err(transient) => Err(transient),
+        }
+    }
+
+    async fn define(&mut self, action: &'static str, all: &[String]) -> Result<(), Setback<E>> {
+        let begin = statement::begin_definitions(self.options());
+        let mode = if begin.is_some() { Mode::Write } else { Mode::Autocommit };
+        self.begin_with(mode, begin.unwrap_or_default(), None).await?;
+        self.identify(None).await?;
+        if self.options().dialect == Dialect::Postgres {
+            self.query(action, statement::POSTGRES_LOCK_DEFINITIONS).await?;
+        }
+        for sql in all {
+            self.query(action, sql).await?;
+        }
+        if mode == Mode::Write {
+            self.commit().await?;
+        }
+        self.release().await;
+        Ok(())
+    }
+}

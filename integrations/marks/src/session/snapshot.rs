@@ -1,0 +1,131 @@
+//! Opens the snapshots of decisions, and confirms afterwards that no [migration](crate::schema) has spoiled them.
+
+use waltz_protocol::id::{Mark, PartitionId};
+
+use crate::backend::{self, Identity};
+use crate::dialect::Dialect;
+use crate::error::{Error, Stale};
+use crate::planted::MarksBug;
+use crate::schema;
+use crate::session::position::parse;
+use crate::session::{Session, Setback, retry};
+use crate::statement::Mode;
+use crate::statement::{self, Purpose, Statement};
+
+const CHECK: &str = "check for concurrent migrations";
+
+impl<E> Session<E> {
+    pub(crate) async fn snapshot(
+        &mut self,
+        at_least: Option<(PartitionId, Mark)>,
+    ) -> Result<Option<Mark>, Error<E>> {
+        retry!(self, self.try_snapshot(at_least))
+    }
+
+    async fn try_snapshot(
+        &mut self,
+        at_least: Option<(PartitionId, Mark)>,
+    ) -> Result<Option<Mark>, Setback<E>> {
+        let Some((partition, applied)) = at_least else {
+            self.begin(Mode::Read).await?;
+            return self.identify(None).await.map(|()| None);
+        };
+        let (layout, dialect) = (self.layout().await?, self.options().dialect);
+        let mut version = self.instance.known().schema_version;
+        self.begin_joined(Mode::Read, statement::begin_decision(self.options()), None).await?;
+        if dialect == Dialect::MySql {
+            version = Some(self.mysql_version().await?);
+        }
+        let identity = dialect.has_server().then(|| Identity::expression(dialect));
+        let sql = statement::read(self.options(), layout, partition, identity);
+        let read = Statement { sql, purpose: Purpose::Read { partition }, layout };
+        let rows = self.send("read the high-water mark", read).await?;
+        let position = parse(layout, partition, &rows)?.unwrap_or_default();
+        self.check(partition, position, applied)?;
+        self.identify(rows.text(layout.columns_read())).await?;
+        let mut backend = self.backend.lock();
+        (backend.is_for_decision, backend.schema_version) = (true, version);
+        Ok(Some(position.mark))
+    }
+
+    /// Judges the snapshot that `self.backend` and `self.guard` describe.
+    pub(crate) async fn end_snapshot(&mut self, is_open: bool) -> Result<(), Stale> {
+        let (snapshot, options) = (self.backend.lock().clone(), self.options());
+        let dialect = options.dialect;
+        if !dialect.has_server() || options.planted.has(MarksBug::DecideOnRewrittenTable) {
+            return Ok(());
+        }
+        let failure = self.guard.snapshot_failure();
+        // A connection keeps its outdated prepared statements.
+        self.discard = is_open.then_some(failure.is_some());
+        if let Some(reason) = failure {
+            self.release().await;
+            return if snapshot.is_for_decision { Err(Stale::Failed(reason)) } else { Ok(()) };
+        }
+        if is_open && dialect == Dialect::Postgres {
+            match self.changed_table().await {
+                Ok(table) => return table.map_or(Ok(()), |table| Err(Stale::TableChanged(table))),
+                // A statement of the application has aborted the transaction, or the server has ended the session.
+                Err(_) => self.release().await,
+            }
+        }
+        // The version covers unrelated tables too, and only a decision is repeated without bothering its caller.
+        if !snapshot.is_for_decision {
+            return Ok(());
+        }
+        match retry!(self, self.has_schema_changed(&snapshot)) {
+            Ok(false) => Ok(()),
+            Ok(true) => Err(Stale::SchemaChanged),
+            Err(error) => Err(Stale::Failed(error.to_string())),
+        }
+    }
+
+    /// Asks PostgreSQL for a table of the open transaction that has changed since its snapshot.
+    pub(crate) async fn changed_table(&mut self) -> Result<Option<String>, Setback<E>> {
+        let sql = format!("SELECT {}", schema::postgres_changed_table());
+        Ok(self.query(CHECK, sql).await?.text(0).map(str::to_owned))
+    }
+
+    async fn has_schema_changed(&mut self, snapshot: &backend::State) -> Result<bool, Setback<E>> {
+        let needs_connection = self.discard.is_none();
+        if needs_connection {
+            self.begin(Mode::Autocommit).await?;
+        }
+        let has_changed = if self.options().dialect == Dialect::MySql {
+            Some(self.mysql_version().await?) != snapshot.schema_version
+        } else {
+            // Each sign alone would raise false alarms. The known version can be hours old, and so can `xmin`.
+            let xmin = snapshot.identity.map_or(0, |identity| identity.xmin);
+            let rows = self.query(CHECK, schema::postgres_version(xmin)).await?;
+            let version = rows.number(1);
+            self.instance.known().schema_version = version;
+            rows.number(0) == Some(1) && version != snapshot.schema_version
+        };
+        if needs_connection {
+            self.release().await;
+        }
+        Ok(has_changed)
+    }
+
+    async fn mysql_version(&mut self) -> Result<u64, Setback<E>> {
+        let known = self.instance.known().mysql_counters;
+        let mut counters = known;
+        // Drivers return only the first row, so the query asks for a counter that differs from its known value.
+        for _ in 0..counters.len() {
+            let rows = self.query(CHECK, schema::mysql_changed_counters(counters)).await?;
+            let is_named =
+                |name: &&str| rows.text(0).is_some_and(|it| it.eq_ignore_ascii_case(name));
+            let index = schema::MYSQL_COUNTERS.iter().position(is_named);
+            if let Some((index, value)) = index.zip(rows.number(1)) {
+                counters[index] = value;
+            }
+            if rows.count <= 1 {
+                break;
+            }
+        }
+        if counters != known {
+            self.instance.known().mysql_counters = counters;
+        }
+        Ok(counters.into_iter().fold(0, u64::wrapping_add))
+    }
+}

@@ -1,0 +1,80 @@
+//! A statement with its arguments. The application's statements are checked with the guard first.
+
+use futures_util::TryStreamExt;
+use sqlx::{Execute, SqlStr};
+use waltz_marks::{Accepted, Guard, Refusal};
+
+use crate::database::SqlDatabase;
+use crate::error::StatementError;
+
+/// A statement that may run.
+pub struct Statement<DB: SqlDatabase> {
+    sql: SqlStr,
+    arguments: Option<DB::Arguments>,
+    prepared: Option<DB::Statement>,
+    persistent: bool,
+}
+
+impl<DB: SqlDatabase> Statement<DB> {
+    /// A statement of the state machine. Its values are literals, so it is sent as text and not cached.
+    pub(crate) fn own(sql: SqlStr) -> Self {
+        Self { sql, arguments: None, prepared: None, persistent: false }
+    }
+
+    /// A statement that is prepared and cached like those of an application.
+    pub(crate) fn cached(sql: &'static str) -> Self {
+        Self {
+            sql: SqlStr::from_static(sql),
+            arguments: Some(Default::default()),
+            prepared: None,
+            persistent: true,
+        }
+    }
+
+    /// A statement of the application, if the guard accepts it.
+    pub(crate) fn checked<'q>(
+        mut query: impl Execute<'q, DB>,
+        guard: &Guard,
+    ) -> Result<Self, StatementError> {
+        let arguments = query
+            .take_arguments()
+            .map_err(|error| StatementError::Database(sqlx::Error::Encode(error)))?
+            .unwrap_or_default();
+        let (prepared, persistent) = (query.statement().cloned(), query.persistent());
+        let sql = query.sql();
+        let Accepted { count, is_about_savepoint } =
+            guard.check(sql.as_str()).map_err(|refusal| match refusal {
+                Refusal::Statement { word, allowed } => StatementError::Refused { word, allowed },
+                Refusal::Savepoint { word, .. } => {
+                    StatementError::Refused { word, allowed: DB::DIALECT.allowed_statements() }
+                }
+                Refusal::Aborted(reason) => StatementError::Ended(reason),
+            })?;
+        if count > 1 && (is_about_savepoint || !DB::PREPARES_ONE) {
+            return Err(StatementError::Several);
+        }
+        // Only a star stands for other columns once its table was altered.
+        let persistent = persistent && !(DB::KEEPS_COLUMNS && sql.as_str().contains('*'));
+        // MySQL can't prepare the statements for savepoints.
+        let arguments = (!is_about_savepoint).then_some(arguments);
+        Ok(Self { sql, arguments, prepared, persistent })
+    }
+}
+
+impl<DB: SqlDatabase> Execute<'_, DB> for Statement<DB> {
+    fn sql(self) -> SqlStr {
+        self.sql
+    }
+
+    fn statement(&self) -> Option<&DB::Statement> {
+        self.prepared.as_ref()
+    }
+
+    fn take_arguments(&mut self) -> Result<Option<DB::Arguments>, sqlx::error::BoxDynError> {
+        Ok(self.arguments.take())
+    }
+
+    fn persistent(&self) -> bool {
+        self.persistent
+    }
+}
