@@ -70,13 +70,14 @@ fn every_link_leads_to_an_existing_file_and_heading() {
 }
 
 #[test]
-fn the_readme_links_to_every_page() {
-    let linked: BTreeSet<_> =
-        links(&root().join("README.md")).into_iter().map(|(file, _)| file).collect();
+fn the_index_links_to_every_page() {
+    let index = root().join("docs/README.md");
+    let linked: BTreeSet<_> = links(&index).into_iter().map(|(file, _)| file).collect();
     for folder in ["docs", "docs/contributing"] {
         for entry in fs::read_dir(root().join(folder)).unwrap() {
             let file = entry.unwrap().path();
-            assert!(!is_page(&file) || linked.contains(&file), "README.md lacks {file:?}");
+            let is_listed = file == index || linked.contains(&file);
+            assert!(!is_page(&file) || is_listed, "docs/README.md lacks {file:?}");
         }
     }
 }
