@@ -45,6 +45,21 @@ pub(crate) const PROGRESS: &str = "waltz-jobs";
 pub(super) const CHECKPOINT: &str = "waltz-checkpoint";
 pub(super) const ERASURE: &str = "waltz-erased";
 
+/// The name and key of a lock. A [`PartitionLocalLock`] keeps only their hashes.
+pub(super) type LockText = (&'static str, String);
+
+pub(super) fn worker_lock_text(worker: &str) -> LockText {
+    ("waltz-worker", worker.to_owned())
+}
+
+pub(super) fn timer_lock_text(worker: &str, key: &str) -> LockText {
+    (TIMER, format!("{worker}/{key}"))
+}
+
+pub(super) fn hashed((name, key): LockText) -> PartitionLocalLock {
+    PartitionLocalLock::keyed(name, key)
+}
+
 /// Whether an event name belongs to Waltz's own records. An erasure may be a job, to pass it on to other systems.
 pub(super) fn is_reserved(event: &str) -> bool {
     event.starts_with("waltz-") && event != ERASURE
@@ -235,7 +250,7 @@ pub(super) struct Name {
 
 impl Name {
     pub(super) fn new(text: &str) -> Self {
-        Self { text: text.to_owned(), lock: PartitionLocalLock::keyed("waltz-worker", text) }
+        Self { text: text.to_owned(), lock: hashed(worker_lock_text(text)) }
     }
 
     /// Matches the worker's control records.
@@ -244,7 +259,7 @@ impl Name {
     }
 
     pub(super) fn timer_lock(&self, key: &str) -> PartitionLocalLock {
-        PartitionLocalLock::keyed(TIMER, format!("{}/{key}", self.text))
+        hashed(timer_lock_text(&self.text, key))
     }
 
     pub(super) fn checkpoint_lock(&self) -> PartitionLocalLock {

@@ -73,7 +73,7 @@ use member::Demand;
 pub(crate) use old_workers::OldWorkers;
 pub use options::{WorkerOptions, WorkerStart};
 pub(crate) use registry::Registry;
-pub use requests::{Timer, message};
+pub use requests::{Envelope, Timer, message};
 pub use status::{JobState, JobStatus, ParkedJob, WorkerStatus};
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::time::Time;

@@ -5,7 +5,9 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use waltz_protocol::id::PartitionId;
 
-use super::format::{CANCELLATION, MESSAGE, Name, TIMER, micros};
+use super::format::{
+    CANCELLATION, LockText, MESSAGE, TIMER, hashed, micros, timer_lock_text, worker_lock_text,
+};
 use crate::context::AppendRequest;
 use crate::transaction::wall_time_of;
 
@@ -22,39 +24,40 @@ use crate::transaction::wall_time_of;
 /// ```
 #[derive(Debug, Clone)]
 pub struct Timer {
-    worker: Name,
+    worker: String,
     key: String,
 }
 
 impl Timer {
     /// Names the timer of a worker. The key is stored as text, so keep personal data out of it.
     pub fn new(worker: &str, key: impl Into<String>) -> Self {
-        Self { worker: Name::new(worker), key: key.into() }
+        Self { worker: worker.to_owned(), key: key.into() }
     }
 
     /// Returns the transaction that schedules the job for `delay` after its own commit time.
     pub fn after(&self, delay: Duration, data: impl Into<Bytes>) -> AppendRequest {
-        self.schedule(data.into()).label("after", micros(delay).to_string())
+        Envelope::timer_after(self, delay).with_data(data.into())
     }
 
     /// Returns the transaction that schedules the job for a time on the cluster's clock.
     pub fn at(&self, time: SystemTime, data: impl Into<Bytes>) -> AppendRequest {
-        self.schedule(data.into()).label("at", wall_time_of(time).0.to_string())
+        Envelope::timer_at(self, time).with_data(data.into())
     }
 
     /// Returns the transaction that cancels the timer, even if its handler is running. It conflicts if the timer was
     /// scheduled or completed after the transaction's mark, and has no effect if there is no such timer.
     pub fn cancel(&self) -> AppendRequest {
-        let request = self.worker.record(CANCELLATION, Bytes::new()).label("key", &self.key);
-        request.write_lock(self.worker.timer_lock(&self.key))
+        Envelope::cancellation(self).with_data(Bytes::new())
     }
 
-    fn schedule(&self, data: Bytes) -> AppendRequest {
-        self.worker
-            .record(TIMER, data)
-            .label("worker", &self.worker.text)
-            .label("key", &self.key)
-            .append_lock(self.worker.timer_lock(&self.key))
+    /// Returns the event and the lock that find the transactions that have scheduled this timer.
+    #[doc(hidden)]
+    pub fn event_and_lock(&self) -> (&'static str, LockText) {
+        (TIMER, self.lock())
+    }
+
+    fn lock(&self) -> LockText {
+        timer_lock_text(&self.worker, &self.key)
     }
 }
 
@@ -66,9 +69,61 @@ pub fn message(
     key: impl Into<String>,
     data: impl Into<Bytes>,
 ) -> AppendRequest {
-    Name::new(worker)
-        .record(MESSAGE, data.into())
-        .label("worker", worker)
-        .label("key", key)
-        .label("to", to.0.to_string())
+    Envelope::message(worker, to, key.into()).with_data(data.into())
+}
+
+/// A timer, cancellation or message without its data. The Python and Java clients build their drafts from it, because
+/// those show the names and keys of their locks, which an [`AppendRequest`] no longer has.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Envelope {
+    pub event: &'static str,
+    pub labels: Vec<(&'static str, String)>,
+    pub write_locks: Vec<LockText>,
+    pub append_locks: Vec<LockText>,
+}
+
+impl Envelope {
+    pub fn timer_after(timer: &Timer, delay: Duration) -> Self {
+        Self::timer(timer, ("after", micros(delay).to_string()))
+    }
+
+    pub fn timer_at(timer: &Timer, time: SystemTime) -> Self {
+        Self::timer(timer, ("at", wall_time_of(time).0.to_string()))
+    }
+
+    pub fn cancellation(timer: &Timer) -> Self {
+        Self {
+            event: CANCELLATION,
+            labels: vec![("key", timer.key.clone())],
+            write_locks: vec![timer.lock()],
+            append_locks: vec![worker_lock_text(&timer.worker)],
+        }
+    }
+
+    pub fn message(worker: &str, to: PartitionId, key: String) -> Self {
+        Self {
+            event: MESSAGE,
+            labels: vec![("worker", worker.to_owned()), ("key", key), ("to", to.0.to_string())],
+            write_locks: Vec::new(),
+            append_locks: vec![worker_lock_text(worker)],
+        }
+    }
+
+    fn timer(timer: &Timer, deadline: (&'static str, String)) -> Self {
+        Self {
+            event: TIMER,
+            labels: vec![("worker", timer.worker.clone()), ("key", timer.key.clone()), deadline],
+            write_locks: Vec::new(),
+            append_locks: vec![worker_lock_text(&timer.worker), timer.lock()],
+        }
+    }
+
+    fn with_data(self, data: Bytes) -> AppendRequest {
+        let mut request = AppendRequest::new(data).event(self.event);
+        request = self.labels.into_iter().fold(request, |it, (name, text)| it.label(name, text));
+        request =
+            self.append_locks.into_iter().map(hashed).fold(request, AppendRequest::append_lock);
+        self.write_locks.into_iter().map(hashed).fold(request, AppendRequest::write_lock)
+    }
 }
