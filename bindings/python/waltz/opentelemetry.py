@@ -1,4 +1,4 @@
-"""Carries OpenTelemetry traces from `submit` and `append` to `apply`. Needs the extra `waltz[opentelemetry]`.
+"""Carries OpenTelemetry traces from `submit` and `append` to `apply`. Needs the package `opentelemetry-api`.
 
     waltz.opentelemetry.instrument()
 

@@ -1,4 +1,4 @@
-"""Exports the metrics of clients through `prometheus_client`. Needs the extra `waltz[prometheus]`.
+"""Exports the metrics of clients through `prometheus_client`. Needs the package `prometheus-client`.
 
 prometheus_client.REGISTRY.register(waltz.prometheus.Collector(client))
 """

@@ -1,4 +1,4 @@
-"""Applies the log to a database through Django's ORM, and runs workers. Needs the extra `waltz[django]`.
+"""Applies the log to a database through Django's ORM, and runs workers. Needs Django 4.2 or later.
 
     INSTALLED_APPS = [..., "waltz.django"]
     WALTZ = {"APPLY": "wallet.ledger.apply"}

@@ -1,4 +1,4 @@
-"""Applies the log to a database through SQLAlchemy sessions. Needs the extra `waltz[sqlalchemy]`.
+"""Applies the log to a database through SQLAlchemy sessions. Needs the package `sqlalchemy[asyncio]`, 2.0 or later.
 
     def apply(transaction: waltz.Transaction, session: Session) -> None:
         session.add(Entry(text=transaction.data.decode()))
