@@ -18,6 +18,7 @@ mod connection;
 mod draft;
 mod engine;
 mod entities;
+mod envelopes;
 mod fault;
 mod feed;
 mod health;

@@ -1,5 +1,5 @@
 //! The root object of the bridge. It creates clients, test clusters and marks tables, and implements the functions that
-//! must match in all languages: lock hashes, key partitioning and the batch format.
+//! must match in all languages: lock hashes, key partitioning, and the formats of batches, timers and messages.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -16,6 +16,7 @@ use crate::call::Call;
 use crate::cluster::Cluster;
 use crate::connection::Connection;
 use crate::draft::{Draft, take_lock};
+use crate::envelopes;
 use crate::fault::Fault;
 use crate::value::{Arguments, Object, Target, Value, list};
 
@@ -62,6 +63,12 @@ impl Target for Library {
                 };
                 Call::answer(json_of(&data, label).map_err(Fault::invalid)?)
             }
+            "timer_after" => Call::answer(envelopes::timer_after(arguments)?),
+            "timer_at" => Call::answer(envelopes::timer_at(arguments)?),
+            "timer_cancellation" => Call::answer(envelopes::cancellation(arguments)?),
+            "timer_query" => Call::answer(envelopes::timer_query(arguments)?),
+            "message" => Call::answer(envelopes::message(arguments)?),
+            "appended_or_found" => Call::answer(appended_or_found(arguments)?),
             "transaction" => Call::answer(vec![make_transaction(arguments)?]),
             "write_batch" => {
                 let mut batch = Batch::new();
@@ -86,6 +93,18 @@ impl Target for Library {
 fn take_layouts(arguments: &mut Arguments) -> Result<Layouts, Fault> {
     let counts = arguments.each("layouts", |it| it.number::<u32>("a number of partitions"))?;
     Layouts::new(counts).map_err(Fault::invalid)
+}
+
+/// The rule of `submit_or_find`. Takes the id that a decision has appended and the id that it has returned, each of
+/// which may be missing. Returns the id that answers the request.
+fn appended_or_found(mut arguments: Arguments) -> Result<Value, Fault> {
+    let mut take_id = || arguments.optional(|it| it.number("a transaction's id"));
+    take_id()?.or(take_id()?).map(Value::Number).ok_or_else(|| {
+        Fault::invalid(
+            "the decision has neither appended a transaction nor returned the id of an earlier one: \
+             reject the request with an exception, or use `submit`",
+        )
+    })
 }
 
 /// Makes a transaction for an application's tests. Takes its partition, id, time and mark, and a draft.

@@ -4,6 +4,7 @@ import math
 import queue
 import threading
 from datetime import datetime, timedelta, timezone
+from uuid import UUID
 
 import pytest
 from prometheus_client import CollectorRegistry
@@ -217,6 +218,20 @@ def test_timers_and_messages_name_their_worker():
     timer = waltz.Timer("w", "t")
     drafts = timer.after(1), timer.at(datetime.now()), waltz.message("w", 1, "k", ""), timer.cancel()
     assert [draft.labels.get("worker") for draft in drafts] == ["w", "w", "w", None]
+
+
+@pytest.mark.parametrize("key", ["t", UUID(int=17)])
+def test_the_drafts_of_timers_and_messages_show_the_stored_format(key):
+    timer, labels = waltz.Timer("w", key), {"worker": "w", "key": str(key)}
+    locks = of_worker, of_timer = waltz.Lock("waltz-worker", "w"), waltz.Lock("waltz-timer", f"w/{key}")
+    for label, draft in ("after", timer.after(2, "x")), ("at", timer.at(datetime.fromtimestamp(2, timezone.utc), "x")):
+        assert draft == waltz.Draft("x", event="waltz-timer", labels={**labels, label: "2000000"}, append_locks=locks)
+    assert timer.cancel() == waltz.Draft(
+        b"", event="waltz-timer-cancelled", labels={"key": str(key)}, write_locks=[of_timer], append_locks=[of_worker]
+    )
+    assert waltz.message("w", 1, key, "x") == waltz.Draft(
+        "x", event="waltz-message", labels={**labels, "to": "1"}, append_locks=[of_worker]
+    )
 
 
 def test_a_time_that_never_comes_is_refused_and_a_past_one_means_now(client, until):

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import operator
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from numbers import Real
@@ -14,7 +15,7 @@ from ._decision import Decision
 from ._draft import Draft
 from ._errors import StaleSnapshot, failure_of
 from ._native import Transaction, library
-from ._values import Data, Lock, micros, since_1970
+from ._values import Data, Lock, Match, key_of, micros, since_1970
 
 _LONGEST_DELAY = timedelta(days=1000 * 365)
 
@@ -90,7 +91,7 @@ class Timer:
         # This comparison is also false for NaN.
         if not seconds <= _LONGEST_DELAY.total_seconds():
             raise ValueError(f"a timer's delay can be at most 1,000 years, not {delay}")
-        return self._schedule(data, "after", micros(max(0, seconds)))
+        return _draft(data, "timer_after", self.worker, self.key, micros(max(0, seconds)))
 
     def at(self, time: datetime, data: Data = b"") -> Draft:
         """Schedules the job for a time on the cluster's clock, at most 1,000 years away. A past time means now."""
@@ -98,22 +99,19 @@ class Timer:
             raise TypeError(f"a timer's time has to be a `datetime`, not {time!r}")
         if since_1970(time) > since_1970(datetime.now(timezone.utc) + _LONGEST_DELAY):
             raise ValueError(f"a timer's time can be at most 1,000 years away, not {time}")
-        return self._schedule(data, "at", max(0, since_1970(time)))
+        return _draft(data, "timer_at", self.worker, self.key, max(0, since_1970(time)))
 
     def cancel(self) -> Draft:
         """Cancels the timer, even if its handler is running.
 
         The append conflicts if the timer was scheduled or completed after its mark.
         """
-        locks, labels = [_lock_of(self.worker)], {"key": self.key}
-        return Draft(b"", event="waltz-timer-cancelled", labels=labels, write_locks=[self._lock()], append_locks=locks)
+        return _draft(b"", "timer_cancellation", self.worker, self.key)
 
-    def _schedule(self, data: Data, label: str, time: int | None) -> Draft:
-        labels = {"worker": self.worker, "key": self.key, label: str(time)}
-        return Draft(data, event="waltz-timer", labels=labels, append_locks=[_lock_of(self.worker), self._lock()])
-
-    def _lock(self) -> Lock:
-        return Lock("waltz-timer", f"{self.worker}/{self.key}")
+    def _query(self) -> Match:
+        """Matches the transactions that have scheduled this timer."""
+        event, lock = library.ask("timer_query", self.worker, self.key)
+        return Match([event], [Lock(*lock)])
 
 
 def message(worker: str, to: int, key: str, data: Data) -> Draft:
@@ -123,11 +121,18 @@ def message(worker: str, to: int, key: str, data: Data) -> Draft:
     """
     if not 0 <= to < 2**32:
         raise ValueError(f"a partition can't be {to}")
-    labels = {"worker": worker, "key": key, "to": f"{to:d}"}
-    return Draft(data, event="waltz-message", labels=labels, append_locks=[_lock_of(worker)])
+    return _draft(data, "message", worker, key, operator.index(to))
 
 
-def _lock_of(worker: str) -> Lock:
+def _draft(data: Data, call: str, worker: str, key: str, *arguments: object) -> Draft:
+    """Combines the data with the event, labels and locks that a call of the native library returns."""
     if not isinstance(worker, str):
         raise TypeError(f"a worker is given by its name, not as {type(worker).__name__}")
-    return Lock("waltz-worker", worker)
+    event, labels, write_locks, append_locks = library.ask(call, worker, key_of(key), *arguments)
+    return Draft(
+        data,
+        event=event,
+        labels=dict(labels),
+        write_locks=[Lock(*lock) for lock in write_locks],
+        append_locks=[Lock(*lock) for lock in append_locks],
+    )

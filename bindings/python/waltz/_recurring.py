@@ -8,7 +8,7 @@ from ._draft import Draft
 from ._errors import Conflict, Trimmed
 from ._functions import require_synchronous, resolved
 from ._jobs import Job, Timer
-from ._values import NOTHING, Match, time_of
+from ._values import NOTHING, time_of
 from ._workers import AsyncWorker, Worker
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ class Schedule:
     async def _schedule_once(self, client: "Client | AsyncClient", first: datetime) -> None:
         """Retention keeps a pending timer, so a chain that has begun is also found in a trimmed log."""
         partition, timer, after = self._partition, self._timer.at(first), NOTHING
-        query = Match(["waltz-timer"], [self._timer._lock()])
+        query = self._timer._query()
         while True:
             try:
                 found = await resolved(client.history(partition, query, after=after, newest_first=True, limit=1))

@@ -15,6 +15,7 @@ from .._declarations import Declarations, H
 from .._errors import DatabaseError
 from .._functions import finished, run_blocking
 from .._jobs import Job
+from .._native import library
 from .._recurring import Every
 from .._vault import Vault
 from .._workers import Handler, Worker, WorkerOptions
@@ -72,12 +73,9 @@ def submit_or_find(partition: int, decide: Callable[[Decision], int | None], *, 
     decision and the wait for `apply` separately. After any exception, the request may be committed.
     """
     decided = submit(partition, decide, timeout=timeout)
-    id = decided.value if decided.id is None else decided.id
-    if id is None:
-        raise ValueError(
-            "the decision has neither appended a transaction nor returned the id of an earlier one: "
-            "raise an exception to reject the request, or use `submit`"
-        )
+    # A decision that has appended may return anything, and not every object can be passed to the native library.
+    found = decided.value if isinstance(decided.value, int) else None
+    id: int = library.ask("appended_or_found", decided.id, found)
     client().wait_applied(partition, id, timeout=timeout)
     return id
 

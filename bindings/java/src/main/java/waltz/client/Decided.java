@@ -21,6 +21,21 @@ public record Decided<T>(T value, OptionalLong transactionId) {
     }
 
     /**
+     * Returns the id that answers a request that callers repeat. The decision has either set the request's transaction,
+     * or found an earlier attempt's transaction and returned its id.
+     *
+     * @throws IllegalStateException if the decision has done neither
+     */
+    public static long appendedOrFound(Decided<Long> decided) {
+        Long appended = decided.transactionId.isPresent() ? decided.transactionId.getAsLong() : null;
+        try {
+            return Native.LIBRARY.askNumber("appended_or_found", appended, decided.value);
+        } catch (IllegalArgumentException neither) {
+            throw new IllegalStateException(neither.getMessage(), neither);
+        }
+    }
+
+    /**
      * Whether the transaction is in the log, but this client had not applied it when the call ended: the callback
      * failed and is being retried, the deadline passed, the partition was unmounted, or the client was closed. Do not
      * submit the decision again. {@link WaltzClient#awaitApplied} waits for the transaction.

@@ -23,7 +23,7 @@ public record JobTimer(String worker, String key) {
         if (Objects.requireNonNull(delay, "a timer's delay").compareTo(LONGEST_DELAY) > 0) {
             throw new IllegalArgumentException("a timer's delay can be at most 1,000 years, not " + delay);
         }
-        return schedule("after", delay, data);
+        return Envelopes.draft(data, "timer_after", worker, key, delay);
     }
 
     /**
@@ -35,7 +35,7 @@ public record JobTimer(String worker, String key) {
         if (Objects.requireNonNull(time, "a timer's time").isAfter(Instant.now().plus(LONGEST_DELAY))) {
             throw new IllegalArgumentException("a timer's time can be at most 1,000 years away, not " + time);
         }
-        return schedule("at", Duration.between(Instant.EPOCH, time), data);
+        return Envelopes.draft(data, "timer_at", worker, key, Duration.between(Instant.EPOCH, time));
     }
 
     /**
@@ -43,15 +43,6 @@ public record JobTimer(String worker, String key) {
      * after its mark.
      */
     public Draft cancel() {
-        return Worker.draft(worker, "waltz-timer-cancelled", key, new byte[0]).writeLock(lock());
-    }
-
-    private Draft schedule(String label, Duration time, byte[] data) {
-        Draft draft = Worker.draft(worker, "waltz-timer", key, data).label("worker", worker);
-        return draft.label(label, Long.toString(Request.micros(time))).appendLock(lock());
-    }
-
-    PartitionLocalLock lock() {
-        return new PartitionLocalLock("waltz-timer", worker + "/" + key);
+        return Envelopes.draft(new byte[0], "timer_cancellation", worker, key);
     }
 }

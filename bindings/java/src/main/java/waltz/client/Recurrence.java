@@ -53,7 +53,7 @@ public final class Recurrence implements JobHandler {
 
     /** Schedules the first timer, unless the log has one of this schedule. A pending timer is never trimmed. */
     public void scheduleFirst(WaltzClient client) {
-        Match query = Match.of(timer.lock(), "waltz-timer");
+        Match query = Envelopes.query(timer);
         long after = -1;
         while (true) {
             try {

@@ -36,8 +36,7 @@ public final class Worker implements AutoCloseable {
         if (toPartition < 0) {
             throw new IllegalArgumentException("a partition cannot be " + toPartition);
         }
-        Draft message = draft(worker, "waltz-message", key, data);
-        return message.label("worker", worker).label("to", Integer.toString(toPartition));
+        return Envelopes.draft(data, "message", worker, key, toPartition);
     }
 
     /** Returns the errors that currently block this process, by partition. The worker keeps trying. */
@@ -86,11 +85,6 @@ public final class Worker implements AutoCloseable {
         } catch (ClientClosedException released) {
             Threads.LOG.log(Level.DEBUG, "the worker was closed before");
         }
-    }
-
-    static Draft draft(String worker, String event, String key, byte[] data) {
-        PartitionLocalLock lock = new PartitionLocalLock("waltz-worker", worker);
-        return new Draft(data).event(event).label("key", key).appendLock(lock);
     }
 
     Worker start(Threads threads, String name) {

@@ -76,12 +76,7 @@ public class WaltzTemplate {
      * @throws IllegalStateException if the decision has neither set a transaction nor returned an id
      */
     public long submitOrFind(String key, Decision<Long> decision) {
-        Decided<Long> decided = submit(key, decision);
-        if (decided.transactionId().isEmpty() && decided.value() == null) {
-            throw new IllegalStateException("the decision has neither set a transaction nor returned the id of an "
-                + "earlier one. Throw an exception to reject the request, or use submit");
-        }
-        long id = decided.transactionId().orElseGet(decided::value);
+        long id = Decided.appendedOrFound(submit(key, decision));
         awaitApplied(key, id);
         return id;
     }
