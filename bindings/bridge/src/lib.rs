@@ -16,6 +16,7 @@ mod connection;
 mod draft;
 mod engine;
 mod entities;
+mod envelopes;
 mod feed;
 mod health;
 mod import;

@@ -275,7 +275,7 @@ impl Links {
         self.wanted.get(&peer)?.up
     }
 
-    /// How many connections there are, by what they are for. One that is being dialled is none yet.
+    /// Counts the connections by their purpose, except for those that are still being dialed.
     pub(super) fn count(&self) -> Connections {
         let mut connections = Connections::default();
         for link in self.links.values() {
