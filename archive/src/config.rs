@@ -8,7 +8,7 @@ use waltz_core::planted::Planted;
 
 use crate::PIECE_BYTES;
 
-/// The node is asked what it has committed this often at least.
+/// The longest interval between two polls of the node's committed marks.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// The settings of an archiver.
@@ -16,13 +16,13 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 pub struct ArchiverConfig {
     /// The node whose partitions it writes.
     pub node: NodeId,
-    /// A committed record is in the archive after this time. Its partition has a turn after half of it.
+    /// The target delay from a record's commit until it is archived. Its partition is due after half of this time.
     pub lag: Duration,
     /// A partition's turn comes early once its backlog fills an object, or reaches its share of this many bytes.
     pub urgent_bytes: u64,
     /// The size of objects.
     pub sizes: ObjectSizes,
-    /// The rule that it breaks, in tests.
+    /// The bug that a simulation has planted.
     pub planted: Planted,
 }
 

@@ -33,7 +33,7 @@ const RECENT_MANIFESTS: usize = 32;
 type Names = BTreeMap<String, u64>;
 
 impl Archive {
-    /// When another cluster has taken over, if one has. Fails if the archive has moved.
+    /// Returns the time at which another cluster took over, if any. Fails if the archive has moved.
     pub(crate) async fn successor(&self) -> Result<Option<String>, ArchiveError> {
         let text = self.text(SUCCESSOR).await?;
         match text.as_ref().and_then(|text| text.strip_prefix(MOVED_TO)) {
@@ -136,7 +136,8 @@ impl Archive {
         }
     }
 
-    /// Unlike other objects, a manifest counts before the store lists it. Its successor has its name.
+    /// Copies the latest manifests. A manifest is valid before the store lists it, so each is found through the next
+    /// one.
     async fn copy_recent_manifests(&self, target: &Self) -> Result<(), ArchiveError> {
         let mut times = self.catalogs().await?.times;
         if let Some(newest) = stored_newest(self).await? {
@@ -165,7 +166,7 @@ impl Archive {
         Ok(self.select(&self.folder, None, usize::MAX, pick).await?.into_iter().collect())
     }
 
-    /// Copies the objects that `target` lacks, and returns the listing that it went by.
+    /// Copies the objects that `target` lacks, and returns the source listing that was used.
     async fn copy_missing(
         &self,
         target: &Self,

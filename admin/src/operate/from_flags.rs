@@ -1,4 +1,4 @@
-//! Connects operators with a command's flags.
+//! Creates an `Operator` or a `Connector` from command-line flags.
 
 use clap::Args;
 use waltz_client::{ClientCallbacks, NoDatabase};
@@ -21,7 +21,7 @@ impl ServerArgs {
         Connector::new(self.server.clone(), open).of_log(self.log.as_deref().unwrap_or(ALL_LOGS))
     }
 
-    /// Connects an operator who only looks. Without a log, the partitions of all logs are seen.
+    /// Connects an `Operator` that mounts no partitions. If no log is named, it sees the partitions of all logs.
     ///
     /// # Errors
     /// When no node answers, or it refuses this client.

@@ -122,7 +122,7 @@ impl Client {
     }
 
     fn check_wait(&self, partition: PartitionId, id: TransactionId) -> Result<Wait, WaitError> {
-        // Read before the mark: a restart of the feed lowers the mark first, and then ends the doubt.
+        // Read before the mark: a feed restart lowers the mark first, and only then clears `doubt`.
         let doubt = self.shared.mark_checks.doubt(partition).map(Obstacle::Stalled);
         let progress = self.shared.inspect(|machine| machine.progress(partition));
         let progress = progress.map_err(|_| WaitError::Closed)?;

@@ -26,7 +26,7 @@ impl Client {
     pub async fn logs(&self) -> Result<Vec<(LogId, Log)>, ClientError> {
         match self.ask_node(None, NodeQuestion::Logs).await? {
             Answer::Logs(logs) => Ok(logs),
-            other => unreachable!("logs are told, not {other:?}"),
+            other => unreachable!("expected logs, got {other:?}"),
         }
     }
 
@@ -52,7 +52,7 @@ impl Client {
     async fn describe(&self, formed: bool) -> Result<ClusterView, ClientError> {
         match ask(&self.calls, Question::Describe { formed }).await? {
             Answer::Cluster(view) => Ok(view),
-            other => unreachable!("a description is a cluster, not {other:?}"),
+            other => unreachable!("expected a cluster view, got {other:?}"),
         }
     }
 
@@ -75,7 +75,7 @@ impl Client {
     ) -> Result<(NodeStatus, Version), ClientError> {
         match self.ask_node(node, NodeQuestion::Status).await? {
             Answer::Status(status, version) => Ok((status, version)),
-            other => unreachable!("a status is one, not {other:?}"),
+            other => unreachable!("expected a status, got {other:?}"),
         }
     }
 
@@ -90,7 +90,7 @@ impl Client {
     ) -> Result<Vec<ConsumerStatus>, ClientError> {
         match self.ask_node(node, NodeQuestion::Consumers).await? {
             Answer::Consumers(consumers) => Ok(consumers),
-            other => unreachable!("consumers are told, not {other:?}"),
+            other => unreachable!("expected consumers, got {other:?}"),
         }
     }
 
@@ -113,7 +113,7 @@ impl Client {
     pub async fn lineages(&self, only: Option<PartitionId>) -> Result<Lineages, ClientError> {
         match self.ask_node(None, NodeQuestion::Lineages(only)).await? {
             Answer::Lineages(lineages) => Ok(lineages),
-            other => unreachable!("lineages are told, not {other:?}"),
+            other => unreachable!("expected lineages, got {other:?}"),
         }
     }
 

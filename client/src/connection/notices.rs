@@ -8,15 +8,15 @@ use std::sync::{Mutex, PoisonError};
 
 use waltz_protocol::text::escape::Escaped;
 
-/// Most notices of a process.
+/// The maximum number of notices that a process prints.
 const MOST: usize = 100;
 
 static SAID: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
-/// Says something, unless a subscriber hears it or it was said before.
+/// Prints a notice, unless a `tracing` subscriber is installed or the same text was already printed.
 pub(crate) fn say(text: &str) {
     if !tracing::dispatcher::has_been_set() && is_new(&SAID, text) {
-        // Where there is no standard error, nobody is left to be told.
+        // A failed write to standard error can't be reported anywhere.
         let _ = writeln!(std::io::stderr(), "waltz: {}", Escaped(text));
     }
 }

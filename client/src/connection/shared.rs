@@ -23,13 +23,13 @@ pub(crate) struct Shared {
     pub(crate) partitions: AtomicU32,
     /// Which cluster it is, once a node has answered.
     pub(crate) cluster: OnceLock<ClusterKey>,
-    /// The number of its log, once a node has told it.
+    /// The id of the client's log, once a node has reported it.
     pub(crate) log: OnceLock<LogId>,
-    /// Whether another client would do what this one can't any more.
+    /// Whether the client's log was deleted or renamed, or a node has denied it access. It is never reset.
     pub(crate) spent: AtomicBool,
-    /// What was applied of each mounted partition.
+    /// The applied mark of each mounted partition.
     pub(crate) marks: HighWaterMarks,
-    /// What is not applied of them.
+    /// The stalled partitions, with the reason for each.
     pub(crate) standstills: Stalls,
     pub(crate) mark_checks: MarkChecks,
     /// Wakes tasks that wait for a transaction to be applied.
@@ -131,7 +131,7 @@ pub(crate) struct SharedMachine(Arc<Mutex<ClientMachine>>);
 
 impl SharedMachine {
     pub(crate) fn lock(&self) -> MutexGuard<'_, ClientMachine> {
-        // After a panic of the driver it is only read.
+        // Poisoning is harmless: after a panic of the driver, the state machine is only read.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

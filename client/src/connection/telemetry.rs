@@ -15,7 +15,7 @@ use waltz_protocol::id::PartitionId;
 
 use crate::connection::notices;
 
-/// What is counted; the place of its counter in [`COUNTERS`].
+/// Identifies a counter by its index in [`COUNTERS`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Count {
     Submissions,
@@ -181,7 +181,7 @@ pub(crate) struct Telemetry {
     pub(crate) applies: Histogram,
     /// Whether [notices](crate::connection::notices) are given.
     pub(crate) aloud: bool,
-    /// Whether anything is told.
+    /// Whether metrics are disabled for this client.
     is_silent: bool,
 }
 
@@ -215,7 +215,7 @@ impl Telemetry {
         }
     }
 
-    /// Tells nothing.
+    /// Returns instruments that record nothing, for internal clients.
     pub(crate) fn silent() -> Self {
         Self {
             counters: std::array::from_fn(|_| Counter::noop()),
@@ -250,7 +250,7 @@ impl Telemetry {
         self.counters[count as usize].increment(number);
     }
 
-    /// Tells what was added up, and empties it.
+    /// Adds the tally to the counters, and resets it.
     pub(crate) fn tell(&self, tally: &mut Tally) {
         let Tally(numbers) = std::mem::take(tally);
         for (counter, number) in self.counters.iter().zip(numbers) {
@@ -260,7 +260,7 @@ impl Telemetry {
         }
     }
 
-    /// Says something to people whose program has no subscriber.
+    /// Prints a notice to standard error, if notices are enabled and there is no `tracing` subscriber.
     pub(crate) fn say(&self, text: impl FnOnce() -> String) {
         if self.aloud {
             notices::say(&text());
@@ -284,8 +284,8 @@ impl Tally {
         self.0[count as usize] += number as u64;
     }
 
-    /// A call ended, otherwise than by being applied. A context's conflict was counted when it was
-    /// told.
+    /// Counts a call that has ended without being applied. A context's conflicts were already counted when they
+    /// occurred.
     pub(crate) fn ended(&mut self, ending: &Ending) {
         let end = match ending {
             Ending::Committed(_) => Count::Commits,

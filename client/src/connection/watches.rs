@@ -26,7 +26,7 @@ const KEPT_BYTES: usize = 16 << 20;
 pub(crate) struct FeedPlace {
     /// Which log it follows, once that is known.
     pub(crate) log: Option<CreationId>,
-    /// How often it has begun. It may leave transactions out then.
+    /// How often the feed has started. Each start may skip transactions.
     pub(crate) beginnings: u64,
     /// What was applied, while the partition is mounted.
     pub(crate) applied: Option<Mark>,
@@ -39,9 +39,9 @@ pub(crate) struct FeedPlace {
 /// The changes of a lock since they were last taken.
 #[derive(Debug, Default)]
 pub(crate) struct Changed {
-    /// The newest one that was not kept.
+    /// The mark of the newest change that was not buffered.
     pub(crate) missed: Mark,
-    /// The others, in order.
+    /// The buffered changes, in order.
     pub(crate) kept: Vec<Transaction>,
 }
 
@@ -54,7 +54,7 @@ impl Changed {
 #[derive(Debug)]
 struct Inbox {
     watch: u64,
-    /// Its owner knows what this client appends.
+    /// This client's transactions are not buffered, because the watch's owner already knows them.
     client: ClientId,
     changed: Changed,
 }
@@ -105,24 +105,24 @@ impl Watches {
         self.shift(partition, |place| place.rewinds += 1);
     }
 
-    /// It has passed over transactions, which counts as a new beginning. Returns where it was before.
+    /// Records that the feed has skipped to `mark`, which counts as a new start. Returns the previous mark.
     pub(crate) fn skipped(&self, partition: PartitionId, mark: Mark) -> Mark {
         let before = self.place(partition).applied;
         self.attached(partition, mark);
         before.unwrap_or(mark)
     }
 
-    /// It has ended.
+    /// Records that the partition's feed has ended.
     pub(crate) fn detached(&self, partition: PartitionId) {
         self.shift(partition, |place| place.applied = None);
     }
 
-    /// It follows this log, if one is named.
+    /// Records the id of the log that the feed follows, if it is known.
     pub(crate) fn follow(&self, partition: PartitionId, log: Option<CreationId>) {
         self.shift(partition, |place| place.log = log.or(place.log));
     }
 
-    /// Its next transactions were applied; their records came with or without data.
+    /// Passes newly applied transactions to the watches of their locks.
     pub(crate) fn applied(&self, partition: PartitionId, runs: &[Run], has_data: bool) {
         let Some(last) = runs.last() else { return };
         let mut state = self.state();
@@ -158,7 +158,7 @@ impl Watches {
         self.state().places.get(&partition).copied().unwrap_or_default()
     }
 
-    /// Where a partition's feed is, and what some of its watches have seen up to there.
+    /// Returns the feed's position, and takes the changes that the given watches have collected up to it.
     pub(crate) fn take<'a>(
         &self,
         partition: PartitionId,

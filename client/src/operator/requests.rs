@@ -43,7 +43,7 @@ impl Client {
     pub async fn inspect(&self, node: Option<NodeId>) -> Result<NodeInspection, ClientError> {
         match self.ask_node(node, NodeQuestion::Inspection).await? {
             Answer::Inspection(inspection) => Ok(*inspection),
-            other => unreachable!("an inspection is one, not {other:?}"),
+            other => unreachable!("expected an inspection, got {other:?}"),
         }
     }
 
@@ -58,7 +58,7 @@ impl Client {
     ) -> Result<Vec<(PartitionId, HotLock)>, ClientError> {
         match self.ask_node(node, NodeQuestion::HotLocks).await? {
             Answer::HotLocks(locks) => Ok(locks),
-            other => unreachable!("hot locks are told, not {other:?}"),
+            other => unreachable!("expected hot locks, got {other:?}"),
         }
     }
 
@@ -70,7 +70,7 @@ impl Client {
     pub async fn trend(&self, node: NodeId) -> Result<NodeTrend, ClientError> {
         match self.ask_node(Some(node), NodeQuestion::Trend).await? {
             Answer::Trend(trend) => Ok(trend),
-            other => unreachable!("a trend is told, not {other:?}"),
+            other => unreachable!("expected a trend, got {other:?}"),
         }
     }
 

@@ -79,7 +79,7 @@ impl Client {
         feeds
     }
 
-    /// Has a feed's machine started.
+    /// Asks the driver to start a feed. If the client is closed, the feed ends at once.
     fn begin(&self, begun: Begun) {
         if let Err(TooLate(call)) = self.calls.send(Call::Feed(Box::new(begun)))
             && let Call::Feed(begun) = *call
@@ -100,8 +100,7 @@ impl Client {
         Transaction::of_record(call::fetch(&self.calls, partition, id).await?)
     }
 
-    /// A client of another log, over a machine of its own. It mounts nothing, and is there to ask and to
-    /// read.
+    /// Returns a client of another log, with its own state machine. It mounts nothing, and only queries and reads.
     pub(crate) fn beside(&self, log: &str) -> Self {
         let (calls, receiver) = call_queue();
         self.begin(Begun::idle(log.to_owned(), receiver, calls.downgrade()));
@@ -109,7 +108,7 @@ impl Client {
         Self { calls, shared, has_callbacks: false, ..self.clone() }
     }
 
-    /// Has transactions load their data by this client.
+    /// Returns a loader with which transactions fetch their data through this client.
     pub(crate) fn loader(&self) -> Loader {
         Loader(Arc::new(self.calls.downgrade()))
     }

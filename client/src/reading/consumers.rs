@@ -31,7 +31,7 @@ impl Client {
         let servers: BTreeSet<_> = view.partitions.iter().filter_map(|one| one.owner).collect();
         let mut marks = Marks::default();
         for server in servers {
-            // The status says what it serves, and the other answer of which log the marks are.
+            // `status` lists the node's partitions, and `consumers` says which log each mark belongs to.
             let status = self.status(Some(server)).await?;
             let consumers = self.consumers(Some(server)).await?;
             for served in status.partitions {

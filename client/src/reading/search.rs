@@ -27,7 +27,7 @@ pub struct History {
     pub log: CreationId,
 }
 
-/// The first page of a search, in this log if one is named.
+/// Requests the first page of a search. If `followed` is set, the partition must have that log id.
 ///
 /// With `reads_archive`, the server is asked to search its archive for a page that was trimmed. The page stays
 /// [`FeedError::Trimmed`] if that fails for any reason, including an older server.

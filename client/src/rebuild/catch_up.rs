@@ -98,12 +98,12 @@ pub struct CatchUp {
 }
 
 impl CatchUp {
-    /// Measures the way to where the log ends at the first report.
+    /// Measures progress towards the end of the log as of the first report.
     pub fn until_now(client: Client) -> Self {
         Self { is_until_now: true, ..Self::following(client) }
     }
 
-    /// Measures the way to where the log ends at each report.
+    /// Measures progress towards the end of the log, which is read again for each report.
     pub(crate) fn following(client: Client) -> Self {
         let next_report = client.clock().now();
         Self { client, is_until_now: false, ends: None, next_report, samples: VecDeque::new() }
@@ -191,7 +191,7 @@ impl CatchUp {
                 let rate = applied.saturating_sub(oldest.applied) as f64 / seconds;
                 let gain = oldest.lag.saturating_sub(lag) as f64 / seconds;
                 per_second = rate.is_finite().then_some(rate.round() as u64);
-                // Without a gain the quotient is not finite, and so no duration.
+                // If the lag does not shrink, the quotient is not a valid duration, and there is no estimate.
                 time_left = time_left.or(Duration::try_from_secs_f64(lag as f64 / gain).ok());
             }
             if self.samples.len() == WINDOW {

@@ -171,7 +171,7 @@ pub trait ClientCallbacks: Send + Sync + 'static {
     }
 }
 
-/// Makes sure that nothing is applied beyond what a log shares with its fork.
+/// Fails if the application has applied transactions beyond `shared`, the point where the log forked.
 pub(crate) fn check_within(start: Start, shared: Mark) -> Result<(), CallbackError> {
     match start {
         Start::After(mark) if mark > shared => {
@@ -181,7 +181,7 @@ pub(crate) fn check_within(start: Start, shared: Mark) -> Result<(), CallbackErr
     }
 }
 
-/// The mark that a feed starts after, where no database tells.
+/// Returns the mark after which a feed starts, for callbacks without a database.
 fn mark_before(start: Start) -> Result<Mark, CallbackError> {
     match start {
         Start::After(mark) => Ok(mark),

@@ -338,7 +338,7 @@ pub enum ConnectError {
     Refused(Refusal),
 }
 
-/// Where nobody answered, if that is what went wrong.
+/// Formats the addresses that did not answer, for the message of a connection error.
 fn unanswered(addresses: &[Address]) -> String {
     let listed = addresses.iter().map(Address::to_string).collect::<Vec<_>>().join(", ");
     if listed.is_empty() { listed } else { format!("no node answered at {listed}: ") }

@@ -56,7 +56,7 @@ impl Marks {
     }
 }
 
-/// The id of a log as people see it: programs that read JSON numbers as floats would change it.
+/// Serializes a log id as hex text, because programs that read JSON numbers as floats would round it.
 mod log_id {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -1,4 +1,4 @@
-//! `RequestName`, the idempotency key of an append or a decision. `conditional.rs` searches the log for it.
+//! `RequestName`, the idempotency key of an append or a decision. `writing/conditional/` searches the log for it.
 
 use thiserror::Error;
 use waltz_protocol::id::{Mark, TransactionId};

@@ -152,7 +152,7 @@ pub fn read_settings(
 ) -> Result<ClientConfig, SettingsError> {
     let mut found = Vec::new();
     for (name, value) in variables {
-        // A name that is no text is none of these.
+        // A variable whose name is not UTF-8 can't be a setting.
         let Some(name) = name.to_str() else { continue };
         let key = match (name.strip_prefix(PREFIX), name.strip_prefix("WALTZ_")) {
             (Some(key), _) => key.to_owned(),

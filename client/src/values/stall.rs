@@ -93,7 +93,7 @@ pub(crate) fn is_caused_by<E: Error + 'static>(error: &CallbackError) -> bool {
     false
 }
 
-/// What an error of callbacks says of the transaction that was not applied.
+/// Classifies a callback's error as the reason why a transaction was not applied.
 pub(crate) fn not_applied(error: &CallbackError) -> NotApplied {
     let why = error.to_string();
     if is_caused_by::<NotYetKnown>(error) {

@@ -28,7 +28,7 @@ pub struct Transaction {
     head: RecordHead,
     /// Its locks, labels and data, verified.
     body: Bytes,
-    /// Where its data is asked for when it is wanted, unless it rode along.
+    /// Fetches the data on demand. `None` if the record came with its data.
     loader: Option<Loader>,
     /// How many members at the end of its atomic group the application does not get.
     hidden_members: u64,
@@ -122,7 +122,7 @@ impl Transaction {
         Ok(Self::of_view(&view, &record, None))
     }
 
-    /// The same, whose data is loaded in another way if it did not ride along.
+    /// Replaces the loader, if the transaction came without its data.
     pub(crate) fn loaded_by(self, loader: Loader) -> Self {
         Self { loader: self.loader.and(Some(loader)), ..self }
     }
@@ -170,7 +170,7 @@ impl Transaction {
         self.view().time()
     }
 
-    /// How long it is as it was fed, by itself.
+    /// The size of the record as it was received, in its standalone encoding.
     pub(crate) fn fed_bytes(&self) -> usize {
         self.view().plain_bytes()
     }
@@ -266,13 +266,13 @@ impl Transaction {
         query.lock_of(&self.view())
     }
 
-    /// Whether its data rode along.
+    /// Whether the record came with its data.
     #[inline]
     pub(crate) fn has_data(&self) -> bool {
         self.loader.is_none()
     }
 
-    /// The transaction of a whole record, in memory of its own: a record shares its buffer with many others.
+    /// Copies a whole record, so that the transaction does not keep a large shared buffer alive.
     pub(crate) fn copy_of(record: &RecordView<'_>) -> Self {
         let (head, body) = record.parts();
         Self { head, body: Bytes::copy_from_slice(body), loader: None, hidden_members: 0 }
@@ -303,7 +303,7 @@ impl Transaction {
         self.has_data().then(|| &self.body[self.view().data_offset()..])
     }
 
-    /// The data that rode along.
+    /// Returns the data that came with the record, without fetching.
     pub(crate) fn data_at_hand(&self) -> Bytes {
         self.body.slice(self.view().data_offset()..)
     }
@@ -344,7 +344,7 @@ pub(crate) fn wall_time_of(time: SystemTime) -> WallTime {
     WallTime(u64::try_from(since_1970.as_micros()).unwrap_or(u64::MAX))
 }
 
-/// How transactions that came without their data load it. A weak sender: they don't keep a client open.
+/// Fetches the data of transactions that came without it. It does not keep the client open.
 #[derive(Debug, Clone)]
 pub(crate) struct Loader(pub(crate) Arc<dyn Fetch>);
 

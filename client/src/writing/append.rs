@@ -32,9 +32,10 @@ impl Client {
         self.append_within(admitted, partition, request)
     }
 
-    /// Like [`Self::append`], but waits instead of failing while [`ClientConfig::max_pending`] or
-    /// [`ClientConfig::max_pending_bytes`] is reached. Unless the request sets a mark, its locks are checked against
-    /// the client's high-water mark from before the wait.
+    /// Like [`Self::append`], but waits instead of failing while
+    /// [`ClientConfig::max_pending`](crate::ClientConfig::max_pending) or
+    /// [`ClientConfig::max_pending_bytes`](crate::ClientConfig::max_pending_bytes) is reached. Unless the request sets
+    /// a mark, its locks are checked against the client's high-water mark from before the wait.
     pub async fn append_when_ready(
         &self,
         partition: PartitionId,
@@ -43,7 +44,7 @@ impl Client {
         if let Some(reserved) = request.reserved_label {
             return Append::ended(AppendError::invalid(reserved));
         }
-        // What the caller has seen counts, not what is applied while it waits.
+        // Take the mark before waiting: the caller has not seen transactions that are applied during the wait.
         request.at = request.at.or_else(|| self.high_water_mark(partition));
         let admitted =
             self.shared.permits.admit_when_ready(request.draft.data_bytes(), &self.calls);
@@ -109,7 +110,7 @@ impl Client {
         };
         match answer? {
             Answer::Resolved(resolution) => Ok(resolution),
-            other => unreachable!("what became of an attempt is not {other:?}"),
+            other => unreachable!("expected a resolution, got {other:?}"),
         }
     }
 }

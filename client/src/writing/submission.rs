@@ -14,8 +14,8 @@ use waltz_protocol::id::TransactionId;
 use crate::connection::channel::waiter::{Awaited, End};
 use crate::values::error::{AppendError, Outcome};
 
-/// A task that waits for many calls pauses now and then, however many have ended: what it calls next is on its
-/// way meanwhile. tokio lets a task go 128 steps. Not every call takes one, as longer messages cost less.
+/// One in this many calls uses a unit of tokio's cooperative budget of 128. A task that awaits many finished calls thus
+/// yields regularly, so its new calls get sent. Yielding more often would make network batches smaller.
 const CALLS_PER_STEP: u64 = 4;
 
 /// A future for the [`Outcome`] of a submitted context.
@@ -34,7 +34,7 @@ pub struct Submission(Handle);
 #[must_use = "dropping it cancels the append; await it, or detach it"]
 pub struct Append(Handle);
 
-// It never holds a context's error, and no panic leaves a slab half changed.
+// An `Append` never holds a context's error, and no panic leaves a slab inconsistent.
 impl UnwindSafe for Append {}
 impl RefUnwindSafe for Append {}
 

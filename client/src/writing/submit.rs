@@ -37,8 +37,9 @@ impl Client {
         self.submit_within(self.shared.permits.admit(0, &self.calls), context, options)
     }
 
-    /// Like [`Self::submit_with`], but waits instead of failing while [`ClientConfig::max_pending`] calls are pending.
-    /// Waiting callers are woken in order.
+    /// Like [`Self::submit_with`], but waits instead of failing while
+    /// [`ClientConfig::max_pending`](crate::ClientConfig::max_pending) calls are pending. Waiting callers are woken in
+    /// order.
     ///
     /// ```
     /// # use waltz_client::{Client, SubmitOptions, TransactionContext};

@@ -1,4 +1,4 @@
-//! Tests promises to applications that only a whole cluster can show; `client/src/tests/mod.rs`
+//! Tests promises to applications that only a whole cluster can show; `client/src/connection/tests/mod.rs`
 //! lists all promises.
 
 use std::sync::{Arc, Mutex, PoisonError};

@@ -12,8 +12,8 @@ use crate::database::SqlDatabase;
 /// An implementation must depend only on the transaction and the database, and have no other side effects. If the
 /// database transaction can't commit, the changes are rolled back and the method is called again.
 pub trait SqlApply<DB: SqlDatabase>: Send + Sync + 'static {
-    /// Applies one committed transaction. It is not called for the records that [`SqlOptions::skip`] names, so ids can
-    /// have gaps.
+    /// Applies one committed transaction. It is not called for the records that
+    /// [`SqlOptions::skip`](crate::SqlOptions::skip) names, so ids can have gaps.
     ///
     /// # Errors
     /// An error rolls back the changes and is passed to [`Self::uncaught_exception`], and the transaction is retried.

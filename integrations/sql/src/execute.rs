@@ -8,7 +8,7 @@ use crate::database::statement::Statement;
 use crate::database::{SqlDatabase, describe};
 use crate::error::Cause;
 
-/// Executes text of the state machine.
+/// Executes SQL text that the state machine has generated.
 pub(crate) async fn execute<DB: SqlDatabase>(
     connection: &mut DB::Connection,
     sql: impl Into<String>,

@@ -13,14 +13,14 @@ pub(crate) struct Shared<DB: SqlDatabase, A> {
     pub(crate) application: A,
     pub(crate) options: SqlOptions,
     pub(crate) marks: Marks,
-    /// Where writers would poll for their turn, those of this process take it in order instead.
+    /// Queues this process's writers in order, for a database in which they would otherwise poll for the write lock.
     pub(crate) writer: Option<Mutex<()>>,
     /// Set once no unsafe pooler was found.
     pub(crate) pooler_checked: OnceCell<()>,
 }
 
 impl<DB: SqlDatabase, A> Shared<DB, A> {
-    /// To be held while writing.
+    /// Takes the writer lock, if the database needs one. Hold the guard while writing.
     pub(crate) async fn turn(&self) -> Option<MutexGuard<'_, ()>> {
         match &self.writer {
             Some(writer) => Some(writer.lock().await),

@@ -8,23 +8,23 @@ use crate::sessions::Line;
 use crate::timeline::Timeline;
 use crate::{locks, sessions};
 
-/// Of what led to a broken promise, only so many steps are printed.
+/// The maximum number of steps that are printed as the cause of an invariant violation.
 const STEPS: usize = 12;
 
 impl Timeline {
-    /// The events that pass a filter, a line each. A broken promise has more: how far each log was, and
-    /// what led to it.
+    /// Formats the events that pass a filter, one per line. An invariant violation also gets the position of each log,
+    /// and the steps that led to it.
     pub fn lines(&self, filter: &Filter) -> Vec<String> {
         self.told(filter.choose(self).into_iter())
     }
 
-    /// Every broken promise, with its time and its evidence.
+    /// Formats every invariant violation, with its time and its evidence.
     pub fn violations(&self) -> Vec<String> {
         let broken = |event: &usize| self.events[*event].kind == Kind::Violation;
         self.told((0..self.events.len()).filter(broken))
     }
 
-    /// An event in a line.
+    /// Formats an event as one line.
     pub fn line(&self, event: usize) -> String {
         let Event { at, kind, host, peer, connection, text, .. } = &self.events[event];
         let name = |lane: &crate::Lane| self.hosts[lane.0].as_str();
@@ -39,7 +39,7 @@ impl Timeline {
         format!("{} {who}{connection}{broken}{text}", seconds(*at))
     }
 
-    /// These events in lines, with their evidence.
+    /// Formats events as lines, with the evidence for violations.
     fn told(&self, events: impl Iterator<Item = usize>) -> Vec<String> {
         let (locks, sessions) = (locks::of(self), sessions::of(self));
         let mut lines = Vec::new();
@@ -54,7 +54,7 @@ impl Timeline {
         lines
     }
 
-    /// What there is to say for a broken promise, indented.
+    /// Formats the evidence for an invariant violation as indented lines.
     fn evidence<'a>(&self, event: usize, said: impl Iterator<Item = &'a Line>) -> Vec<String> {
         let Event { kind: Kind::Violation, about, .. } = &self.events[event] else {
             return Vec::new();

@@ -20,7 +20,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Takes how many partitions and nodes it has. Each node keeps every partition.
+    /// Starts a cluster. The arguments are the numbers of partitions and nodes. Every node replicates every partition.
     pub(crate) fn start(mut arguments: Arguments) -> Result<Call, Fault> {
         let (partitions, nodes) = (arguments.number("partitions")?, arguments.number("nodes")?);
         let config = TestClusterConfig { nodes, replicas: nodes, partitions, ..Default::default() };

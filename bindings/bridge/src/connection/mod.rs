@@ -35,7 +35,7 @@ pub(crate) struct Connection {
     has_callbacks: bool,
     client: OnceLock<Client>,
     closing: Signal,
-    /// Its thread has the strong end, so tasks end with that.
+    /// Queues callback tasks. The client's thread owns the strong sender, so the queue closes when that thread ends.
     telling: mpsc::WeakUnboundedSender<Value>,
     tasks: Mutex<mpsc::UnboundedReceiver<Value>>,
     recorder: Arc<ClientRecorder>,
@@ -44,8 +44,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Takes settings, whether the application has callbacks, and whether they get data only when they ask. A
-    /// client of a test cluster heeds no variables.
+    /// The arguments are the settings, whether the application has callbacks, and whether data is fetched lazily. A
+    /// client of a test cluster ignores environment variables.
     pub(crate) fn open(
         mut arguments: Arguments,
         cluster: Option<Arc<Cluster>>,
@@ -127,7 +127,7 @@ impl Connection {
             if let Some(closed) = closed {
                 closed.await;
             }
-            // Appends on condition tell how they ended.
+            // Let the tasks of conditional appends report their outcomes.
             tokio::task::yield_now().await;
         })
     }
@@ -268,7 +268,7 @@ impl Target for Connection {
                 self.close();
                 return Ok(Call::answer(()));
             }
-            // A task for the application; nothing once the client has ended.
+            // Returns the next callback task, or nothing once the client has stopped.
             "next" => {
                 return Ok(Call::polled(
                     async move { Ok(self.tasks.lock().await.recv().await.into()) },
@@ -315,7 +315,7 @@ impl Target for Connection {
     }
 }
 
-/// The client's thread goes on when this is dropped.
+/// Blocks the client's thread until this guard is dropped.
 struct Hold {
     _holder: std::sync::mpsc::Sender<()>,
 }

@@ -19,10 +19,10 @@ pub type Ended = Result<Value, Fault>;
 pub struct Call(Kind);
 
 enum Kind {
-    /// `None` once that was told.
+    /// `None` once the result was taken.
     Ended(Option<Ended>),
     Append(Append),
-    /// It goes on only when it is polled, so nothing is lost with it.
+    /// A future that advances only while it is polled, so dropping it loses no result.
     Polled(Pin<Box<dyn Future<Output = Ended> + Send>>),
     Spawned(JoinHandle<Ended>),
 }
@@ -61,7 +61,7 @@ impl Call {
         Self(Kind::Spawned(task))
     }
 
-    /// Tells how it ended, once.
+    /// Polls for the result, which is returned only once.
     pub fn poll(&mut self, waker: &Waker) -> Poll<Ended> {
         let cx = &mut Context::from_waker(waker);
         let ended = std::task::ready!(match &mut self.0 {
@@ -76,7 +76,7 @@ impl Call {
         Poll::Ready(ended)
     }
 
-    /// Has this thread wait for its end, at most so long.
+    /// Blocks this thread until the call ends, or `timeout` passes.
     pub fn wait(&mut self, timeout: Duration) -> Poll<Ended> {
         thread_local! {
             static WAKER: Waker = Arc::new(Unpark(thread::current())).into();
@@ -94,7 +94,7 @@ impl Call {
         }
     }
 
-    /// Lets an append go on, of whose end nobody is told.
+    /// Lets an append continue in the background, and discards its outcome.
     pub fn detach(&mut self) {
         if let Kind::Append(append) = std::mem::replace(&mut self.0, Kind::Ended(None)) {
             append.detach();

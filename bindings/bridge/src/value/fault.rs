@@ -32,7 +32,7 @@ impl Fault {
         Self::new(Kind::Invalid, message)
     }
 
-    /// What is called was closed.
+    /// The called object was closed.
     pub fn closed() -> Self {
         Self::new(Kind::Closed, ClientError::Closed)
     }
@@ -62,7 +62,7 @@ impl fmt::Display for Fault {
 
 impl std::error::Error for Fault {}
 
-/// Its kind, its message, and what else that kind tells.
+/// Encodes a fault as its kind, its message, and the details of that kind.
 impl From<Fault> for Value {
     fn from(Fault { kind, message }: Fault) -> Self {
         match kind {

@@ -20,7 +20,7 @@ pub enum Value {
     /// `None`, `null`.
     #[default]
     Nothing,
-    /// A number. Truths are 0 and 1, and hashes keep their bits.
+    /// An integer. Booleans are 0 and 1, and unsigned hashes are reinterpreted as signed.
     Number(i64),
     /// A text.
     Text(String),
@@ -28,10 +28,10 @@ pub enum Value {
     Bytes(Bytes),
     /// Several values.
     List(Vec<Value>),
-    /// Committed transactions, which each language shows in its own way. The client loads what came without
-    /// its data, if their feed may be gone by then.
+    /// Committed transactions, which each binding wraps in its own class. The client is given to fetch missing data if
+    /// the transactions may outlive their feed.
     Transactions(Vec<Transaction>, Option<Client>),
-    /// Something to be called. It lives until the language lets go of it.
+    /// An object with methods. It lives until Python or Java releases it.
     Object(Object),
 }
 
@@ -99,7 +99,7 @@ impl<T: Into<Self>> FromIterator<T> for Value {
     }
 }
 
-/// A mark as languages know it.
+/// Converts a mark for the bindings: the id of its last transaction, or -1 if there is none.
 pub fn mark_number(mark: Mark) -> i64 {
     mark.count().cast_signed() - 1
 }
@@ -110,7 +110,7 @@ pub fn micros(time: SystemTime) -> i64 {
     i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
 }
 
-/// What languages call a kind of lock.
+/// The name of a lock kind in Python and Java.
 pub fn lock_kind_name(kind: LockKind) -> &'static str {
     match kind {
         LockKind::Write => "write",
@@ -170,7 +170,7 @@ impl Arguments {
         }
     }
 
-    /// A text counts as its UTF-8.
+    /// Takes bytes, or a string as UTF-8.
     pub(crate) fn bytes(&mut self, what: &str) -> Result<Bytes, Fault> {
         match self.value() {
             Value::Bytes(bytes) => Ok(bytes),

@@ -14,7 +14,7 @@ use crate::process::Local;
 use crate::values::object::Object;
 use crate::values::transaction::Transaction;
 
-/// No argument has more lists in each other.
+/// The maximum nesting depth of lists in an argument.
 const DEEPEST: usize = 8;
 
 pub(crate) fn values_of(items: &Bound<'_, PyTuple>, depth: usize) -> PyResult<Vec<Value>> {

@@ -15,7 +15,7 @@ use crate::values::waiting::wait;
 #[pyclass(frozen, module = "waltz")]
 pub(crate) struct Transaction {
     transaction: waltz_client::Transaction,
-    /// For one that came without its data.
+    /// Set if the transaction came without its data.
     lazy: Option<Arc<Lazy>>,
     group_continues: bool,
 }
@@ -96,7 +96,7 @@ impl Transaction {
         self.group_continues
     }
 
-    /// This transaction if it has that flag, or else a copy. A database skips some members of groups.
+    /// Returns this transaction, or a copy if `group_continues` differs. A database skips some members of groups.
     #[pyo3(name = "_with_group_continues")]
     fn with_group_continues(
         this: Bound<'_, Self>,

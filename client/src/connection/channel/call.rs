@@ -20,7 +20,7 @@ use crate::values::context::SubmitOptions;
 use crate::values::error::{AppendError, FeedError, FetchError};
 use crate::values::transaction::{Fetch, Fetching};
 
-/// A call of a handle.
+/// A request from a `Client` handle to the driver.
 pub(crate) enum Call {
     Submit {
         partition: PartitionId,
@@ -48,7 +48,7 @@ pub(crate) enum Call {
     ),
     /// Compares the database's stored mark with what was applied.
     CheckDatabase(PartitionId, crate::connection::mark_checks::CheckRequest),
-    /// A feed with a machine of its own.
+    /// Starts a feed, which gets its own state machine and driver.
     Feed(Box<Begun>),
     Ask {
         question: Question,
@@ -56,7 +56,7 @@ pub(crate) enum Call {
     },
     /// A task for the client's runtime.
     Spawn(Boxed<'static, ()>),
-    /// Somebody wants to be told when so much time has passed.
+    /// Signals `done` after `time` has passed on the client's runtime.
     Pause {
         time: Duration,
         done: oneshot::Sender<()>,
@@ -66,22 +66,22 @@ pub(crate) enum Call {
     },
 }
 
-/// A submitted context, and who waits for it.
+/// A submitted context, with the channel for its outcome.
 pub(crate) struct Submitted {
     pub(crate) context: Box<dyn AnyContext>,
     pub(crate) waiter: Waiter,
     pub(crate) span: Span,
 }
 
-/// An append that was called, with its waiter.
+/// A pending append's outcome channel and tracing span.
 pub(crate) struct Appended {
     pub(crate) waiter: Waiter,
-    /// `None` where nobody traces, which keeps this small.
+    /// `None` if tracing is disabled. Boxed to keep this struct small.
     pub(crate) span: Option<Box<Span>>,
 }
 
 impl Appended {
-    /// Says something of the append to whoever traces it.
+    /// Runs `say`, which emits a tracing event, in the append's span.
     pub(crate) fn trace(&self, say: impl FnOnce()) {
         match &self.span {
             Some(span) => span.in_scope(say),
@@ -89,7 +89,7 @@ impl Appended {
         }
     }
 
-    /// It has not been committed, or is not known to be.
+    /// Ends the append with an error: it has failed or is in doubt.
     pub(crate) fn fail(mut self, error: AppendError) {
         self.trace(|| match &error {
             AppendError::InDoubt(in_doubt) => tracing::debug!(%in_doubt, "in doubt"),
@@ -101,9 +101,9 @@ impl Appended {
 
 pub(crate) enum Question {
     Flush,
-    /// What became of an attempt, if this client can tell.
+    /// Resolves an attempt in doubt with this client's state machine, if that still can.
     Resolve(InDoubt),
-    /// What became of an attempt of whatever client, by a machine that asks nothing else.
+    /// Resolves any client's attempt in doubt with a separate state machine.
     Seek(InDoubt),
     Fetch {
         partition: PartitionId,
@@ -125,13 +125,13 @@ pub(crate) enum Question {
     Choose(Partitions),
 }
 
-/// Asks the driver at once, before the future is polled. A driver that is gone counts as closed.
+/// Sends a question to the driver before the future is polled. The answer is `Closed` if the driver has stopped.
 pub(crate) fn ask(
     calls: &CallSender,
     question: Question,
 ) -> impl Future<Output = Result<Answer, Unanswered>> + use<> {
     let (done, answer) = oneshot::channel();
-    // A call that comes too late is dropped, which closes its channel.
+    // If the queue is closed, the call is dropped, which closes its reply channel.
     drop(calls.send(Call::Ask { question, done }));
     async { answer.await.unwrap_or(Err(Unanswered::Closed)) }
 }
@@ -152,17 +152,17 @@ pub(crate) fn fetch(
     }
 }
 
-/// The driver's part of a new feed.
+/// The parameters with which the driver starts a new feed.
 pub(crate) struct Begun {
     pub(crate) sources: Arc<dyn FeedSink>,
     pub(crate) partitions: Partitions,
-    /// The cluster's log, if it is not the client's own one.
+    /// The name of the log to read, if it is not the client's own.
     pub(crate) of: Option<String>,
     pub(crate) headers: bool,
     pub(crate) until_now: bool,
     pub(crate) needs_labels: bool,
     pub(crate) credit_bytes: Option<u32>,
-    /// What finds its transactions without looking at all of them.
+    /// The search that finds the feed's backlog without a full scan.
     pub(crate) search: Option<Search>,
     pub(crate) calls: CallReceiver,
     pub(crate) weak: WeakCallSender,

@@ -22,7 +22,7 @@ pub(crate) struct CallPermits {
     most: Taken,
     /// Wakes one waiting caller for each permit that is released.
     freed: Notify,
-    /// How many wait for that.
+    /// The number of callers that wait for a permit.
     waiting: AtomicUsize,
     pending: Gauge,
 }
@@ -102,7 +102,7 @@ impl CallPermits {
         let _counted = Counted(&self.waiting);
         loop {
             let mut freed = pin!(self.freed.notified());
-            // From here on nothing that is freed is missed.
+            // Register for the wakeup before trying again, so that no release is missed.
             freed.as_mut().enable();
             if let Ok(admitted) = self.admit(bytes, calls) {
                 return Ok(admitted);
@@ -133,7 +133,7 @@ impl CallPermits {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // Nothing that can panic leaves it half changed.
+        // Poisoning is harmless: no panic can leave the state inconsistent.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

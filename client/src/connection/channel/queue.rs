@@ -16,18 +16,18 @@ use crate::connection::channel::call::Call;
 /// Queue capacity beyond this many calls is freed after a burst.
 const KEPT_CAPACITY: usize = 1024;
 
-/// A handle's end. The driver hears when the last one is dropped.
+/// The sending end, held by handles. The driver is woken when the last sender is dropped.
 #[derive(Debug, Clone)]
 pub(crate) struct CallSender(Arc<Senders>);
 
-/// One that does not keep a client open.
+/// A sender that does not keep the client open.
 #[derive(Debug, Clone)]
 pub(crate) struct WeakCallSender(Weak<Senders>);
 
 /// The driver's end.
 pub(crate) struct CallReceiver {
     queue: Arc<Queue>,
-    /// What has left the queue, and is still to be handed out.
+    /// Calls that were drained from the shared queue, and that `next` has not returned yet.
     taken: VecDeque<Call>,
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn call_queue() -> (CallSender, CallReceiver) {
 
 impl Queue {
     fn lock(&self) -> MutexGuard<'_, State> {
-        // Nothing that can panic leaves it half changed.
+        // Poisoning is harmless: no panic can leave the state inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -98,7 +98,7 @@ impl CallSender {
 }
 
 impl WeakCallSender {
-    /// A sender, while there is another one.
+    /// Returns a strong sender, unless all strong senders were dropped.
     pub(crate) fn upgrade(&self) -> Option<CallSender> {
         self.0.upgrade().map(CallSender)
     }
@@ -113,7 +113,7 @@ impl Drop for Senders {
 }
 
 impl CallReceiver {
-    /// Ready with whether [`Self::next`] has calls. It has none once every sender is gone.
+    /// Returns `Ready(true)` if [`Self::next`] has calls, and `Ready(false)` if none are left and all senders are gone.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
         // Senders that never pause must not keep the driver's thread from its other tasks.
         let step = ready!(coop::poll_proceed(cx));
@@ -138,7 +138,7 @@ impl CallReceiver {
         self.taken.pop_front()
     }
 
-    /// Takes no more calls, and hands out those that were sent.
+    /// Closes the queue, and returns the calls that are still in it.
     pub(crate) fn close(&mut self) -> VecDeque<Call> {
         let (mut calls, mut state) = (std::mem::take(&mut self.taken), self.queue.lock());
         state.is_closed = true;

@@ -23,11 +23,11 @@ use crate::values::error::{AppendError, Outcome};
 /// The number of calls that share a slab. A single live handle keeps the whole slab allocated, about 1 KiB.
 const CALLS: usize = 32;
 
-/// A cell says that its call is in flight, and has no note.
+/// Cell value: the call is in flight, and has no `Note`.
 const QUIET: u64 = 0;
-/// A cell says that the note tells how its call stands.
+/// Cell value: the call's state is in its `Note`.
 const NOTED: u64 = 1;
-/// A cell says that its call is committed: this much is added to the transaction's id.
+/// The cell of a committed call holds its transaction id plus this offset.
 const COMMITTED: u64 = 2;
 
 /// How a call has ended.
@@ -45,7 +45,7 @@ enum Note {
     None,
     Waits(Waker),
     Ended(End),
-    /// Its handle is gone.
+    /// The caller's handle was dropped or detached.
     Left,
 }
 
@@ -66,7 +66,7 @@ pub(crate) struct OpenSlab {
     slab: Weak<CompletionSlab>,
 }
 
-/// Whoever waits for a call: the driver's end. Dropping it abandons the call.
+/// The driver's end of the channel, which delivers the outcome. Dropping it abandons the call.
 #[derive(Debug)]
 pub(crate) struct Waiter {
     /// `None` once the call has ended.
@@ -79,7 +79,7 @@ pub(crate) struct Waiter {
 /// The handle's end. Dropping it withdraws the call.
 #[derive(Debug)]
 pub(crate) struct Awaited {
-    /// `None` once the end was taken, or the call detached.
+    /// `None` once the outcome was taken, or the call was detached.
     slab: Option<Arc<CompletionSlab>>,
     call: CallId,
 }
@@ -124,7 +124,7 @@ impl CompletionSlab {
     }
 
     fn notes(&self) -> MutexGuard<'_, [Note; CALLS]> {
-        // Nothing that can panic leaves them half changed.
+        // Poisoning is harmless: no panic can leave the notes inconsistent.
         self.notes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -148,11 +148,11 @@ impl CompletionSlab {
         }
     }
 
-    /// Takes a call's end, or leaves a note while it is in flight.
+    /// Takes a call's outcome, or stores `note` if the call is still in flight.
     #[inline]
     fn end_or(&self, place: usize, note: impl FnOnce() -> Note) -> Option<End> {
         let cell = self.cells[place].load(Ordering::Acquire);
-        // Who has committed it takes a note away that is there.
+        // A committed call needs no cleanup here: the driver removes its note.
         committed(cell).or_else(|| self.end_or_noted(place, note()))
     }
 
@@ -233,12 +233,12 @@ impl Awaited {
         Poll::Ready(end)
     }
 
-    /// Lets the call go on without anybody who waits.
+    /// Lets the call continue, and discards its outcome.
     pub(crate) fn detach(mut self) {
         self.leave();
     }
 
-    /// Nobody waits any more. Returns the slab if the call is still in flight.
+    /// Stops waiting for the outcome. Returns the slab if the call is still in flight.
     fn leave(&mut self) -> Option<Arc<CompletionSlab>> {
         self.slab.take().filter(|slab| slab.end_or(place(self.call), || Note::Left).is_none())
     }

@@ -59,7 +59,7 @@ pub(crate) enum Work {
     },
     /// Compares the database's stored mark with what was applied.
     Check(CheckRequest),
-    /// More was applied than is left after a fork.
+    /// The log has forked, and the application has applied transactions beyond the fork.
     Forked(LogFork),
     /// The feed has ended for good.
     End(FeedError),
@@ -69,9 +69,9 @@ pub(crate) enum Work {
 /// A committed call of this client whose transaction is not applied yet.
 pub(crate) struct Committed {
     id: TransactionId,
-    /// When it was called.
+    /// When the call was made.
     since: Time,
-    /// Whether the commit was traced, and told to the context.
+    /// Whether the commit was traced, and the context's `on_completion` was called.
     completed: bool,
     call: Owned,
 }
@@ -86,7 +86,7 @@ pub(crate) enum Owned {
 enum Feed {
     Stopped,
     Running(Attachment),
-    /// It has not started at the database's mark, so a restart would skip transactions.
+    /// The feed did not start at the database's mark, so a restart would skip transactions.
     FromNewest,
     /// The database went back. A batch that is already queued would leave a gap.
     Rewinding,
@@ -102,7 +102,7 @@ pub(crate) struct Applier<T: Timer> {
     committed: VecDeque<Committed>,
     batch: Vec<Transaction>,
     telemetry: PartitionTelemetry,
-    /// Whether the next transaction was given, and not applied.
+    /// Whether the partition is stalled: the callbacks got the next transaction, and did not apply it.
     stands_still: bool,
     feed: Feed,
     /// When the last check of this feed began, and its outcome.
@@ -216,7 +216,7 @@ impl<T: Timer> Applier<T> {
             _ if done.is_closed() => return,
             _ => self.check().await,
         };
-        // Whoever asked may not wait any more.
+        // The caller may have stopped waiting.
         let _ = done.send(outcome);
     }
 
@@ -367,13 +367,14 @@ impl<T: Timer> Applier<T> {
 
     fn finish_batch(&mut self, attachment: Attachment, mark: Mark, failure: Option<NotApplied>) {
         self.tell(Event::Applied { attachment, mark, failure });
-        // Only now: a context that a caller submits next would be executed at the former mark, and then again.
+        // Notify callers only after the mark has moved. Otherwise their next context would execute at the old mark, and
+        // have to execute again.
         while let Some(mut committed) = self.committed.pop_front_if(|one| mark.includes(one.id)) {
             committed.tell();
         }
     }
 
-    /// Tells health checks and metrics whether the transaction after a mark is applied, if it is there.
+    /// Updates health checks and metrics: the partition is stalled after `mark` if there is a `failure`.
     fn stand_still(&mut self, mark: Mark, failure: Option<&NotApplied>) {
         if failure.is_none() && !self.stands_still {
             return;
@@ -384,7 +385,7 @@ impl<T: Timer> Applier<T> {
         self.shared.standstills.set(self.partition, failure.map(|why| why.said_of(mark.next())));
     }
 
-    /// Counts what came of the batch.
+    /// Updates the metrics with the batch's result.
     fn count(&self, applied: &[Run], failed: bool) {
         let telemetry = &self.shared.telemetry;
         let bytes: usize = applied.iter().map(Run::plain_bytes).sum();
@@ -395,8 +396,8 @@ impl<T: Timer> Applier<T> {
         self.telemetry.apply_failures.increment(failed.into());
     }
 
-    /// Does all for what is applied but to tell its callers. What was given to the application and failed there
-    /// is reported as committed all the same; only its `on_application` has to wait.
+    /// Finishes the calls up to `applied`, except for notifying their callers. Calls up to `given` that failed to apply
+    /// are still reported as committed; only their `on_application` has to wait.
     fn settle(&mut self, now: Time, applied: Mark, given: Mark) {
         let shared = &*self.shared;
         let given = self.committed.iter_mut().take_while(|one| given.includes(one.id));
@@ -410,7 +411,7 @@ impl<T: Timer> Applier<T> {
         shared.permits.free(freed.sum());
     }
 
-    /// What is not applied by now will not be by this client.
+    /// Handles an unmount: this client will not apply the remaining committed transactions.
     fn detach(&mut self) {
         let now = self.timer.now();
         for mut committed in self.committed.drain(..) {
@@ -424,7 +425,7 @@ impl<T: Timer> Applier<T> {
     }
 
     fn tell(&self, event: Event) {
-        // A driver that is gone wants to know nothing.
+        // Sending fails only if the driver has stopped.
         let _ = self.events.send(event);
     }
 }
@@ -462,10 +463,10 @@ fn warn_of_slow_batch(
     shared.telemetry.say(|| format!("partition {partition}: {text}"));
 }
 
-/// Callbacks that panic end the applier; what is committed is told all the same.
+/// A panic in the callbacks ends the applier. The callers of committed transactions are still notified.
 impl<T: Timer> Drop for Applier<T> {
     fn drop(&mut self) {
-        // Nothing is measured: the runtime may be going, and its clock with it.
+        // No latency is recorded, because the runtime and its clock may be shutting down.
         self.committed.iter_mut().for_each(Committed::tell);
     }
 }
@@ -513,7 +514,7 @@ impl Committed {
         None
     }
 
-    /// Tells whoever waits, and how long that took, unless they know.
+    /// Records the call's latency, releases its permit and notifies its caller, unless that was already done.
     pub(super) fn report(&mut self, shared: &Shared, now: Time) {
         shared.permits.free(self.count(&shared.telemetry, now).unwrap_or_default());
         self.tell();

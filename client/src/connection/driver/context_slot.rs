@@ -30,7 +30,7 @@ pub(crate) struct ContextSlot {
     /// When it was submitted.
     since: Time,
     span: Span,
-    /// `None` while it is away, or lost in a panic.
+    /// `None` while a task runs the context, or after the context has panicked.
     context: Option<Box<dyn AnyContext>>,
     next: Option<Next>,
     error: Option<CallbackError>,
@@ -43,7 +43,7 @@ pub(crate) struct ContextSlot {
     pub(super) waiter: Waiter,
 }
 
-/// What a context is wanted for when it comes back.
+/// The action that is deferred until a task returns the context to its slot.
 enum Next {
     Execute(Mark),
     End(Ending),
@@ -84,14 +84,14 @@ impl ContextSlot {
         Committed::new(id, self.since, Owned::Context(self))
     }
 
-    /// Says something of the context to whoever traces it, and calls it back.
+    /// Emits a tracing event (`say`) and runs a callback (`what`), both in the context's span.
     pub(crate) fn tell(&mut self, say: impl FnOnce(), what: impl FnOnce(&mut dyn AnyContext)) {
         let _entered = self.span.enter();
         say();
         told(&mut self.context, what);
     }
 
-    /// Tells the context and whoever waits for it how it ended.
+    /// Reports the outcome to the context's callbacks and to its caller.
     fn end(self, ending: Ending) {
         let Self { partition, context, error, stale, mut waiter, span, .. } = self;
         let _entered = span.enter();
@@ -164,12 +164,12 @@ impl<R: Runtime> Driver<R> {
         let due = Some(timer.now() + pause);
         self.runtime.spawn(async move {
             poll_fn(|cx| timer.poll_until(cx, due)).await;
-            // A driver that is gone has ended every context.
+            // If the driver has stopped, it has already ended every context.
             let _ = events.upgrade().map(|events| events.send(Event::ExecuteAgain { call, at }));
         });
     }
 
-    /// Executes what has become due.
+    /// Spawns tasks for the contexts that are due to execute.
     pub(super) fn spawn_due(&mut self) {
         if let Some(events) = &self.sender {
             let took = &self.shared.telemetry.executions;
@@ -190,13 +190,13 @@ impl<R: Runtime> Driver<R> {
         let telling = async move {
             tracing::debug!(%conflict, "conflict");
             tell(context.as_mut(), |context| context.on_lock_failure(&conflict));
-            // A driver that is gone has ended every context.
+            // If the driver has stopped, it has already ended every context.
             let _ = events.send(Event::Back { call, context });
         };
         self.runtime.spawn(telling.instrument(slot.span.clone()));
     }
 
-    /// A context has executed.
+    /// Handles the result of a context's execution.
     pub(super) fn executed(&mut self, executed: Executed) {
         let Executed { call, context, ran } = executed;
         let Some(Slot::Context(slot)) = self.slots.get_mut(call) else { return };
@@ -256,12 +256,12 @@ impl<R: Runtime> Driver<R> {
                 Ok(Some(id)) => executed.ran = Ran::Failed(Repeated(id).into()),
                 Err(error) => executed.ran = Ran::Failed(error.into()),
             }
-            // A driver that is gone has ended every context.
+            // If the driver has stopped, it has already ended every context.
             let _ = events.send(Event::Executed(vec![executed]));
         });
     }
 
-    /// A context was told of a conflict.
+    /// Takes a context back from the task that ran its `on_lock_failure`.
     pub(super) fn back(&mut self, call: CallId, context: Box<dyn AnyContext>) {
         if let Some(Slot::Context(slot)) = self.slots.get_mut(call) {
             slot.context = Some(context);
@@ -283,7 +283,8 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Ends a context, now or when it is back. Its caller is told of a deadline at once, even while it executes.
+    /// Ends a context, now or when its task returns it. An expired deadline is reported to the caller at once, even
+    /// while the context executes.
     pub(super) fn end_context(&mut self, call: CallId, mut slot: Box<ContextSlot>, ending: Ending) {
         self.order.remove(call);
         self.forget_apply_deadline(call, &slot);
@@ -313,8 +314,8 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Tells the callers whose deadline has passed while their committed transaction waits behind another batch. The
-    /// machine ends calls that are not committed, and the applier those that it was given.
+    /// Notifies the callers whose deadline has passed while their committed transaction waits behind another batch. The
+    /// state machine expires uncommitted calls, and the applier expires the calls of batches that it has received.
     pub(super) fn expire_queued_commits(&mut self, machine: &ClientMachine, now: Time) {
         while let Some(&(deadline, call)) = self.apply_deadlines.first()
             && deadline <= now

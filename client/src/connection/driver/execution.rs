@@ -20,7 +20,7 @@ use super::Event;
 use crate::connection::dynamic::{AnyContext, Execution, Ran, said_by};
 use crate::connection::interrupt::Interrupt;
 
-/// How many contexts share a task at most. One that computes for long holds up those behind it.
+/// The maximum number of contexts per task. A long computation delays the later contexts of its task.
 const CONTEXTS_PER_TASK: usize = 32;
 
 /// A context to be executed.
@@ -41,7 +41,7 @@ pub(crate) struct Executed {
     pub(super) ran: Ran,
 }
 
-/// Executes what has become due; `took` measures each execution.
+/// Spawns tasks that execute the due contexts. `took` records the duration of each execution.
 pub(super) fn spawn<R: Runtime>(
     runtime: &R,
     due: &mut Vec<Due>,
@@ -54,7 +54,7 @@ pub(super) fn spawn<R: Runtime>(
     }
 }
 
-/// Executes contexts one after the other; one that has to wait holds up nobody.
+/// Executes contexts in sequence. A context that has to wait moves to its own task, so it delays no others.
 async fn execute<R: Runtime>(
     runtime: R,
     share: Vec<Due>,
@@ -88,7 +88,7 @@ async fn execute<R: Runtime>(
 }
 
 fn tell(events: &UnboundedSender<Event>, ended: Vec<Executed>) {
-    // A driver that is gone has ended every context.
+    // If the driver has stopped, it has already ended every context.
     let _ = events.send(Event::Executed(ended));
 }
 

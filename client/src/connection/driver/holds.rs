@@ -53,7 +53,7 @@ impl Holds {
     }
 }
 
-/// Leaves an existing hold where it is.
+/// Registers a worker's retention hold. An existing hold is not moved.
 async fn register(client: Client, partition: PartitionId, worker: String) {
     let consumer = format!("{STATE_CONSUMER}{worker}");
     for attempt in 1..=ATTEMPTS {

@@ -60,12 +60,12 @@ const PER_TURN: usize = 1024;
 /// How long a closing client waits for contexts and callbacks before it interrupts them.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The driver's ends of what it shares with handles.
+/// The call queue and the state that the driver shares with `Client` handles.
 pub(crate) struct Handles {
     pub(crate) calls: CallReceiver,
     pub(crate) weak: WeakCallSender,
     pub(crate) shared: Arc<Shared>,
-    /// Whoever holds them is handed the error of a partition that ends, and says what it means.
+    /// Whether a partition's final error goes to a feed's reader. The driver then logs errors only at debug level.
     pub(crate) hand_on_errors: bool,
 }
 
@@ -147,8 +147,8 @@ struct Driver<R: Runtime> {
     /// `None` once closing.
     calls: Option<CallReceiver>,
     events: UnboundedReceiver<Event>,
-    /// `None` once closed and every call has ended: when the last task has dropped its own, all of
-    /// them have been told.
+    /// `None` once the client is closed and every call has ended. `events` then closes when the last task drops its
+    /// clone, which shows that all outcomes were delivered.
     sender: Option<UnboundedSender<Event>>,
     slots: Slots<Slot>,
     appliers: BTreeMap<PartitionId, UnboundedSender<Work>>,
@@ -175,7 +175,7 @@ struct Driver<R: Runtime> {
     weak: WeakCallSender,
 }
 
-/// Tells why a client has ended, also when its driver is dropped.
+/// Publishes why the client has stopped, even if the driver task is dropped.
 struct End {
     shared: Arc<Shared>,
     why: ClientEnd,
@@ -187,7 +187,7 @@ impl Drop for End {
     }
 }
 
-/// What one turn takes in.
+/// The inputs of one iteration of the event loop.
 #[derive(Default)]
 struct Turn {
     net: Vec<NetEvent>,
@@ -240,7 +240,7 @@ impl<R: Runtime> Driver<R> {
         self.interrupt.raise();
         drop(end);
         for closer in self.closers {
-            // Whoever asked may not wait any more.
+            // The caller may have stopped waiting.
             let _ = closer.send(());
         }
     }
@@ -337,7 +337,7 @@ impl<R: Runtime> Driver<R> {
         }
         machine.step(now, ClientInput::EndOfTurn, effects);
         if let Some(cluster) = machine.cluster_key() {
-            // Once it is known, it stays.
+            // The cluster key never changes, so only the first `set` matters.
             let _ = self.shared.cluster.set(cluster);
         }
         if let Some(log) = machine.log_number() {
@@ -361,7 +361,7 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Most calls are appends, which take the shortest way to the machine.
+    /// Passes a call to the state machine. Appends are the most frequent calls, and take a fast path.
     #[inline(always)]
     fn take_call(
         &mut self,
@@ -385,7 +385,7 @@ impl<R: Runtime> Driver<R> {
 
     fn input_of_call(&mut self, now: Time, call: Call) -> Option<ClientInput> {
         let (id, slot, input) = match call {
-            Call::Append { .. } => unreachable!("taken in before the other calls"),
+            Call::Append { .. } => unreachable!("`take_call` handles appends"),
             Call::Submit { partition, options, submission } => {
                 let (call, limits) = (submission.waiter.call(), options.limits);
                 if let Some(key) = options.order_key {
@@ -445,7 +445,7 @@ impl<R: Runtime> Driver<R> {
         Some(input)
     }
 
-    /// Ends everything: calls made from now on fail, those made before are ended by the machine.
+    /// Closes the call queue, so that new calls fail, and has the state machine end all pending calls.
     fn close(&mut self, machine: &mut ClientMachine, now: Time, effects: &mut Vec<ClientEffect>) {
         let Some(mut calls) = self.calls.take() else { return };
         self.interrupt_at = Some(now + CLOSE_TIMEOUT);
@@ -507,7 +507,7 @@ impl<R: Runtime> Driver<R> {
                 ClientEffect::End { call, ending } => self.end(call, ending),
                 ClientEffect::Answer { call, answer } => {
                     if let Some(Slot::Ask(done)) = self.slots.remove(call) {
-                        // Whoever asked may not wait any more.
+                        // The caller may have stopped waiting.
                         let _ = done.send(answer);
                     }
                 }
@@ -518,7 +518,7 @@ impl<R: Runtime> Driver<R> {
             }
         }
         self.spawn_due();
-        // A context that is away is told its end by a task of its own when it is back.
+        // Keep the sender while any slot is in use: a context that is still running needs another task to end it.
         if self.calls.is_none() && self.slots.is_empty() {
             self.sender = None;
         }
@@ -570,23 +570,23 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// What held a call up until its deadline, if its partition stands still.
+    /// If a call has timed out while its partition is stalled, returns a message with the reason for the stall.
     fn overdue_by(&self, partition: PartitionId, failure: &Failure) -> Option<String> {
         let why =
             (*failure == Failure::Deadline).then(|| self.shared.standstills.of(partition))??;
         Some(format!("its deadline passed: {why}"))
     }
 
-    /// Asks a machine of its own what became of an attempt.
+    /// Resolves an attempt in doubt with a separate state machine.
     fn seek(&self, in_doubt: InDoubt, done: oneshot::Sender<Result<Answer, Unanswered>>) {
         let seek = seeker::seek(self.runtime.clone(), self.config.clone(), in_doubt);
         self.runtime.spawn(async move {
-            // Whoever asked may not wait any more.
+            // The caller may have stopped waiting.
             let _ = done.send(seek.await);
         });
     }
 
-    /// Tells somebody when so much time has passed, unless they no longer wait.
+    /// Signals `done` after `time`. The timer stops early if the receiver is dropped.
     fn pause(&self, time: Duration, mut done: oneshot::Sender<()>) {
         let mut timer = self.runtime.timer();
         let deadline = timer.now() + time;
@@ -596,15 +596,15 @@ impl<R: Runtime> Driver<R> {
                 Poll::Pending => timer.poll_until(cx, Some(deadline)),
             })
             .await;
-            // Whoever asked may not wait any more.
+            // The caller may have stopped waiting.
             let _ = done.send(());
         });
     }
 
-    /// Starts a feed's own machine.
+    /// Starts a separate state machine and driver for a feed.
     fn feed(&self, begun: Begun) {
         let Begun { sources, partitions, of, headers, until_now, search, calls, weak, .. } = begun;
-        // A feed that can search mounts its partitions once it has found what is there.
+        // A feed with a query searches its backlog first, and mounts its partitions afterwards.
         let (partitions, backlog) = match search {
             Some(search) => (Partitions::none(), Some((search, partitions))),
             None => (partitions, None),
@@ -627,7 +627,7 @@ impl<R: Runtime> Driver<R> {
         self.runtime.spawn(sources.task(weak, backlog, until_now));
     }
 
-    /// Names a partition of a named log as people write it.
+    /// Logs a report of the state machine. A partition of a named log is shown as in `orders/3`.
     fn log(&self, report: &Report) {
         let Report { level, partition, peer, text } = report;
         let log = self
@@ -672,7 +672,7 @@ impl<R: Runtime> Driver<R> {
             self.runtime.spawn(applier.run(receiver, self.interrupt.clone()));
             sender
         });
-        // An applier that is gone has panicked and said so; the client is about to close.
+        // Sending fails only after the applier has reported a panic, so the client is about to close.
         let _ = applier.send(work);
     }
 }
@@ -681,7 +681,7 @@ fn input_of_question(call: CallId, question: Question) -> ClientInput {
     match question {
         Question::Flush => ClientInput::Flush { call },
         Question::Resolve(in_doubt) => ClientInput::Resolve { call, in_doubt },
-        Question::Seek(_) => unreachable!("a machine of its own is asked"),
+        Question::Seek(_) => unreachable!("`input_of_call` handles `Seek`"),
         Question::Fetch { partition, id } => ClientInput::Fetch { call, partition, id },
         Question::Search { partition, search, reads_archive: true } => {
             ClientInput::SearchArchive { call, partition, search }
@@ -696,7 +696,7 @@ fn input_of_question(call: CallId, question: Question) -> ClientInput {
     }
 }
 
-/// An error in the words of the machine, which carries no errors of applications.
+/// Converts an application's error to text, because the state machine carries only strings.
 fn in_words(error: &CallbackError) -> String {
     error.to_string()
 }

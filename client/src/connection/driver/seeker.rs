@@ -20,7 +20,7 @@ use crate::connection::shared::Shared;
 use crate::connection::telemetry::Telemetry;
 use crate::values::callbacks::NoDatabase;
 
-/// What became of an attempt.
+/// Determines whether an attempt in doubt was committed.
 pub(super) async fn seek<R: Runtime>(
     runtime: R,
     config: ClientConfig,

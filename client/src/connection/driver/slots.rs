@@ -5,18 +5,18 @@ use std::collections::{HashMap, VecDeque};
 
 use waltz_core_client::CallId;
 
-/// A row is at least this long before single values have to leave it.
+/// Entries are not evicted to `stragglers` while the deque is shorter than this.
 const SHORT: usize = 1024;
 
 /// Values by call.
 #[derive(Debug)]
 pub(super) struct Slots<T> {
-    /// The number of the first place in the row. It only grows.
+    /// The call id at the front of `row`. It only grows.
     first: u64,
     row: VecDeque<Option<T>>,
-    /// How many places of the row are taken.
+    /// The number of occupied entries in `row`.
     taken: usize,
-    /// Those with lower numbers: they outlasted many later ones, or came after them.
+    /// Entries with ids below `first`: calls that outlasted many later calls, or arrived after them.
     stragglers: HashMap<CallId, T>,
 }
 
@@ -40,7 +40,7 @@ impl<T> Slots<T> {
             self.stragglers.insert(call, value);
             return;
         };
-        // Places before it are of calls that were numbered and have not come yet.
+        // Leave gaps for calls that have a lower id and have not arrived yet.
         while (self.row.len() as u64) < place {
             self.row.push_back(None);
         }
@@ -77,7 +77,7 @@ impl<T> Slots<T> {
         call.0.checked_sub(self.first).map(|place| place as usize)
     }
 
-    /// Takes the first place off the row.
+    /// Pops the front of `row`, and moves its value, if any, to `stragglers`.
     fn leave_behind(&mut self) {
         if let Some(Some(value)) = self.row.pop_front() {
             self.stragglers.insert(CallId(self.first), value);

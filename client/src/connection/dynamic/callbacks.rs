@@ -19,13 +19,13 @@ pub(crate) type Done = Result<(), CallbackError>;
 pub(crate) struct Fed<'a> {
     pub(crate) partition: PartitionId,
     pub(crate) runs: &'a [Run],
-    /// They came without their data, if there is one.
+    /// Set if the records came without their data.
     pub(crate) loader: Option<&'a Loader>,
 }
 
 /// The methods of [`ClientCallbacks`] that the driver calls. A batch costs one allocation.
 pub(crate) trait AnyCallbacks: Send + Sync {
-    /// Whether they ignore all transactions.
+    /// Whether the callbacks ignore all transactions.
     fn is_append_only(&self) -> bool {
         false
     }
@@ -33,7 +33,8 @@ pub(crate) trait AnyCallbacks: Send + Sync {
     fn feed_start(&self, partition: PartitionId) -> Boxed<'_, Result<FeedStart, CallbackError>>;
     fn follow(&self, partition: PartitionId, log: CreationId) -> Boxed<'_, Done>;
     fn follow_fork<'a>(&'a self, partition: PartitionId, fork: &'a LogFork) -> Boxed<'a, Done>;
-    /// Who wants the transactions of the runs puts them into `batch`, which is empty. Who fails has done so.
+    /// Applies the records. `batch` is an empty buffer for their decoded transactions. An implementation may leave it
+    /// empty, unless it returns an error.
     fn apply<'a>(
         &'a self,
         fed: Fed<'a>,

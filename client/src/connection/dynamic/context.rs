@@ -12,16 +12,16 @@ use crate::values::context::{Built, TransactionContext, compute};
 use crate::values::error::{CallbackError, SubmitError};
 use crate::values::request_name::RequestName;
 
-/// A context that computes; it comes back with what came of that.
+/// The future of one execution. It returns the context together with the result.
 pub(crate) trait Execution: Future<Output = (Box<dyn AnyContext>, Ran)> + Send {}
 
 impl<F: Future<Output = (Box<dyn AnyContext>, Ran)> + Send> Execution for F {}
 
-/// What an execution came to.
+/// The result of one execution of a context.
 pub(crate) enum Ran {
     Append {
         draft: Draft,
-        /// The mark of what the context has read, if it says so.
+        /// The mark of the state that the context has read, if it declared one.
         at: Option<Mark>,
     },
     Ignored,
@@ -46,7 +46,7 @@ pub(crate) trait AnyContext: Send {
     fn on_in_doubt(&mut self, in_doubt: &InDoubt);
 }
 
-/// Calls a context back. It is told what is so: a panic in it changes nothing, and is only logged.
+/// Runs a context's callback. A panic in it is logged, and does not affect the outcome.
 pub(crate) fn tell(context: &mut dyn AnyContext, what: impl FnOnce(&mut dyn AnyContext)) {
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| what(context))) {
         let said = said_by(&*panic);

@@ -1,7 +1,7 @@
 //! Mark checks compare the mark that the application's database has stored with what the client has applied. A database
 //! can lose transactions, as when an asynchronous standby is promoted, and a quiet partition has no apply to notice that.
 //!
-//! A partition's worker performs the checks between batches, and restarts the feed if the database is behind. Checks are
+//! A partition's applier runs the checks between batches, and restarts the feed if the database is behind. Checks are
 //! requested by `background`, by the `calls` that wait until something is applied, and by jobs. This module has the state
 //! that they share.
 
@@ -35,7 +35,7 @@ pub(crate) enum Checked {
     Failed,
 }
 
-/// A request that any check answers which begins after `since`.
+/// A request for a mark check. Any check that begins after `since` answers it.
 pub(crate) struct CheckRequest {
     pub(crate) since: Stamp,
     pub(crate) done: oneshot::Sender<Checked>,
@@ -48,12 +48,12 @@ fn request(
     since: Stamp,
 ) -> impl Future<Output = Checked> + use<> {
     let (done, checked) = oneshot::channel();
-    // A call that comes too late is dropped, which closes its channel.
+    // If the queue is closed, the call is dropped, which closes its reply channel.
     drop(calls.send(Call::CheckDatabase(partition, CheckRequest { since, done })));
     async { checked.await.unwrap_or(Checked::Failed) }
 }
 
-/// How a partition's worker uses the database.
+/// How a partition's applier uses the database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
     Start,

@@ -66,7 +66,7 @@ impl ClientCallbacks for Callbacks {
     }
 }
 
-/// Gives on what is to be applied.
+/// Callbacks that forward each transaction to a channel.
 struct Collector(mpsc::UnboundedSender<Transaction>);
 
 impl Collector {
@@ -86,7 +86,7 @@ impl ClientCallbacks for Collector {
     }
 }
 
-/// A context that tells what becomes of it.
+/// A context that records its callbacks in a journal.
 pub(super) struct Telling {
     journal: Journal,
     application: Option<Arc<Application>>,

@@ -11,7 +11,7 @@ use crate::{
     AppendRequest, CallbackError, NoDatabase, SubmitError, TransactionBuilder, TransactionContext,
 };
 
-/// Executes for ever, and tells how it ended.
+/// A context that never finishes executing, and records its outcome.
 struct Endless {
     journal: Journal,
     release: Arc<Notify>,
@@ -34,7 +34,7 @@ impl TransactionContext for Endless {
     }
 }
 
-/// Lets every other task run until nothing more happens in them at once.
+/// Yields repeatedly, so that all other tasks run until they block.
 async fn others_run() {
     for _ in 0..100 {
         tokio::task::yield_now().await;

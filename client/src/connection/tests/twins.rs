@@ -83,7 +83,7 @@ impl TransactionContext for Write {
     }
 }
 
-/// Appends and submits by turns; what was told of each.
+/// Alternates appends and submissions, and returns the reported outcome of each.
 async fn work(client: &Client, name: &str) -> Vec<(String, Option<TransactionId>)> {
     let mut told = Vec::new();
     for n in 0..100 {

@@ -23,7 +23,7 @@ pub struct Carriers<R> {
     client: Client,
     recipient: Arc<R>,
     consumer: Option<String>,
-    /// By partition, as far as any was wanted.
+    /// The carriers that were created so far, indexed by partition.
     made: Arc<Mutex<Vec<Carrier<R>>>>,
 }
 
@@ -84,7 +84,7 @@ impl<R: Recipient> Carriers<R> {
     }
 }
 
-/// Runs a carrier for as long as somebody waits for its end.
+/// Runs a carrier until it fails, or the receiver of its result is dropped.
 async fn run_for<R: Recipient>(
     carrier: Carrier<R>,
     ends: mpsc::UnboundedSender<(PartitionId, CarrierError)>,

@@ -60,7 +60,7 @@ pub struct Carrier<R> {
     /// The client of the destination log.
     client: Client,
     recipient: Arc<R>,
-    /// The name that it is registered by.
+    /// The consumer name under which the carrier is registered.
     consumer: Option<String>,
     progress: Arc<watch::Sender<CarrierProgress>>,
 }
@@ -223,7 +223,7 @@ impl<R: Recipient> Carrier<R> {
         }
     }
 
-    /// A feed from the first transaction on of which something may not have been given.
+    /// Opens a feed at the first source transaction that may not be fully delivered.
     async fn begin(&self) -> Result<Feed, CarrierError> {
         let mut attempts = 0;
         let (after, log) = loop {
@@ -238,14 +238,14 @@ impl<R: Recipient> Carrier<R> {
         Ok(self.sender.feed_with(self.from, after, options))
     }
 
-    /// Everything up to here was given, as the recipient's state or the registered consumer says.
+    /// Returns the mark up to which everything is delivered, from the recipient's state or the registered consumer.
     async fn place(&self) -> Result<(Mark, Option<CreationId>), CallbackError> {
         let mut newest: Option<Origin> = None;
         for at in 0..self.partitions() {
             let last = self.recipient.last_received(PartitionId(at), self.from).await?;
             newest = newest.into_iter().chain(last).max_by_key(|origin| origin.id);
         }
-        // Of that one itself something may have been given in one partition and not in another.
+        // Resume before the newest origin, which may have reached only some of its destinations.
         let received = newest.map(|last| (Mark::before(last.id), Some(last.log)));
         let registered = self.registered_mark().await?;
         Ok(received.filter(|(mark, _)| *mark >= registered.0).unwrap_or(registered))
@@ -255,7 +255,7 @@ impl<R: Recipient> Carrier<R> {
         self.client.shared.partitions.load(Ordering::Acquire)
     }
 
-    /// The next transaction that concerns the recipient; the others are behind it as they pass.
+    /// Returns the next transaction that concerns the recipient. Progress advances over the skipped transactions.
     async fn next(&self, feed: &mut Feed) -> Option<Result<Transaction, FeedError>> {
         poll_fn(|cx| {
             let polled = Pin::new(&mut *feed).poll_next(cx);
@@ -267,7 +267,7 @@ impl<R: Recipient> Carrier<R> {
         .await
     }
 
-    /// Everything that the feed has given out was carried.
+    /// Records that all transactions that the feed has returned are delivered.
     fn advance(&self, feed: &Feed) {
         let mark = feed.mark().unwrap_or_default();
         self.progress.send_if_modified(|progress| {
@@ -277,7 +277,7 @@ impl<R: Recipient> Carrier<R> {
         });
     }
 
-    /// `known` keeps the names of the log from one transaction to the next.
+    /// Delivers a transaction to all its destinations. `known` caches the source log's lineage between calls.
     async fn carry_one(
         &self,
         feed: &Feed,
@@ -303,7 +303,7 @@ impl<R: Recipient> Carrier<R> {
         Ok(())
     }
 
-    /// The names that the log of an origin has had, as far as a node knows them that knows it by this one.
+    /// Fetches the current and earlier ids of the origin's log. Assumes no fork if the node reports another log.
     async fn lineage(&self, origin: Origin) -> Result<Lineage, CarrierError> {
         let mut attempts = 0;
         loop {
@@ -321,7 +321,7 @@ impl<R: Recipient> Carrier<R> {
         }
     }
 
-    /// Gives once, whoever else tries, and waits until the application has applied it.
+    /// Delivers exactly once, even with concurrent carriers, and waits until the application has applied the delivery.
     async fn give(
         &self,
         delivery: Delivery,
@@ -329,7 +329,8 @@ impl<R: Recipient> Carrier<R> {
     ) -> Result<(), CarrierError> {
         let (origin, at, mut attempts) = (delivery.origin, delivery.at, 0);
         let id = loop {
-            // After a failure they are asked for again: a copy gets its original's names when it is complete.
+            // Fetch the lineage again after a failure: a copied log inherits the original's ids only once the copy is
+            // complete.
             let lineage = match known.take().filter(|it| it.log() == origin.log && attempts == 0) {
                 Some(lineage) => lineage,
                 None => self.lineage(origin).await?,
@@ -360,7 +361,7 @@ impl<R: Recipient> Carrier<R> {
         }
     }
 
-    /// Says what stands in the way, and waits a little.
+    /// Publishes a failure in the carrier's progress, and backs off.
     async fn fail(
         &self,
         attempts: &mut u64,

@@ -31,7 +31,7 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// Stands for all that is carried from the origin's partition to the one where the lock is used.
+    /// The lock that every delivery from the origin's partition writes in its destination partition.
     pub(super) fn lock(self) -> PartitionLocalLock {
         PartitionLocalLock::keyed("waltz-carrier", self.log.0.to_be_bytes())
     }

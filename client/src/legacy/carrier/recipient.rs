@@ -88,7 +88,7 @@ pub struct Delivery {
 pub(super) struct Give<R> {
     pub(super) recipient: Arc<R>,
     pub(super) delivery: Delivery,
-    /// The names of the log that it was sent in.
+    /// The current and earlier ids of the source log.
     pub(super) lineage: Lineage,
     pub(super) planted: Planted,
 }
@@ -108,13 +108,13 @@ impl<R: Recipient> TransactionContext for Give<R> {
             Some(last) if last.id >= origin.id => return Ok(false),
             _ => {}
         }
-        // Whoever gives something of that partition changes it: of two carriers one is refused, applies
-        // what the other has given, and finds it above.
+        // Every delivery from this source writes this lock. Of two racing carriers, one gets a conflict, applies the
+        // other's delivery, and then finds it in the check above.
         if !self.planted.has(ClientBug::DeliverMessageTwice) {
             builder.write_lock(origin.lock());
         }
         if last.is_none_or(|last| last.log != origin.log) {
-            // So is one that knows the log by a former name.
+            // Also conflict with carriers that know the source log by an earlier id.
             for (log, _) in self.lineage.names().skip(1) {
                 builder.write_lock(Origin { log, ..origin }.lock());
             }

@@ -10,7 +10,7 @@ use waltz_protocol::id::{CreationId, Mark};
 use super::{Carrier, CarrierError, CarrierProgress, Recipient};
 use crate::values::error::{ClientError, OperateError};
 
-/// How often the cluster is told how far a carrier is, if that has changed. The coordinator keeps it.
+/// How often a carrier writes its mark to the cluster metadata, if the mark has changed.
 const TELL_EVERY: Duration = Duration::from_secs(10);
 
 impl<R: Recipient> Carrier<R> {
@@ -24,14 +24,14 @@ impl<R: Recipient> Carrier<R> {
         Self { consumer: Some(name.into()), ..self }
     }
 
-    /// Up to where the registered consumer has come, and in which log if that is not the one there is now.
+    /// Returns the registered consumer's mark, with its log id if that differs from the current log's.
     pub(super) async fn registered_mark(&self) -> Result<(Mark, Option<CreationId>), ClientError> {
         let Some(name) = &self.consumer else { return Ok((Mark::NONE, None)) };
         let marks = self.sender.consumer_marks(name).await?;
         Ok((marks.mark(self.from), marks.log(self.from)))
     }
 
-    /// Tells the cluster how far the carrier is, at once and then now and then.
+    /// Advances the registered consumer to the carrier's mark, at the start and then periodically.
     pub(super) async fn tell(&self) -> Result<Infallible, CarrierError> {
         let Some(name) = &self.consumer else { return pending().await };
         let mut progress = self.progress.subscribe();

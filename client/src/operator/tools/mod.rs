@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use waltz_protocol::time::WallTime;
 
-/// An error and its causes in one line. A cause that an error already tells of is not repeated.
+/// Formats an error and its causes as one line. It omits causes that the text already includes.
 pub fn explain(error: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in error.chain() {

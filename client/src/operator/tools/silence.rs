@@ -7,8 +7,8 @@ use futures_util::future::join;
 use super::survey::names;
 use crate::{Client, NodeId, PartitionId};
 
-/// Waits until a partition's server does not answer within this time, or there is none; says which.
-/// A server that is slow to give what it was asked for answers, too.
+/// Waits until the partition has no server, or its server does not answer within `timeout`, and returns a message that
+/// says which. A server that is only slow to deliver data still counts as answering.
 pub async fn silence(client: &Client, partition: PartitionId, timeout: Duration) -> String {
     let (clock, half) = (client.clock(), timeout / 2);
     loop {

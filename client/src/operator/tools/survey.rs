@@ -17,11 +17,11 @@ use crate::{
     NodeStatus, PartitionId, PartitionStatus, RetentionHolds,
 };
 
-/// How long a node that was just started has to hear of the cluster.
+/// How long a node that has just started may take to load the cluster metadata.
 const HEARING: Duration = Duration::from_secs(2);
-/// How often to look whether it has.
+/// The polling interval while waiting for a node.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// How much longer than the first answer the others may take, at least.
+/// The minimum time that the other nodes get after the first node has answered.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// One node's view of the cluster, together with each live node's own status.
@@ -31,16 +31,16 @@ pub struct Survey {
     pub view: ClusterView,
     /// What each live node answered, or why it did not.
     pub answers: BTreeMap<NodeId, Result<NodeStatus, ClientError>>,
-    /// The protocol that is spoken with those that answered.
+    /// The protocol version negotiated with each node that answered.
     pub versions: BTreeMap<NodeId, Version>,
     /// Each node's software version and view of the metadata quorum. Older versions don't report them.
     pub standings: BTreeMap<NodeId, NodeInfo>,
-    /// What its logs are called.
+    /// The names of the cluster's logs.
     pub names: LogNames,
 }
 
 impl Survey {
-    /// Asks every live node, all at once. One that does not answer is warned of.
+    /// Queries all live nodes concurrently, and warns about each node that does not answer.
     ///
     /// # Errors
     /// When no node describes the cluster.
@@ -66,7 +66,7 @@ impl Survey {
         Ok(Self { view, answers, versions, standings: infos, names })
     }
 
-    /// Whether a node is there: nobody has seen it go, and it answers when it is asked.
+    /// Whether a node is live in the cluster view, and its status request has not timed out.
     pub fn is_up(&self, node: NodeId) -> bool {
         let is_live = self.view.nodes.iter().any(|view| view.node == node && view.live);
         is_live && !matches!(self.answers.get(&node), Some(Err(ClientError::TimedOut(_))))
@@ -87,8 +87,8 @@ impl Survey {
         self.answers.values().filter_map(|answer| answer.as_ref().ok())
     }
 
-    /// Each partition as its server sees it. For a short while two nodes may believe to serve a
-    /// partition: the higher session is the one.
+    /// Returns each partition's status according to its server. If two nodes briefly claim the same partition, the
+    /// higher session wins.
     pub fn served(&self) -> BTreeMap<PartitionId, &PartitionStatus> {
         let mut served = BTreeMap::<_, &PartitionStatus>::new();
         for status in self.statuses().flat_map(|node| &node.partitions) {
@@ -124,8 +124,7 @@ pub async fn describe(client: &Client) -> anyhow::Result<ClusterView> {
     }
 }
 
-/// What these logs are called. Only who sees all logs has to ask that, and they go by their numbers where no
-/// node tells.
+/// Looks up the names of logs, which only a client of all logs needs. If no node answers, logs are shown by id.
 pub async fn names(client: &Client, logs: &[LogId]) -> LogNames {
     let known = match logs.iter().any(|log| *log != LogId::DEFAULT) {
         true => client.logs().await.unwrap_or_default(),
@@ -148,7 +147,7 @@ pub async fn terms(client: &Client) -> Result<RetentionHolds, ClientError> {
 /// Returns each live node's view of the cluster metadata and its replicas, or the error from asking it.
 ///
 /// # Errors
-/// When nobody can be asked.
+/// When no node can be reached.
 pub async fn inspect_all(
     client: &Client,
     view: &ClusterView,
@@ -160,7 +159,7 @@ pub async fn inspect_all(
 /// How far each registered consumer is, by partition and name, as the partition's server says.
 ///
 /// # Errors
-/// When nobody can be asked.
+/// When no node can be reached.
 pub async fn consumer_lags(
     client: &Client,
     view: &ClusterView,
@@ -178,11 +177,11 @@ pub async fn consumer_lags(
     Ok(told.collect())
 }
 
-/// Asks every live node at the same time. Once one has answered, the others have as long again as that
-/// took, and a while more: one that hangs holds nobody up. Who is gone by then is not waited for.
+/// Queries all live nodes concurrently. After the first answer, the other nodes get the same time again plus a grace
+/// period, so a hung node does not block the call. Nodes that are no longer live are not awaited.
 ///
 /// # Errors
-/// When nobody can be asked.
+/// When no node can be reached.
 pub async fn ask_all<T, F>(
     client: &Client,
     view: &ClusterView,
@@ -230,7 +229,7 @@ where
     Ok(answers)
 }
 
-/// Waits until then, or until none of these nodes is up any more.
+/// Waits until `end`, or until none of the selected nodes is live.
 async fn until_gone(client: &Client, nodes: impl Fn(NodeId) -> bool, end: Time) {
     let clock = client.clock();
     while clock.now() < end {

@@ -24,14 +24,14 @@ use crate::values::transaction::Transaction;
 /// client does not stop it; dropping it does.
 pub struct FeedAll {
     feeds: Vec<Feed>,
-    /// Whose turn is next.
+    /// The index of the feed to poll next.
     turn: usize,
-    /// Partitions that the machine takes up, or why it can't go on. Closed where no more will come.
+    /// Receives the feeds of newly mounted partitions, or a fatal error. It closes when no more can follow.
     joined: mpsc::UnboundedReceiver<Result<Feed, FeedError>>,
     failed: bool,
-    /// Why it ended, where that has to wait for a batch.
+    /// An error that is held back until the batch before it has been returned.
     late: Option<FeedError>,
-    /// Its machine lives as long as this.
+    /// Keeps the feed's driver running.
     _calls: CallSender,
 }
 
@@ -96,7 +96,7 @@ impl FeedAll {
         Some(Ok(batch))
     }
 
-    /// Nothing more is given out.
+    /// Ends the stream with an error.
     fn fail(&mut self, error: FeedError) -> Poll<Option<Result<Transaction, FeedError>>> {
         self.failed = true;
         self.joined.close();

@@ -66,13 +66,13 @@ pub struct Feed {
     batch: std::vec::IntoIter<Transaction>,
     /// What has passed the filter, oldest first.
     loading: VecDeque<Loading>,
-    /// What was let in or filtered out.
+    /// The mark up to which transactions were queued or filtered out.
     seen: Option<Mark>,
-    /// Its machine lives as long as this.
+    /// Keeps the feed's driver running.
     calls: CallSender,
 }
 
-/// A transaction on its way out.
+/// A transaction that is queued for the reader, and whose data may still be loading.
 enum Loading {
     Here(Transaction),
     Asked(Transaction, oneshot::Receiver<Result<Answer, Unanswered>>),
@@ -103,7 +103,7 @@ impl Begun {
         }
     }
 
-    /// A machine for one of the cluster's logs that reads nothing yet.
+    /// Returns the parameters for a driver that connects to the named log, and mounts nothing.
     pub(crate) fn idle(log: String, calls: CallReceiver, weak: WeakCallSender) -> Self {
         let sources = Sources::new(BTreeMap::new(), None);
         Self::new(sources, Partitions::none(), &FeedOptions::new().of(log), calls, weak)
@@ -111,7 +111,7 @@ impl Begun {
 }
 
 impl Feed {
-    /// A feed with a machine of its own.
+    /// Creates a feed, and the parameters for starting its own driver.
     pub(crate) fn begin(
         partition: PartitionId,
         start: Start,
@@ -126,7 +126,7 @@ impl Feed {
         (feed, begun)
     }
 
-    /// A feed whose machine others may share, and what that machine fills.
+    /// Creates a feed, and the `Source` that a driver fills for it. Several feeds may share that driver.
     fn new(
         partition: PartitionId,
         start: Start,
@@ -217,12 +217,12 @@ impl Feed {
                 self.seen = runs.last().map(Run::last);
                 Some(Ok(runs))
             }
-            Some(other) => unreachable!("a whole feed is fed with data, not {other:?}"),
+            Some(other) => unreachable!("expected records with data, got {other:?}"),
             None => self.source.error().map(Err),
         }
     }
 
-    /// The next transaction of the batch at hand, where nothing is loaded ahead.
+    /// The fast path without prefetching: takes the next transaction of the current batch.
     fn take_plain(&mut self) -> Option<Transaction> {
         if self.options.loads() || !self.loading.is_empty() {
             return None;
@@ -233,7 +233,7 @@ impl Feed {
         })
     }
 
-    /// Whether the next transaction is at hand.
+    /// Whether the next transaction is available without waiting.
     fn poll_front(&mut self, cx: &mut Context<'_>) -> bool {
         let _ = self.poll_fill(cx);
         matches!(self.loading.front(), Some(Loading::Here(_)))
@@ -244,7 +244,7 @@ impl Feed {
         let room = if self.options.loads() { self.options.prefetch } else { 1 };
         while self.loading.len() < room {
             let Some(transaction) = self.batch.next() else {
-                // What a search found up to there is in the channel by now.
+                // Read this mark before polling: all search results up to it are then already in the channel.
                 let searched = self.source.searched();
                 match self.batches.poll_recv(cx) {
                     Poll::Ready(Some(batch)) => self.batch = batch.into_transactions().into_iter(),
@@ -275,12 +275,12 @@ impl Feed {
         let (done, answer) = oneshot::channel();
         let (partition, id) = (transaction.partition(), transaction.id());
         let question = Question::Fetch { partition, id };
-        // A machine that is gone drops the question, which is an answer.
+        // A stopped driver drops the request, which the receiver sees as a closed channel.
         let _ = self.calls.send(Call::Ask { question, done });
         Loading::Asked(transaction, answer)
     }
 
-    /// Nothing more is given out.
+    /// Stops the feed, so that it returns no more transactions.
     fn stop(&mut self) {
         self.seen = self.mark();
         self.loading.clear();
@@ -306,7 +306,7 @@ impl Feed {
                     });
                 }
                 Ok(other) => unreachable!("a fetch is answered by a record, not {other:?}"),
-                // Committed data is somewhere: it is asked for until it comes.
+                // The transaction is committed, so the fetch is retried after every timeout.
                 Err(Unanswered::TimedOut(_)) => self.load_again(),
                 Err(why) => break Err(FeedError::loading(self.partition, why)),
             }

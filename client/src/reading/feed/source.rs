@@ -14,12 +14,12 @@ use crate::values::transaction::{Loader, Transaction};
 /// How many batches wait to be read. The machine holds more, as its credit allows.
 const BATCHES: usize = 2;
 
-/// Transactions on their way to a feed.
+/// Transactions that the driver sends to a feed's reader.
 #[derive(Debug)]
 pub(super) enum Batch {
-    /// As a mount has brought them; with a loader, without their data.
+    /// Records streamed by the server. If there is a loader, they lack their data.
     Fed(Vec<Run>, Option<Loader>),
-    /// As a search has found them.
+    /// The results of a backlog search.
     Found(Vec<Transaction>),
 }
 
@@ -46,11 +46,11 @@ impl Batch {
 /// What a feed and the callbacks that fill it share.
 #[derive(Debug)]
 pub(crate) struct Source {
-    /// Where the feed starts, and then what was handed over.
+    /// Where the feed starts. It advances with each batch that is sent to the reader.
     start: Mutex<Start>,
     log: Mutex<Option<CreationId>>,
     fork: Mutex<Option<LogFork>>,
-    /// A search has handed over all that it found up to here.
+    /// The backlog search has sent all its matches up to this mark.
     searched: Mutex<Option<Mark>>,
     /// `None` once nothing more will come.
     batches: Mutex<Option<mpsc::Sender<Batch>>>,
@@ -82,17 +82,17 @@ impl Source {
         *lock(&self.log)
     }
 
-    /// This log has answered.
+    /// Records the log id that the server has reported.
     pub(super) fn follow(&self, log: CreationId) {
         *lock(&self.log) = Some(log);
     }
 
-    /// Its log was recovered by force, and more was handed over than is left.
+    /// Records that an unsafe recovery has forked the log before the feed's position.
     pub(super) fn forked(&self, fork: LogFork) {
         *lock(&self.fork) = Some(fork);
     }
 
-    /// The fork that the feed has ended for, if one did.
+    /// Returns the fork that ended the feed, if any.
     pub(super) fn fork(&self) -> Option<LogFork> {
         *lock(&self.fork)
     }
@@ -109,7 +109,7 @@ impl Source {
         }
     }
 
-    /// Goes on after a mark up to which a search has handed over all. Whether anybody wants more.
+    /// Advances to `mark`, up to which a search has sent all its matches. Returns whether the feed is still open.
     pub(super) fn pass(&self, mark: Mark) -> bool {
         let batches = lock(&self.batches);
         let is_open = batches.as_ref().is_some_and(|batches| !batches.is_closed());
@@ -119,12 +119,12 @@ impl Source {
         is_open
     }
 
-    /// Up to where a search has handed over all, if the feed gives all of that out.
+    /// Returns the mark up to which a search has sent all its matches, unless the feed was stopped.
     pub(super) fn searched(&self) -> Option<Mark> {
         *lock(&self.searched)
     }
 
-    /// The feed gives nothing more out.
+    /// Closes the channel, because the reader has stopped.
     pub(super) fn stop(&self) {
         lock(&self.batches).take();
         lock(&self.searched).take();
@@ -138,7 +138,7 @@ impl Source {
         lock(&self.batches).take();
     }
 
-    /// Why the feed ended, once. The error does not say where a log forked, so that is logged.
+    /// Takes the error that ended the feed. The error does not say where a log forked, so that is logged.
     pub(super) fn error(&self) -> Option<FeedError> {
         let error = lock(&self.error).take()?;
         if let (FeedError::OtherLog { partition, .. }, Some(fork)) = (&error, self.fork()) {

@@ -25,16 +25,16 @@ pub(crate) struct Sources(Mutex<Open>);
 
 struct Open {
     sources: BTreeMap<PartitionId, Arc<Source>>,
-    /// Takes up all other partitions. `None` where no other ones are read, or no longer.
+    /// Creates feeds for further partitions. `None` if the set of partitions is fixed, or the feed has ended.
     newcomers: Option<Newcomers>,
 }
 
-/// How a feed over all partitions takes up one that it does not know yet.
+/// Adds newly discovered partitions to a `FeedAll`.
 pub(super) struct Newcomers {
     pub(super) options: FeedOptions,
-    /// Of the feed's machine.
+    /// The call queue of the feed's driver.
     pub(super) calls: WeakCallSender,
-    /// To the feed. It holds as many as there are partitions at most.
+    /// Sends new feeds to the `FeedAll`. The number of partitions bounds the queue.
     pub(super) joined: mpsc::UnboundedSender<Result<Feed, FeedError>>,
 }
 
@@ -68,7 +68,7 @@ impl Sources {
         Some(source)
     }
 
-    /// Hands over what a search finds in a partition. Whatever stops it is left to the mount that follows.
+    /// Sends a partition's matches to the reader. If the search fails, the mount that follows streams the rest.
     async fn search(
         &self,
         calls: &WeakCallSender,
@@ -90,8 +90,8 @@ impl Sources {
         }
     }
 
-    /// Finds out whether the cluster has the partitions that were asked for and, if wanted, where their
-    /// logs end now. `backlog`: these partitions are mounted only once a search has gone over them.
+    /// Checks that the requested partitions exist, and with `until_now` ends the feed at the current end of the log.
+    /// The partitions in `backlog` are mounted only after they were searched.
     async fn watch(
         self: Arc<Self>,
         calls: WeakCallSender,
@@ -119,11 +119,11 @@ impl Sources {
                     }
                 }
             }
-            Ok(other) => unreachable!("a description is a cluster, not {other:?}"),
+            Ok(other) => unreachable!("expected a cluster view, got {other:?}"),
             Err(why) => return self.end(Some(why.into())),
         }
         if until_now {
-            // Applied is handed over here.
+            // For a feed, a flush completes when all committed transactions were sent to the reader.
             let flushed = question(Question::Flush).await;
             if let Err(Unanswered::Broken(partition, Failure::Forked(fork))) = &flushed {
                 self.on_fork(*partition, fork);
@@ -197,7 +197,7 @@ impl AnyCallbacks for Sources {
     }
 
     fn uncaught_exception(&self, _: &Transaction, error: &CallbackError) {
-        unreachable!("a source takes everything, but: {error}");
+        unreachable!("a source never fails to apply, but got: {error}");
     }
 }
 
@@ -212,7 +212,7 @@ mod tests {
 
     const P: PartitionId = PartitionId(0);
 
-    /// The question for the log's end may be answered before the application is told of the fork.
+    /// The flush that finds the log's end may fail before the callbacks learn of the fork.
     #[tokio::test]
     async fn a_feed_until_now_tells_the_fork_that_its_question_was_answered_with() {
         let mark = Mark::at(TransactionId(2));

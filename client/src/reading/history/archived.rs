@@ -12,11 +12,11 @@ use crate::reading::feed::FeedOptions;
 use crate::values::error::FeedError;
 use crate::values::transaction::Transaction;
 
-/// A page goes over so many transactions at most.
+/// The maximum number of transactions that are scanned for one page.
 const TRANSACTIONS: u64 = 1 << 18;
 
 impl Client {
-    /// The first page of a search, wherever that lies.
+    /// Returns the first page of a search, from the log or from its archive.
     pub(super) async fn page(
         &self,
         partition: PartitionId,
@@ -52,7 +52,7 @@ impl Client {
         self.scan(partition, search, most_bytes, history).await
     }
 
-    /// Finds the matches between the marks of a history, which then are those of what it has.
+    /// Scans the range of `history` for matches, and narrows that range to the part that the result covers.
     async fn scan(
         &self,
         partition: PartitionId,

@@ -21,7 +21,7 @@ use crate::values::planted::ClientBug;
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistoryOptions {
-    /// But for its query.
+    /// The search parameters. The query is filled in by each call.
     search: Search,
     log: Option<CreationId>,
     is_partial: bool,

@@ -328,7 +328,7 @@ impl<E> Session<E> {
     }
 }
 
-/// Converts an id to a `BIGINT` whose claim is one, too.
+/// Converts an id to a `BIGINT`. `i64::MAX` is refused too, because its claim value would not fit.
 pub(crate) fn bigint<E>(partition: PartitionId, id: TransactionId) -> Result<i64, Error<E>> {
     i64::try_from(id.0).ok().filter(|id| *id < i64::MAX).ok_or(Error::TooLarge { partition, id })
 }

@@ -14,7 +14,7 @@ use crate::statement::Mode;
 /// How long a driver waits for the database before it starts [`Marks::watch`](crate::Marks::watch).
 pub const WATCH_AFTER: Duration = Duration::from_secs(2);
 
-/// How long an answer may be missing although the server has nothing to do for it.
+/// How long a reply may be outstanding while the server reports that the session is not working.
 pub(crate) const SILENCE: Duration = Duration::from_secs(5);
 /// How long a wait may last while the session's server can't be asked.
 const UNREACHABLE: Duration = Duration::from_secs(30);

@@ -53,7 +53,7 @@ impl<DB: SqlDatabase> Statement<DB> {
         if count > 1 && (is_about_savepoint || !DB::PREPARES_ONE) {
             return Err(StatementError::Several);
         }
-        // Only a star stands for other columns once its table was altered.
+        // Only a statement with `*` can return different columns after its table is altered.
         let persistent = persistent && !(DB::KEEPS_COLUMNS && sql.as_str().contains('*'));
         // MySQL can't prepare the statements for savepoints.
         let arguments = (!is_about_savepoint).then_some(arguments);
