@@ -17,7 +17,7 @@ type Files<'a> = &'a dyn Fn(&str) -> Option<String>;
 const HEADER: &str = "| capability | Rust | Python | Java |\n|---|---|---|---|\n";
 
 /// The root modules of the Rust suites that may have examples.
-const RUST_SUITES: [&str; 2] = ["client/tests/client/main.rs", "client/src/lib.rs"];
+const RUST_SUITES: [&str; 2] = ["client/tests/client/main.rs", "client/src/values/mod.rs"];
 const PYTHON_SUITE: &str = "bindings/python/tests";
 const JAVA_SUITES: [&str; 2] = ["bindings/java/src/test/java/", "bindings/spring/src/test/java/"];
 

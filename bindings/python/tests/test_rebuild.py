@@ -98,6 +98,21 @@ def test_a_restart_with_the_marks_of_another_copy_is_refused(cluster, client, ve
     assert owner == [(2**31 - 1, 0, "6723bfdccc433651")]
 
 
+def test_the_name_of_a_rebuild_does_not_reach_follow_as_a_partition(cluster, client, version):
+    copy, followed = version("v2"), set()
+    follow = copy.follow
+
+    def record(partition, log, former):
+        followed.add(partition)
+        follow(partition, log, former)
+
+    copy.follow = record
+    client.append(0, "a")
+    with waltz.rebuild("v2", copy, cluster) as rebuild:
+        caught_up(rebuild)
+    assert {0} <= followed <= {0, 1, 2, 3}
+
+
 def test_sqlalchemy_rebuilds_with_both_kinds_of_engine(cluster, client, version, file):
     def insert(table, transaction, session):
         return session.execute(text(f"INSERT INTO {table} VALUES (:data)"), {"data": transaction.data.decode()})

@@ -86,7 +86,7 @@ class DatabaseCallbacks(Callbacks):
         raise NotImplementedError
 
     def _fact(self, request: object) -> object:
-        """Reads or records a fact about the database. Like `_read_stored_mark`, it may return `None`."""
+        """Reads or records a fact about the database. It is called only if there is a stored mark."""
         raise NotImplementedError
 
 
@@ -169,15 +169,15 @@ class Worker:
                     asker.ask("fail", *failure_of(error), 0)
 
     def _locate(self, name: str, partition: int, asker: Object, *arguments: Any) -> None:
-        is_database = isinstance(self._callbacks, DatabaseCallbacks)
         if name == "follow":
             log, former = arguments
             self._call("follow", partition, log, Position(*former) if former else None)
             asker.ask("done")
         elif name == "stored_mark":
+            is_database = isinstance(self._callbacks, DatabaseCallbacks)
             asker.ask("stored_mark", self._call("_read_stored_mark", partition) if is_database else None)
         elif name == "fact":
-            asker.ask("fact", self._call("_fact", *arguments) if is_database else None)
+            asker.ask("fact", self._call("_fact", *arguments))
         elif (place := self._call("position", partition)) is None:
             raise TypeError("`position` has returned None; return -1 if nothing was applied")
         else:

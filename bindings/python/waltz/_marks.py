@@ -123,7 +123,7 @@ class MarksCallbacks(DatabaseCallbacks, Generic[L]):
         return self._marks.stored_mark(partition) if type(self).position is MarksCallbacks.position else None
 
     def _fact(self, request: object) -> object:
-        return self._marks.fact(request) if type(self).position is MarksCallbacks.position else None
+        return self._marks.fact(request)
 
     def follow(self, partition: int, log: str, former: Position | None) -> None:
         self._marks.follow(partition, log, former)

@@ -230,6 +230,9 @@ impl Rebuild {
         if used.is_some() && hold.partitions().next().is_none() {
             return Err(in_use());
         }
+        if callbacks.stored_mark(first).await.map_err(RebuildError::Database)?.is_none() {
+            return Ok(());
+        }
         let (fact, own) = (DatabaseFact::RebuildOwner, stable_hash(name.bytes()));
         match callbacks.read_fact(&fact).await.map_err(RebuildError::Database)? {
             StoredFact::Value(owner) if owner == own => Ok(()),
@@ -237,15 +240,7 @@ impl Rebuild {
                 callbacks.record_fact(&fact, own).await.map_err(RebuildError::Database)
             }
             StoredFact::Value(_) | StoredFact::Absent => Err(in_use()),
-            StoredFact::Unsupported => {
-                if used.is_some() {
-                    tracing::warn!(
-                        "the rebuild {name:?} continues from marks that may belong to another copy, because its \
-                         callbacks don't record their owner; make sure that they are this copy's"
-                    );
-                }
-                Ok(())
-            }
+            StoredFact::Unsupported => Ok(()),
         }
     }
 

@@ -131,13 +131,16 @@ pub trait ClientCallbacks: Send + Sync + 'static {
     /// Reads a fact about the whole database. A [`Rebuild`](crate::Rebuild) uses it to refuse the marks of another copy.
     /// Callbacks that wrap others should forward this call and [`Self::record_fact`].
     ///
-    /// The default returns [`StoredFact::Unsupported`].
+    /// It is called only if [`Self::stored_mark`] returns a mark. The defaults keep the fact where version 0.1.3
+    /// did: they call [`Self::feed_start`] and [`Self::follow`] for partition 2,147,483,647.
     fn read_fact(
         &self,
         fact: &DatabaseFact,
     ) -> impl Future<Output = Result<StoredFact, CallbackError>> + Send {
-        let _ = fact;
-        async { Ok(StoredFact::Unsupported) }
+        async move {
+            let stored = self.feed_start(fact.marks_row()).await?.log;
+            Ok(stored.map_or(StoredFact::Absent, |CreationId(value)| StoredFact::Value(value)))
+        }
     }
 
     /// Records a fact that [`Self::read_fact`] has reported as absent. It must fail if another process has recorded a
@@ -147,10 +150,7 @@ pub trait ClientCallbacks: Send + Sync + 'static {
         fact: &DatabaseFact,
         value: u64,
     ) -> impl Future<Output = Result<(), CallbackError>> + Send {
-        let _ = (fact, value);
-        async {
-            Err("callbacks that implement `read_fact` must implement `record_fact` too".into())
-        }
+        self.follow(fact.marks_row(), CreationId(value))
     }
 
     /// Called when this client can no longer read or append to a partition. For example, the log was trimmed beyond the

@@ -271,7 +271,7 @@ mod tests {
 
     use super::*;
 
-    const PAGE: &str = include_str!("../../docs/configuration.md");
+    const PAGE: &str = include_str!("../../../docs/configuration.md");
 
     fn of(variables: &[(&str, &str)]) -> Result<ClientConfig, SettingsError> {
         read_settings(variables.iter().map(|(name, value)| (name.into(), value.into())), &[])

@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::time::sleep;
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendRequest, CallbackError, Client, ClientCallbacks, ClientConfig, CreationId, FeedError,
-    FeedStart, Mark, NoDatabase, NodeId, OperatorRequest, PartitionId, Partitions, Rebuild,
-    RebuildError, RebuildOptions, RebuildProgress, Transaction, TransactionId,
+    AppendRequest, CallbackError, Client, ClientCallbacks, ClientConfig, CreationId, DatabaseFact,
+    FeedError, FeedStart, Mark, NoDatabase, NodeId, OperatorRequest, PartitionId, Partitions,
+    Rebuild, RebuildError, RebuildOptions, RebuildProgress, StoredFact, Transaction, TransactionId,
 };
 
 use crate::gated::{Gated, Mode, P, SECOND, append};
@@ -226,4 +226,89 @@ async fn a_failing_apply_and_an_outage_are_reported_and_survived() {
     assert!(!progress.is_caught_up && progress.problem.is_some(), "{progress:?}");
     cluster.start_node(NodeId(1));
     until(&mut rebuild, |progress| progress.is_caught_up).await;
+}
+
+/// A copy that implements `stored_mark`, as programs for 0.1.3 could.
+#[derive(Clone, Default)]
+struct MarksTable(Tables);
+
+impl ClientCallbacks for MarksTable {
+    async fn high_water_mark(&self, partition: PartitionId) -> Result<Mark, CallbackError> {
+        self.0.high_water_mark(partition).await
+    }
+
+    async fn feed_start(&self, partition: PartitionId) -> Result<FeedStart, CallbackError> {
+        self.0.feed_start(partition).await
+    }
+
+    async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), CallbackError> {
+        self.0.follow(partition, log).await
+    }
+
+    async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
+        self.0.apply_transaction(transaction).await
+    }
+
+    async fn stored_mark(&self, partition: PartitionId) -> Result<Option<Mark>, CallbackError> {
+        self.high_water_mark(partition).await.map(Some)
+    }
+}
+
+/// A copy that stores facts apart from its marks.
+#[derive(Clone, Default)]
+struct WithFacts(Tables, Arc<Mutex<BTreeMap<String, u64>>>);
+
+impl ClientCallbacks for WithFacts {
+    async fn high_water_mark(&self, partition: PartitionId) -> Result<Mark, CallbackError> {
+        assert!(partition.0 < 4, "the log has no partition {partition}");
+        self.0.high_water_mark(partition).await
+    }
+
+    async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
+        self.0.apply_transaction(transaction).await
+    }
+
+    async fn stored_mark(&self, partition: PartitionId) -> Result<Option<Mark>, CallbackError> {
+        self.high_water_mark(partition).await.map(Some)
+    }
+
+    async fn read_fact(&self, fact: &DatabaseFact) -> Result<StoredFact, CallbackError> {
+        Ok(self
+            .1
+            .lock()
+            .unwrap()
+            .get(&fact.key())
+            .copied()
+            .map_or(StoredFact::Absent, StoredFact::Value))
+    }
+
+    async fn record_fact(&self, fact: &DatabaseFact, value: u64) -> Result<(), CallbackError> {
+        self.1.lock().unwrap().insert(fact.key(), value);
+        Ok(())
+    }
+}
+
+async fn assert_restart_checks_the_owner<C: ClientCallbacks + Clone + Default>() {
+    let (cluster, _writer) = log_of(3).await;
+    let (own, other) = (C::default(), C::default());
+    for (name, copy) in [("v2", &own), ("v3", &other)] {
+        let started =
+            cluster.rebuild(cluster.client_config(), copy.clone(), RebuildOptions::new(name));
+        let mut rebuild = started.await.expect("it starts");
+        until(&mut rebuild, |progress| progress.is_caught_up).await;
+        rebuild.close().await;
+    }
+    let refused = start(&cluster, other).await;
+    assert!(matches!(refused, Err(RebuildError::MarksInUse { .. })), "{refused:?}");
+    start(&cluster, own).await.expect("it continues its own copy");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_finds_the_owner_of_a_copy_among_its_facts() {
+    assert_restart_checks_the_owner::<WithFacts>().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn callbacks_with_only_a_stored_mark_still_record_their_owner() {
+    assert_restart_checks_the_owner::<MarksTable>().await;
 }

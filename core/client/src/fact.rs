@@ -1,5 +1,7 @@
 //! Facts that a database stores about itself, beside its marks.
 
+use waltz_protocol::id::PartitionId;
+
 /// Names a fact about a whole database. Its value is a number, which is recorded once and never changed.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -13,6 +15,14 @@ impl DatabaseFact {
     pub fn key(&self) -> String {
         match self {
             Self::RebuildOwner => "rebuild-owner".to_owned(),
+        }
+    }
+
+    /// The partition whose row holds this fact in a marks table, in the place of a log id. No log has that partition.
+    #[doc(hidden)]
+    pub fn marks_row(&self) -> PartitionId {
+        match self {
+            Self::RebuildOwner => PartitionId(i32::MAX as u32),
         }
     }
 

@@ -93,7 +93,7 @@ class AsyncDatabase(DatabaseCallbacks):
         return greenlet_spawn(self._marks.stored_mark, partition) if is_in_table else None
 
     def _fact(self, request: object) -> object:
-        return greenlet_spawn(self._marks.fact, request) if type(self).position is AsyncDatabase.position else None
+        return greenlet_spawn(self._marks.fact, request)
 
     async def follow(self, partition: int, log: str, former: Position | None) -> None:
         await greenlet_spawn(self._marks.follow, partition, log, former)

@@ -2,17 +2,10 @@
 //! value is in that row's column `log_id`.
 
 use waltz_core_client::{DatabaseFact, StoredFact};
-use waltz_protocol::id::{CreationId, PartitionId};
+use waltz_protocol::id::CreationId;
 
 use super::Session;
 use crate::error::Error;
-
-fn row_of(fact: &DatabaseFact) -> Option<PartitionId> {
-    match fact {
-        DatabaseFact::RebuildOwner => Some(PartitionId(i32::MAX as u32)),
-        _ => None,
-    }
-}
 
 impl<E> Session<E> {
     /// Returns a fact. If there is a `new` value, it is recorded first.
@@ -21,7 +14,7 @@ impl<E> Session<E> {
         fact: &DatabaseFact,
         new: Option<u64>,
     ) -> Result<StoredFact, Error<E>> {
-        let Some(row) = row_of(fact) else { return Ok(StoredFact::Unsupported) };
+        let row = fact.marks_row();
         let stored = self.stored(row).await?.log.map(|CreationId(value)| value);
         if let Some(value) = new {
             self.follow(row, CreationId(value), None).await?;

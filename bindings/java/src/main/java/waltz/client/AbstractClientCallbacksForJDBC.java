@@ -123,11 +123,8 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
             new MarksOperation(marks, "stored_mark", partition));
     }
 
-    /** Reads or records a fact about the database. Returns null if a subclass keeps its marks elsewhere. */
+    /** Reads or records a fact about the database. It is called only if there is a stored mark. */
     final Object fact(Object request) {
-        if (!readsMarkFromTable) {
-            return null;
-        }
         return run("access a fact about the database", new MarksOperation(marks, "fact", request));
     }
 

@@ -63,8 +63,7 @@ final class Tasks implements Runnable {
                 Long mark = callbacks instanceof AbstractClientCallbacksForJDBC own ? own.storedMark(partition) : null;
                 asker.answer(Request.of("stored_mark", mark));
             } else if (task.get(0).equals("fact")) {
-                Object fact = callbacks instanceof AbstractClientCallbacksForJDBC own ? own.fact(task.get(3)) : null;
-                asker.answer(Request.of("fact", fact));
+                asker.answer(Request.of("fact", ((AbstractClientCallbacksForJDBC) callbacks).fact(task.get(3))));
             } else {
                 Position former =
                     task.get(4) instanceof List<?> was ? new Position((Long) was.get(0), (String) was.get(1)) : null;
