@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::thread;
 
 use waltz_core::explorer::{Simulation, Start, Violation, sessions_story};
-use waltz_core::planted::core_bugs;
-use waltz_core::planted::{Planted, PlantedBug};
+use waltz_core::planted::{LeaderBug, Planted, PlantedBug, ReplicaBug, core_bugs};
 
 /// The first violation of so many runs.
 fn first_violation(simulation: Simulation, runs: u64, planted: Planted) -> Option<Violation> {
@@ -129,20 +128,16 @@ fn assert_caught(bug: impl Into<PlantedBug>, name: &str, steps: usize, what: &st
 
 #[test]
 fn the_shortest_story_shows_a_broken_rule() {
-    use PlantedBug::{AcknowledgeBeforeSync, QuorumMinusOne, SkipPromiseCheck};
-
-    assert_caught(AcknowledgeBeforeSync, "open", 5, "committed record 0 is on []");
-    assert_caught(QuorumMinusOne, "open", 4, "committed record 0 is on [NodeId(1)]");
-    assert_caught(SkipPromiseCheck, "tail", 10, "committed record 1 is on [NodeId(1)]");
+    assert_caught(ReplicaBug::AcknowledgeBeforeSync, "open", 5, "committed record 0 is on []");
+    assert_caught(LeaderBug::QuorumMinusOne, "open", 4, "committed record 0 is on [NodeId(1)]");
+    assert_caught(ReplicaBug::SkipPromiseCheck, "tail", 10, "committed record 1 is on [NodeId(1)]");
 }
 
 #[test]
 fn the_shortest_story_shows_a_broken_rule_of_replica_set_changes() {
-    use PlantedBug::{ChangeBeforeCommitted, CountLearner, TrustStaleSet};
-
     let lost_change = "e1.n1.00000001 commits a set that no quorum has";
-    assert_caught(ChangeBeforeCommitted, "replace", 3, lost_change);
-    assert_caught(CountLearner, "replace", 8, lost_change);
+    assert_caught(LeaderBug::ChangeBeforeCommitted, "replace", 3, lost_change);
+    assert_caught(LeaderBug::CountLearner, "replace", 8, lost_change);
     // This one needs a failover in the middle of the change.
-    assert_caught(TrustStaleSet, "replace", 12, lost_change);
+    assert_caught(LeaderBug::TrustStaleSet, "replace", 12, lost_change);
 }

@@ -11,8 +11,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use waltz_core::text::secret::Secret;
 
 use crate::admission::Permit;
-use crate::error::Malformed;
-use crate::error::{Disconnect, ErrorCode};
+use crate::error::{Disconnect, ErrorCode, Malformed};
 use crate::read::Fetcher;
 use crate::wire::request::{Request, decode};
 use crate::wire::{APIS, Api, Writer};

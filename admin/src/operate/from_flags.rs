@@ -1,7 +1,6 @@
 //! Creates an `Operator` or a `Connector` from command-line flags.
 
-use clap::Args;
-use waltz_client::{ClientCallbacks, NoDatabase};
+use waltz_client::NoDatabase;
 use waltz_core::cluster::ALL_LOGS;
 use waltz_core::text::lists::LogNames;
 

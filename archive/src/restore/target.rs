@@ -12,8 +12,7 @@ use waltz_client::{
     ArchiveId, Client, CopyStep, HoldsChange, Lineage, LogId, Mark, OperateError, OperatorRefusal,
     OperatorRequest, PartitionId,
 };
-use waltz_core::planted::NodeBug;
-use waltz_core::planted::Planted;
+use waltz_core::planted::{NodeBug, Planted};
 use waltz_runtime::Clock;
 
 use super::logs;

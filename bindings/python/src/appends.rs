@@ -10,8 +10,7 @@ use pyo3::types::PyTuple;
 use waltz_bridge::{Call, Fault, Value};
 
 use crate::locked;
-use crate::process::Local;
-use crate::process::error_named;
+use crate::process::{Local, error_named};
 use crate::values::convert::{python_of, result_of};
 use crate::values::object::Object;
 use crate::values::waiting::wait;

@@ -19,7 +19,6 @@ use crate::connection::dynamic::AnyCallbacks;
 use crate::connection::shared::Shared;
 use crate::connection::telemetry::Telemetry;
 use crate::values::callbacks::ClientCallbacks;
-use crate::values::context::TransactionContext;
 use crate::values::error::{ClientEnd, ClientError, ConnectError};
 
 /// A client of a Waltz cluster. Clones share one client, which closes when the last clone is dropped.

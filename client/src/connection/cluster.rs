@@ -1,19 +1,14 @@
 //! Asks nodes about the cluster, and sends requests that change its metadata.
 
-use std::future::Future;
-
 use waltz_core_client::{Answer, NodeQuestion, Unanswered};
 use waltz_protocol::cluster::{Log, RetentionHolds};
 use waltz_protocol::id::{CreationId, LogId, Mark, NodeId, PartitionId};
 use waltz_protocol::wire::{
     ClusterView, ConsumerStatus, Lineages, NodeStatus, OperatorRefusal, OperatorRequest, Version,
 };
-use waltz_runtime::Runtime;
 
 use crate::connection::channel::call::{Question, ask};
 use crate::connection::client::Client;
-use crate::connection::dynamic::AnyCallbacks;
-use crate::values::callbacks::ClientCallbacks;
 use crate::values::context::TransactionContext;
 use crate::values::error::{ClientError, OperateError};
 

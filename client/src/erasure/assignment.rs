@@ -18,8 +18,7 @@ use waltz_protocol::id::CreationId;
 use waltz_protocol::log::lineage::Lineage;
 
 use super::replay::{Position, REPLAYED, erased_entries, erasures};
-use super::scope::ScopeHint;
-use super::scope::{LogScopes, Scope};
+use super::scope::{LogScopes, Scope, ScopeHint};
 use super::store::{BATCH, get_or_insert};
 use super::{FIRST, KeyStore, TOMBSTONE, Vault, VaultError};
 use crate::reading::history::HistoryOptions;

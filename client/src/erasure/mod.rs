@@ -35,8 +35,7 @@ use std::collections::BTreeSet;
 
 use cipher::{Key, Token};
 use replay::{Lookup, Wanted};
-use scope::LogScopes;
-use scope::ScopeHint;
+use scope::{LogScopes, ScopeHint};
 pub use store::KeyStore;
 use store::{BATCH, Entries, get_or_insert, insert_all, put_all};
 #[doc(hidden)]

@@ -10,8 +10,7 @@ use std::sync::Arc;
 use waltz_protocol::id::{CreationId, Mark, TransactionId};
 use waltz_protocol::query::Query;
 
-use super::scope::ScopeHint;
-use super::scope::{LogScopes, Scope};
+use super::scope::{LogScopes, Scope, ScopeHint};
 use super::store::{Entries, get_or_insert, put_all};
 use super::{ERASED_EVENT, FIRST, KeyStore, TOMBSTONE, Vault, VaultError};
 use crate::reading::history::HistoryOptions;

@@ -1,19 +1,13 @@
 //! Admin requests, and the questions that only admin tools ask nodes.
 
-use std::future::Future;
-
 use waltz_core_client::{Answer, NodeQuestion};
 use waltz_protocol::cluster::MetadataCopy;
 use waltz_protocol::id::{NodeId, PartitionId};
 use waltz_protocol::locks::HotLock;
 use waltz_protocol::wire::{NodeInfo, NodeInspection, NodeTrend, OperatorRequest};
-use waltz_runtime::Runtime;
 
 use crate::connection::client::Client;
-use crate::connection::dynamic::AnyCallbacks;
 use crate::operator::deletion::ARCHIVE_TIMEOUT;
-use crate::values::callbacks::ClientCallbacks;
-use crate::values::context::TransactionContext;
 use crate::values::error::{ClientError, OperateError};
 
 /// # Operating a cluster

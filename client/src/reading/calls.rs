@@ -1,23 +1,18 @@
 //! The calls that start feeds and fetch single transactions.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::sync::Arc;
 
 use waltz_core_client::Start;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
-use waltz_runtime::Runtime;
 
 use crate::connection::channel::call;
 use crate::connection::channel::call::{Begun, Call};
 use crate::connection::channel::queue::{TooLate, call_queue};
 use crate::connection::client::Client;
-use crate::connection::dynamic::AnyCallbacks;
 use crate::connection::shared::Shared;
 use crate::connection::telemetry::Telemetry;
 use crate::reading::feed::{Feed, FeedAll, FeedOptions};
-use crate::values::callbacks::ClientCallbacks;
-use crate::values::context::TransactionContext;
 use crate::values::error::{FeedError, FetchError};
 use crate::values::marks::Marks;
 use crate::values::transaction::{Loader, Transaction};

@@ -1,18 +1,14 @@
 //! The calls that append prepared records, and resolve attempts in doubt.
 
-use std::future::Future;
-
 use waltz_core_client::{Answer, InDoubt, Resolution, Unanswered};
 use waltz_protocol::id::PartitionId;
-use waltz_runtime::Runtime;
 
 use crate::connection::channel::call::{Appended, Call, Question, ask};
 use crate::connection::channel::permits::Admitted;
 use crate::connection::client::Client;
-use crate::connection::dynamic::AnyCallbacks;
 use crate::connection::telemetry::{Count, append_span};
 use crate::values::callbacks::ClientCallbacks;
-use crate::values::context::{AppendRequest, TransactionContext};
+use crate::values::context::AppendRequest;
 use crate::values::error::{AppendError, ClientError, RefusedAppend};
 use crate::writing::submission::Append;
 

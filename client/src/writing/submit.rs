@@ -1,16 +1,10 @@
 //! The calls that submit transaction contexts.
 
-use std::future::Future;
-
-use waltz_runtime::Runtime;
-
 use crate::connection::channel::call::{Call, Submitted};
 use crate::connection::channel::permits::Admitted;
 use crate::connection::channel::queue::TooLate;
 use crate::connection::client::Client;
-use crate::connection::dynamic::AnyCallbacks;
 use crate::connection::telemetry::{Count, submission_span};
-use crate::values::callbacks::ClientCallbacks;
 use crate::values::context::{SubmitOptions, TransactionContext};
 use crate::values::error::{Outcome, SubmitError};
 use crate::writing::submission::Submission;

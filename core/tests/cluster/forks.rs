@@ -6,8 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use waltz_core::cluster::HoldsChange;
 use waltz_core::id::{CreationId, LogId, Mark, MountId, NodeId, PartitionId, TransactionId};
-use waltz_core::planted::LeaderBug;
-use waltz_core::planted::Planted;
+use waltz_core::planted::{LeaderBug, Planted};
 use waltz_core::wire::{
     ClientRequest, FeedMode, MountRefusal, OperatorRefusal, OperatorRequest, ServerReply, Version,
 };

@@ -17,8 +17,7 @@ use waltz_protocol::time::Time;
 use crate::backend::Backend;
 use crate::failure::Failure;
 use crate::guard::Guard;
-use crate::statement::Mode;
-use crate::statement::Statement;
+use crate::statement::{Mode, Statement};
 
 /// What the driver has to do next. Indexes count from the first transaction of the batch, and leave out those
 /// that are [`Skipped`](crate::Skipped).

@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use waltz_client::{CallbackError, ClientCallbacks, Transaction};
+use waltz_client::{CallbackError, Transaction};
 
 use crate::connection::Connection;
 use crate::database::SqlDatabase;

@@ -1,7 +1,6 @@
 //! `SqlCallbacks`, which implements the client's callbacks on a SQL database.
 
 use std::fmt;
-use std::future::Future;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;

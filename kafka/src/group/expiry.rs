@@ -14,8 +14,7 @@ use waltz_core::time::{Time, WallTime};
 use super::Groups;
 use super::coordinator::{IDLE, Purpose};
 use crate::Caller;
-use crate::caller::Connect;
-use crate::caller::Topics;
+use crate::caller::{Connect, Topics};
 use crate::tenant::Tenant;
 
 /// Sequence numbers from here on are times. No term has this many writes.

@@ -7,10 +7,9 @@ use waltz_client::{ClientError, CreationId, FeedOptions, Mark, PartitionId, Tran
 use waltz_core::cluster::MAX_PARTITIONS;
 use waltz_core::time::Time;
 
-use super::Gaps;
-use super::SharedReads;
 use super::cursor::Cursor;
 use super::response::{Fetched, Response};
+use super::{Gaps, SharedReads};
 use crate::Caller;
 use crate::caller::{Topics, including};
 use crate::epoch::Epochs;

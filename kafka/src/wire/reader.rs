@@ -6,8 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::ByTopic;
-use crate::error::MAX_ITEMS;
-use crate::error::Malformed;
+use crate::error::{MAX_ITEMS, Malformed};
 
 pub(super) type Decoded<T> = Result<T, Malformed>;
 

@@ -113,7 +113,7 @@ fn openings(
 
 #[cfg(test)]
 mod tests {
-    use waltz_core::id::{ClientId, Generation};
+    use waltz_core::id::{ClientId, Generation, Mark, ReqId};
     use waltz_core::time::Time;
 
     use super::*;

@@ -11,8 +11,7 @@ use waltz_runtime::{Runtime, Timer};
 
 use crate::connection::client::Client;
 use crate::connection::driver::Driver;
-use crate::values::envelope::is_valid_name;
-use crate::values::envelope::{MESSAGE, STATE_CONSUMER, TIMER};
+use crate::values::envelope::{MESSAGE, STATE_CONSUMER, TIMER, is_valid_name};
 use crate::values::error::OperateError;
 
 /// A hold is registered again after this time, because an operator may have removed it.

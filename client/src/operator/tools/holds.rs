@@ -9,8 +9,7 @@ use waltz_protocol::cluster::ENTITY_HOLD;
 
 use crate::entities::format::{LAYOUT, Layout};
 use crate::erasure::{self, ERASED_EVENT};
-use crate::values::envelope::is_valid_name;
-use crate::values::envelope::{MESSAGE, STATE_CONSUMER, TIMER};
+use crate::values::envelope::{MESSAGE, STATE_CONSUMER, TIMER, is_valid_name};
 use crate::workers::format::PROGRESS;
 use crate::{Client, FeedError, HistoryOptions, LogId, PartitionId, Query};
 

@@ -16,8 +16,7 @@ use crate::planted::MarksBug;
 use crate::progress::{Boundaries, Progress};
 use crate::session::{Session, Setback, bigint, retry};
 use crate::skipped::Selection;
-use crate::statement::Mode;
-use crate::statement::{self, Layout, Purpose, claim_of};
+use crate::statement::{self, Layout, Mode, Purpose, claim_of};
 
 /// How many transactions a driver is asked to load at a time.
 const LOADS_AT_ONCE: usize = 32;

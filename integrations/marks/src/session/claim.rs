@@ -9,8 +9,7 @@ use crate::failure::Severity;
 use crate::planted::MarksBug;
 use crate::session::{Session, Setback};
 use crate::settings::{self, LOCK_TIMEOUT, mysql, postgres};
-use crate::statement::Mode;
-use crate::statement::{self, Layout, Purpose, Statement};
+use crate::statement::{self, Layout, Mode, Purpose, Statement};
 
 const LOCK_MARK: &str = "lock the high-water mark";
 

@@ -5,8 +5,7 @@ use waltz_protocol::id::PartitionId;
 use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::session::{Session, Setback, retry};
-use crate::statement::Mode;
-use crate::statement::{self, Layout, Purpose};
+use crate::statement::{self, Layout, Mode, Purpose};
 
 const CREATE: &str = "create the table of high-water marks";
 const DETECT: &str = "read the high-water mark (has the migration created the marks table?)";

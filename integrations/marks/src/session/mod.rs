@@ -25,8 +25,7 @@ use crate::operation::{Port, Reply, Rows, Step};
 use crate::options::Options;
 use crate::session::watch::WATCH_AFTER;
 use crate::settings::postgres;
-use crate::statement::Mode;
-use crate::statement::{self, Layout, Purpose, Statement};
+use crate::statement::{self, Layout, Mode, Purpose, Statement};
 
 /// The state of one operation.
 pub(crate) struct Session<E> {

@@ -5,8 +5,7 @@ use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 use crate::error::Error;
 use crate::operation::{Cell, Rows};
 use crate::session::{Session, Setback, bigint, retry};
-use crate::statement::Mode;
-use crate::statement::{Layout, Purpose};
+use crate::statement::{Layout, Mode, Purpose};
 
 /// The contents of a partition's row.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

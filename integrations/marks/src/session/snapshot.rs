@@ -9,8 +9,7 @@ use crate::planted::MarksBug;
 use crate::schema;
 use crate::session::position::parse;
 use crate::session::{Session, Setback, retry};
-use crate::statement::Mode;
-use crate::statement::{self, Purpose, Statement};
+use crate::statement::{self, Mode, Purpose, Statement};
 
 const CHECK: &str = "check for concurrent migrations";
 

@@ -20,7 +20,7 @@ use waltz_core::text::duration::parse_duration;
 
 use super::diary::Diary;
 use super::{Counters, Lane, Load, Told};
-use crate::trial::Prefix;
+pub use crate::trial::Prefix;
 
 const DATA_BYTES: usize = 100;
 /// How often it says how far it is.

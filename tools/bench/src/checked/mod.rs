@@ -22,9 +22,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-pub use client::Progress;
-
-pub use crate::trial::Prefix;
+pub use client::{Prefix, Progress};
 pub use diary::read_all;
 pub use ledger::{Findings, Ledger, Told};
 pub use step::{Name, Step};
