@@ -84,7 +84,7 @@ def deployment(
     folder = tmp_path_factory.mktemp("node")
     with contextlib.closing(Deployment(driver, databases(dialect), processes, folder)) as started:
         # If the consumer does not start, all its scenarios fail at once.
-        started.instance(0)
+        Scenario(started, folder).warm_up(0)
         yield started
 
 

@@ -43,7 +43,7 @@ class Consumer:
             return len(self.events("ok")) > self._replies
 
         until(lambda: has_replied() or self._process.poll() is not None, "the consumer's reply", timeout)
-        assert has_replied(), f"the consumer has exited:\n{self.log.read()[-4000:]}"
+        assert has_replied(), f"the consumer has exited with {self._process.returncode}:\n{self.log.read()[-4000:]}"
         self._replies += 1
         return self.events("ok")[-1]
 

@@ -13,6 +13,9 @@ from .waiting import until
 
 _PAUSE = 0.2
 """Between two requests of a thread. The drivers run concurrently, and share the processor."""
+_BACKLOG = 12
+"""How far background deposits may run ahead of the last one that was seen applied. At a fixed rate, a slow machine
+would fall further behind with every batch."""
 
 
 class Load:
@@ -30,6 +33,7 @@ class Load:
         self._committed: list[list[int]] = [[], []]
         """The ids of each instance's decisions."""
         self._failures: list[str] = []
+        self._seen_applied = dict.fromkeys(self._partitions, 0)
         for partition in self._partitions:
             self.deposit(partition)
 
@@ -72,6 +76,7 @@ class Load:
             return isinstance(next_id, int) and next_id > id
 
         until(is_applied, f"transaction {id} of partition {partition.partition} to be applied")
+        self._seen_applied[partition] = id
 
     def await_progress(self) -> None:
         """Waits until a new deposit is applied, and each instance has committed a later decision."""
@@ -94,8 +99,10 @@ class Load:
                 thread.result()
 
     def _keep_depositing(self, stop: threading.Event) -> None:
+        latest = 0
         while not stop.wait(_PAUSE):
-            self.deposit(self.busy)
+            if latest < self._seen_applied[self.busy] + _BACKLOG:
+                latest = self.deposit(self.busy)
 
     def _keep_deciding(self, number: int, stop: threading.Event) -> None:
         outcomes = itertools.cycle(["append", "decline"])

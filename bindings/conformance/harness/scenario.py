@@ -10,7 +10,7 @@ from .consumer import Consumer
 from .databases import ServerDatabase
 from .deployment import Deployment
 from .steps import Step, Switch, insert, sql
-from .waiting import until
+from .waiting import TIMEOUT, until
 
 Row = tuple[int, str]
 """The id of the transaction that inserted a row, and the row's note."""
@@ -72,6 +72,18 @@ class Scenario:
         consumer.ask("mount", *(scenario.partition for scenario in (self, *siblings)))
         return consumer
 
+    def warm_up(self, instance: int) -> None:
+        """Has an instance apply a transaction of another partition, for scenarios that count attempts.
+
+        A JVM loads classes in its first `apply`. That can outlast the idle timeout, and the batch is then repeated.
+        """
+        other = self.sibling()
+        other.append(1)
+        consumer = other.mount(instance)
+        consumer.ask("flush")
+        consumer.ask("unmount")
+        consumer.forget_output()
+
     def restart(self) -> Consumer:
         self.deployment.stop_instances()
         return self.mount()
@@ -113,7 +125,9 @@ class Scenario:
         assert (self.stored("next_id"), self.rows()) == (next_id, self.expected_rows(before=next_id))
 
     def await_all_applied_once(self) -> None:
-        until(lambda: self.stored("next_id") == self._length, f"next_id to reach {self._length}")
+        # A full batch takes hundreds of round trips, and shows no progress before it commits.
+        timeout = TIMEOUT + self._length / 2
+        until(lambda: self.stored("next_id") == self._length, f"next_id to reach {self._length}", timeout)
         self.assert_applied_before(self._length)
 
     def await_stall(self, consumer: Consumer, at: int, reason: str) -> None:

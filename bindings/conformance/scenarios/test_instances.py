@@ -28,6 +28,7 @@ def test_a_decision_reads_the_state_of_its_mark(scenario: Scenario) -> None:
 
 def test_an_instance_skips_what_another_one_is_applying(scenario: Scenario) -> None:
     gate = scenario.switch()
+    scenario.warm_up(1)
     one, other = scenario.mount(0), scenario.mount(1)
     for consumer in (one, other):
         consumer.ask("flush")

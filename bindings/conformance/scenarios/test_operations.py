@@ -19,6 +19,8 @@ def migrate(scenario: Scenario, load: Load) -> None:
         if migration.is_atomic:
             for table in ("accounts", "applied"):
                 with migration.held(scenario.database, table):
+                    # The background deposits may have reached their limit.
+                    load.deposit(load.busy)
                     if scenario.database.dialect != "sqlite":
                         until(scenario.server.has_wait_for_table, "a statement to wait for the migration")
                     time.sleep(MIGRATION_SECONDS)

@@ -27,7 +27,8 @@ public final class SpringConsumer implements Application {
     private SpringConsumer(String profile, String server, Pool pool) {
         context = new SpringApplicationBuilder(Beans.class).profiles(profile)
             .initializers((GenericApplicationContext beans) -> beans.registerBean(DataSource.class, () -> pool))
-            .run("--waltz.client.server=" + server);
+            // As with the other drivers, the harness gives up on a decision before the client does.
+            .run("--waltz.client.server=" + server, "--waltz.timeout=10m");
         waltz = context.getBean(WaltzTemplate.class);
     }
 
