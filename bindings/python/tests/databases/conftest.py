@@ -13,6 +13,9 @@ import pytest
 
 from .layers import Layer
 
+# No test needs the system's certificates, but PyMySQL would load all of them for each connection.
+os.environ["SSL_CERT_FILE"] = os.devnull
+
 
 @dataclass
 class Store:
