@@ -44,7 +44,7 @@ const MOST_SESSIONS: usize = 5;
 const REPAIR_SECONDS: u32 = 60;
 
 /// The seeds whose trace hashes are pinned in `tests/pinned.txt`.
-pub const PINNED: std::ops::Range<u64> = 0..12;
+const PINNED: std::ops::Range<u64> = 0..12;
 
 /// What to run.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -176,6 +176,15 @@ pub fn run(request: Request) -> Outcome {
     Outcome { summary, violations, struck, timeline, recordings }
 }
 
+/// Runs the pinned seeds, and returns the text for `tests/pinned.txt`: each seed, its trace hash and its number of events.
+pub fn pinned_traces() -> String {
+    let line = |seed| {
+        let Summary { trace, events, .. } = run(Request::new(seed)).summary;
+        format!("{seed} {trace:016x} {events}\n")
+    };
+    PINNED.map(line).collect()
+}
+
 /// Waits until no replica keeps damaged records, and says which still do when that takes too long.
 async fn repaired(cluster: &Cluster) -> Vec<String> {
     for _ in 0..REPAIR_SECONDS {
@@ -197,7 +206,8 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     let product = request.overrides.product.map(|_| restores::Focus::Product);
     let vault = request.overrides.vault.map(|_| restores::Focus::Vault);
     let numbered = request.overrides.restores.and_then(restores::Focus::numbered);
-    if let Some(focus) = product.or(vault).or(numbered) {
+    let case = request.overrides.case.map(restores::Focus::Case);
+    if let Some(focus) = case.or(product).or(vault).or(numbered) {
         return Box::pin(restores::perform(&world, &plan, focus)).await;
     }
     let history = JournalHistory::default();

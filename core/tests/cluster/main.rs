@@ -2,6 +2,7 @@
 
 mod access;
 mod appends;
+mod bootstrap;
 mod bundles;
 mod duplicate_ids;
 mod forks;

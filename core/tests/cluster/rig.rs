@@ -230,6 +230,13 @@ impl Rig {
         }
     }
 
+    /// Removes the first matching entry from a stopped node's journal, and all later entries.
+    pub(crate) fn lose_entries_from(&mut self, index: usize, is_lost: impl Fn(&EntryHead) -> bool) {
+        let journal = &mut self.hosts[index].journal;
+        let first = journal.iter().position(|(head, _)| is_lost(head));
+        journal.truncate(first.expect("an entry matches"));
+    }
+
     /// A node's disk answers no more.
     pub(crate) fn hang_disk(&mut self, index: usize) {
         self.hosts[index].syncs = false;

@@ -86,7 +86,21 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
         violations
             .push("promise 9: an instance does not recover from the last failover".to_owned());
     }
+    if stage.plan.refills_database {
+        violations.extend(refill(stage, members).await);
+    }
     (database.applied(), violations)
+}
+
+/// Applies the whole log to an empty database that has the locks for only one atomic group. Returns the violations.
+async fn refill(stage: &Stage, members: usize) -> Vec<String> {
+    let database = Database::new(stage.world.random());
+    database.calm();
+    database.limit_locks(members);
+    match timeout(TIMEOUT, start(stage, &database, 0, finish)).await {
+        Ok(Ok(())) => database.violations(),
+        _ => vec!["promise 9: a database with few locks does not catch up".to_owned()],
+    }
 }
 
 /// Starts an instance, and kills the one that ran on its host.

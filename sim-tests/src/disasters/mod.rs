@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use database::Database;
 use madsim::time::{sleep, timeout};
+pub(crate) use operator::Disaster;
 use operator::Operator;
 pub(crate) use pace::Pace;
 pub(crate) use past::Past;
@@ -104,7 +105,7 @@ pub(crate) async fn happen(
         if pace != Pace::Seconds {
             first = Some(operator.quiet_minute().await);
         }
-        operator.work(pace).await
+        operator.work(pace, plan.only_disaster).await
     };
     let mut violations: Vec<_> =
         worked.await.err().iter().map(|error| format!("{error:#}")).collect();

@@ -54,8 +54,8 @@ const FOUNDER: u32 = 0;
 const JOINED: &str = "joined";
 
 /// What can be done to a cluster.
-#[derive(Debug, Clone, Copy)]
-enum Disaster {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Disaster {
     /// A node is started anew.
     Restart,
     /// Replicas move to other nodes.
@@ -152,12 +152,14 @@ impl Operator {
         &self.deleted
     }
 
-    /// Does one thing after another. Each time it waits until the cluster is whole again.
-    pub(super) async fn work(&mut self, pace: Pace) -> anyhow::Result<()> {
-        let mut fewest = STEPS.0 + self.below(STEPS.1);
+    /// Does one thing after another. Each time it waits until the cluster is whole again. With `only`, that
+    /// disaster happens twice, and no other.
+    pub(super) async fn work(&mut self, pace: Pace, only: Option<Disaster>) -> anyhow::Result<()> {
+        let mut fewest = if only.is_some() { 2 } else { STEPS.0 + self.below(STEPS.1) };
         while fewest > 0 || self.world.now() < pace.end() {
             fewest = fewest.saturating_sub(1);
             let scenarios = match pace {
+                _ if only.is_some() => only.as_slice(),
                 Pace::Seconds => SOON,
                 Pace::Hours(_) => &[SOON, IN_TIME].concat(),
             };

@@ -276,6 +276,10 @@ pub(super) async fn perform(stage: &Stage) -> anyhow::Result<u64> {
                 .context("no job")?;
             client.append(any_partition(&mut random), group.retries(u32::MAX)).await?;
             drain(deployment, client, &mut ledger, AWKWARD.len()).await?;
+            // No job kills the processes any more, so all attempts of this job hang in the same one.
+            let hanging = job("order", "alone", "hangs").retries(u32::MAX);
+            client.append(any_partition(&mut random), hanging).await?;
+            drain(deployment, client, &mut ledger, AWKWARD.len() + 1).await?;
             Ok(ledger.results)
         };
         match select(pin!(audit), pin!(supervisor)).await {

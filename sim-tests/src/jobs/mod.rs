@@ -75,6 +75,7 @@ async fn share_jobs(stage: &Stage) -> anyhow::Result<u64> {
             }
         });
         if let Either::Right((violation, _)) = select(disturb, follow).await {
+            service.kill_all();
             return violation;
         }
         client.set_partitions(Partitions::All).await?;

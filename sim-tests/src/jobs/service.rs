@@ -75,7 +75,7 @@ impl Service {
         Ok(())
     }
 
-    fn kill_all(&self) {
+    pub(super) fn kill_all(&self) {
         (0..PROCESSES).for_each(|process| self.world.crash(&service_host(process), Crash::Process));
     }
 

@@ -15,7 +15,7 @@ use waltz_core::planted::Planted;
 use waltz_core::time::Random;
 
 use crate::calm::{self, Calm};
-use crate::disasters::{Pace, Past};
+use crate::disasters::{Disaster, Pace, Past};
 use crate::workloads::WorkloadKind;
 
 /// Sets what is drawn for faults that came later apart from all else.
@@ -140,6 +140,8 @@ pub struct Plan {
     pub copying: bool,
     /// Instances that share a SQL database take the place of the workload.
     pub databases: bool,
+    /// Whether an empty database with very few locks has to apply the whole log afterwards.
+    pub refills_database: bool,
     /// Instances that decide on entities take the place of the workload.
     pub entities: bool,
     /// Kafka listeners and a consumer group take the place of the workload.
@@ -164,6 +166,8 @@ pub struct Plan {
     /// Whether an operator recovers, restores, deletes and renames, how soon one after the other, and nothing
     /// else happens.
     pub(crate) disasters: Option<Pace>,
+    /// Restricts the disaster scenario to one kind of disaster.
+    pub(crate) only_disaster: Option<Disaster>,
     /// The cluster's initial state in the disaster scenario.
     pub(crate) past: Past,
     /// Whether processes have two shards.
@@ -223,6 +227,7 @@ impl Plan {
             copying: false,
             groups: false,
             databases: false,
+            refills_database: false,
             entities: false,
             kafka: false,
             kafka_readers: false,
@@ -234,6 +239,7 @@ impl Plan {
             logs: false,
             reused_names: false,
             disasters: None,
+            only_disaster: None,
             past: Past::of(seed),
             shards: false,
             calm: None,

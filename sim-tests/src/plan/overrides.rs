@@ -5,12 +5,14 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use clap::ValueEnum;
 use waltz_core::locks::LockWindow;
 use waltz_core::partition::retention::RetentionConfig;
 
 use super::{FaultKind, Plan, Strength};
 use crate::calm::{self, Calm};
-use crate::disasters::Pace;
+use crate::disasters::{Disaster, Pace};
+use crate::restores::Case;
 use crate::workloads::WorkloadKind;
 use crate::{disasters, story};
 
@@ -32,6 +34,8 @@ const UNFIT_FOR_LOGS: [FaultKind; 2] = [FaultKind::Trim, FaultKind::ArchiveOutag
 /// Changes to a plan. Written `nodes=3,services=1,without=kill+power`; nothing, if nothing differs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Overrides {
+    /// One situation, in place of the workload and the faults.
+    pub case: Option<Case>,
     /// So many nodes.
     pub nodes: Option<u32>,
     /// So many replicas.
@@ -58,7 +62,8 @@ pub struct Overrides {
     pub archiving: Option<u32>,
     /// Two commands copy rival logs into the cluster, in place of the workload: 1 or 0.
     pub copying: Option<u32>,
-    /// Instances that share a SQL database take the place of the workload: 1 or 0.
+    /// Instances that share a SQL database take the place of the workload: 1 or 0. With 2, an empty database with very
+    /// few locks then applies the whole log.
     pub databases: Option<u32>,
     /// Instances that decide on entities take the place of the workload: 1 or 0.
     pub entities: Option<u32>,
@@ -77,7 +82,8 @@ pub struct Overrides {
     pub vault: Option<u32>,
     /// Kafka listeners and a consumer group take the place of the workload: 1, or 2 for readers with tokens.
     pub kafka: Option<u32>,
-    /// Whether servers trim the logs, in seeds in which they do: 1 or 0.
+    /// Whether servers trim the logs, in seeds in which they do: 1 or 0. With 2 they trim all that they may, unless an
+    /// operator trims.
     pub retention: Option<u32>,
     /// Whether nothing fails: 0 for a storm, 1 for clients that do as in a storm, 2 for some that never
     /// pause.
@@ -87,6 +93,8 @@ pub struct Overrides {
     pub logs: Option<u32>,
     /// Clients read by locks and events, and append with conditions: 1 or 0.
     pub histories: Option<u32>,
+    /// 1: the workload is the bank, whose instances share a database.
+    pub bank: Option<u32>,
     /// 1: most clients only append, and get receipts instead of records.
     pub writers: Option<u32>,
     /// 1: clients send bursts that must keep their order, and use marks that only other clients have seen.
@@ -95,6 +103,7 @@ pub struct Overrides {
     /// colliding keys and request names.
     pub groups: Option<u32>,
     /// Any number selects the disaster scenario: recoveries, restores, deletions and renames, without other faults.
+    /// With 2 there are only recoveries by force.
     pub disasters: Option<u32>,
     /// The same for so many hours, with quiet times between.
     pub hours: Option<u32>,
@@ -102,6 +111,8 @@ pub struct Overrides {
     pub shards: Option<u32>,
     /// The cluster replaces disks that are missing for so many milliseconds; 0: the operator does.
     pub heal_ms: Option<u32>,
+    /// 0: none of the faults that the seed draws, so that only those of `with` strike.
+    pub faults: Option<u32>,
     /// These faults, with these strengths: `kill.50` kills a process about every 50 ms, and `loss.500` drops 500
     /// packets in a million.
     pub with: BTreeMap<FaultKind, u32>,
@@ -136,6 +147,9 @@ impl Overrides {
             plan.locks = LockWindow { records: records.into(), locks: 2 * records as usize };
         }
         plan.storm = self.storm_ms.map_or(plan.storm, |ms| Duration::from_millis(ms.into()));
+        if self.faults == Some(0) {
+            (plan.faults, plan.calm) = (BTreeMap::new(), None);
+        }
         for (fault, strength) in &self.with {
             plan.faults.insert(*fault, Strength(u64::from(*strength).max(1)));
         }
@@ -146,8 +160,11 @@ impl Overrides {
         plan.outside = self.outside.map_or(plan.outside, |outside| outside != 0);
         plan.archive = self.archive.map_or(plan.archive, |archive| archive != 0) && plan.trims();
         plan.faults.retain(|fault, _| plan.archive || *fault != FaultKind::ArchiveOutage);
-        if self.retention == Some(0) {
+        // Readers are registered as consumers only where no operator trims. Retention would overtake them otherwise.
+        if self.retention == Some(0) || plan.trims() {
             plan.retention = RetentionConfig::default();
+        } else if self.retention == Some(2) {
+            plan.retention = RetentionConfig { bytes: Some(1), ..RetentionConfig::default() };
         }
         if self.logs.is_some_and(|logs| logs != 0) {
             plan.logs = true;
@@ -193,11 +210,15 @@ impl Overrides {
         }
         if self.databases.is_some_and(|databases| databases != 0) {
             crate::databases::prepare(plan);
+            plan.refills_database = self.databases == Some(2);
         }
         match self.kafka {
             None | Some(0) => {}
             Some(2) => crate::kafka::readers::prepare(plan),
             Some(_) => crate::kafka::prepare(plan),
+        }
+        if self.bank.is_some_and(|bank| bank != 0) {
+            plan.workload = WorkloadKind::Bank;
         }
         if self.histories.is_some_and(|histories| histories != 0) {
             plan.workload = WorkloadKind::Histories;
@@ -217,6 +238,7 @@ impl Overrides {
         if self.story.is_some() {
             story::prepare(plan);
         }
+        plan.only_disaster = (self.disasters == Some(2)).then_some(Disaster::Recover);
         match self.hours {
             Some(hours) => disasters::prepare(plan, Pace::Hours(hours)),
             None if self.disasters.is_some() => disasters::prepare(plan, Pace::Seconds),
@@ -225,7 +247,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 34] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 36] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -253,6 +275,7 @@ impl Overrides {
             ("calm", self.calm),
             ("logs", self.logs),
             ("histories", self.histories),
+            ("bank", self.bank),
             ("writers", self.writers),
             ("answers", self.answers),
             ("groups", self.groups),
@@ -260,6 +283,7 @@ impl Overrides {
             ("hours", self.hours),
             ("shards", self.shards),
             ("heal_ms", self.heal_ms),
+            ("faults", self.faults),
             ("luck", self.luck),
         ]
     }
@@ -291,6 +315,7 @@ impl Overrides {
             "retention" => Some(&mut self.retention),
             "calm" => Some(&mut self.calm),
             "logs" => Some(&mut self.logs),
+            "bank" => Some(&mut self.bank),
             "writers" => Some(&mut self.writers),
             "answers" => Some(&mut self.answers),
             "histories" => Some(&mut self.histories),
@@ -300,6 +325,7 @@ impl Overrides {
             "hours" => Some(&mut self.hours),
             "shards" => Some(&mut self.shards),
             "heal_ms" => Some(&mut self.heal_ms),
+            "faults" => Some(&mut self.faults),
             "luck" => Some(&mut self.luck),
             _ => None,
         }
@@ -311,6 +337,7 @@ impl fmt::Display for Overrides {
         let numbers = self.numbers().into_iter();
         let mut parts: Vec<String> =
             numbers.filter_map(|(name, number)| Some(format!("{name}={}", number?))).collect();
+        parts.extend(self.case.map(|case| format!("case={}", case.name())));
         if !self.with.is_empty() {
             let faults = self.with.iter().map(|(fault, every)| format!("{}.{every}", fault.name()));
             parts.push(format!("with={}", faults.collect::<Vec<_>>().join("+")));
@@ -334,6 +361,10 @@ impl FromStr for Overrides {
         let mut overrides = Self::default();
         for part in text.split(',').filter(|part| !part.is_empty()) {
             let (name, value) = part.split_once('=').ok_or("a change is written NAME=VALUE")?;
+            if name == "case" {
+                overrides.case = Some(case_named(value)?);
+                continue;
+            }
             if name == "with" {
                 for fault in value.split('+') {
                     overrides.with.extend([fault_and_number(fault)?]);
@@ -362,6 +393,13 @@ impl FromStr for Overrides {
         }
         Ok(overrides)
     }
+}
+
+fn case_named(name: &str) -> Result<Case, String> {
+    Case::from_str(name, false).map_err(|_| {
+        let names: Vec<_> = Case::value_variants().iter().map(|case| case.name()).collect();
+        format!("no case is called {name:?}: the cases are {}", names.join(", "))
+    })
 }
 
 /// Parses a fault with a number, such as `kill.2`.
@@ -394,6 +432,22 @@ mod tests {
     }
 
     #[test]
+    fn a_case_survives_being_written() {
+        let parsed = "case=rival-rename".parse::<Overrides>().unwrap();
+        assert_eq!(parsed.case, Some(Case::RivalRename));
+        assert_eq!(parsed.to_string(), "case=rival-rename");
+    }
+
+    #[test]
+    fn added_trims_turn_retention_off() {
+        let overrides = "with=trim.300".parse().unwrap();
+        for seed in 0..50 {
+            let plan = crate::Request::new(seed).plan().with(&overrides);
+            assert_eq!(plan.retention, RetentionConfig::default(), "seed {seed}");
+        }
+    }
+
+    #[test]
     fn older_names_are_still_understood() {
         let parsed = "upheaval=1,rot_ms=5,misdirect_ms=7".parse::<Overrides>();
         assert_eq!(parsed, "disasters=1,with=rot.5+misdirect.7".parse());
@@ -402,7 +456,15 @@ mod tests {
 
     #[test]
     fn what_is_unknown_is_refused() {
-        for text in ["nodes", "nodes=x", "colour=3", "without=rain", "skip=kill", "skip=rain.1"] {
+        for text in [
+            "nodes",
+            "nodes=x",
+            "colour=3",
+            "case=rain",
+            "without=rain",
+            "skip=kill",
+            "skip=rain.1",
+        ] {
             assert!(text.parse::<Overrides>().is_err(), "{text}");
         }
     }

@@ -118,7 +118,7 @@ impl Operator {
             self.ledger.borrow().check(&image, expected).with_context(context)?;
         }
         for _ in 0..DAMAGES {
-            self.damage(&samples).await?;
+            self.damage_any_object(&samples).await?;
         }
         Ok(())
     }
@@ -148,24 +148,56 @@ impl Operator {
         times.into_iter().filter_map(expected).collect()
     }
 
-    /// Removes an object or flips a bit in it, checks the archive, and puts the object back.
-    async fn damage(&self, samples: &[Expected]) -> anyhow::Result<()> {
-        let store = self.scene.world.store();
+    /// A restore to a published point must know where each partition ended, even if its log was deleted later.
+    pub(super) async fn check_ends_are_recorded(&self) -> anyhow::Result<()> {
+        for time in self.folder().published() {
+            for (id, log) in image_at(&self.folder().open(), RestoreTime::At(time)).await?.logs {
+                let is_recorded = log.partitions.iter().all(|one| !one.reports_unproven_end);
+                ensure!(is_recorded, "nothing records where log {} ended at {time:?}", id.0);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the archive of a lost cluster with each of its manifests lost or damaged.
+    pub(super) async fn damage_each_manifest(&self) -> anyhow::Result<()> {
+        let samples = self.samples();
+        for name in self.objects_in("cluster/").await? {
+            self.damage(&name, &samples).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn objects_in(&self, folder: &str) -> anyhow::Result<Vec<String>> {
+        Ok(self
+            .scene
+            .world
+            .store()
+            .list(&format!("{}/{folder}", self.folder().open().url()))
+            .await?)
+    }
+
+    async fn damage_any_object(&self, samples: &[Expected]) -> anyhow::Result<()> {
         let folder = ["cluster/", "batches/", "partition-", "partition-"][self.scene.below(4)];
-        let names = store.list(&format!("{}/{folder}", self.folder().open().url())).await?;
-        let Some(name) = self.scene.pick(&names) else { return Ok(()) };
-        let intact = store.get(&name).await?;
+        let Some(name) = self.scene.pick(&self.objects_in(folder).await?) else { return Ok(()) };
+        self.damage(&name, samples).await
+    }
+
+    /// Removes an object or flips a bit in it, checks the archive, and puts the object back.
+    async fn damage(&self, name: &str, samples: &[Expected]) -> anyhow::Result<()> {
+        let store = self.scene.world.store();
+        let intact = store.get(name).await?;
         if self.scene.one_in(3) {
             let mut damaged = intact.to_vec();
             damaged[self.scene.below(intact.len())] ^= 1;
-            store.put(&name, damaged.into()).await?;
+            store.put(name, damaged.into()).await?;
         } else {
-            store.remove(&name).await?;
+            store.remove(name).await?;
         }
         self.check_damaged(samples)
             .await
             .with_context(|| format!("with {name} lost or damaged"))?;
-        Ok(store.put(&name, intact).await?)
+        Ok(store.put(name, intact).await?)
     }
 
     /// Each restore must be right, or say what is wrong. If one to a restore point fails, so must verification.

@@ -25,7 +25,7 @@ use super::Scene;
 /// The file with a copy of the newest restore point.
 const NEWEST: &str = "newest.catalog";
 /// Within this time a cluster publishes another restore point, and a follower copies it.
-const SLOW_READ: Duration = Duration::from_millis(1_500);
+pub(super) const SLOW_READ: Duration = Duration::from_millis(1_500);
 /// So many of 256 conditional writes are refused without an effect.
 const CONFLICTS: u8 = 50;
 const UNLISTED_MANIFESTS: usize = 3;

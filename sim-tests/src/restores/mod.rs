@@ -9,7 +9,10 @@
 
 mod audit;
 mod bucket;
+mod cases;
+mod conflicts;
 mod faults;
+mod followers;
 mod image;
 mod jobs;
 mod ledger;
@@ -28,8 +31,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::Context;
+pub use cases::Case;
 use futures_util::future::join;
-use image::Image;
 use madsim::task::spawn_local;
 use madsim::time::{Instant, sleep};
 use operator::{Operator, Step};
@@ -77,6 +80,8 @@ pub(crate) enum Focus {
     Product,
     /// Vaults of two logs instead of an operator (`vault/`).
     Vault,
+    /// One situation instead of random steps (`cases.rs`).
+    Case(Case),
 }
 
 impl Focus {
@@ -172,6 +177,7 @@ pub(crate) async fn perform(world: &SimWorld, plan: &Plan, focus: Focus) -> (Sum
             let (promise, result) = match focus {
                 Focus::Product => (12, Box::pin(product::perform(&scene)).await),
                 Focus::Vault => (12, Box::pin(vault::perform(&scene)).await),
+                Focus::Case(case) => Box::pin(case.perform(&scene)).await,
                 _ if has_jobs => (11, Box::pin(jobs::perform(&scene)).await),
                 _ => (11, Box::pin(all_clusters(&scene)).await),
             };
@@ -188,9 +194,8 @@ pub(crate) async fn perform(world: &SimWorld, plan: &Plan, focus: Focus) -> (Sum
 }
 
 async fn all_clusters(scene: &Scene) -> anyhow::Result<()> {
-    let site = Site::start(scene, 3, true).await?;
-    let image = Image::of_cluster(&site).await?;
-    let (mut operator, mut next_archives) = (Operator::new(scene, site, &image), scene.one_in(3));
+    let mut operator = Operator::of_new_cluster(scene, 3).await?;
+    let mut next_archives = scene.one_in(3);
     while operator.site.folder.is_some() {
         let name = operator.site.name.clone();
         operator =
@@ -211,7 +216,7 @@ async fn run_until_replaced(
     operator.folder().forget_before(operator.wait_for_restore_point().await?);
     let mut standby = None;
     let has_standby = match scene.focus {
-        Focus::Mixed | Focus::Product | Focus::Vault => scene.one_in(2),
+        Focus::Mixed | Focus::Product | Focus::Vault | Focus::Case(_) => scene.one_in(2),
         Focus::Moves => false,
         Focus::Takeovers => true,
     };

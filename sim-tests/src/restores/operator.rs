@@ -21,7 +21,7 @@ use super::image::{Image, Shape};
 use super::ledger::Ledger;
 use super::site::Site;
 use super::writer::Writer;
-use super::{Scene, TIMEOUT, retry};
+use super::{Focus, Scene, TIMEOUT, retry};
 
 /// Logs take turns with these names.
 const NAMES: [&str; 4] = ["orders", "payments", "audit", "scratch"];
@@ -55,6 +55,13 @@ impl Operator {
     pub(super) fn new(scene: &Scene, site: Site, image: &Image) -> Self {
         let ledger = Rc::new(RefCell::new(Ledger::beginning_with(image)));
         Self { scene: scene.clone(), site, ledger, writers: BTreeMap::new() }
+    }
+
+    /// Starts empty nodes with an archive.
+    pub(super) async fn of_new_cluster(scene: &Scene, nodes: u32) -> anyhow::Result<Self> {
+        let site = Site::start(scene, nodes, true).await?;
+        let image = Image::of_cluster(&site).await?;
+        Ok(Self::new(scene, site, &image))
     }
 
     /// Starts a writer for each log that has none.
@@ -135,7 +142,8 @@ impl Operator {
 
     /// Without an archive, an age limit would lose transactions that the checks want to read.
     fn settings(&self) -> LogSettings {
-        let trims = self.site.folder.is_some() && !self.scene.one_in(3);
+        let is_case = matches!(self.scene.focus, Focus::Case(_));
+        let trims = self.site.folder.is_some() && (is_case || !self.scene.one_in(3));
         let retain_age = trims.then(|| Duration::from_millis(300 + self.scene.below(700) as u64));
         LogSettings {
             retain_age,

@@ -17,13 +17,13 @@ use waltz_runtime::node::{World, run_node};
 use waltz_runtime_sim::{Crash, SimHost, SimWorld};
 
 use super::bucket::Folder;
-use super::{Focus, Scene, TIMEOUT, retry};
+use super::{Case, Focus, Scene, TIMEOUT, retry};
 use crate::archive::{SimArchivePort, Usage};
 use crate::archiving;
 use crate::cluster::{LIMITS, reporter};
 use crate::terminal::Terminal;
 
-/// Where the first node says that its Kafka listener is, in the scenario that has one.
+/// Where the first node says that its Kafka listener is, in the scenarios that have one.
 pub(super) const KAFKA_HOST: &str = "reports";
 const CLUSTER: ClusterKey = ClusterKey(1);
 
@@ -44,7 +44,12 @@ impl Site {
         let name = scene.unique("site");
         let hosts = (1..=nodes).map(|node| Address(format!("{name}-n{node}"))).collect();
         let folder = archives.then(|| Folder::new(scene, &name));
-        let batch_for = Duration::from_secs([0, 2, 6, 6, 60][scene.below(5)]);
+        let batch_for = Duration::from_secs(match scene.focus {
+            // Batches would be merged into one object, which an expiry has to keep.
+            Focus::Case(Case::ForgetErasures) => 0,
+            Focus::Case(Case::Compaction) => 6,
+            _ => [0, 2, 6, 6, 60][scene.below(5)],
+        });
         let site = Self { scene: scene.clone(), name, hosts, folder, is_founded: false, batch_for };
         site.boot_all();
         site.wait_until_served().await?;
@@ -67,7 +72,8 @@ impl Site {
         };
         let config = NodeConfig::new(NodeId(index as u32 + 1), CLUSTER, host.clone(), coordinator);
         let mut config = config.with_limits(LIMITS).with_planted(self.scene.planted);
-        let has_listener = index == 0 && self.scene.focus == Focus::Product;
+        let has_listener =
+            index == 0 && matches!(self.scene.focus, Focus::Product | Focus::Case(_));
         config.kafka = has_listener.then(|| Address(KAFKA_HOST.to_owned()));
         config.archives = self.folder.is_some();
         let mounts = Arc::make_mut(&mut config.partition.mounts);

@@ -132,9 +132,10 @@ impl Standby {
         original: &mut Operator,
     ) -> anyhow::Result<Operator> {
         let mut archive = original.folder().open();
-        if self.scene.focus == Focus::Takeovers {
+        let is_case = matches!(self.scene.focus, Focus::Case(_));
+        if is_case || self.scene.focus == Focus::Takeovers {
             // Either the followers stay ahead of the takeover, or they rename a log at the same time as it does.
-            if self.scene.one_in(2) {
+            if is_case || self.scene.one_in(2) {
                 archive = original.folder().open_with_lag(&self.scene, Lag::Reads);
             } else {
                 original.take(Step::Rename).await?;
@@ -158,12 +159,17 @@ impl Standby {
         operator.stop_writers().await;
         self.set_hanging(false);
         sleep(AFTERMATH).await;
-        let (image, now) = (Image::of_cluster(&self.site).await?, self.scene.now());
-        operator.ledger.borrow().check(&image, &Expected::within(now..=now))
+        operator.check_cluster().await
     }
 }
 
 impl Operator {
+    /// Compares the idle cluster with its history.
+    pub(super) async fn check_cluster(&self) -> anyhow::Result<()> {
+        let (image, now) = (Image::of_cluster(&self.site).await?, self.scene.now());
+        self.ledger.borrow().check(&image, &Expected::within(now..=now))
+    }
+
     /// Restores a random restore point into a new cluster, and returns its operator. The first attempt is killed.
     pub(super) async fn restore_into(&self, site: Site) -> anyhow::Result<Self> {
         let points = Vec::from_iter(self.folder().published());
@@ -194,7 +200,7 @@ impl Operator {
     }
 
     /// Checks a restored cluster against this one's history.
-    async fn hand_over(&self, site: Site, time: Span) -> anyhow::Result<Self> {
+    pub(super) async fn hand_over(&self, site: Site, time: Span) -> anyhow::Result<Self> {
         sleep(AFTERMATH).await;
         let mut image = Image { reports_pruned: true, ..Image::of_cluster(&site).await? };
         self.accept_gaps(&mut image);

@@ -14,16 +14,21 @@ use super::operator::Operator;
 impl Operator {
     pub(super) async fn prune(&mut self) -> anyhow::Result<()> {
         if self.scene.one_in(3) {
-            // A log that was restored for a look shares folders with its original.
-            let (log, shape) = self.restore_log(self.scene.unique("look")).await?;
-            self.delete(log, shape).await?;
-            self.scene.pause_up_to(3_000).await;
+            self.restore_and_delete_log().await?;
         }
         let archive = self.folder().open();
         for log in archive.deleted_logs(self.scene.now(), Duration::ZERO).await? {
             self.note_pruned(&log)?;
             archive.prune(&log, &Clock::of(self.scene.runtime.clone())).await?;
         }
+        Ok(())
+    }
+
+    /// Leaves a deleted log that shares folders with its original.
+    pub(super) async fn restore_and_delete_log(&mut self) -> anyhow::Result<()> {
+        let (log, shape) = self.restore_log(self.scene.unique("look")).await?;
+        self.delete(log, shape).await?;
+        self.scene.pause_up_to(3_000).await;
         Ok(())
     }
 
@@ -69,7 +74,7 @@ impl Operator {
         self.scene.note(format_args!("moves the archive to {}", target.open().url()));
         let source = match self.scene.focus {
             Focus::Moves => self.folder().open_with_lag(&self.scene, Lag::Listings),
-            Focus::Mixed | Focus::Takeovers | Focus::Product | Focus::Vault => self.folder().open(),
+            _ => self.folder().open(),
         };
         source.move_to(&target.open(), &|_, _| {}).await?;
         target.inherit_points(self.folder());

@@ -3,7 +3,9 @@
 use std::process::Command;
 
 use waltz_core::diagnostics::recorder::Recording;
-use waltz_sim_tests::{PINNED, Request, run};
+use waltz_sim_tests::{Request, pinned_traces, run};
+
+use crate::REPAIR;
 
 #[test]
 fn a_seed_gives_the_same_trace_in_two_processes() {
@@ -20,21 +22,13 @@ fn a_seed_gives_the_same_trace_in_two_processes() {
 }
 
 /// Every run of a seed on any machine gives the same trace. Whoever changes the protocol, the plan
-/// or the simulator pins the hashes anew, and says why:
-/// `cargo run -p waltz-sim-tests --profile seeds -- --pin > sim-tests/tests/pinned.txt`
+/// or the simulator pins the hashes anew with [`REPAIR`], and says why.
 #[test]
 fn traces_match_their_pinned_hashes() {
-    let found: String = PINNED
-        .map(|seed| {
-            let summary = run(Request::new(seed)).summary;
-            format!("{seed} {:016x} {}\n", summary.trace, summary.events)
-        })
-        .collect();
     assert_eq!(
-        found,
+        pinned_traces(),
         include_str!("../pinned.txt"),
-        "traces (seed, hash, events) changed; if they should, pin them anew: \
-         cargo run -p waltz-sim-tests --profile seeds -- --pin > sim-tests/tests/pinned.txt"
+        "traces (seed, hash, events) changed; if they should, pin them anew: {REPAIR}"
     );
 }
 

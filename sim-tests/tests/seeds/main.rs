@@ -10,6 +10,9 @@ mod scenarios;
 
 use waltz_sim_tests::{Overrides, Request};
 
+/// The command that updates `pinned.txt` and `planted.txt` after traces have changed.
+const REPAIR: &str = "cargo run -p waltz-sim-tests --profile seeds -- --repair";
+
 /// Returns a function that makes the request for a seed, with the overrides that `--set` would give.
 fn with(overrides: &str) -> impl Fn(u64) -> Request + Sync {
     let overrides: Overrides = overrides.parse().expect("the overrides are known");

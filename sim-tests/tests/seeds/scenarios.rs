@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use clap::ValueEnum;
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_sim_tests::{
-    ArchiveUse, FaultKind, Outcome, Request, WorkloadKind, assert_all_hold, run,
+    ArchiveUse, Case, FaultKind, Outcome, Request, WorkloadKind, assert_all_hold, run,
 };
 
 use crate::with;
@@ -109,6 +110,14 @@ fn an_archive_moves_completely_although_the_store_lists_manifests_late() {
 #[test]
 fn a_takeover_succeeds_while_followers_keep_copying() {
     assert_passes("restores=3", 1, 0..20);
+}
+
+/// A short test runs no seed here, because `planted.txt` has a row for every case.
+#[test]
+fn every_case_passes() {
+    for case in Case::value_variants().iter().filter(|_| is_long()) {
+        assert_all_hold(0..10, with(&format!("case={}", case.name())));
+    }
 }
 
 #[test]

@@ -28,6 +28,10 @@ pub(crate) struct Arguments {
     #[arg(long, group = "what")]
     pub(crate) pin: bool,
 
+    /// Rewrite tests/pinned.txt, and the rows of tests/planted.txt whose short search no longer finds their bug
+    #[arg(long, group = "what")]
+    pub(crate) repair: bool,
+
     /// For each planted bug, print how many seeds (0..200 unless given) and how many runs of the smaller simulations
     /// detect it; fails if a bug goes undetected
     #[arg(
@@ -64,12 +68,12 @@ pub(crate) struct Arguments {
     #[arg(long)]
     long: bool,
 
-    /// Plant this protocol bug; a run that detects it fails. Restricts the table to this bug
+    /// Plant this protocol bug; a run that detects it fails. Restricts --table and --repair to this bug
     #[arg(long, value_name = "RULE", value_parser = rule)]
     pub(crate) planted: Option<PlantedBug>,
 
     /// Change the plan of each seed, such as nodes=3,operations=20,with=kill.50,without=power+pause
-    #[arg(long, value_name = "CHANGES", conflicts_with_all = ["pin", "table", "explore"], default_value = "")]
+    #[arg(long, value_name = "CHANGES", conflicts_with_all = ["pin", "repair", "table", "explore"], default_value = "")]
     set: Overrides,
 
     /// If the run fails, minimize it and print it as a test

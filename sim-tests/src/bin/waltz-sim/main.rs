@@ -7,6 +7,7 @@ mod arguments;
 mod explore;
 mod files;
 mod many;
+mod repair;
 mod table;
 
 use std::process::ExitCode;
@@ -14,7 +15,7 @@ use std::process::ExitCode;
 use arguments::Arguments;
 use clap::Parser;
 use waltz_sim_tests::shrink::{self, shrink};
-use waltz_sim_tests::{Outcome, PINNED, Request, run};
+use waltz_sim_tests::{Outcome, Request, pinned_traces, run};
 
 fn report(arguments: &Arguments, request: &Request, outcome: &Outcome) {
     let seed = request.seed;
@@ -80,24 +81,28 @@ fn write_page(arguments: &Arguments, runs: &[(Request, Outcome)]) -> Result<(), 
     files::write_page(path, runs, |request| arguments.replay(request))
 }
 
+fn exit_code(has_passed: Result<bool, String>) -> ExitCode {
+    match has_passed {
+        Ok(has_passed) => ExitCode::from(u8::from(!has_passed)),
+        Err(error) => {
+            println!("{error}");
+            ExitCode::from(2)
+        }
+    }
+}
+
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     // A violation is reported in words; the panic's own message would only double it.
     std::panic::set_hook(Box::new(|_| ()));
     if let Some(seed) = arguments.seed {
-        return match run_one(&arguments, seed) {
-            Ok(kept) => ExitCode::from(u8::from(!kept)),
-            Err(error) => {
-                println!("{error}");
-                ExitCode::from(2)
-            }
-        };
+        return exit_code(run_one(&arguments, seed));
+    }
+    if arguments.repair {
+        return exit_code(repair::repair(arguments.planted));
     }
     if arguments.pin {
-        for seed in PINNED {
-            let summary = run(Request::new(seed)).summary;
-            println!("{seed} {:016x} {}", summary.trace, summary.events);
-        }
+        print!("{}", pinned_traces());
         return ExitCode::SUCCESS;
     }
     if let Some(range) = arguments.table {
@@ -108,7 +113,7 @@ fn main() -> ExitCode {
         let all_hold = explore::print(&arguments, start.as_deref());
         return ExitCode::from(u8::from(!all_hold));
     }
-    let range = arguments.seeds.expect("clap asks for one of the five");
+    let range = arguments.seeds.expect("clap asks for one of the six");
     let totals = many::run_all(
         range,
         |seed| arguments.request(seed),

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use waltz_core::explorer::Simulation;
 use waltz_core::planted::{Planted, PlantedBug};
 use waltz_sim_tests::planted::all_bugs;
-use waltz_sim_tests::{Overrides, Proof, Request, Symptom, parse_proofs, sweep};
+use waltz_sim_tests::{Request, parse_proofs, sweep};
 
 use crate::arguments::name_of;
 use crate::many::run_all;
@@ -17,16 +17,11 @@ use crate::many::run_all;
 /// How many runs of a smaller simulation each rule gets.
 const RUNS: u64 = 5_000;
 
-/// The test that detects a bug which needs a scenario or a test of its own, so that plain seeds may miss it.
+/// The table that has a scenario or a test for this bug, if any. Plain seeds may miss such a bug.
 fn shown_by(bug: PlantedBug) -> Option<&'static str> {
     let proofs = parse_proofs(include_str!("../../../tests/planted.txt"));
-    let is_special = |proof: &Proof| match proof {
-        Proof::Seed(it) => it.overrides != Overrides::default() || it.symptom != Symptom::Fails,
-        Proof::Directed => true,
-    };
     let proofs = proofs.expect("the tests read the same file");
-    let has_special = proofs.iter().any(|(of, proof)| *of == bug && is_special(proof));
-    has_special.then_some("sim-tests/tests/planted.txt")
+    proofs.iter().any(|(of, _)| *of == bug).then_some("sim-tests/tests/planted.txt")
 }
 
 /// What came of breaking one rule in many seeds.

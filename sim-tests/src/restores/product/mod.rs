@@ -34,7 +34,7 @@ use crate::terminal::Terminal;
 const SHORT_AGE: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Clone, Copy)]
-enum Step {
+pub(super) enum Step {
     Trim,
     Seal,
     MoveReplicas,
@@ -70,34 +70,68 @@ struct Product {
 }
 
 pub(super) async fn perform(scene: &Scene) -> anyhow::Result<()> {
-    let is_store_late = scene.one_in(8);
-    scene.world.store().change_quality(|store| store.is_away = is_store_late);
-    let site = Site::start(scene, 3, true).await?;
-    let (shop, people) = (Shop::new(scene), People::new(scene));
-    let mut product = Product { scene: scene.clone(), site, shop, people };
-    product.create(shop::LOG, PARTITIONS, Some(SHORT_AGE)).await?;
-    product.create(people::LOG, 1, None).await?;
-    if is_store_late {
-        product.delete_before_claim().await?;
-    }
+    let mut product = Product::start(scene, scene.one_in(8)).await?;
     product.shop.start(&product.site);
     for _ in 0..1 + scene.below(3) {
         scene.pause_up_to(1_000).await;
-        let step = STEPS[scene.below(STEPS.len())];
-        scene.note(format_args!("begins: {step:?}"));
-        product.take(step).await.with_context(|| format!("{step:?}"))?;
-        product.verify().await.with_context(|| format!("after {step:?}"))?;
+        product.take_and_verify(STEPS[scene.below(STEPS.len())]).await?;
     }
     if scene.one_in(3) {
         product.lose_cluster().await.context("the loss of the cluster")?;
     }
-    product.people.judge(&product.client(people::LOG).await?).await.context("the vault")?;
-    let client = product.client(shop::LOG).await?;
-    scene.committed.set(product.shop.judge(&product.site, &client).await?);
-    Ok(())
+    product.judge().await
+}
+
+/// Takes one given step. The shop takes most of a run's time, so it runs only if the step is about its data.
+pub(super) async fn perform_only(scene: &Scene, step: Step) -> anyhow::Result<()> {
+    let mut product = Product::start(scene, false).await?;
+    if matches!(step, Step::ForgetErasures | Step::LoseMajority | Step::DeleteBusyLog) {
+        product.take_and_verify(step).await?;
+        return product.judge_vault().await;
+    }
+    product.shop.start(&product.site);
+    scene.pause_up_to(2_000).await;
+    product.take_and_verify(step).await?;
+    product.judge().await
+}
+
+/// Starts while the store is away, and takes no step.
+pub(super) async fn perform_late_start(scene: &Scene) -> anyhow::Result<()> {
+    Product::start(scene, true).await?.verify().await
 }
 
 impl Product {
+    async fn start(scene: &Scene, is_store_late: bool) -> anyhow::Result<Self> {
+        scene.world.store().change_quality(|store| store.is_away = is_store_late);
+        let site = Site::start(scene, 3, true).await?;
+        let (shop, people) = (Shop::new(scene), People::new(scene));
+        let product = Self { scene: scene.clone(), site, shop, people };
+        product.create(shop::LOG, PARTITIONS, Some(SHORT_AGE)).await?;
+        product.create(people::LOG, 1, None).await?;
+        if is_store_late {
+            product.delete_before_claim().await?;
+        }
+        Ok(product)
+    }
+
+    /// Compares each part of the application with the log.
+    async fn judge(&self) -> anyhow::Result<()> {
+        self.judge_vault().await?;
+        let client = self.client(shop::LOG).await?;
+        self.scene.committed.set(self.shop.judge(&self.site, &client).await?);
+        Ok(())
+    }
+
+    async fn judge_vault(&self) -> anyhow::Result<()> {
+        self.people.judge(&self.client(people::LOG).await?).await.context("the vault")
+    }
+
+    async fn take_and_verify(&mut self, step: Step) -> anyhow::Result<()> {
+        self.scene.note(format_args!("begins: {step:?}"));
+        self.take(step).await.with_context(|| format!("{step:?}"))?;
+        self.verify().await.with_context(|| format!("after {step:?}"))
+    }
+
     async fn take(&mut self, step: Step) -> anyhow::Result<()> {
         match step {
             Step::Trim => self.beside_fault(self.trim()).await,
