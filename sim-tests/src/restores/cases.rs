@@ -1,5 +1,5 @@
-//! Short runs that go straight to one situation (`--set case=NAME`), which the random steps of `restores=1` and
-//! `product=1` reach only rarely. The seed still decides all timing.
+//! Short runs that go straight to one situation (`--set case=NAME`), which the random steps of the other
+//! scenarios reach only rarely. The seed still decides all timing.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use madsim::time::sleep;
 use super::operator::{Operator, Step};
 use super::site::Site;
 use super::standby::Standby;
-use super::{STORE_SETTLES, Scene, conflicts, followers, product};
+use super::{STORE_SETTLES, Scene, conflicts, followers, product, workers};
 
 /// Within this time the writers append, the nodes archive that, and an age limit trims it.
 const WRITING: Duration = Duration::from_secs(2);
@@ -42,6 +42,10 @@ pub enum Case {
     LeftoverFollower,
     /// An append conflicts with a transaction that can't be read.
     UnreadableConflict,
+    /// A job's result arrives after its process was evicted.
+    LateResult,
+    /// A process with a worker's earlier definition starts again.
+    OldRelease,
     /// A log of the application is deleted before the nodes have reached the store.
     LateStore,
     /// The application's archive is moved.
@@ -78,6 +82,8 @@ impl Case {
             Self::RivalCreate => (11, followers::race_to_create(scene).await),
             Self::LeftoverFollower => (11, followers::race_with_takeover(scene).await),
             Self::UnreadableConflict => (6, conflicts::perform(scene).await),
+            Self::LateResult => (12, workers::delay_result(scene).await),
+            Self::OldRelease => (12, workers::restart_old_release(scene).await),
             Self::LateStore => (12, product::perform_late_start(scene).await),
             Self::MoveArchive => product(product::Step::MoveArchive).await,
             Self::ForgetErasures => product(product::Step::ForgetErasures).await,

@@ -23,6 +23,7 @@ mod site;
 mod standby;
 mod upkeep;
 mod vault;
+mod workers;
 mod writer;
 
 use std::cell::Cell;
