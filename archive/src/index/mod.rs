@@ -20,7 +20,7 @@ use bytes::Bytes;
 use waltz_core::id::CreationId;
 use waltz_core::index::{BlockCache, LONGEST_FILE, TableError, TableFile, TableName, TableStore};
 
-use crate::{IndexSource, LogName, ObjectSource};
+use crate::{IndexSource, LogName};
 
 impl From<TableName> for LogName {
     fn from(table: TableName) -> Self {

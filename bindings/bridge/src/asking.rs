@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use futures_util::future::{Either, select};
 use tokio::sync::{mpsc, oneshot};
 use waltz_client::{
-    CallbackError, DatabaseFact, DatabaseWentBack, FeedStart, Mark, NotYetKnown, RequestName,
-    StaleSnapshot, Start, StoredFact,
+    CallbackError, DatabaseWentBack, FeedStart, Mark, NotYetKnown, RequestName, StaleSnapshot,
+    Start, StoredFact,
 };
 
 use crate::draft::{Draft, take_request_name};

@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use waltz_client::{DatabaseFact, LogFork, SkipRule, StoredFact, TransactionId};
+use waltz_client::{CreationId, DatabaseFact, LogFork, SkipRule, StoredFact, TransactionId};
 use waltz_core::time::Time;
 use waltz_marks::{
     Applied, Backend, Cell, Failure, FailureKind, Guard, Loaded, Marks, Mode, Next, Operation,
@@ -139,7 +139,7 @@ fn encode_fact(stored: StoredFact) -> Option<Value> {
     }
 }
 
-fn take_log(arguments: &mut Arguments) -> Result<waltz_client::CreationId, Fault> {
+fn take_log(arguments: &mut Arguments) -> Result<CreationId, Fault> {
     arguments.log()?.ok_or_else(|| Fault::invalid("the id of a log is missing"))
 }
 

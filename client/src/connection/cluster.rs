@@ -9,7 +9,6 @@ use waltz_protocol::wire::{
 
 use crate::connection::channel::call::{Question, ask};
 use crate::connection::client::Client;
-use crate::values::context::TransactionContext;
 use crate::values::error::{ClientError, OperateError};
 
 /// # Asking about the cluster

@@ -7,7 +7,6 @@ use crate::connection::channel::call::{Appended, Call, Question, ask};
 use crate::connection::channel::permits::Admitted;
 use crate::connection::client::Client;
 use crate::connection::telemetry::{Count, append_span};
-use crate::values::callbacks::ClientCallbacks;
 use crate::values::context::AppendRequest;
 use crate::values::error::{AppendError, ClientError, RefusedAppend};
 use crate::writing::submission::Append;

@@ -1,6 +1,5 @@
 //! A statement with its arguments. The application's statements are checked with the guard first.
 
-use futures_util::TryStreamExt;
 use sqlx::{Execute, SqlStr};
 use waltz_marks::{Accepted, Guard, Refusal};
 
