@@ -107,9 +107,12 @@ fn imports_in(source: &Path) -> Imports {
         let path = statement.split(';').next().unwrap().trim_start_matches("crate::");
         let names: Vec<_> = path.split(|char| !is_in_name(char)).collect();
         let is_module = |name: &str| {
-            source.join(name).is_dir() || source.join(name).with_extension("rs").is_file()
+            source.join(name).join("mod.rs").is_file()
+                || source.join(name).with_extension("rs").is_file()
         };
-        let items = names[1..].iter().filter(|name| !names[0].is_empty() && !is_module(name));
+        let items = names[1..]
+            .iter()
+            .filter(|name| is_module(names[0]) && !name.is_empty() && !is_module(name));
         modules.extend(items.map(|name| (name.to_string(), names[0].to_owned())));
     }
     let mut imports = Imports::new();
