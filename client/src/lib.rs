@@ -160,14 +160,13 @@ pub mod errors {
     pub use crate::values::context::EmptyCondition;
     pub use crate::values::error::{
         AppendError, CallbackError, ClientEnd, ClientError, ConnectError, DataError, FeedError,
-        FetchError, OutcomeError, RefusedAppend, SubmitError,
+        FetchError, OnceError, OutcomeError, RefusedAppend, SubmitError,
     };
     pub use crate::values::partitioning::LayoutError;
     #[cfg(any(feature = "json", feature = "postcard"))]
     pub use crate::values::serializer::FormatError;
     pub use crate::values::settings::SettingsError;
     pub use crate::values::stall::{DatabaseWentBack, NotYetKnown, StaleSnapshot};
-    pub use crate::writing::conditional::OnceError;
 }
 
 pub use connection::client::Client;

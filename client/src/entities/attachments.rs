@@ -14,9 +14,8 @@ use crate::connection::client::Client;
 use crate::reading::history::HistoryOptions;
 use crate::values::batch::Batch;
 use crate::values::context::{AppendRequest, Built, TransactionBuilder};
-use crate::values::error::AppendError;
+use crate::values::error::{AppendError, OnceError};
 use crate::values::request_name::RequestName;
-use crate::writing::conditional::OnceError;
 
 /// The entities that a decision is about, and the mark of their states.
 pub struct Subject {

@@ -97,6 +97,15 @@ impl Classify for AppendError {
     }
 }
 
+impl Classify for OnceError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Append(cause) => cause.kind(),
+            Self::Search(cause) => cause.kind(),
+        }
+    }
+}
+
 impl Classify for SubmitError {
     fn kind(&self) -> ErrorKind {
         match self {

@@ -256,6 +256,17 @@ pub enum AppendError {
     Abandoned,
 }
 
+/// Why [`Client::append_once`](crate::Client::append_once) failed. It is always safe to call it again with the same name.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum OnceError {
+    /// This attempt failed or is in doubt. Only a conflict also shows that no earlier attempt has committed.
+    #[error(transparent)]
+    Append(#[from] AppendError),
+    /// The log could not be searched, for example because it was trimmed. This attempt is not in the log.
+    #[error("could not check whether this request was already appended: {0}")]
+    Search(FeedError),
+}
+
 /// Who refused an append, and why.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RefusedAppend {

@@ -22,7 +22,6 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 
-use thiserror::Error;
 use waltz_core_client::Conflict;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::query::Query;
@@ -32,9 +31,8 @@ use waltz_protocol::wire::AppendRefusal;
 use self::lookup::{Found, Lookup};
 use crate::connection::client::Client;
 use crate::reading::newest::unread;
-use crate::values::classify::{Classify, ErrorKind};
 use crate::values::context::{AppendRequest, EmptyCondition};
-use crate::values::error::{AppendError, FeedError, RefusedAppend};
+use crate::values::error::{AppendError, FeedError, OnceError, RefusedAppend};
 use crate::values::planted::ClientBug;
 use crate::values::request_name::RequestName;
 
@@ -48,26 +46,6 @@ pub struct AppendedOnce {
     pub id: TransactionId,
     /// Whether an earlier attempt has appended it.
     pub is_repeated: bool,
-}
-
-/// Why [`Client::append_once`] failed. It is always safe to call it again with the same name.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum OnceError {
-    /// This attempt failed or is in doubt. Only a conflict also shows that no earlier attempt has committed.
-    #[error(transparent)]
-    Append(#[from] AppendError),
-    /// The log could not be searched, for example because it was trimmed. This attempt is not in the log.
-    #[error("could not check whether this request was already appended: {0}")]
-    Search(FeedError),
-}
-
-impl Classify for OnceError {
-    fn kind(&self) -> ErrorKind {
-        match self {
-            Self::Append(cause) => cause.kind(),
-            Self::Search(cause) => cause.kind(),
-        }
-    }
 }
 
 impl Client {
