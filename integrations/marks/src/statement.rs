@@ -11,7 +11,7 @@ use crate::schema;
 use crate::settings::postgres;
 use crate::table::TableName;
 
-/// The kind of transaction that [`Step::Begin`] opens.
+/// The kind of transaction that [`Step::Begin`](crate::Step::Begin) opens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
     /// None: each statement commits by itself.
