@@ -1,4 +1,4 @@
-//! What the operations of one instance of a service share: its options, and what they have found out.
+//! The options and the cached state that all operations of one service instance share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,4 @@
-//! What the reads of all connections of one listener share.
+//! The budget and settings that the reads of all connections of one listener share.
 
 use futures_util::future::BoxFuture;
 use waltz_runtime::Clock;
