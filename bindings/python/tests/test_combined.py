@@ -121,6 +121,7 @@ def test_a_named_entity_decision_commits_once_even_if_its_repeat_raises(client, 
     with pytest.raises(waltz.Repeated) as repeated:
         accounts.decide_with("a", withdraw)
     assert [one.id for one in find(client, "waltz-timer")] == [repeated.value.id]
+    assert accounts.changes(repeated.value.fetch()[0]) == [("a", -5)]
 
 
 def test_a_condition_or_a_wrong_attachment_fails_only_its_own_entity_decision(cluster, client):

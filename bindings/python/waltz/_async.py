@@ -11,7 +11,7 @@ from ._callbacks import Callbacks, in_callback, logger
 from ._closing import Deadline
 from ._connection import Connection, Reading, Server, positions_of
 from ._decision import Decided, Decision, Submission, decided, is_lazy_value
-from ._draft import AppendedOnce, Draft
+from ._draft import AppendedOnce, Draft, alone
 from ._entities import AsyncEntities, E
 from ._errors import ApplicationFailed, WaltzError
 from ._functions import refuse_generator, resolved
@@ -167,12 +167,12 @@ class AsyncClient(Connection):
             pass
         finally:
             submission.close()
-        raise submission.take_error()
+        raise submission.take_error(self._native)
 
     async def append(
         self,
         partition: int,
-        data: Data,
+        data: Data | Draft,
         *,
         event: str | None = None,
         header: int = 0,
@@ -187,6 +187,9 @@ class AsyncClient(Connection):
         retries: int | None = None,
     ) -> int:
         """Appends one transaction and returns its id. `Client.append` describes the arguments."""
+        if isinstance(data, Draft):
+            group = alone(data, header, event, labels, write_locks, read_locks, append_locks, tags)
+            return await self.append_group(partition, group, unless=unless, at=at, timeout=timeout, retries=retries)
         # This is the hot path, so absent arguments skip their function calls.
         if self._deadlocks.callbacks:
             self._deadlocks.before_applied(partition)

@@ -8,14 +8,14 @@ from ._callbacks import Callbacks
 from ._connection import Connection, Reading, Server, positions_of
 from ._ctrl_c import is_main_thread
 from ._decision import Decided, Decision, Submission, decided, is_lazy_value
-from ._draft import AppendedOnce, Draft
+from ._draft import AppendedOnce, Draft, alone, group_arguments
 from ._entities import E, Entities
 from ._errors import ApplicationFailed
 from ._functions import finished, run_blocking
 from ._imports import ImportProgress, OnProgress, Row, run_import
 from ._native import Object, Pending, Transaction
 from ._recurring import Every, Schedule
-from ._tracing import label_pairs
+from ._tracing import current_labels, label_pairs
 from ._values import (
     NOTHING,
     Data,
@@ -151,12 +151,12 @@ class Client(Connection):
             pass
         finally:
             submission.close()
-        raise submission.take_error()
+        raise submission.take_error(self._native)
 
     def append(
         self,
         partition: int,
-        data: Data,
+        data: Data | Draft,
         *,
         event: str | None = None,
         header: int = 0,
@@ -170,7 +170,7 @@ class Client(Connection):
         timeout: float | None = None,
         retries: int | None = None,
     ) -> int:
-        """Appends one transaction and returns its id.
+        """Appends one transaction and returns its id. Pass either its data and fields, or a `Draft`.
 
         Readers see `event`, `header` and `labels` without loading the data. The transaction changes its write locks and
         append locks. The call raises `Conflict` if a transaction after the mark `at` changed one of the write or read
@@ -183,6 +183,9 @@ class Client(Connection):
         An append that is lost in a failover is resent up to `retries` times, by default never. `timeout` limits the
         time until the commit. The call then waits until `apply` has returned or failed.
         """
+        if isinstance(data, Draft):
+            group = alone(data, header, event, labels, write_locks, read_locks, append_locks, tags)
+            return self.append_group(partition, group, unless=unless, at=at, timeout=timeout, retries=retries)
         self._deadlocks.before_applied(partition)
         id: int = self._native.ask(
             "append", partition, checked_mark(at), micros(timeout), retries,
@@ -194,7 +197,7 @@ class Client(Connection):
     def append_nowait(
         self,
         partition: int,
-        data: Data,
+        data: Data | Draft,
         *,
         event: str | None = None,
         header: int = 0,
@@ -212,6 +215,10 @@ class Client(Connection):
         Closing the client waits for the append. A failure is logged if nobody calls `result`. If the `Pending` of a
         failed append was dropped, leaving the client's `with` block also raises `AppendsFailed`.
         """
+        if isinstance(data, Draft):
+            group = alone(data, header, event, labels, write_locks, read_locks, append_locks, tags)
+            fields = group_arguments(group, None, current_labels())
+            return self._closer.appends.begin(partition, checked_mark(at), micros(timeout), retries, *fields)
         # This is the hot path, so absent arguments skip their function calls.
         return self._closer.appends.begin(
             partition, None if at is None else checked_mark(at), None if timeout is None else micros(timeout), retries,

@@ -10,7 +10,7 @@ from typing import Any, Generic, TypeVar
 from ._caller import Caller
 from ._closing import Closer
 from ._deadlocks import Deadlocks
-from ._draft import Draft, Repeated, group_arguments, members
+from ._draft import Draft, Repeated, alone, group_arguments, members
 from ._errors import TimedOut, failure_of
 from ._iterators import consume
 from ._loan import find_loan
@@ -40,7 +40,7 @@ class Decision:
 
     def append(
         self,
-        data: Data,
+        data: Data | Draft,
         *,
         event: str | None = None,
         header: int = 0,
@@ -53,6 +53,10 @@ class Decision:
     ) -> None:
         """Sets the transaction to append when the function returns. `Client.append` describes the arguments."""
         self._require_first("append")
+        if isinstance(data, Draft):
+            group = alone(data, header, event, labels, write_locks, read_locks, append_locks, tags)
+            self.append_group(group, unless=unless)
+            return
         lists = write_locks, read_locks, append_locks, alternatives(unless), tags
         self._lists = [(given, _copy(given)) for given in lists]
         self._draft, self._labels = (data, header, event), labels
@@ -193,14 +197,14 @@ class Submission:
                 self.error = error
         decision._asker.ask("fail", *failure_of(self.error), 0)
 
-    def take_error(self) -> Exception:
+    def take_error(self, client: Object) -> Exception:
         """The exception of the function or of its tried `apply`, or `Repeated`.
 
         It is removed, as its traceback refers back to this object.
         """
         error, self.error = self.error, None
         if (earlier := self.native.ask("repeated")) is not None:
-            return Repeated(earlier)
+            return Repeated(earlier, (client, self._partition))
         if error is None and self._decision is not None and (loan := self._decision._caller.loan) is not None:
             error, loan.rejection = loan.rejection, None
         assert error is not None

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from typing import Any, Generic, TypeVar
 
 from ._connection import Connection
+from ._draft import Repeated
 from ._entity import Call, Entity, Worker, decode, encode_changes
 from ._errors import WouldDeadlock
 from ._functions import require_synchronous
@@ -89,6 +90,12 @@ class _Handle(Generic[E]):
         finally:
             del self._worker.calls[number]
 
+    def _result(self, keys: Sequence[str], call: Call, earlier: int | None) -> Any:
+        """`earlier` is the transaction that already has the decision's request name, if any."""
+        if earlier is not None:
+            raise Repeated(earlier, (self._client._native, self.partition(keys[0])))
+        return call.result()
+
 
 def _close(native: Object) -> None:
     if not native.inherited:
@@ -142,7 +149,7 @@ class Entities(_Handle[E]):
     def _run(self, keys: Sequence[str], call: Call) -> Any:
         with self._registered(keys, call) as arguments:
             earlier = self._native.ask("decide", *arguments)
-        return call.result(earlier)
+        return self._result(keys, call, earlier)
 
 
 class AsyncEntities(_Handle[E]):
@@ -180,4 +187,4 @@ class AsyncEntities(_Handle[E]):
     async def _run(self, keys: Sequence[str], call: Call) -> Any:
         with self._registered(keys, call) as arguments:
             earlier = await self._calls.ask(self._native, "decide", arguments)
-        return call.result(earlier)
+        return self._result(keys, call, earlier)

@@ -7,7 +7,6 @@ from copy import deepcopy
 from typing import Any, ClassVar, NoReturn
 
 from ._attachments import Attachments
-from ._draft import Repeated
 from ._errors import Closed, failure_of
 from ._functions import finished
 from ._gevent import let_others_run, thread_or_greenlet
@@ -92,10 +91,7 @@ class Call:
             if attachments is not None:
                 attachments._has_ended = True
 
-    def result(self, earlier: int | None) -> Any:
-        """`earlier` is the transaction that already has the decision's request name, if any."""
-        if earlier is not None:
-            raise Repeated(earlier)
+    def result(self) -> Any:
         if self._error is not None:
             raise self._error
         return self._value

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from numbers import Real
 from typing import Any
+from uuid import UUID
 
 from ._callbacks import logger
 from ._caller import Caller
@@ -107,11 +108,11 @@ class Timer:
     """Names a job for a later time. Its methods return transactions for `append_group`.
 
     A worker has at most one timer per key and partition, and scheduling it again replaces it. The key is stored as
-    text, so keep personal data out of it.
+    text, so keep personal data out of it. `Job.key` is that text: "17" for the number 17.
     """
 
     worker: str
-    key: str
+    key: str | int | UUID
 
     def after(self, delay: float | timedelta, data: Data = b"") -> Draft:
         """Schedules the job for `delay` seconds after the commit, at most 1,000 years. A negative delay means now."""
@@ -140,11 +141,11 @@ class Timer:
 
     def _query(self) -> Match:
         """Matches the transactions that have scheduled this timer."""
-        event, lock = library.ask("timer_query", self.worker, self.key)
+        event, lock = library.ask("timer_query", self.worker, _key_text(self.key))
         return Match([event], [Lock(*lock)])
 
 
-def message(worker: str, to: int, key: str, data: Data) -> Draft:
+def message(worker: str, to: int, key: str | int | UUID, data: Data) -> Draft:
     """Returns a transaction that becomes a job of `worker` in the partition `to`, exactly once.
 
     Messages from one partition with the same destination and key run in order.
@@ -154,11 +155,19 @@ def message(worker: str, to: int, key: str, data: Data) -> Draft:
     return _draft(data, "message", worker, key, operator.index(to))
 
 
-def _draft(data: Data, call: str, worker: str, key: str, *arguments: object) -> Draft:
+def _key_text(key: object) -> Data:
+    if isinstance(key, int) and not isinstance(key, bool):
+        return str(int(key))
+    if not isinstance(key, Data | UUID):
+        raise ValueError(f"the key of a timer or message has to be a string, an integer or a `UUID`, not {key!r}")
+    return key_of(key)
+
+
+def _draft(data: Data, call: str, worker: str, key: str | int | UUID, *arguments: object) -> Draft:
     """Combines the data with the event, labels and locks that a call of the native library returns."""
     if not isinstance(worker, str):
         raise TypeError(f"a worker is given by its name, not as {type(worker).__name__}")
-    event, labels, write_locks, append_locks = library.ask(call, worker, key_of(key), *arguments)
+    event, labels, write_locks, append_locks = library.ask(call, worker, _key_text(key), *arguments)
     return Draft(
         data,
         event=event,
