@@ -2,16 +2,14 @@ package waltz.spring;
 
 import jakarta.persistence.CacheRetrieveMode;
 import jakarta.persistence.EntityManager;
-import jakarta.persistence.GeneratedValue;
-import jakarta.persistence.GenerationType;
+import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.PersistenceException;
-import java.lang.reflect.AnnotatedElement;
 import java.util.List;
 import org.hibernate.CacheMode;
 import org.hibernate.Session;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.event.spi.EventSource;
-import org.springframework.core.annotation.AnnotatedElementUtils;
+import org.hibernate.metamodel.model.domain.JpaMetamodel;
 import org.springframework.dao.support.DataAccessUtils;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.orm.jpa.JpaTransactionManager;
@@ -113,16 +111,13 @@ final class PersistenceContexts {
     /** A class of its own, so that it is loaded only if JPA is present. */
     private static final class Jpa {
         static boolean generatesKeys(PlatformTransactionManager manager) {
-            return manager instanceof JpaTransactionManager jpa
-                && jpa.getEntityManagerFactory().getMetamodel().getManagedTypes().stream()
-                    .flatMap(type -> type.getAttributes().stream())
-                    .anyMatch(one -> one.getJavaMember() instanceof AnnotatedElement member && isGenerated(member));
-        }
-
-        private static boolean isGenerated(AnnotatedElement member) {
-            GeneratedValue generated = member.getAnnotation(GeneratedValue.class);
-            return (generated != null && generated.strategy() != GenerationType.IDENTITY)
-                || AnnotatedElementUtils.isAnnotated(member, "org.hibernate.annotations.IdGeneratorType");
+            if (!(manager instanceof JpaTransactionManager jpa)) {
+                return false;
+            }
+            // JPA's own metamodel has no generators, so another provider is assumed to have some.
+            EntityManagerFactory factory = jpa.getEntityManagerFactory();
+            boolean isHibernate = HAS_HIBERNATE && factory.getMetamodel() instanceof JpaMetamodel;
+            return !isHibernate || HibernateGenerators.anyRunsInMemory(factory);
         }
 
         static Throwable translate(PlatformTransactionManager manager, Throwable error) {
