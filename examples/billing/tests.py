@@ -15,6 +15,7 @@ ADA = {"cents": 900, "subscriber": "p1", "email": "ada@example.com"}
 
 class BillingTests(WaltzTestCase):
     partitions = 1
+    checks = True
 
     def setUp(self) -> None:
         patch = mock.patch("billing.mail.send")

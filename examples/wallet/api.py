@@ -90,7 +90,7 @@ async def register(id: Name, body: Registration) -> dict[str, int]:
 @app.get("/customers/{id}")
 async def customer(id: Name) -> Registration:
     async with AsyncSession(engine) as session:
-        if found := await session.get(Customer, id):
+        if (found := await session.get(Customer, id)) and found.email:
             return Registration(email=found.email)
     raise HTTPException(404, "There is no such customer")
 

@@ -1,9 +1,10 @@
 """Customers' e-mail addresses. They are unique, encrypted in the log, and can be erased."""
 
 import json
+from datetime import datetime, timezone
 
 from fastapi import HTTPException
-from sqlalchemy import delete, select
+from sqlalchemy import select, update
 from sqlalchemy.ext.asyncio import AsyncSession
 
 import waltz
@@ -17,15 +18,17 @@ PARTITION = 0
 async def decide(decision: waltz.Decision, session: AsyncSession, vault: waltz.AsyncVault, id: str, email: str) -> int:
     if await session.scalar(select(Customer.id).filter_by(email=email)) not in (None, id):
         raise HTTPException(409, "The address belongs to another customer")
-    data = json.dumps({"id": id, "email": await vault.encrypt(id, email)})
+    # The time goes into the event, because `apply` has to write the same row whenever it runs.
+    data = json.dumps({"id": id, "email": await vault.encrypt(id, email), "at": datetime.now(timezone.utc).isoformat()})
     decision.append(data, event="registered", write_locks=[waltz.Lock("email", await vault.blind(email))])
     return waltz.NOTHING
 
 
 async def apply(transaction: waltz.Transaction, session: AsyncSession, vault: waltz.AsyncVault) -> None:
     if transaction.event == waltz.ERASED:
-        await session.execute(delete(Customer).filter_by(id=transaction.data.decode()))
+        await session.execute(update(Customer).filter_by(id=transaction.data.decode()).values(email=None))
     else:
         customer = json.loads(transaction.data)
-        if email := await vault.decrypt(customer["email"]):
-            await session.merge(Customer(id=customer["id"], email=email.decode()))
+        # In a rebuild, an erased customer's address is `None` already. Later events may still need the row.
+        email, at = await vault.decrypt(customer["email"]), datetime.fromisoformat(customer["at"])
+        await session.merge(Customer(id=customer["id"], email=email and email.decode(), registered_at=at))

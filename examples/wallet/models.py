@@ -1,8 +1,9 @@
 """The tables. Only the `apply` functions write to them."""
 
 import os
+from datetime import datetime
 
-from sqlalchemy import BigInteger, NullPool, create_engine
+from sqlalchemy import BigInteger, DateTime, NullPool, create_engine
 from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
@@ -30,8 +31,9 @@ class Payment(Base):
     """The journal. No unique constraint protects it: a transaction that was applied twice would have two rows."""
 
     __tablename__ = "payments"
+    # The key comes from the event. A generated id would differ in a database that is rebuilt from the log.
+    __mapper_args__ = {"primary_key": ["reference", "event"]}  # noqa: RUF012
 
-    id: Mapped[int] = mapped_column(BigInteger, primary_key=True)
     transaction_id: Mapped[int] = mapped_column(BigInteger)
     event: Mapped[str]
     reference: Mapped[str] = mapped_column(index=True)
@@ -46,8 +48,11 @@ class Customer(Base):
     __tablename__ = "customers"
 
     id: Mapped[str] = mapped_column(primary_key=True)
-    email: Mapped[str] = mapped_column(index=True)
+    # An erased customer keeps the row, without an address.
+    email: Mapped[str | None] = mapped_column(index=True)
+    registered_at: Mapped[datetime] = mapped_column(DateTime(timezone=True))
 
 
 def create_tables() -> None:
-    Base.metadata.create_all(create_engine(engine.url, poolclass=NullPool))
+    url = engine.url.set(drivername="sqlite") if engine.name == "sqlite" else engine.url
+    Base.metadata.create_all(create_engine(url, poolclass=NullPool))

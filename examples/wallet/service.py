@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from typing import Any
 
 from sqlalchemy.ext.asyncio import AsyncSession
 
@@ -27,10 +28,10 @@ vault: waltz.AsyncVault
 
 
 @asynccontextmanager
-async def lifespan(_app: object) -> AsyncIterator[None]:
+async def lifespan(_app: object, log: str | None = "wallet", **more: Any) -> AsyncIterator[None]:
     """Runs in each process, after the fork. The timeout is long because gunicorn exits if a process fails to boot."""
     global client, vault
-    async with await waltz.connect_async(log="wallet", callbacks=database, connect_timeout="1h") as client:
+    async with await waltz.connect_async(log=log, callbacks=database, connect_timeout="1h", **more) as client:
         vault = waltz.AsyncVault(client, waltz.SqlKeyStore(key_engine.raw_connection))
         await client.worker("charge", events=["ordered"], key="payee", backoff=0.1, attempts=20)(jobs.charge)
         await client.worker("credit")(jobs.credit)

@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
 
 from ._callbacks import Callbacks, in_callback, logger
+from ._checks import Checks
 from ._closing import Deadline
 from ._connection import Connection, Reading, Server, positions_of
 from ._decision import Decided, Decision, Submission, decided, is_lazy_value
@@ -15,7 +16,7 @@ from ._draft import AppendedOnce, Draft, alone
 from ._entities import AsyncEntities, E
 from ._errors import ApplicationFailed, WaltzError
 from ._functions import refuse_generator, resolved
-from ._imports import ImportProgress, OnProgress, Row, run_import_async
+from ._imports import ImportProgress, OnProgress, Row, import_options, run_import_async
 from ._native import Object, Transaction
 from ._recurring import Every, Schedule
 from ._tracing import label_pairs
@@ -48,14 +49,16 @@ async def connect_async(
     lazy: bool = False,
     threads: int = 4,
     close_timeout: float = 30,
+    checks: Checks | bool = False,
     **settings: object,
 ) -> "AsyncClient":
     """Like `connect`, but returns an `AsyncClient`, which can only be used in the running event loop."""
     loop = asyncio.get_running_loop()
-    client = AsyncClient(server, callbacks, lazy, threads, close_timeout, settings, loop)
+    client = AsyncClient(server, callbacks, lazy, threads, close_timeout, settings, loop, checks)
     try:
         await client._ask("connect", client._marks)
     except BaseException:
+        client._recording = None
         await client.close()
         raise
     return client
@@ -150,6 +153,8 @@ class AsyncClient(Connection):
         self._calls.check_loop()
         submission = Submission(target, self._deadlocks, self._closer, partition, timeout, retries)
         try:
+            if self._recording is not None and target is self._native:
+                self._recording.record(submission.native, decide, asyncio.get_running_loop())
             while (step := await self._calls.ask(submission.native, "next"))[0] == "execute":
                 decision = submission.begin_execution(step)
                 try:
@@ -239,11 +244,13 @@ class AsyncClient(Connection):
         *,
         jobs: bool = False,
         since: Mapping[int, int] | None = None,
+        strict: bool = True,
         progress: OnProgress = None,
     ) -> ImportProgress:
         """Imports existing data in bulk, like `Client.import_rows`. `progress` is a plain function."""
         self._before_import()
-        return await run_import_async(self._calls, self._native, id, rows, jobs, since, progress)
+        options = import_options(id, jobs, since, strict)
+        return await run_import_async(self._calls, self._native, options, rows, progress)
 
     async def outcome_of(self, attempt: str) -> int | None:
         """Resolves an `InDoubt.attempt`: returns the transaction id, or `None` if it definitely did not commit."""
@@ -343,10 +350,17 @@ class AsyncClient(Connection):
         """
         try:
             await self._finish_jobs(Deadline(self._closer.timeout))
+            await self._run_checks()
         finally:
             await self._close_now()
 
+    async def _run_checks(self) -> None:
+        if (run_checks := self._take_checks()) and not in_callback.get():
+            self._calls.check_loop()
+            await self._checked_database._drive(run_checks)
+
     async def _close_now(self) -> None:
+        self._recording = None
         if self._native.inherited:
             return
         if self._calls.is_in_loop():
@@ -369,6 +383,8 @@ class AsyncClient(Connection):
                 deadline = Deadline(self._closer.timeout)
                 await self._finish_jobs(deadline)
                 await self._finish_appends(deadline)
+            if error is None:
+                await self._run_checks()
         finally:
             await self._close_now()
 

@@ -9,7 +9,7 @@ import operator
 import threading
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent import futures
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from . import _tracing
 from ._caller import Caller
@@ -24,6 +24,9 @@ from ._native import Object, Transaction
 from ._thread_hooks import end_thread, hooked_task
 from ._turns import Turns
 from ._values import END, Position, _End, position_of
+
+if TYPE_CHECKING:
+    from ._marks import Marks
 
 logger = logging.getLogger("waltz")
 in_callback = contextvars.ContextVar("in_callback", default=False)
@@ -85,6 +88,12 @@ class Callbacks:
 
 class DatabaseCallbacks(Callbacks):
     """The base of the database integrations. Workers read their mark again, to notice a database that went back."""
+
+    _marks: "Marks[Any]"
+
+    async def _drive(self, work: Callable[[], None]) -> None:
+        """Runs synchronous code that uses `_marks`, without blocking the event loop."""
+        await asyncio.to_thread(work)
 
     def _read_stored_mark(self, partition: int) -> Awaitable[int] | int | None:
         """Returns the mark in the marks table, or `None` if a subclass gets its `position` from elsewhere."""

@@ -5,6 +5,8 @@ from functools import partial
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from ._callbacks import Callbacks
+from ._checks import Checks
+from ._closing import Deadline
 from ._connection import Connection, Reading, Server, positions_of
 from ._ctrl_c import is_main_thread
 from ._decision import Decided, Decision, Submission, decided, is_lazy_value
@@ -12,7 +14,7 @@ from ._draft import AppendedOnce, Draft, alone, group_arguments
 from ._entities import E, Entities
 from ._errors import ApplicationFailed
 from ._functions import finished, run_blocking
-from ._imports import ImportProgress, OnProgress, Row, run_import
+from ._imports import ImportProgress, OnProgress, Row, import_options, run_import
 from ._native import Object, Pending, Transaction
 from ._recurring import Every, Schedule
 from ._tracing import current_labels, label_pairs
@@ -45,6 +47,7 @@ def connect(
     lazy: bool = False,
     threads: int = 4,
     close_timeout: float = 30,
+    checks: Checks | bool = False,
     **settings: object,
 ) -> "Client":
     """Connects to a cluster.
@@ -57,12 +60,16 @@ def connect(
     is fetched only when a callback accesses it. Closing waits at most `close_timeout` seconds for running jobs and for
     appends started by `append_nowait`.
 
+    In a test, `checks` makes closing the client run the replay and lock checks on its database. They raise
+    `AssertionError`, and are skipped if an exception ends the client's `with` block.
+
     A client belongs to the process that connected it. In a forked child its calls raise `Closed`.
     """
-    client = Client(server, callbacks, lazy, threads, close_timeout, settings, None)
+    client = Client(server, callbacks, lazy, threads, close_timeout, settings, None, checks)
     try:
         client._native.ask("connect", client._marks)
     except BaseException:
+        client._recording = None
         client.close()
         raise
     return client
@@ -133,6 +140,8 @@ class Client(Connection):
         """`target` is the native client, or the native job whose final decision this is."""
         submission = Submission(target, self._deadlocks, self._closer, partition, timeout, retries)
         try:
+            if self._recording is not None and target is self._native:
+                self._recording.record(submission.native, decide, None)
             # Only the main thread handles signals. In an overload, hundreds of callers that woke up to check for them
             # would keep the interpreter lock from the few that can work.
             ask = submission.native.ask if is_main_thread() else submission.native.ask_in_background
@@ -271,6 +280,7 @@ class Client(Connection):
         *,
         jobs: bool = False,
         since: Mapping[int, int] | None = None,
+        strict: bool = True,
         progress: OnProgress = None,
     ) -> ImportProgress:
         """Imports existing data in bulk: appends the rows whose keys the log lacks, and waits until all are committed.
@@ -283,10 +293,12 @@ class Client(Connection):
         would run them. If the log is trimmed and not archived, `Trimmed` is raised unless `since` covers that part: it
         maps partitions to marks that were read before the first run.
 
-        A client with callbacks imports only as fast as it applies, so prefer one without.
+        `strict` refuses likely mistakes: a time without a zone, a row that its entity would never read, or a new import
+        while this client's database is set to skip only others. A client with callbacks imports only as fast as it
+        applies or skips.
         """
         self._before_import()
-        return run_import(self._native, id, rows, jobs, since, progress)
+        return run_import(self._native, import_options(id, jobs, since, strict), rows, progress)
 
     def outcome_of(self, attempt: str) -> int | None:
         """Resolves an `InDoubt.attempt`: returns the transaction id, or `None` if it definitely did not commit."""
@@ -419,15 +431,23 @@ class Client(Connection):
         if self._native.inherited:
             return
         if self._deadlocks.is_in_callback():
-            timeout = 0
-        self._closer.close(self._closer.timeout if timeout is None else timeout)
-        self._threads.join()
+            timeout, self._recording = 0, None
+        timeout = self._closer.timeout if timeout is None else timeout
+        try:
+            if run_checks := self._take_checks():
+                self._closer.close_workers(Deadline(timeout))
+                run_checks()
+        finally:
+            self._closer.close(timeout)
+            self._threads.join()
 
     def __enter__(self) -> "Client":
         return self
 
     def __exit__(self, kind: object = None, error: BaseException | None = None, traceback: object = None) -> None:
         """Closes the client. Raises `AppendsFailed` for unnoticed failures, unless an exception is propagating."""
+        if error is not None:
+            self._recording = None
         self.close(0 if isinstance(error, KeyboardInterrupt) else None)
         is_normal = error is None or (isinstance(error, SystemExit) and not error.code)
         if is_normal and not self._native.inherited and (failed := self._closer.failures.take_error()):

@@ -4,13 +4,14 @@ import asyncio
 import os
 import weakref
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from itertools import chain, islice
 from typing import Any, TypeAlias
 
 from . import _workers
 from ._callbacks import Callbacks, CallbackThreads, DatabaseCallbacks, Worker, check_callbacks
+from ._checks import Checks, Recording
 from ._closing import Closer
 from ._deadlocks import Deadlocks
 from ._draft import Draft, group_arguments
@@ -41,6 +42,7 @@ class Connection:
         close_timeout: float,
         settings: Mapping[str, object],
         loop: asyncio.AbstractEventLoop | None,
+        checks: Checks | bool = False,
     ) -> None:
         if threads < 1:
             raise ValueError("a client needs at least one thread")
@@ -49,6 +51,12 @@ class Connection:
         if callbacks is not None:
             check_callbacks(callbacks, can_await=loop is not None)
         self._marks = callbacks._native_marks() if isinstance(callbacks, DatabaseCallbacks) else None
+        self._recording: Recording | None = None
+        if checks:
+            if not (isinstance(server, TestCluster) and isinstance(callbacks, DatabaseCallbacks) and self._marks):
+                raise TypeError("`checks` needs a `TestCluster` as the server, and a `Database` as the callbacks")
+            self._recording, self._checked_database = server._recording_for(checks, self._marks), callbacks
+            self._recording.attach(self._marks)
         opener = server._native if isinstance(server, TestCluster) else library
         given = {**settings, "server": None if isinstance(server, TestCluster) else server}
         pairs = [(key, _setting(key, value)) for key, value in given.items() if value is not None]
@@ -93,6 +101,13 @@ class Connection:
         """Returns the mark up to which this client has applied a partition, or `None` until it is mounted."""
         mark: int | None = self._native.ask("applied", partition)
         return mark
+
+    def _take_checks(self) -> Callable[[], None] | None:
+        """Returns the function that runs the checks before the client closes, at most once."""
+        recording, self._recording = self._recording, None
+        if recording is None or recording.is_run_by_framework or self._native.inherited:
+            return None
+        return partial(recording.run, self._native, self._checked_database)
 
     def _wait_applied_arguments(self, partition: int, id: int | None, timeout: float | None) -> tuple[object, ...]:
         mark = -1 if id is None else checked_mark(id)

@@ -56,6 +56,10 @@ class Lease(ABC):
     def end_borrowing(self) -> None:  # noqa: B027
         """Ends a lease that `borrow` has returned, without using the connection."""
 
+    def set_aside(self) -> contextlib.AbstractContextManager[None]:
+        """Hides the connection from the framework, so that a decision can `borrow` it on the lease's own thread."""
+        return contextlib.nullcontext()
+
     def translate(self, error: Exception) -> Exception:
         """Returns the framework's exception for an error of `execute`, such as a violated deferred constraint."""
         return error

@@ -66,6 +66,9 @@ class Loan:
         self.is_revoked = True
         del _published[self._number]
 
+    def is_for(self, machine: Object) -> bool:
+        return machine is self.machine
+
     def require_valid(self) -> None:
         if self.is_evicted or self.is_broken:
             raise StaleSnapshot(

@@ -6,7 +6,7 @@ The state machine owns the SQL, the retries and every other rule. An `Operation`
 
 import copy
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, closing
 from typing import Any, Generic, Literal, TypeVar
 
 from ._attempts import Unclaimed
@@ -129,10 +129,10 @@ class Marks(Generic[L]):
     ) -> AbstractContextManager[L]:
         """Enter the result at once."""
         caller = current_caller() if decision is None else decision._caller
-        if self._has_trials and caller is not None and caller.is_submitted:
-            if caller.loan is not None and caller.loan.machine is self._machine.get():
+        if caller is not None and caller.is_submitted:
+            if caller.loan is not None and caller.loan.is_for(self._machine.get()):
                 return LentSnapshot(caller.loan, caller, self._options.new_runtime())
-            if decision is not None:
+            if self._has_trials and decision is not None:
                 raise DatabaseError(
                     "this database has `trials`, but the decision does not run in one of them: submit it with a client "
                     "whose `callbacks` are the database itself, and not a wrapper"
@@ -142,6 +142,10 @@ class Marks(Generic[L]):
         if caller is not None and caller.is_submitted and caller.deadline is not None:
             operation.watch.deadline, operation.watch.pool_wait = caller.deadline, self._pool_wait
         return Snapshot(operation, decision, caller, run_validation)
+
+    def run_check(self, new_operation: Callable[[Callable[[], L], Options], Operation[L]]) -> None:
+        with closing(new_operation(self._new_lease, self._options)) as operation:
+            operation.run()
 
     def _pool_wait(self, seconds_left: float) -> float:
         microseconds: int = self._machine.get().ask("pool_wait", micros(min(seconds_left, _A_CENTURY)))

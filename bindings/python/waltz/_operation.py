@@ -17,8 +17,8 @@ from ._tracing import applying
 from ._watchdog import Interruption, Watch
 
 _SECONDS_BEFORE_PROBE = 2
-_APPLICATION_STEPS = ("apply", "apply_together", "apply_tried", "load")
-_ERRORS: dict[str, type[Exception]] = {"went_back": DatabaseWentBack, "stale": StaleSnapshot}
+_APPLICATION_STEPS = ("apply", "apply_together", "apply_tried", "apply_all", "load")
+_ERRORS: dict[str, type[Exception]] = {"went_back": DatabaseWentBack, "stale": StaleSnapshot, "check": AssertionError}
 
 
 class Options(NamedTuple):

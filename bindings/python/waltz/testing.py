@@ -1,9 +1,11 @@
-"""Tools for testing applications: an in-process cluster, a key store, and transactions, decisions and jobs."""
+"""Tools for testing applications: an in-process cluster, checks, a key store, and transactions, decisions and jobs."""
 
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timezone
 from typing import Any, cast
 
+from ._checks import Checks as Checks
+from ._checks import Recording
 from ._decision import Decision
 from ._draft import Draft
 from ._jobs import Job
@@ -109,6 +111,14 @@ class TestCluster:
 
     def __init__(self, partitions: int = 4, nodes: int = 1) -> None:
         self._native: Object = library.ask("test_cluster", partitions, nodes)
+        self._recordings: dict[object, Recording] = {}
+
+    def _recording_for(self, checks: Checks | bool, machine: Object | None = None) -> Recording:
+        """Clients share a recording if they have the same options, or `checks=True` and the same database object."""
+        if not isinstance(checks, Checks | bool):
+            raise TypeError(f"`checks` has to be `True` or a `waltz.testing.Checks`, not {checks!r}")
+        key, options = (checks, checks) if isinstance(checks, Checks) else (machine, Checks())
+        return self._recordings.setdefault(key, Recording(options))
 
     def lose_appends(self, count: int) -> None:
         """Drops the next `count` appends. Decisions are executed again, and plain appends fail."""

@@ -22,9 +22,9 @@ class Subscription(models.Model):
 
 
 class Entry(models.Model):
-    """The journal. No unique constraint protects it: a transaction that was applied twice would have two rows."""
+    """The journal. Its key comes from the log, because a generated id would differ in a rebuilt database."""
 
-    transaction_id = models.BigIntegerField()
+    transaction_id = models.BigIntegerField(primary_key=True)
     event = models.TextField()
     account = models.TextField()
     reference = models.TextField(db_index=True)

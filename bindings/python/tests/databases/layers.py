@@ -54,13 +54,13 @@ class Layer:
     def __init__(
         self, name: str, store: Any, cluster: Any, at_end: contextlib.ExitStack, partitions: int = 1, **options: Any
     ) -> None:
-        self._name = name
+        self._name, checks = name, options.pop("checks", False)
         self._loop = at_end.enter_context(_running_loop()) if name.startswith("async") else None
         self.database = self._open(store, self._adapted(self._apply), options)
         at_end.callback(django.db.connections.close_all)
         at_end.callback(self.call, self.database.close)
         connect = waltz.connect_async if self._loop else waltz.connect
-        self.client = self.call(connect, cluster, callbacks=self.database, partitions=range(partitions))
+        self.client = self.call(connect, cluster, callbacks=self.database, partitions=range(partitions), checks=checks)
         at_end.callback(self.call, self.client.close)
         self.call(self.client.flush)
 

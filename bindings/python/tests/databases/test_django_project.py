@@ -56,7 +56,10 @@ def output_of(process, status=0, input=""):
     ("command", "summary"),
     [
         ("django test billing --noinput", "Ran 7 tests"),
-        (f"pytest -c {os.devnull} --rootdir=. --noconftest -p no:cacheprovider billing/with_pytest.py", "3 passed"),
+        (
+            f"pytest -c {os.devnull} --rootdir=. --noconftest -p no:cacheprovider billing/with_pytest.py",
+            "4 passed, 1 xfailed",
+        ),
     ],
     ids=["django", "pytest"],
 )

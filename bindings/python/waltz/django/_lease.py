@@ -113,6 +113,14 @@ class OrmLease(Lease):
         # A cursor that the decision has kept must not reach the trial.
         self._connection.execute_wrappers.append(_refuse_after_snapshot)
 
+    @contextlib.contextmanager
+    def set_aside(self) -> Iterator[None]:
+        connections[self._alias] = self._others[self._alias]
+        try:
+            yield
+        finally:
+            connections[self._alias] = self._connection
+
     def commit(self) -> None:
         # Django would run the hooks as part of the commit, and a hook's exception would look like a failed commit.
         self._hooks, self._connection.run_on_commit = self._connection.run_on_commit, []

@@ -3,6 +3,7 @@
 import threading
 from typing import Any
 
+from .._checks import Checks
 from .._client import Client, connect
 from .._keys import PooledKeyStore
 from .._native import Transaction
@@ -37,11 +38,13 @@ class WatchedDatabase(Database):
 class Process:
     """Tests replace the log and the key store in a subclass."""
 
-    def __init__(self) -> None:
+    def __init__(self, checks: Checks | bool = False) -> None:
         self.database = PerProcess(lambda: configured_database(WatchedDatabase))
         # Handlers keep their snapshots while they call other systems, and must not make decisions wait.
         self.database_of_handlers = PerProcess(lambda: self.database.get()._with_pool_for_handlers())
-        self.client: PerProcess[Client] = PerProcess(lambda: connect(callbacks=self.database.get(), **self.arguments()))
+        self.client: PerProcess[Client] = PerProcess(
+            lambda: connect(callbacks=self.database.get(), checks=checks, **self.arguments())
+        )
         self.keys = PerProcess(self.open_keys)
 
     def arguments(self) -> dict[str, Any]:

@@ -4,11 +4,28 @@ from collections.abc import Iterator
 
 import pytest
 
-from .testing import TestLog, empty_log
+from ..testing import Checks
+from .testing import TestLog, _new_log
+
+_LOG = pytest.StashKey[TestLog]()
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "waltz_checks(**options): runs the replay and lock checks on `waltz_log`")
 
 
 @pytest.fixture
-def waltz_log(transactional_db: None) -> Iterator[TestLog]:
-    """An empty log, marks table and key store for one test."""
-    with empty_log() as log:
+def waltz_log(request: pytest.FixtureRequest, transactional_db: None) -> Iterator[TestLog]:
+    """An empty log, marks table and key store for one test. The marker `waltz_checks` takes the fields of `Checks`."""
+    marker = request.node.get_closest_marker("waltz_checks")
+    with _new_log(4, marker is not None and Checks(*marker.args, **marker.kwargs)) as log:
+        request.node.stash[_LOG] = log
         yield log
+        del request.node.stash[_LOG]
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_call(item: pytest.Item) -> None:
+    """Runs after a test has passed, while the mocks of its fixtures are still active."""
+    if _LOG in item.stash:
+        item.stash[_LOG]._run_checks()

@@ -1,7 +1,7 @@
 """Gives each test of a Django project an empty log, marks table and key store, and runs jobs when the test asks."""
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import timedelta
 from typing import Any
 
@@ -10,9 +10,10 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 from django.test import TransactionTestCase
 
+from .._checks import Recording
 from .._errors import DatabaseError
 from .._vault import KeyStore
-from ..testing import MemoryKeyStore, TestCluster
+from ..testing import Checks, MemoryKeyStore, TestCluster
 from . import _service
 from ._process import Process
 from ._settings import configured_keys, database_alias
@@ -31,6 +32,7 @@ class TestLog:
 
     def __init__(self, cluster: TestCluster) -> None:
         self.cluster = cluster
+        self._recording: Recording | None = None
 
     def run_jobs(self, *, after: float | timedelta = 0, timeout: float = 30) -> None:
         """Runs all jobs that are due, and the jobs that they cause. Returns once their results are applied.
@@ -42,13 +44,25 @@ class TestLog:
         with _workers():
             _service.client().wait_for_jobs(timeout=timeout)
 
+    def _run_checks(self) -> None:
+        if self._recording is not None:
+            self._recording.run(_service.client()._native, _service.process.database.get())
+
 
 @contextlib.contextmanager
-def empty_log(partitions: int = 4) -> Iterator[TestLog]:
+def empty_log(partitions: int = 4, *, checks: Checks | bool = False) -> Iterator[TestLog]:
     """Points `waltz.django` at a new `TestCluster` and a key store in memory. The end closes all of its connections.
 
     The test has to commit its database changes and flush the tables afterwards, as a `TransactionTestCase` does.
+    With `checks`, the replay and lock checks run at the end of the block, unless it has raised an exception.
     """
+    with _new_log(partitions, checks) as log:
+        yield log
+        log._run_checks()
+
+
+@contextlib.contextmanager
+def _new_log(partitions: int, checks: Checks | bool) -> Iterator[TestLog]:
     _service._refuse_test_transaction()
     _service.close()
     alias = database_alias()
@@ -63,30 +77,41 @@ def empty_log(partitions: int = 4) -> Iterator[TestLog]:
         at_end.callback(lambda: marks.all().delete())
         at_end.callback(setattr, _service, "process", _service.process)
         at_end.callback(_service.close)
-        _service.process = _TestProcess(cluster)
+        # A test that overrides the settings gets several clients, which have to share their `Checks`.
+        log, checks = TestLog(cluster), Checks() if checks is True else checks
+        if checks:
+            log._recording = cluster._recording_for(checks)
+            log._recording.is_run_by_framework = True
+        _service.process = _TestProcess(cluster, checks)
         # This starts the schedules, and registers the workers that start at the log's end.
         with _workers():
             pass
-        yield TestLog(cluster)
+        yield log
 
 
 class WaltzTestCase(TransactionTestCase):
     """A `TransactionTestCase` whose tests each run in an `empty_log`, from before `setUp` to after their cleanups."""
 
     partitions = 4
+    checks: Checks | bool = False
+    """Runs the replay and lock checks after each test method that has passed, before `tearDown`."""
     log: TestLog
 
     def _callSetUp(self) -> None:
         # Unlike `setUp`, this also runs if a subclass doesn't call `super()`, which would then use the real log.
         stack = contextlib.ExitStack()
         self.addCleanup(stack.close)
-        self.log = stack.enter_context(empty_log(self.partitions))
+        self.log = stack.enter_context(_new_log(self.partitions, self.checks))
         super()._callSetUp()  # type: ignore[misc]
+
+    def _callTestMethod(self, method: Callable[[], object]) -> None:
+        super()._callTestMethod(method)  # type: ignore[misc]
+        self.log._run_checks()
 
 
 class _TestProcess(Process):
-    def __init__(self, cluster: TestCluster) -> None:
-        super().__init__()
+    def __init__(self, cluster: TestCluster, checks: Checks | bool) -> None:
+        super().__init__(checks)
         self._cluster, self._keys = cluster, MemoryKeyStore()
 
     def arguments(self) -> dict[str, Any]:

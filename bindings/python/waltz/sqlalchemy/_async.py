@@ -91,6 +91,9 @@ class AsyncDatabase(DatabaseCallbacks):
     async def position(self, partition: int) -> Position:
         return await greenlet_spawn(self._marks.position, partition)
 
+    async def _drive(self, work: Callable[[], None]) -> None:
+        await greenlet_spawn(work)
+
     def _read_stored_mark(self, partition: int) -> Awaitable[int] | None:
         is_in_table = type(self).position is AsyncDatabase.position
         return greenlet_spawn(self._marks.stored_mark, partition) if is_in_table else None

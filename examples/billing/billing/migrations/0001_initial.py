@@ -22,8 +22,7 @@ class Migration(migrations.Migration):
         migrations.CreateModel(
             name="Entry",
             fields=[
-                ("id", models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name="ID")),
-                ("transaction_id", models.BigIntegerField()),
+                ("transaction_id", models.BigIntegerField(primary_key=True, serialize=False)),
                 ("event", models.TextField()),
                 ("account", models.TextField()),
                 ("reference", models.TextField(db_index=True)),

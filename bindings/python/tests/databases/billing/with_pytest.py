@@ -18,6 +18,15 @@ def test_each_test_has_an_empty_log(waltz_log, repetition):
     rules.erase("p1")
 
 
+@pytest.mark.parametrize(
+    "is_edited", [False, pytest.param(True, marks=pytest.mark.xfail(raises=AssertionError, strict=True))]
+)
+@pytest.mark.waltz_checks(ignore=["billing_customer.invoices"])
+def test_the_marker_turns_the_checks_on(waltz_log, is_edited):
+    rules.subscribe("p1", "ada@example.com")
+    Customer.objects.update(invoices=5, is_on_trial=not is_edited)
+
+
 def test_a_test_in_a_transaction_is_refused(db):
     with pytest.raises(waltz.DatabaseError, match="waltz_log"):
         rules.subscribe("p1", "")

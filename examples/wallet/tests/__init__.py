@@ -1,0 +1,1 @@
+"""The wallet's tests. They need no node and no PostgreSQL."""
