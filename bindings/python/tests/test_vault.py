@@ -1,4 +1,5 @@
 import asyncio
+import re
 import shutil
 import sqlite3
 
@@ -34,6 +35,33 @@ def test_logs_that_share_a_key_table_keep_their_persons_apart(client, tmp_path):
         assert (one.decrypt(first), other.decrypt(second)) == (None, b"second")
         with pytest.raises(ValueError, match="encrypted for another log"):
             other.decrypt(first)
+
+
+def test_an_erasure_fails_in_the_first_log_of_a_store_if_that_is_a_copy_of_another(client):
+    store = MemoryKeyStore()
+    with TestCluster() as other_cluster, waltz.connect(other_cluster) as other_client:
+        copy, original = waltz.Vault(client, store), waltz.Vault(other_client, store)
+        copy.encrypt("17", "a key in the default scope")
+        client.append(2, secret := original.encrypt("17", "ada"))
+        with pytest.raises(ValueError, match="was not erased") as refusal:
+            copy.erase("17")
+        store.update(*re.search(r"`(log\.\w+)` to `(.*?)`", str(refusal.value)).groups())
+        copy.erase("17")
+        assert original.decrypt(secret) is None
+
+
+def test_null_passes_through_bulk_calls(client):
+    vault = waltz.Vault(client, MemoryKeyStore())
+    encrypted = vault.encrypt_many([("a", None), ("b", ""), ("c", None), ("d", "x")])
+    assert vault.decrypt_many(encrypted) == [None, b"", None, b"x"]
+    for call, values in [
+        (vault.encrypt_many, [("a", None), ("", "x")]),
+        (vault.encrypt_many, [("a", None), (None, "x")]),
+        (vault.decrypt_many, [None, "plain"]),
+        (vault.blind_many, ["a", None]),
+    ]:
+        with pytest.raises(ValueError, match="index 1"):
+            call(values)
 
 
 def test_bulk_calls_work_with_a_store_that_has_only_single_operations(client):

@@ -73,8 +73,8 @@ class Vault:
         encrypted: str = self._call("encrypt", person, value)
         return encrypted
 
-    def encrypt_many(self, values: Iterable[tuple[str, Data]]) -> list[str | None]:
-        """Encrypts pairs of a person and a value, with shared lookups. An erased person's result is `None`."""
+    def encrypt_many(self, values: Iterable[tuple[str, Data | None]]) -> list[str | None]:
+        """Encrypts pairs of a person and a value, with shared lookups. `None` and an erased person give `None`."""
         encrypted: list[str | None] = self._call("encrypt_many", _listed(values))
         return encrypted
 
@@ -83,8 +83,8 @@ class Vault:
         value: bytes | None = self._call("decrypt", encrypted)
         return value
 
-    def decrypt_many(self, encrypted: Iterable[str]) -> list[bytes | None]:
-        """Like `decrypt` for each text, with one read of the key store and one query of the log for each 1,000."""
+    def decrypt_many(self, encrypted: Iterable[str | None]) -> list[bytes | None]:
+        """Like `decrypt` for each text, with one lookup for each 1,000. `None` gives `None`."""
         values: list[bytes | None] = self._call("decrypt_many", _listed(encrypted))
         return values
 
@@ -141,13 +141,13 @@ class AsyncVault:
     async def encrypt(self, person: str, value: Data) -> str:
         return await asyncio.to_thread(self._vault.encrypt, person, value)
 
-    async def encrypt_many(self, values: Iterable[tuple[str, Data]]) -> list[str | None]:
+    async def encrypt_many(self, values: Iterable[tuple[str, Data | None]]) -> list[str | None]:
         return await asyncio.to_thread(self._vault.encrypt_many, _listed(values))
 
     async def decrypt(self, encrypted: str) -> bytes | None:
         return await asyncio.to_thread(self._vault.decrypt, encrypted)
 
-    async def decrypt_many(self, encrypted: Iterable[str]) -> list[bytes | None]:
+    async def decrypt_many(self, encrypted: Iterable[str | None]) -> list[bytes | None]:
         return await asyncio.to_thread(self._vault.decrypt_many, _listed(encrypted))
 
     async def blind(self, value: Data) -> str:

@@ -26,6 +26,9 @@ const SEARCHED: &str = "searched";
 const OWN: &str = "own";
 /// A long search stores its progress after so many transactions, in case the call is cancelled.
 const STORE_PROGRESS_EVERY: u64 = 100_000;
+/// Most stores have only one log, whose erasures must not wait for a scan of large partitions without any values. So
+/// in the default scope, the search ends after so many transactions, unless it has found a copied value by then.
+const DEFAULT_SCOPE_LIMIT: u64 = 100_000;
 
 /// What the searches have found.
 #[derive(Default)]
@@ -61,9 +64,7 @@ impl<S: KeyStore> Vault<S> {
         person: &str,
     ) -> Result<(), VaultError> {
         let own = scopes.for_new_values();
-        if own == Scope::Default
-            || self.store.get(&own.entry(SEARCHED)).await?.as_deref() == Some(TRUSTED)
-        {
+        if self.store.get(&own.entry(SEARCHED)).await?.as_deref() == Some(TRUSTED) {
             return Ok(());
         }
         let mut found = Contents::default();
@@ -106,7 +107,9 @@ impl<S: KeyStore> Vault<S> {
         let mut has_own_values = progress.as_deref() == Some(OWN);
         let (mut has_data, mut has_copies, entry) = (stored > 0, false, BTreeSet::from([entry]));
 
-        while !has_own_values && after < end.newest {
+        let is_limited = scopes.for_new_values() == Scope::Default;
+        let is_at_limit = |mark: Mark| is_limited && mark.count() >= DEFAULT_SCOPE_LIMIT;
+        while !has_own_values && after < end.newest && (has_copies || !is_at_limit(after)) {
             let options = HistoryOptions::new().log(end.log).after(after).partial();
             let page = self.client.retained_history(partition, &all, options).await?;
             let transactions = page.transactions.iter();
@@ -132,6 +135,7 @@ impl<S: KeyStore> Vault<S> {
             after = page.mark;
             let is_due = has_own_values
                 || after >= end.newest
+                || is_at_limit(after)
                 || after.count() >= stored + STORE_PROGRESS_EVERY;
             // The erasure of another person has to find the copies again.
             if is_due && has_data && !has_copies {

@@ -168,6 +168,23 @@ impl<S: KeyStore> Vault<S> {
         Ok(encrypted)
     }
 
+    /// Like [`Self::encrypt_many`], for a column that may be `NULL`. The result for `None` is `None`.
+    ///
+    /// # Errors
+    /// See [`Self::encrypt_many`].
+    pub async fn encrypt_nullable(
+        &self,
+        values: &[(impl AsRef<str>, Option<impl AsRef<[u8]>>)],
+    ) -> Result<Vec<Option<String>>, VaultError> {
+        validate(values, |(person, value)| {
+            value.as_ref().map_or(Ok(()), |_| check_id(person.as_ref()))
+        })?;
+        let present: Vec<_> =
+            values.iter().filter_map(|(person, value)| Some((person, value.as_ref()?))).collect();
+        let mut results = self.encrypt_many(&present).await?.into_iter();
+        Ok(values.iter().map(|(_, value)| value.as_ref().and_then(|_| results.next()?)).collect())
+    }
+
     /// Decrypts a result of [`Self::encrypt`]. Returns `None` if its person was erased.
     ///
     /// # Errors
@@ -186,10 +203,24 @@ impl<S: KeyStore> Vault<S> {
         &self,
         encrypted: &[impl AsRef<str>],
     ) -> Result<Vec<Option<Vec<u8>>>, VaultError> {
+        let texts: Vec<_> = encrypted.iter().map(|text| Some(text.as_ref())).collect();
+        self.decrypt_nullable(&texts).await
+    }
+
+    /// Like [`Self::decrypt_many`], for a column that may be `NULL`. The result for `None` is `None`.
+    ///
+    /// # Errors
+    /// See [`Self::decrypt_many`].
+    pub async fn decrypt_nullable(
+        &self,
+        encrypted: &[Option<impl AsRef<str>>],
+    ) -> Result<Vec<Option<Vec<u8>>>, VaultError> {
         let tokens = validate(encrypted, |text| {
+            let Some(text) = text else { return Ok(None) };
             let token = Token::parse(text.as_ref())?;
-            check_id(&token.person).map(|()| token)
+            check_id(&token.person).map(|()| Some(token))
         })?;
+        let tokens: Vec<_> = tokens.into_iter().flatten().collect();
         let mut values = Vec::with_capacity(tokens.len());
         for tokens in tokens.chunks(BATCH) {
             let wanted: Vec<Wanted<'_>> =
@@ -208,7 +239,8 @@ impl<S: KeyStore> Vault<S> {
                 });
             }
         }
-        Ok(values)
+        let mut values = values.into_iter();
+        Ok(encrypted.iter().map(|text| text.as_ref().and_then(|_| values.next()?)).collect())
     }
 
     /// Returns a keyed hash of a value, for use as the key of a lock. Without the key store, a reader of the log can't

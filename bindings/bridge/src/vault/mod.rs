@@ -81,9 +81,22 @@ fn pair((name, value): (String, String)) -> Value {
     list![name, value]
 }
 
-fn person_and_value(given: &mut Arguments) -> Result<(String, Bytes), Fault> {
+fn person_and_value(given: &mut Arguments) -> Result<(String, Option<Bytes>), Fault> {
     let mut pair = given.pair("a person with a value")?;
-    Ok((pair.text("a person")?, pair.bytes("the value")?))
+    Ok((pair.text("a person")?, pair.optional(|it| it.bytes("the value"))?))
+}
+
+/// Takes the values of a bulk call. An error names the index of the invalid one.
+fn values<T>(
+    given: &mut Arguments,
+    take: impl Fn(&mut Arguments) -> Result<T, Fault>,
+) -> Result<Vec<T>, Fault> {
+    let mut count = 0;
+    given.each("the values", |it| {
+        count += 1;
+        take(it)
+            .map_err(|fault| Fault::invalid(format!("the value at index {}: {fault}", count - 1)))
+    })
 }
 
 fn decrypted(value: Option<Vec<u8>>) -> Value {
@@ -102,17 +115,18 @@ pub(crate) fn begin(client: &Client, mut given: Arguments) -> Call {
                 vault.encrypt(&given.text("a person")?, given.bytes("the value")?).await?.into()
             }
             "encrypt_many" => {
-                let values = given.each("the values", person_and_value)?;
-                Value::from_iter(vault.encrypt_many(&values).await?)
+                let values = values(&mut given, person_and_value)?;
+                Value::from_iter(vault.encrypt_nullable(&values).await?)
             }
             "decrypt" => decrypted(vault.decrypt(&given.text("an encrypted value")?).await?),
             "decrypt_many" => {
-                let texts = given.each("the values", |it| it.text("an encrypted value"))?;
-                vault.decrypt_many(&texts).await?.into_iter().map(decrypted).collect()
+                let texts =
+                    values(&mut given, |it| it.optional(|it| it.text("an encrypted value")))?;
+                vault.decrypt_nullable(&texts).await?.into_iter().map(decrypted).collect()
             }
             "blind" => vault.blind(given.bytes("the value")?).await?.into(),
             "blind_many" => {
-                let values = given.each("the values", |it| it.bytes("the value"))?;
+                let values = values(&mut given, |it| it.bytes("the value"))?;
                 Value::from_iter(vault.blind_many(&values).await?)
             }
             "erase" => vault.erase(&given.text("a person")?).await?.into(),

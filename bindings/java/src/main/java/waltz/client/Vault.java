@@ -35,7 +35,7 @@ public class Vault {
 
     /**
      * Encrypts pairs of a person and a value, with shared lookups. The results have the same order, and that of an
-     * erased person is empty.
+     * erased person or of a null value is empty.
      */
     public List<Optional<String>> encryptMany(List<? extends Map.Entry<String, byte[]>> values) {
         return callMany("encrypt_many", values).stream().map(text -> Optional.ofNullable((String) text)).toList();
@@ -50,7 +50,7 @@ public class Vault {
         return Optional.ofNullable((byte[]) call("decrypt", encrypted));
     }
 
-    /** Like {@link #decrypt} for each text, with one read of the key store and one query of the log for each 1,000. */
+    /** Like {@link #decrypt} for each text, with one lookup for each 1,000. The result of a null is empty. */
     public List<Optional<byte[]>> decryptMany(List<String> encrypted) {
         return callMany("decrypt_many", encrypted).stream().map(value -> Optional.ofNullable((byte[]) value)).toList();
     }

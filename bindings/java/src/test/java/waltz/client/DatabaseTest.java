@@ -23,7 +23,9 @@ import java.sql.SQLException;
 import java.sql.Savepoint;
 import java.sql.Statement;
 import java.time.Duration;
+import java.util.AbstractMap.SimpleEntry;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
@@ -181,6 +183,8 @@ class DatabaseTest extends OnCluster {
             persons.stream().map(person -> Map.entry(person, Serializer.UTF_8.serialize(person))).toList();
         List<String> encrypted = vault.encryptMany(emails).stream().map(Optional::orElseThrow).toList();
         vault.erase(persons.get(0));
+        assertEquals(List.of(Optional.empty()), vault.encryptMany(List.of(new SimpleEntry<>("nobody", null))));
+        assertEquals(List.of(Optional.empty()), vault.decryptMany(Collections.singletonList(null)));
         List<Optional<byte[]>> decrypted = vault.decryptMany(encrypted);
         assertTrue(decrypted.get(0).isEmpty());
         assertEquals(persons.subList(1, persons.size()),
