@@ -172,6 +172,8 @@ pub mod errors {
 
 pub use connection::client::Client;
 pub use connection::health::{Health, PartitionHealth, PartitionState};
+#[doc(hidden)]
+pub use connection::lock_names::{LockNames, NumericLock};
 #[cfg(feature = "json")]
 #[doc(hidden)]
 pub use entities::untyped_entities;
@@ -193,6 +195,8 @@ pub use rebuild::catch_up::CatchUp;
 pub use rebuild::catch_up::RebuildProgress;
 pub use rebuild::{Rebuild, RebuildOptions};
 pub use values::at_once::AtOnce;
+#[doc(hidden)]
+pub use values::callbacks::ImportStep;
 pub use values::callbacks::{ClientCallbacks, NoDatabase};
 pub use values::context::{AppendRequest, SubmitOptions, TransactionBuilder, TransactionContext};
 pub use values::error::Outcome;
@@ -229,6 +233,8 @@ pub use waltz_protocol::planted::Planted;
 pub use waltz_protocol::query::{Alternative, Query};
 pub use waltz_protocol::wire::FeedMode;
 pub use waltz_runtime::Runtime;
+#[doc(hidden)]
+pub use writing::checking;
 pub use writing::closure::{Decided, Deciding, Decision};
 pub use writing::conditional::AppendedOnce;
 #[doc(hidden)]

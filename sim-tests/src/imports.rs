@@ -4,6 +4,8 @@
 //! It repeats keys, and two keys have the same hash. The processes also append live orders, and share a worker for the
 //! event that the rows have too. Each row must be in the log once, and none may be a job. With `archiving=1`, earlier
 //! rows are trimmed and archived meanwhile. Otherwise they are trimmed at the end, and the next run must fail.
+//!
+//! The last run is rehearsed first, and is followed by a run that reuses a key for another event.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -15,8 +17,8 @@ use madsim::time::{sleep, timeout};
 use waltz_client::import::{ImportError, ImportOptions, ImportProgress, ImportRow};
 use waltz_client::workers::WorkerOptions;
 use waltz_client::{
-    AppendRequest, Client, ClientConfig, NoDatabase, OperatorRequest, PartitionId, Query,
-    partition_of,
+    AppendRequest, CallbackError, Client, ClientCallbacks, ClientConfig, Mark, NoDatabase,
+    OperatorRequest, PartitionId, Query, Transaction, partition_of,
 };
 use waltz_core::io::Address;
 use waltz_core::time::{Random, Time};
@@ -79,6 +81,49 @@ fn row(key: &str) -> ImportRow {
 fn is_transient(error: &ImportError) -> bool {
     use ImportError::{Append, Cluster, Read, Workers};
     matches!(error, Append(_) | Cluster(_) | Read(_) | Workers(_))
+}
+
+async fn despite_faults<T, F: Future<Output = Result<T, ImportError>>>(
+    run: impl Fn() -> F,
+) -> Result<T, ImportError> {
+    loop {
+        match Box::pin(run()).await {
+            Err(error) if is_transient(&error) => sleep(PAUSE).await,
+            result => return result,
+        }
+    }
+}
+
+/// The keys of the imported rows that a rehearsal has applied.
+#[derive(Clone, Default)]
+struct AppliedKeys(Arc<Mutex<BTreeSet<String>>>);
+
+impl ClientCallbacks for AppliedKeys {
+    async fn high_water_mark(&self, _: PartitionId) -> Result<Mark, CallbackError> {
+        Ok(Mark::NONE)
+    }
+
+    async fn apply_transaction(&self, one: &Transaction) -> Result<(), CallbackError> {
+        let key = String::from_utf8_lossy(one.loaded_bytes().unwrap_or_default()).into_owned();
+        match one.import_id().is_none() || self.0.lock().expect("nobody panics").insert(key) {
+            true => Ok(()),
+            false => Err("the row is applied twice".into()),
+        }
+    }
+}
+
+async fn rehearse(client: &Client, keys: &[String]) -> Result<BTreeSet<String>, ImportError> {
+    let copy = AppliedKeys::default();
+    let mut rehearsal =
+        client.rehearse_import(ImportOptions::new(IMPORT).tiny(), copy.clone()).await?;
+    let rows: Vec<_> = keys.iter().map(|key| row(key)).collect();
+    rehearsal.add(rows).await?;
+    Ok(copy.0.lock().expect("nobody panics").clone())
+}
+
+async fn reuse_key(client: &Client) -> Result<ImportProgress, ImportError> {
+    let row = ImportRow::new(COLLIDING[0], PartitionId(0), AppendRequest::new("").event("refund"));
+    client.import(ImportOptions::new(IMPORT).tiny()).await?.add([row]).await
 }
 
 #[derive(Clone)]
@@ -189,12 +234,11 @@ impl Importers {
         self.check_log(client).await?;
         let keys: Vec<_> =
             (0..rows).map(|key| key.to_string()).chain(COLLIDING.map(str::to_owned)).collect();
-        let progress = loop {
-            match self.run(client, &keys, 100).await {
-                Err(error) if is_transient(&error) => sleep(PAUSE).await,
-                progress => break progress?,
-            }
-        };
+        let rehearsed = despite_faults(|| rehearse(client, &keys)).await?;
+        ensure!(keys.iter().all(|key| rehearsed.contains(key)), "a rehearsal leaves out a row");
+        let progress = despite_faults(|| self.run(client, &keys, 100)).await?;
+        let reused = despite_faults(|| reuse_key(client)).await;
+        ensure!(matches!(reused, Err(ImportError::BadRow { .. })), "a reused key gives {reused:?}");
         let stored = self.check_log(client).await?;
         ensure!(progress.stored == stored, "the log has {stored} rows, unlike {progress:?}");
 

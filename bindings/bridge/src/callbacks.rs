@@ -1,19 +1,20 @@
 //! Implements the Rust client's `ClientCallbacks` by queueing each callback as a task for Python or Java.
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use waltz_client::trial::{Trial, TrialSettings};
 use waltz_client::{
-    CallbackError, ClientCallbacks, CreationId, DatabaseFact, FeedError, FeedStart, LogFork, Mark,
-    PartitionId, Start, StoredFact, Transaction,
+    CallbackError, ClientCallbacks, CreationId, DatabaseFact, FeedError, FeedStart, ImportStep,
+    LogFork, Mark, PartitionId, Start, StoredFact, Transaction,
 };
 
 use crate::asking::{Answer, Asking};
 use crate::marks::Table;
 use crate::trial::NewTrial;
 use crate::value::fault::Fault;
-use crate::value::list;
+use crate::value::{Value, list};
 
 pub(crate) struct Callbacks {
     asking: Asking,
@@ -30,12 +31,7 @@ impl Callbacks {
 
     /// The language passes the request to its marks table, and the result back, without looking into either. Values
     /// cross as text, like log ids. The task runs in the queue of partition 0.
-    async fn fact(
-        &self,
-        fact: &DatabaseFact,
-        new: Option<u64>,
-    ) -> Result<StoredFact, CallbackError> {
-        let request = list![fact.key(), new.map(CreationId)];
+    async fn fact(&self, request: Value) -> Result<StoredFact, CallbackError> {
         match self.asking.ask(|asker| list!["fact", PartitionId(0), asker, request]).await {
             Answer::Fact(stored) => Ok(stored),
             other => Err(other.into_error()),
@@ -72,11 +68,24 @@ impl ClientCallbacks for Callbacks {
     }
 
     async fn read_fact(&self, fact: &DatabaseFact) -> Result<StoredFact, CallbackError> {
-        self.fact(fact, None).await
+        self.fact(list![fact.key(), ()]).await
     }
 
     async fn record_fact(&self, fact: &DatabaseFact, value: u64) -> Result<(), CallbackError> {
-        self.fact(fact, Some(value)).await.map(drop)
+        self.fact(list![fact.key(), CreationId(value)]).await.map(drop)
+    }
+
+    fn imports_to_skip(&self) -> Vec<String> {
+        self.table.as_ref().map(|table| table.imports_to_skip()).unwrap_or_default()
+    }
+
+    async fn settle_import(&self, id: &str, step: ImportStep) -> Result<bool, CallbackError> {
+        let step = match step {
+            ImportStep::Starting => "starting",
+            ImportStep::FoundInLog => "found_in_log",
+            ImportStep::Importing => "importing",
+        };
+        Ok(self.fact(list![step, id]).await? != StoredFact::Value(0))
     }
 
     async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), CallbackError> {
@@ -112,11 +121,22 @@ impl ClientCallbacks for Callbacks {
     }
 
     async fn apply_batch(&self, batch: &[Transaction]) -> (usize, Result<(), CallbackError>) {
-        let Some(partition) = batch.first().map(Transaction::partition) else { return (0, Ok(())) };
-        match self.asking.ask(|asker| list!["apply", partition, asker, batch.to_vec()]).await {
-            Answer::Failed(applied, error) => (applied, Err(error)),
-            other => other.into_result().map_or_else(|it| (0, Err(it)), |()| (batch.len(), Ok(()))),
+        let mut applied = 0;
+        while let Some(mut count) = NonZeroUsize::new(batch.len() - applied) {
+            let (partition, first) = (batch[applied].partition(), batch[applied].id());
+            if let Some(table) = &self.table {
+                count = table.marks().admit(partition, first, count).await;
+            }
+            let part = &batch[applied..applied + count.get()];
+            match self.asking.ask(|asker| list!["apply", partition, asker, part.to_vec()]).await {
+                Answer::Failed(more, error) => return (applied + more, Err(error)),
+                other => match other.into_result() {
+                    Ok(()) => applied += part.len(),
+                    Err(error) => return (applied, Err(error)),
+                },
+            }
         }
+        (applied, Ok(()))
     }
 
     fn is_observing(&self, partition: PartitionId) -> bool {

@@ -13,6 +13,7 @@ use tokio::task::JoinHandle;
 use waltz_client::import::{Import, ImportError, ImportOptions, ImportProgress, ImportRow};
 use waltz_client::{Client, time_of_micros};
 
+use crate::callbacks::Callbacks;
 use crate::draft::Draft;
 use crate::value::call::Call;
 use crate::value::fault::Fault;
@@ -41,9 +42,8 @@ impl<T> Drop for Task<T> {
     }
 }
 
-/// Takes the id, whether the rows are jobs, and `since` as pairs of a partition and a mark. It has to run on the client's
-/// thread.
-pub(crate) async fn open(client: Client, mut given: Arguments) -> Result<Value, Fault> {
+/// Takes the id, whether the rows are jobs, `since` as pairs of a partition and a mark, and `strict`.
+pub(crate) fn take_options(mut given: Arguments) -> Result<ImportOptions, Fault> {
     let mut options =
         ImportOptions::new(given.text("the id of an import")?).jobs(given.flag("jobs")?);
     for (partition, mark) in given.each("`since`", |it| {
@@ -52,13 +52,26 @@ pub(crate) async fn open(client: Client, mut given: Arguments) -> Result<Value, 
     })? {
         options = options.since(partition, mark);
     }
-    let (import, runtime) = (client.import(options).await?, Handle::current());
+    Ok(options.strict(given.flag("strict")?))
+}
+
+/// Begins a run, which is a rehearsal if there is a `copy`. It has to run on the client's thread.
+pub(crate) async fn open(
+    client: Client,
+    copy: Option<Callbacks>,
+    given: Arguments,
+) -> Result<Value, Fault> {
+    let (options, runtime) = (take_options(given)?, Handle::current());
+    let import = match copy {
+        Some(copy) => client.rehearse_import(options, copy).await?,
+        None => client.import(options).await?,
+    };
     let batch = Mutex::new(Some(Task(runtime.spawn(async move { Ok(import) }))));
     Ok(Arc::new(Importing { runtime, received: AtomicU64::new(0), batch }).into())
 }
 
 impl Importing {
-    /// Takes a list of the key, the partition, the original time and the fields of a draft.
+    /// Takes a list of the key, the partition, the original time, why the row is doubtful, and the fields of a draft.
     fn take_row(&self, rows: &mut Arguments) -> Result<ImportRow, Fault> {
         let number = self.received.fetch_add(1, Ordering::Relaxed) + 1;
         let mut row = rows.list("a row")?;
@@ -91,11 +104,13 @@ fn take_content(key: &str, row: &mut Arguments) -> Result<ImportRow, Fault> {
         time_of_micros(it.number("its time")?)
             .ok_or_else(|| Fault::invalid("its time is out of range"))
     })?;
+    let doubt = row.optional(|it| it.text("a doubt"))?;
     let draft = Draft::take(row)?;
     if draft.unless.is_some() {
         return Err(Fault::invalid("it has a condition, but an import checks no conflicts"));
     }
-    Ok(time.into_iter().fold(ImportRow::new(key, partition, draft.into_request()), ImportRow::time))
+    let row = ImportRow::new(key, partition, draft.into_request());
+    Ok(doubt.into_iter().fold(time.into_iter().fold(row, ImportRow::time), ImportRow::doubtful))
 }
 
 fn has_ended() -> Fault {

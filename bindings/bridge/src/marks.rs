@@ -18,9 +18,11 @@ use std::time::Instant;
 use waltz_client::trial::TrialSettings;
 use waltz_client::{CreationId, DatabaseFact, LogFork, SkipRule, StoredFact, TransactionId};
 use waltz_core::time::Time;
+use waltz_marks::check::Observer;
 use waltz_marks::{
     Applied, Backend, Cell, Failure, FailureKind, Guard, Loaded, Marks, Mode, Next, Operation,
-    Options, Position, Refusal, Reply, Rows, Skipped, Step, TableName, continuing_groups,
+    Options, Position, Refusal, Reply, Rows, Selection, Skipped, Step, TableName,
+    continuing_groups,
 };
 
 use crate::engine::locked;
@@ -48,8 +50,11 @@ pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
     let imports = arguments.each("the imports to skip", |it| it.text("the id of an import"))?;
     let skip = SkipRule { records, imports: imports.into_iter().collect() };
     let service = arguments.optional(|it| it.text("the name of the service"))?;
-    let marks = Mutex::new(new_marks(options, joins_statements, service.is_some()));
-    Ok(Call::answer(Arc::new(Table { marks, skip, service })))
+    let marks = Mutex::new(
+        new_marks(options, joins_statements, service.is_some())
+            .skipping_imports(skip.imports.clone()),
+    );
+    Ok(Call::answer(Arc::new(Table { marks, skip, service, observer: Mutex::default() })))
 }
 
 fn new_marks(options: Options, joins_statements: bool, has_trials: bool) -> Marks {
@@ -64,8 +69,9 @@ pub(crate) fn take_table(arguments: &mut Arguments) -> Result<TableName, Fault> 
 
 pub(crate) struct Table {
     marks: Mutex<Marks>,
-    skip: SkipRule,
+    pub(crate) skip: SkipRule,
     service: Option<String>,
+    observer: Mutex<Option<Observer>>,
 }
 
 impl Table {
@@ -77,12 +83,19 @@ impl Table {
         Some(TrialSettings { service: self.service.clone()?, skip: self.skip.clone() })
     }
 
+    pub(crate) fn observe(&self, observer: &Observer) {
+        *locked(&self.observer) = Some(observer.clone());
+        self.marks().observe(observer);
+    }
+
     /// Java learns the dialect from its first connection, before any statement runs.
     fn set_dialect(&self, mut given: Arguments) -> Result<(), Fault> {
         let dialect = given.text("a dialect")?.parse().map_err(Fault::invalid)?;
         let options = Options { dialect, ..self.marks().options().clone() };
         let joins_statements = given.flag("whether statements can be joined")?;
-        *locked(&self.marks) = new_marks(options, joins_statements, self.service.is_some());
+        *locked(&self.marks) = new_marks(options, joins_statements, self.service.is_some())
+            .skipping_imports(self.skip.imports.clone());
+        locked(&self.observer).iter().for_each(|observer| self.marks().observe(observer));
         Ok(())
     }
 
@@ -93,23 +106,57 @@ impl Table {
         let events = given.each("events", |it| it.optional(|it| it.text("an event")))?;
         let count = NonZeroUsize::new(events.len());
         let count = count.ok_or_else(|| Fault::invalid("a batch can't be empty"))?;
-        let mut groups = given.list("which groups continue")?;
-        let mut imports = given.list("the ids of imports")?;
-        let (mut positions, mut skipped, mut continuing) = (Vec::new(), Vec::new(), Vec::new());
-        for (offset, event) in events.iter().enumerate() {
-            let group_continues = groups.flag("whether a group continues")?;
-            continuing.push(group_continues);
-            let import = imports.optional(|it| it.text("the id of an import"))?;
-            match self.skip.includes(event.as_deref(), import.as_deref()) {
-                true => skipped.push(Skipped { offset, group_continues }),
-                false => positions.push(offset as u64),
-            }
+        let groups =
+            given.each("which groups continue", |it| it.flag("whether a group continues"))?;
+        let imports = given
+            .each("the ids of imports", |it| it.optional(|it| it.text("the id of an import")))?;
+        if groups.len() != count.get() || imports.len() != count.get() {
+            return Err(Fault::invalid("the lists of a batch differ in length"));
         }
-        let selected =
-            Selected { positions, group_continues: continuing_groups(&continuing, &skipped) };
+        let (records, ids) = (self.skip.records, imports.iter().flatten().cloned().collect());
+        let selected = Arc::<OnceLock<Selected>>::default();
+        let result = selected.clone();
+        let select = move |skipped_imports| {
+            let skip = SkipRule { records, imports: skipped_imports };
+            let (mut positions, mut skipped, mut continuing) = (Vec::new(), Vec::new(), Vec::new());
+            for (offset, group_continues) in groups.into_iter().enumerate() {
+                let import = imports[offset].as_deref();
+                continuing.push(group_continues && import.is_none());
+                match skip.includes(events[offset].as_deref(), import) {
+                    true => skipped.push(Skipped { offset, group_continues }),
+                    false => positions.push(offset as u64),
+                }
+            }
+            let group_continues = continuing_groups(&continuing, &skipped);
+            result.get_or_init(|| Selected { positions, group_continues });
+            let imported = imports.iter().take_while(|import| import.is_some()).count();
+            Selection::without(skipped).beginning_with_imported(imported)
+        };
         let marks = self.marks();
-        let operation = marks.apply_except(partition, first, count, skipped);
+        let operation = marks.apply_selected(partition, first, count, ids, select);
         Ok(start_with(&marks, operation.map(count_of), selected))
+    }
+
+    pub(crate) fn imports_to_skip(&self) -> Vec<String> {
+        self.skip.imports.iter().cloned().collect()
+    }
+
+    /// Takes the key of a fact and its new value, or the name of an `ImportStep` and the import's id.
+    fn fact(&self, mut request: Arguments) -> Result<Call, Fault> {
+        let (marks, key) = (&self.marks(), request.text("a fact")?);
+        if let Some(fact) = DatabaseFact::from_key(&key) {
+            let operation = marks.fact(fact, request.log()?.map(|value| value.0));
+            return Ok(start(marks, operation.map(|stored| stored.map(encode_fact))));
+        }
+        let id = request.text("the id of an import")?;
+        let operation = match key.as_str() {
+            "starting" => marks.may_start(id),
+            "found_in_log" => marks.import_found(id),
+            "importing" => marks.importing(id).map(|result| result.map(|()| true)),
+            _ => return Err(Fault::unknown(&key)),
+        };
+        let encode = |may_go_on: bool| encode_fact(StoredFact::Value(may_go_on.into()));
+        Ok(start(marks, operation.map(move |result| result.map(encode))))
     }
 }
 
@@ -133,13 +180,7 @@ impl Target for Table {
                     .map(|read| read.map(|Position { mark, log }| list![mark, log])),
             ),
             "stored_mark" => start(marks, marks.stored_mark(given.partition()?)),
-            "fact" => {
-                let mut request = given.list("a request")?;
-                let key = request.text("a fact")?;
-                let fact = DatabaseFact::from_key(&key).ok_or_else(|| Fault::unknown(&key))?;
-                let operation = marks.fact(fact, request.log()?.map(|value| value.0));
-                start(marks, operation.map(|stored| stored.map(encode_fact)))
-            }
+            "fact" => self.fact(given.list("a request")?)?,
             "follow" => {
                 let (partition, log) = (given.partition()?, take_log(&mut given)?);
                 match given.optional(|it| it.list("the former position"))? {
@@ -151,6 +192,7 @@ impl Target for Table {
                 }
             }
             "apply" => self.apply(given)?,
+            "compare" => crate::rows::compare(marks, given)?,
             "snapshot" => {
                 let partition = given.optional(Arguments::partition)?;
                 let mark = given.optional(Arguments::mark)?.unwrap_or_default();
@@ -183,13 +225,13 @@ fn start<T: Into<Value> + 'static>(
     marks: &Marks,
     operation: Operation<Result<T, Error>, i64>,
 ) -> Call {
-    start_with(marks, operation, Selected::default())
+    start_with(marks, operation, Arc::default())
 }
 
 fn start_with<T: Into<Value> + 'static>(
     marks: &Marks,
     operation: Operation<Result<T, Error>, i64>,
-    selected: Selected,
+    selected: Arc<OnceLock<Selected>>,
 ) -> Call {
     let operation = operation.map(|result| match result {
         Ok(result) => list!["done", result.into()],
@@ -240,7 +282,8 @@ struct Running {
     began: Instant,
     /// When the operation ended, which leaves a snapshot open.
     opened: OnceLock<Instant>,
-    selected: Selected,
+    /// Set once the operation knows which imports are skipped.
+    selected: Arc<OnceLock<Selected>>,
 }
 
 /// The transactions that the application gets, by their index in the steps.
@@ -270,7 +313,11 @@ impl Running {
         Ok(match operation.resume(Time::ZERO + self.began.elapsed(), reply) {
             Next::Step(step) => {
                 *slot = Some(operation);
-                value_of(step, &self.selected, &self.session.backend)
+                value_of(
+                    step,
+                    self.selected.get().unwrap_or(&Selected::default()),
+                    &self.session.backend,
+                )
             }
             Next::End(end) => {
                 self.opened.get_or_init(Instant::now);
@@ -379,7 +426,7 @@ pub(crate) fn take_reply(given: &mut Arguments) -> Result<Reply<i64>, Fault> {
     })
 }
 
-fn take_cell(row: &mut Arguments) -> Result<Cell, Fault> {
+pub(crate) fn take_cell(row: &mut Arguments) -> Result<Cell, Fault> {
     Ok(match row.value() {
         Value::Nothing => Cell::Null,
         Value::Number(number) => Cell::Number(number),

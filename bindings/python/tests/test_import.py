@@ -1,7 +1,9 @@
 """Imports. The rules are tested in Rust; `docs/guide-importing.md` shows parts of this file."""
 
+import array
 import asyncio
 import contextlib
+import dataclasses
 import random
 import re
 import signal
@@ -91,12 +93,47 @@ def test_asyncio_takes_both_kinds_of_iterables(cluster, client):
         ({"locks": waltz.Lock("customer", 1)}, "locks come in a list"),
         ({"labels": {"count": 1}}, "a label has to be a string"),
         ({"time": date(2020, 1, 1)}, "has to be a datetime"),
+        ({"time": datetime(2020, 1, 1)}, "this machine's time zone"),
+        ({"data": array.array("i", [1])}, "this machine's byte order"),
     ],
 )
 def test_a_bad_row_is_named(client, fields, reason):
     bad = waltz.Row(**{"key": "bad", "data": "", "partition": 0, **fields})
     with pytest.raises(ValueError, match=f"^row 3, with the key .bad., can't be imported: .*{reason}"):
         client.import_rows("numbers", [*rows([0, 1]), bad, *rows([2])])
+
+
+def test_an_import_that_began_with_local_times_goes_on_with_a_warning(client, until, caplog):
+    source = [waltz.Row(key, "", partition=0, time=datetime(2020, 1, 1)) for key in range(2)]
+    client.import_rows("local", source[:1], strict=False)
+    assert client.import_rows("local", source) == (2, 1, 2)
+    until(lambda: "row 2 is imported although its time has no" in caplog.text)
+
+
+def test_a_row_with_a_stored_key_is_an_error_or_a_warning_if_it_differs(client, until, caplog):
+    client.import_rows("shop", rows(range(3)))
+    with pytest.raises(ValueError, match='the event "ordered", but its key already belongs to a row with the event'):
+        client.import_rows("shop", [waltz.Row(key, str(key), partition=key % 4, event="ordered") for key in range(5)])
+    client.import_rows("shop", [waltz.Row(0, "0, Oslo", partition=0, event="registered")])
+    until(lambda: "1 rows were left out although they differ" in caplog.text)
+    assert logged(client) == [0, 1, 2]
+
+
+def test_a_row_that_its_entity_would_never_read_is_refused(client):
+    class Counter(waltz.Entity):
+        kind, total = "counter", 0
+
+        def apply(self, change):
+            self.total += change
+
+    counters, home = client.entities(Counter, 4), waltz.partition_of("7", 4)
+    counters.decide("7", lambda _: ([1], None))
+    row = waltz.Row(7, "5", partition=home, event="counter", locks=[waltz.Lock("counter", "7")])
+    for mistake in {"partition": (home + 1) % 4}, {"locks": [waltz.Lock("counter", 7)]}, {"locks": []}:
+        with pytest.raises(ValueError, match='the counter entity "7" would never read it'):
+            client.import_rows("counters", [dataclasses.replace(row, **mistake)])
+    client.import_rows("counters", [row])
+    assert counters.read("7").total == 6
 
 
 def test_a_row_needs_a_key_and_an_error_of_the_source_is_passed_on(client):

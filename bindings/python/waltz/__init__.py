@@ -13,6 +13,7 @@ from ._async import AsyncClient, AsyncFeed, connect_async
 from ._attachments import Attachments
 from ._callbacks import Callbacks
 from ._client import Client, Feed, connect
+from ._comparison import Comparison, Difference
 from ._database import Database
 from ._decision import Decided, Decision
 from ._draft import AppendedOnce, Draft, Repeated
@@ -47,6 +48,7 @@ from ._native import Pending, Transaction, __version__
 from ._process import PerProcess
 from ._progress import RebuildProgress
 from ._rebuild import AsyncRebuild, Rebuild, rebuild, rebuild_async
+from ._rehearsal import rehearse_import, rehearse_import_async
 from ._statements import Statements
 from ._values import END, NOTHING, History, Lock, Match, Position, Record, batch, partition_of, records
 from ._vault import ERASED, AsyncVault, BulkKeyStore, KeyStore, Vault
@@ -69,6 +71,7 @@ __all__ = [
     "Callbacks",
     "Client",
     "Closed",
+    "Comparison",
     "Conflict",
     "Database",
     "DatabaseError",
@@ -76,6 +79,7 @@ __all__ = [
     "Decided",
     "Decision",
     "Denied",
+    "Difference",
     "Draft",
     "Entities",
     "Entity",
@@ -125,4 +129,6 @@ __all__ = [
     "rebuild",
     "rebuild_async",
     "records",
+    "rehearse_import",
+    "rehearse_import_async",
 ]

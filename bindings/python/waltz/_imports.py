@@ -22,7 +22,7 @@ class Row:
 
     `key` identifies it within the import, as a primary key does, and 17 is the same key as "17". The log stores only
     hashes of it. Every run must choose the same `partition` for a key. `locks` are append locks, and `time` is when
-    the event originally happened. `Client.append` describes the other fields.
+    the event originally happened, with a time zone. `Client.append` describes the other fields.
     """
 
     key: str | int | UUID
@@ -51,11 +51,15 @@ class ImportProgress(NamedTuple):
 OnProgress: TypeAlias = Callable[[ImportProgress], object] | None
 
 
+def import_options(id: str, jobs: bool, since: Mapping[int, int] | None, strict: bool) -> tuple[object, ...]:
+    return id, jobs, [(partition, checked_mark(mark)) for partition, mark in (since or {}).items()], strict
+
+
 def run_import(
-    client: Object, id: str, rows: Iterable[Row], jobs: bool, since: Mapping[int, int] | None, progress: OnProgress
+    client: Object, options: tuple[object, ...], rows: Iterable[Row], progress: OnProgress, call: str = "import"
 ) -> ImportProgress:
     batch = _Batch(progress)
-    native = client.ask("import", *_options(id, jobs, since))
+    native = client.ask(call, *options)
 
     def send() -> None:
         with batch.take(native) as fields:
@@ -72,14 +76,13 @@ def run_import(
 async def run_import_async(
     calls: Calls,
     client: Object,
-    id: str,
+    options: tuple[object, ...],
     rows: Iterable[Row] | AsyncIterable[Row],
-    jobs: bool,
-    since: Mapping[int, int] | None,
     progress: OnProgress,
+    call: str = "import",
 ) -> ImportProgress:
     batch = _Batch(progress)
-    native = await calls.ask(client, "import", _options(id, jobs, since))
+    native = await calls.ask(client, call, options)
 
     async def send() -> None:
         with batch.take(native) as fields:
@@ -96,10 +99,6 @@ async def run_import_async(
                 await send()
     await send()
     return batch.report(await calls.ask(native, "finish"))
-
-
-def _options(id: str, jobs: bool, since: Mapping[int, int] | None) -> tuple[object, ...]:
-    return id, jobs, [(partition, checked_mark(mark)) for partition, mark in (since or {}).items()]
 
 
 class _Batch:
@@ -157,10 +156,19 @@ def _fields(row: Row) -> tuple[Any, ...]:
     return (
         # `str` of a member of an enum would be its name.
         key if isinstance(key, str) else str(key if isinstance(key, UUID) else int(key)),
-        row.partition, None if time is None else since_1970(time),
+        row.partition, None if time is None else since_1970(time), _machine_dependence(row),
         data, row.header, row.event, tuple(row.labels.items()) if row.labels else None,
         None, None, tuple(row.locks), None, tuple(row.tags),
     )  # fmt: skip
+
+
+def _machine_dependence(row: Row) -> str | None:
+    """Explains why another machine would make a different transaction of this row."""
+    if row.time is not None and row.time.utcoffset() is None:
+        return "its time has no `tzinfo`, so it depends on this machine's time zone"
+    if not isinstance(row.data, (str, bytes)) and memoryview(row.data).itemsize > 1:
+        return "its data consists of numbers, so it depends on this machine's byte order"
+    return None
 
 
 def _bad_row(number: int, key: object, error: Exception) -> ValueError:

@@ -134,6 +134,11 @@ impl Client {
         let id = ClientId(runtime.random());
         let client =
             Self::of_parts(id, calls, shared, &runtime, &config, !callbacks.is_append_only());
+        #[cfg(feature = "workers")]
+        {
+            let own = client.shared.extensions.get::<super::skipped_imports::OwnCallbacks>();
+            own.0.get_or_init(|| Arc::downgrade(&callbacks));
+        }
         let handles = driver::Handles {
             calls: receiver,
             weak: client.calls.downgrade(),

@@ -12,9 +12,11 @@ pub(crate) mod dynamic;
 pub(crate) mod extensions;
 pub(crate) mod health;
 pub(crate) mod interrupt;
+pub(crate) mod lock_names;
 pub(crate) mod mark_checks;
 pub(crate) mod notices;
 pub(crate) mod shared;
+pub(crate) mod skipped_imports;
 #[cfg(feature = "workers")]
 pub(crate) mod taps;
 pub(crate) mod telemetry;

@@ -45,7 +45,7 @@ const SNAPSHOT: &str = "waltz-snapshot";
 pub(crate) const LAYOUT: &str = "waltz-layout";
 
 /// The label that names the only kind of entities that a transaction changes.
-pub(super) const CHANGES: &str = "waltz-changes";
+pub(crate) const CHANGES: &str = "waltz-changes";
 
 /// The header of the changes in a repair.
 const REPLACEMENT: u32 = 1;
@@ -181,7 +181,7 @@ pub(super) fn key_label(header: usize) -> String {
 }
 
 /// Whether a transaction with this value of the label [`CHANGES`] can change entities of a kind.
-pub(super) fn may_change(kind: &str, label: Option<&str>) -> bool {
+pub(crate) fn may_change(kind: &str, label: Option<&str>) -> bool {
     label.is_none_or(|only| only == kind)
 }
 
@@ -316,7 +316,7 @@ impl Snapshots {
 pub(crate) struct Layout<'a> {
     pub(crate) partitions: u32,
     /// One key and its home, by which a program with another `home` function is noticed.
-    pub(super) example: Option<(&'a str, &'a str)>,
+    pub(crate) example: Option<(&'a str, &'a str)>,
 }
 
 impl<'a> Layout<'a> {

@@ -61,6 +61,9 @@ pub enum ImportError {
         /// The partition of the other copy.
         other: PartitionId,
     },
+    /// The client's database, or the copy of a rehearsal, has failed or can't be used.
+    #[error("{0}")]
+    Database(String),
     /// The log can't be read.
     #[error("the import can't check which rows the log has: {0}")]
     Read(#[from] FeedError),

@@ -11,7 +11,7 @@
 
 use std::time::SystemTime;
 
-use waltz_protocol::id::{ClientId, Generation, Mark, ReqId};
+use waltz_protocol::id::{ClientId, Generation, Mark, PartitionId, ReqId};
 use waltz_protocol::locks::{LockKind, PartitionLocalLock};
 use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
@@ -30,13 +30,66 @@ pub(super) struct Prepared {
     /// Its position in the source, counted from 1.
     pub(super) number: u64,
     pub(super) key: String,
+    pub(super) partition: PartitionId,
     pub(super) lock: PartitionLocalLock,
     pub(super) request: AppendRequest,
     /// The size of its record.
     pub(super) bytes: usize,
+    /// Why the row is probably a mistake, if it is.
+    pub(super) doubt: Option<String>,
+}
+
+/// What rows with the same key are compared by. The data itself may differ, because encryption is randomized.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Outline {
+    pub(super) partition: PartitionId,
+    event: Option<Box<str>>,
+    header: u32,
+    data_bytes: usize,
+}
+
+impl Outline {
+    pub(super) fn of(stored: &Transaction) -> Self {
+        Self {
+            partition: stored.partition(),
+            event: stored.event().map(Box::from),
+            header: stored.header(),
+            data_bytes: stored.data_at_hand().len(),
+        }
+    }
 }
 
 impl Prepared {
+    pub(super) fn outline(&self) -> Outline {
+        let draft = &self.request.draft;
+        let (event, header) = (draft.labels.event().map(Box::from), draft.header);
+        Outline { partition: self.partition, event, header, data_bytes: draft.data.len() }
+    }
+
+    /// Fails unless this row may be left out for an `earlier` row with its key. Returns whether their contents differ.
+    pub(super) fn check_repeat(&self, earlier: &Outline) -> Result<bool, ImportError> {
+        let own = self.outline();
+        let (own_kind, earlier_kind) = match (&own.event, &earlier.event) {
+            (Some(own), Some(earlier)) if own != earlier => {
+                (format!("event {own:?}"), format!("event {earlier:?}"))
+            }
+            // An application without event names tells its kinds of events apart by the header.
+            (None, None) if own.header != earlier.header => {
+                (format!("header {}", own.header), format!("header {}", earlier.header))
+            }
+            _ if own.partition != earlier.partition => {
+                return Err(self.refused(format!(
+                    "it names partition {}, but its key already belongs to partition {}; choose the partition as before, or make the keys unique",
+                    own.partition.0, earlier.partition.0
+                )));
+            }
+            _ => return Ok(own != *earlier),
+        };
+        Err(self.refused(format!(
+            "it has the {own_kind}, but its key already belongs to a row with the {earlier_kind}; give each table an import of its own, or put the table's name into the keys"
+        )))
+    }
+
     pub(super) fn refused(&self, reason: impl ToString) -> ImportError {
         ImportError::BadRow {
             number: self.number,
@@ -70,7 +123,7 @@ impl Format {
     }
 
     pub(super) fn prepare(&self, number: u64, row: ImportRow) -> Result<Prepared, ImportError> {
-        let ImportRow { key, partition, request, time } = row;
+        let ImportRow { key, partition, request, time, doubt } = row;
         if let Err(reason) = check(&request) {
             return Err(ImportError::BadRow { number, key, reason });
         }
@@ -100,7 +153,7 @@ impl Format {
             data: &draft.data,
         };
         let bytes = record.encoded_bytes();
-        Ok(Prepared { number, key, lock, request, bytes })
+        Ok(Prepared { number, key, partition, lock, request, bytes, doubt })
     }
 
     /// Returns the lock of a stored row's key, or `None` if the transaction is not a row of this import.
@@ -154,7 +207,7 @@ fn micros_since_1970(time: SystemTime) -> i128 {
 mod tests {
     use std::time::Duration;
 
-    use waltz_protocol::id::{PartitionId, TransactionId};
+    use waltz_protocol::id::TransactionId;
 
     use super::*;
     use crate::Planted;

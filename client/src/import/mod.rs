@@ -21,26 +21,33 @@
 // partition. Every row writes the import's lock, and a group is sent at the mark up to which the run knows all rows. So
 // the group commits only if no other run has appended in between. After a conflict the run reads the new rows, and leaves
 // them out. The same happens to a group that a killed run had in flight, so no outcome has to be resolved.
+mod database;
+mod entity_rows;
 mod error;
 mod filter;
 mod format;
+mod rehearsal;
 mod stored;
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, SystemTime};
 
+use entity_rows::EntityKinds;
 pub use error::ImportError;
-use format::Prepared;
+use format::{Outline, Prepared};
 use futures_util::future::join_all;
+use rehearsal::Rehearsal;
 use stored::StoredRows;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::wire::Version;
 
 use crate::connection::client::Client;
+use crate::values::callbacks::ClientCallbacks;
 use crate::values::classify::{Classify, ErrorKind};
 use crate::values::context::AppendRequest;
 use crate::values::envelope::is_valid_name;
 use crate::values::error::{AppendError, ClientError, RefusedAppend};
+use crate::values::planted::ClientBug;
 use crate::workers::OldWorkers;
 
 /// A batch, the rows that are in memory at a time, ends at so many rows or bytes.
@@ -48,6 +55,8 @@ const BATCH_ROWS: usize = 4096;
 const BATCH_BYTES: usize = 4 << 20;
 /// The wait after a server was busy.
 const BACKOFF: Duration = Duration::from_millis(20);
+/// Ends the errors that [`ImportOptions::strict`] causes.
+const NOT_STRICT: &str = "turn the option `strict` off (`--no-strict` in Django)";
 
 /// The rows that still have to be appended to each partition, in the order of the source. No list is empty.
 type Batch = BTreeMap<PartitionId, Vec<Prepared>>;
@@ -57,6 +66,7 @@ type Batch = BTreeMap<PartitionId, Vec<Prepared>>;
 pub struct ImportOptions {
     id: String,
     makes_jobs: bool,
+    is_strict: bool,
     since: BTreeMap<PartitionId, Mark>,
     group_bytes: usize,
     filter_bytes: usize,
@@ -69,6 +79,7 @@ impl ImportOptions {
         Self {
             id: id.into(),
             makes_jobs: false,
+            is_strict: true,
             since: BTreeMap::new(),
             group_bytes: 512 << 10,
             // Of 10 million keys, 0.4% are false positives.
@@ -80,6 +91,13 @@ impl ImportOptions {
     #[must_use]
     pub fn jobs(self, makes_jobs: bool) -> Self {
         Self { makes_jobs, ..self }
+    }
+
+    /// Whether likely mistakes are refused, as they are by default: a row that its entity would never read, or a new
+    /// import while the client's database is set to skip only other imports.
+    #[must_use]
+    pub fn strict(self, is_strict: bool) -> Self {
+        Self { is_strict, ..self }
     }
 
     /// Declares that the import has no rows up to this mark of a partition, so that the log may be trimmed up to there.
@@ -105,6 +123,7 @@ pub struct ImportRow {
     partition: PartitionId,
     request: AppendRequest,
     time: Option<SystemTime>,
+    doubt: Option<String>,
 }
 
 impl ImportRow {
@@ -113,7 +132,7 @@ impl ImportRow {
     ///
     /// The request may have a header, an event, labels, append locks and tags. Its mark, timeout and retries are ignored.
     pub fn new(key: impl Into<String>, partition: PartitionId, request: AppendRequest) -> Self {
-        Self { key: key.into(), partition, request, time: None }
+        Self { key: key.into(), partition, request, time: None, doubt: None }
     }
 
     /// Sets when the event originally happened. Readers get it from
@@ -121,6 +140,13 @@ impl ImportRow {
     #[must_use]
     pub fn time(self, time: SystemTime) -> Self {
         Self { time: Some(time), ..self }
+    }
+
+    /// Declares that the row's meaning depends on this machine, as a time without a zone does in Python.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn doubtful(self, reason: String) -> Self {
+        Self { doubt: Some(reason), ..self }
     }
 }
 
@@ -139,8 +165,16 @@ pub struct ImportProgress {
 /// One run of an import. Created by [`Client::import`].
 #[derive(Debug)]
 pub struct Import {
+    options: ImportOptions,
     stored: StoredRows,
     old_workers: OldWorkers,
+    entity_kinds: EntityKinds,
+    rehearsal: Option<Rehearsal>,
+    /// Whether doubtful rows are imported: the option allows it, or an earlier run has imported such a row.
+    accepts_doubts: bool,
+    has_warned_of_doubt: bool,
+    /// How many rows were left out for a row with the same key and other contents.
+    changed: u64,
     /// The size of a group. It shrinks if a server refuses one.
     group_bytes: usize,
     read: u64,
@@ -150,7 +184,8 @@ pub struct Import {
 /// # Importing existing data
 impl Client {
     /// Begins or continues an import, and reads which of its rows the log has. The rows' partitions must be mounted. A
-    /// client with callbacks imports only as fast as it applies, so prefer one without.
+    /// client with a database checks the id against the imports that the database is set to skip. It imports only as fast
+    /// as it applies or skips.
     ///
     /// # Errors
     /// When the options are invalid, or the log can't be read. [`ImportError::Trimmed`] if a part of the log is trimmed
@@ -167,16 +202,47 @@ impl Client {
                 "import {id:?} needs protocol 14; upgrade all nodes, and run `waltz admin cluster upgrade`"
             )));
         }
-        let group_bytes = options.group_bytes;
-        let mut stored = StoredRows::new(self.clone(), options);
+        let mut stored = StoredRows::new(self.clone(), options.clone());
         stored.read_new_partitions().await?;
-        Ok(Import { stored, old_workers: OldWorkers::default(), group_bytes, read: 0, appended: 0 })
+        Ok(Import {
+            stored,
+            old_workers: OldWorkers::default(),
+            entity_kinds: EntityKinds::read(self).await?,
+            rehearsal: None,
+            accepts_doubts: !options.is_strict,
+            has_warned_of_doubt: false,
+            changed: 0,
+            group_bytes: options.group_bytes,
+            read: 0,
+            appended: 0,
+            options,
+        })
+    }
+
+    /// Begins a run that appends nothing. It applies the log to `copy`, which must have empty tables, and
+    /// [`Import::add`] then applies the rows that it would append. Afterwards, compare the copy with the original, and
+    /// drop it. The run keeps about 100 bytes for each row in memory, and is not cancel safe.
+    ///
+    /// # Errors
+    /// As for [`Self::import`]. [`ImportError::Database`] if the copy was used before, or can't apply the log.
+    pub async fn rehearse_import(
+        &self,
+        options: ImportOptions,
+        copy: impl ClientCallbacks,
+    ) -> Result<Import, ImportError> {
+        // A client that mounts nothing may have connected before the cluster had its partitions.
+        self.all_partitions().await?;
+        let mut import = self.import(options).await?;
+        import.rehearsal = Some(Rehearsal::begin(self, copy, &import.stored.marks()).await?);
+        // The copy may also have rows that another run has appended meanwhile.
+        import.stored.catch_up_everywhere().await?;
+        Ok(import)
     }
 }
 
 impl Import {
     /// Appends the rows whose keys the log lacks, and returns once they are committed. The rows of a partition keep
-    /// their order. Of rows with the same key, the first is taken, and their contents are not compared.
+    /// their order. Of rows with the same key, the first is taken. A later one with another event is an error.
     ///
     /// The iterator may be of any length. To show progress or to read from a stream, call this for each few thousand
     /// rows. It is cancel safe, and continues through failovers.
@@ -191,7 +257,11 @@ impl Import {
         loop {
             let (batch, read) = self.take_batch(&mut rows)?;
             if batch.is_empty() {
+                self.read = read;
                 return Ok(self.progress());
+            }
+            if self.read == 0 && self.rehearsal.is_none() {
+                self.stored.client.announce_import(&self.options).await?;
             }
             self.import_batch(batch).await?;
             self.read = read;
@@ -200,7 +270,9 @@ impl Import {
 
     /// The progress so far. Before the first row, it tells how many rows earlier runs have appended.
     pub fn progress(&self) -> ImportProgress {
-        ImportProgress { read: self.read, appended: self.appended, stored: self.stored.count }
+        let rehearsed = self.rehearsal.as_ref().map_or(0, |it| it.applied.len() as u64);
+        let (appended, stored) = (self.appended + rehearsed, self.stored.count + rehearsed);
+        ImportProgress { read: self.read, appended, stored }
     }
 
     /// Ends this run, and counts the rows of concurrent runs too. It logs a warning if the source has repeated keys.
@@ -218,6 +290,13 @@ impl Import {
                 "{repeats} rows were left out, because earlier rows have their keys"
             );
         }
+        if self.changed > 0 {
+            tracing::warn!(
+                import = self.options.id,
+                "{} rows were left out although they differ from the imported rows with their keys; an import never replaces a row",
+                self.changed
+            );
+        }
         Ok(progress)
     }
 
@@ -228,24 +307,22 @@ impl Import {
     ) -> Result<(Batch, u64), ImportError> {
         let mut number = self.read;
         // The map is never iterated, so its random order has no effect.
-        let (mut batch, mut partitions, mut bytes) = (Batch::new(), HashMap::new(), 0);
-        while partitions.len() < BATCH_ROWS
+        let (mut batch, mut outlines, mut bytes) = (Batch::new(), HashMap::new(), 0);
+        while outlines.len() < BATCH_ROWS
             && bytes < BATCH_BYTES
             && let Some(row) = rows.next()
         {
             number += 1;
-            let partition = row.partition;
-            let row = self.stored.format.prepare(number, row)?;
-            match partitions.insert(row.key.clone(), partition) {
-                Some(earlier) if earlier != partition => {
-                    return Err(moved(&row, partition, earlier));
-                }
-                Some(_) => {}
-                None => {
-                    bytes += row.bytes;
-                    batch.entry(partition).or_default().push(row);
-                }
+            let mut row = self.stored.format.prepare(number, row)?;
+            let rehearsed = self.rehearsal.as_ref().and_then(|it| it.applied.get(&row.lock.id()));
+            if let Some(earlier) = outlines.get(&row.key).or(rehearsed) {
+                row.check_repeat(earlier)?;
+                continue;
             }
+            row.doubt = row.doubt.take().or_else(|| self.entity_kinds.doubt(&row));
+            outlines.insert(row.key.clone(), row.outline());
+            bytes += row.bytes;
+            batch.entry(row.partition).or_default().push(row);
         }
         Ok((batch, number))
     }
@@ -258,7 +335,11 @@ impl Import {
             return Err(rows[0].refused(format!("the log has no partition {}", partition.0)));
         }
         self.remove_stored_rows(&mut batch).await?;
+        self.check_doubts(&batch)?;
         self.check_workers(&batch).await?;
+        if let Some(rehearsal) = &mut self.rehearsal {
+            return rehearsal.apply_rows(batch, self.group_bytes).await;
+        }
         while !batch.is_empty() {
             let conflicts = self.append_groups(&mut batch).await?;
             for partition in &conflicts {
@@ -271,28 +352,63 @@ impl Import {
         Ok(())
     }
 
-    async fn remove_stored_rows(&self, batch: &mut Batch) -> Result<(), ImportError> {
+    async fn remove_stored_rows(&mut self, batch: &mut Batch) -> Result<(), ImportError> {
         let mut searches = Vec::new();
-        for (partition, rows) in batch.iter_mut() {
-            searches.push(self.remove_stored_rows_of(*partition, rows));
+        for (partition, rows) in batch.iter() {
+            searches.push(self.stored_rows_of(*partition, rows));
         }
-        join_all(searches).await.into_iter().collect::<Result<(), _>>()?;
+        let found = join_all(searches).await;
+        for (rows, found) in batch.values_mut().zip(found) {
+            for (row, stored) in std::mem::take(rows).into_iter().zip(found?) {
+                let Some(stored) = stored else {
+                    rows.push(row);
+                    continue;
+                };
+                self.changed += u64::from(row.check_repeat(&stored)?);
+                self.accepts_doubts |= row.doubt.is_some();
+            }
+        }
         batch.retain(|_, rows| !rows.is_empty());
         Ok(())
     }
 
-    async fn remove_stored_rows_of(
+    /// Returns for each row the stored row with its key. Of those in other partitions, it finds only one.
+    async fn stored_rows_of(
         &self,
         partition: PartitionId,
-        rows: &mut Vec<Prepared>,
-    ) -> Result<(), ImportError> {
-        let keys_of = |rows: &[Prepared]| rows.iter().map(|row| row.lock).collect::<Vec<_>>();
-        let mut is_stored = self.stored.find(partition, &keys_of(rows)).await?.into_iter();
-        rows.retain(|_| is_stored.next() == Some(false));
-        match self.stored.find_elsewhere(partition, &keys_of(rows)).await? {
-            Some((index, other)) => Err(moved(&rows[index], partition, other)),
-            None => Ok(()),
+        rows: &[Prepared],
+    ) -> Result<Vec<Option<Outline>>, ImportError> {
+        if self.stored.client.planted.has(ClientBug::ImportTrustsFilter) {
+            return Ok(rows
+                .iter()
+                .map(|row| self.stored.may_have(row.lock).then(|| row.outline()))
+                .collect());
         }
+        let keys: Vec<_> = rows.iter().map(|row| row.lock).collect();
+        let mut found = self.stored.find(partition, &keys).await?;
+        let (indexes, missing): (Vec<_>, Vec<_>) =
+            keys.into_iter().enumerate().filter(|(index, _)| found[*index].is_none()).unzip();
+        if let Some((nth, row)) = self.stored.find_elsewhere(partition, &missing).await? {
+            found[indexes[nth]] = Some(row);
+        }
+        Ok(found)
+    }
+
+    fn check_doubts(&mut self, batch: &Batch) -> Result<(), ImportError> {
+        let doubtful = batch.values().flatten().filter_map(|row| Some((row, row.doubt.as_ref()?)));
+        let Some((row, doubt)) = doubtful.min_by_key(|(row, _)| row.number) else { return Ok(()) };
+        if !self.accepts_doubts {
+            return Err(row.refused(format!("{doubt}. To import it as it is, {NOT_STRICT}")));
+        }
+        if !std::mem::replace(&mut self.has_warned_of_doubt, true) {
+            let import = &self.options.id;
+            tracing::warn!(
+                import,
+                "row {} is imported although {doubt}; later rows are not reported",
+                row.number
+            );
+        }
+        Ok(())
     }
 
     async fn check_workers(&mut self, batch: &Batch) -> Result<(), ImportError> {
@@ -345,17 +461,13 @@ impl Import {
         Ok(conflicts)
     }
 
-    /// Appends as many of the first rows as fit a group, and at least one. Returns their number with the outcome.
+    /// Appends the first group of a partition's rows. Returns its length with the outcome.
     async fn append_group(
         &self,
         partition: PartitionId,
         rows: &[Prepared],
     ) -> (usize, Result<TransactionId, AppendError>) {
-        let (mut group, mut length, mut bytes) = (rows[0].request.clone(), 1, rows[0].bytes);
-        while let Some(row) = rows.get(length).filter(|row| bytes + row.bytes <= self.group_bytes) {
-            group = group.followed_by(row.request.clone());
-            (length, bytes) = (length + 1, bytes + row.bytes);
-        }
+        let (length, group) = first_group(rows, self.group_bytes);
         let mark = self.stored.mark(partition).expect("the batch has only known partitions");
         let append =
             self.stored.client.append_when_ready(partition, group.at(mark).retries(u32::MAX));
@@ -371,9 +483,12 @@ fn kind_of(error: &AppendError) -> ErrorKind {
     }
 }
 
-fn moved(row: &Prepared, partition: PartitionId, earlier: PartitionId) -> ImportError {
-    row.refused(format!(
-        "it names partition {}, but its key already belongs to partition {}; choose the partition as before, or make the keys unique",
-        partition.0, earlier.0
-    ))
+/// Joins as many of the first rows as fit `most_bytes`, and at least one. Also returns their number.
+fn first_group(rows: &[Prepared], most_bytes: usize) -> (usize, AppendRequest) {
+    let (mut group, mut length, mut bytes) = (rows[0].request.clone(), 1, rows[0].bytes);
+    while let Some(row) = rows.get(length).filter(|row| bytes + row.bytes <= most_bytes) {
+        group = group.followed_by(row.request.clone());
+        (length, bytes) = (length + 1, bytes + row.bytes);
+    }
+    (length, group)
 }

@@ -11,7 +11,7 @@ use waltz_protocol::locks::PartitionLocalLock;
 use waltz_protocol::query::Query;
 
 use super::filter::KeyFilter;
-use super::format::{Format, Prepared};
+use super::format::{Format, Outline, Prepared};
 use super::{ImportError, ImportOptions};
 use crate::connection::client::Client;
 use crate::reading::history::HistoryOptions;
@@ -64,6 +64,10 @@ impl StoredRows {
     /// The mark up to which all rows of a partition are known, or `None` if there is no such partition.
     pub(super) fn mark(&self, partition: PartitionId) -> Option<Mark> {
         self.partitions.get(partition.0 as usize).map(|known| known.mark)
+    }
+
+    pub(super) fn marks(&self) -> Vec<Mark> {
+        self.partitions.iter().map(|known| known.mark).collect()
     }
 
     /// Notes a group of this run. It was conditional on the partition's mark, so no other run has rows in between.
@@ -153,7 +157,11 @@ impl StoredRows {
             }
         }
         if let Some((index, other)) = self.find_elsewhere(partition, &keys).await? {
-            return Err(ImportError::Duplicate { partition, id: ids[index], other });
+            return Err(ImportError::Duplicate {
+                partition,
+                id: ids[index],
+                other: other.partition,
+            });
         }
         let known = &mut self.partitions[partition.0 as usize];
         known.before_rows = known.before_rows.or(ids.first().copied().map(Mark::before));
@@ -163,42 +171,45 @@ impl StoredRows {
         Ok(())
     }
 
-    /// Tells for each key whether the partition has its row, up to the partition's mark.
+    pub(super) fn may_have(&self, key: PartitionLocalLock) -> bool {
+        self.filter.may_contain(key.id())
+    }
+
+    /// Returns for each key the row that the partition has, up to the partition's mark.
     pub(super) async fn find(
         &self,
         partition: PartitionId,
         keys: &[PartitionLocalLock],
-    ) -> Result<Vec<bool>, ImportError> {
-        let mut found: Vec<_> = keys.iter().map(|key| self.filter.may_contain(key.id())).collect();
-        if self.client.planted.has(ClientBug::ImportTrustsFilter) {
-            return Ok(found);
-        }
-        let suspects: Vec<_> = (0..keys.len()).filter(|index| found[*index]).collect();
+    ) -> Result<Vec<Option<Outline>>, ImportError> {
+        let mut found = vec![None; keys.len()];
+        let suspects: Vec<_> =
+            (0..keys.len()).filter(|index| self.may_have(keys[*index])).collect();
         let mut lookups = Vec::new();
         for chunk in suspects.chunks(KEYS_PER_LOOKUP) {
             lookups.push(self.look_up(partition, chunk.iter().map(|index| keys[*index]).collect()));
         }
         let answers = try_join_all(lookups).await?;
-        for (index, is_stored) in suspects.into_iter().zip(answers.concat()) {
-            found[index] = is_stored;
+        for (index, row) in suspects.into_iter().zip(answers.concat()) {
+            found[index] = row;
         }
         Ok(found)
     }
 
-    /// Finds a key whose row is in another partition. Returns its index and that partition.
+    /// Finds a key whose row is in another partition. Returns its index and that row.
     pub(super) async fn find_elsewhere(
         &self,
         partition: PartitionId,
         keys: &[PartitionLocalLock],
-    ) -> Result<Option<(usize, PartitionId)>, ImportError> {
-        let indexes: Vec<_> =
-            (0..keys.len()).filter(|index| self.filter.may_contain(keys[*index].id())).collect();
+    ) -> Result<Option<(usize, Outline)>, ImportError> {
+        let indexes: Vec<_> = (0..keys.len()).filter(|index| self.may_have(keys[*index])).collect();
         let suspects: Vec<_> = indexes.iter().map(|index| keys[*index]).collect();
         for other in (0..self.partitions.len() as u32).map(PartitionId) {
             if other != partition
-                && let Some(nth) = self.find(other, &suspects).await?.iter().position(|it| *it)
+                && let found = self.find(other, &suspects).await?
+                && let Some(first) =
+                    indexes.iter().zip(found).find_map(|(index, row)| Some((*index, row?)))
             {
-                return Ok(Some((indexes[nth], other)));
+                return Ok(Some(first));
             }
         }
         Ok(None)
@@ -208,15 +219,19 @@ impl StoredRows {
         &self,
         partition: PartitionId,
         keys: Vec<PartitionLocalLock>,
-    ) -> Result<Vec<bool>, FeedError> {
+    ) -> Result<Vec<Option<Outline>>, FeedError> {
         let known = self.partitions[partition.0 as usize];
-        let Some(before_rows) = known.before_rows else { return Ok(vec![false; keys.len()]) };
+        let Some(before_rows) = known.before_rows else { return Ok(vec![None; keys.len()]) };
         let query = Query::any_of_keys(&[], &keys).expect("one request is within the limits");
         let range = known.history().after(before_rows).upto(known.mark);
         let history = self.client.history_with(partition, &query, range).await?;
-        let stored: Vec<_> =
-            history.transactions.iter().filter_map(|row| self.format.key_lock(row)).collect();
-        Ok(keys.iter().map(|key| stored.iter().any(|row| row.has_key_of(*key))).collect())
+        let stored: Vec<_> = history
+            .transactions
+            .iter()
+            .filter_map(|row| Some((self.format.key_lock(row)?, row)))
+            .collect();
+        let row_of = |key| stored.iter().find(|(lock, _)| lock.has_key_of(key));
+        Ok(keys.into_iter().map(|key| row_of(key).map(|(_, row)| Outline::of(row))).collect())
     }
 
     async fn ends(&self) -> Result<Vec<(PartitionId, TransactionId)>, FeedError> {

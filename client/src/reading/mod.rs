@@ -4,9 +4,9 @@ mod calls;
 mod consumers;
 pub(crate) mod feed;
 pub(crate) mod history;
+mod imported;
 pub(crate) mod named;
 pub(crate) mod newest;
-#[cfg(any(feature = "json", feature = "erasure"))]
 mod retained;
 pub(crate) mod search;
 mod time_search;

@@ -22,6 +22,7 @@ use crate::rebuild::catch_up::{CatchUp, RebuildProgress};
 use crate::values::callbacks::ClientCallbacks;
 use crate::values::classify::{Classify, ErrorKind};
 use crate::values::error::{CallbackError, ClientError, ConnectError, FeedError, OperateError};
+use crate::values::planted::ClientBug;
 
 /// Keeps a rebuild's name from being that of a service's, a worker's or the vault's consumer.
 const CONSUMER_PREFIX: &str = "rebuild.";
@@ -189,9 +190,13 @@ impl Rebuild {
             client,
         };
         let partitions = rebuild.existing(&chosen).await?;
-        rebuild.check_marks(&*callbacks, &partitions, &options).await?;
-        for partition in partitions {
-            rebuild.hold(partition, Mark::NONE).await?;
+        if !rebuild.client.planted.has(ClientBug::RebuildOnForeignMarks) {
+            rebuild.check_marks(&*callbacks, &partitions, &options).await?;
+        }
+        if !rebuild.client.planted.has(ClientBug::RebuildWithoutHold) {
+            for partition in partitions {
+                rebuild.hold(partition, Mark::NONE).await?;
+            }
         }
         rebuild.client.set_partitions(chosen).await?;
         Ok(rebuild)
@@ -205,8 +210,7 @@ impl Rebuild {
 
     /// Refuses used marks unless they are this rebuild's, and records the owner of an unused marks table.
     ///
-    /// The hold is registered before a rebuild writes any mark, so marks without a hold were written by another client.
-    /// A hold only proves that some marks are this rebuild's: a restart may name other ones.
+    /// Callbacks that can't record an owner are judged by the hold, which a rebuild registers before it writes any mark.
     async fn check_marks(
         &self,
         callbacks: &dyn AnyDatabase,
@@ -226,21 +230,20 @@ impl Rebuild {
         let Some(&first) = partitions.first().filter(|_| !adopts) else { return Ok(()) };
         let in_use =
             || RebuildError::MarksInUse { name: name.clone(), partition: used.unwrap_or(first) };
-        let hold = self.client.wait_for_consumer_marks(&self.consumer).await?;
-        if used.is_some() && hold.partitions().next().is_none() {
-            return Err(in_use());
-        }
-        if callbacks.stored_mark(first).await.map_err(RebuildError::Database)?.is_none() {
-            return Ok(());
-        }
         let (fact, own) = (DatabaseFact::RebuildOwner, stable_hash(name.bytes()));
-        match callbacks.read_fact(&fact).await.map_err(RebuildError::Database)? {
+        let owner = match callbacks.stored_mark(first).await.map_err(RebuildError::Database)? {
+            Some(_) => callbacks.read_fact(&fact).await.map_err(RebuildError::Database)?,
+            None => StoredFact::Unsupported,
+        };
+        let hold = self.client.wait_for_consumer_marks(&self.consumer).await?;
+        let has_hold = hold.partitions().next().is_some();
+        match owner {
             StoredFact::Value(owner) if owner == own => Ok(()),
             StoredFact::Absent if used.is_none() => {
                 callbacks.record_fact(&fact, own).await.map_err(RebuildError::Database)
             }
-            StoredFact::Value(_) | StoredFact::Absent => Err(in_use()),
-            StoredFact::Unsupported => Ok(()),
+            StoredFact::Unsupported if used.is_none() || has_hold => Ok(()),
+            _ => Err(in_use()),
         }
     }
 
@@ -256,6 +259,9 @@ impl Rebuild {
                 Err(OperateError::Refused(OperatorRefusal::ConsumerAt { applied, .. }))
                     if back_from != Some(applied) =>
                 {
+                    if self.client.planted.has(ClientBug::RebuildHoldNeverGoesBack) {
+                        break;
+                    }
                     back_from = Some(applied);
                 }
                 Err(error) => return Err(error),

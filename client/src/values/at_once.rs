@@ -4,7 +4,7 @@ use tokio::sync::Semaphore;
 use waltz_core_client::{DatabaseFact, FeedStart, LogFork, Start, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId};
 
-use crate::values::callbacks::ClientCallbacks;
+use crate::values::callbacks::{ClientCallbacks, ImportStep};
 use crate::values::error::{CallbackError, FeedError};
 use crate::values::transaction::Transaction;
 use crate::values::trial::{Trial, TrialSettings};
@@ -79,6 +79,15 @@ impl<C: ClientCallbacks> ClientCallbacks for AtOnce<C> {
     async fn stored_mark(&self, partition: PartitionId) -> Result<Option<Mark>, CallbackError> {
         let _turn = self.turns.acquire().await?;
         self.callbacks.stored_mark(partition).await
+    }
+
+    fn imports_to_skip(&self) -> Vec<String> {
+        self.callbacks.imports_to_skip()
+    }
+
+    async fn settle_import(&self, id: &str, step: ImportStep) -> Result<bool, CallbackError> {
+        let _turn = self.turns.acquire().await;
+        self.callbacks.settle_import(id, step).await
     }
 
     async fn read_fact(&self, fact: &DatabaseFact) -> Result<StoredFact, CallbackError> {

@@ -9,6 +9,17 @@ use crate::values::error::{CallbackError, FeedError};
 use crate::values::transaction::Transaction;
 use crate::values::trial::{Trial, TrialSettings};
 
+/// What a client asks a database integration about an import that its settings name. `waltz-marks` has the rules.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ImportStep {
+    /// A feed is about to start. The answer is `false` if the database has to know whether the log has the import.
+    Starting,
+    /// The log has rows of the import. The answer is `false` if the database can't tell whether it has them too.
+    FoundInLog,
+    /// The client is about to import the database's rows. The answer is always `true`.
+    Importing,
+}
+
 /// The callbacks through which a client applies committed transactions to the application's database.
 ///
 /// Calls for one partition are made one at a time and in order; partitions run in parallel. The futures run on the
@@ -152,6 +163,22 @@ pub trait ClientCallbacks: Send + Sync + 'static {
         value: u64,
     ) -> impl Future<Output = Result<(), CallbackError>> + Send {
         self.follow(fact.marks_row(), CreationId(value))
+    }
+
+    /// Returns the imports whose rows the database has already, according to its settings. Database integrations
+    /// implement this and [`Self::settle_import`], and callbacks that wrap one should forward both.
+    fn imports_to_skip(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Lets the database record whether it has the rows of an import. Returns whether the client may go on.
+    fn settle_import(
+        &self,
+        id: &str,
+        step: ImportStep,
+    ) -> impl Future<Output = Result<bool, CallbackError>> + Send {
+        let _ = (id, step);
+        async { Ok(true) }
     }
 
     /// Returns whether another instance has applied the partition's latest batch to a shared database. While nothing

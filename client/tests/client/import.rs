@@ -1,6 +1,7 @@
 //! Tests imports on a test cluster. `sim-tests/src/imports.rs` adds kills and the faults of nodes.
 
 use std::ops::Range;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::join;
@@ -8,8 +9,8 @@ use tokio::time::{sleep, timeout};
 use waltz_client::import::{ImportError, ImportOptions, ImportProgress, ImportRow};
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
-    AppendRequest, Client, LockId, LockKind, Mark, NoDatabase, OperatorRequest, PartitionId,
-    PartitionLocalLock, Query, Tag, TransactionId, Utf8,
+    AppendRequest, CallbackError, Client, ClientCallbacks, LockId, LockKind, Mark, NoDatabase,
+    OperatorRequest, PartitionId, PartitionLocalLock, Query, Tag, Transaction, TransactionId, Utf8,
 };
 
 use crate::workers::{P, SECOND, expect, expect_none, options, order};
@@ -99,6 +100,55 @@ async fn a_repeated_key_is_appended_once_and_shows_in_the_counts() {
     let progress = import.add([again(), row("1", P)]).await.unwrap();
     assert_eq!((progress.read, progress.appended, progress.stored), (4, 2, 2));
     assert_eq!(logged(&client).await, texts(0..2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_cannot_have_two_kinds_of_event() {
+    let empty = || AppendRequest::new("");
+    for kinds in [[empty().event("a"), empty().event("b")], [empty().header(1), empty().header(2)]]
+    {
+        let (_cluster, client) = start().await;
+        let both = kinds.map(|request| ImportRow::new("1", P, request));
+        let in_one_batch = run(&client, customers(), both.to_vec()).await;
+        run(&client, customers(), both[..1].to_vec()).await.unwrap();
+        for result in [in_one_batch, run(&client, customers(), both[1..].to_vec()).await] {
+            let error = result.unwrap_err().to_string();
+            assert!(error.contains("its key already belongs to a row with the"), "{error}");
+        }
+    }
+}
+
+/// Counts rows, and takes each number only after its predecessor, as a foreign key would.
+#[derive(Clone, Default)]
+struct Chain(Arc<Mutex<u32>>);
+
+impl ClientCallbacks for Chain {
+    async fn high_water_mark(&self, _: PartitionId) -> Result<Mark, CallbackError> {
+        Ok(Mark::NONE)
+    }
+
+    async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
+        let text: String = transaction.data(&Utf8).await?;
+        let mut count = self.0.lock().unwrap();
+        if text != count.to_string() {
+            return Err(format!("{count} is missing").into());
+        }
+        *count += 1;
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_rehearsal_applies_the_log_and_each_new_row_once_and_appends_nothing() {
+    let ((_cluster, client), copy) = (start().await, Chain::default());
+    run(&client, customers(), rows(0..10)).await.unwrap();
+    let mut rehearsal = client.rehearse_import(customers(), copy.clone()).await.unwrap();
+    rehearsal.add(rows(0..1040)).await.unwrap();
+    let progress = rehearsal.add(rows(1030..1050)).await.unwrap();
+    assert_eq!((progress.appended, progress.stored, *copy.0.lock().unwrap()), (1040, 1050, 1050));
+    let error = rehearsal.add(rows(1051..1060)).await.unwrap_err().to_string();
+    assert!(error.ends_with("1050 is missing"), "{error}");
+    assert_eq!(logged(&client).await, texts(0..10));
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,7 +10,10 @@ use waltz_protocol::time::Random;
 
 use crate::batch_limit::BatchLimit;
 use crate::collisions::Collisions;
+use crate::observer::Observer;
 use crate::options::Options;
+use crate::rows::gate::Gate;
+use crate::sequences::Inserts;
 use crate::statement::Layout;
 
 /// What earlier operations have found out.
@@ -22,7 +25,11 @@ pub(crate) struct Known {
     batch_limits: BTreeMap<PartitionId, BatchLimit>,
     /// The partitions that another instance applies.
     pub(crate) observed: BTreeSet<PartitionId>,
+    /// Whether a rebuild has found or recorded its name in the table through this instance.
+    pub(crate) is_rebuild: bool,
     pub(crate) collisions: Collisions,
+    pub(crate) checked_inserts: Inserts,
+    pub(crate) reported_sequences: BTreeSet<String>,
     /// It is cleared if the role may not lock the marks table or take advisory locks.
     pub(crate) may_use_optional_locks: bool,
     /// The longest step of each partition's latest batch.
@@ -41,6 +48,8 @@ pub(crate) struct Known {
     pub(crate) unqueued_batches: u32,
     /// How long decisions hold their snapshots.
     pub(crate) decision_pace: Pace,
+    /// Set in a test that ends with the checks.
+    pub(crate) observer: Option<Observer>,
     pub(crate) random: Random,
 }
 
@@ -54,8 +63,10 @@ impl Known {
 #[derive(Debug, Clone)]
 pub(crate) struct Instance {
     shared: Arc<(Options, Mutex<Known>)>,
+    pub(crate) gate: Gate,
     pub(crate) joins_statements: bool,
     pub(crate) cleans_up: bool,
+    pub(crate) imports_to_skip: Arc<BTreeSet<String>>,
     pub(crate) has_trials: bool,
 }
 
@@ -66,7 +77,10 @@ impl Instance {
             logs: BTreeMap::new(),
             batch_limits: BTreeMap::new(),
             observed: BTreeSet::new(),
+            is_rebuild: false,
             collisions: Collisions::default(),
+            checked_inserts: Inserts::default(),
+            reported_sequences: BTreeSet::new(),
             may_use_optional_locks: true,
             longest_steps: BTreeMap::new(),
             connect_timeout: Duration::ZERO,
@@ -76,12 +90,15 @@ impl Instance {
             may_queue: false,
             unqueued_batches: 0,
             decision_pace: Pace::default(),
+            observer: None,
             random: Random::new(options.seed),
         };
         Self {
             shared: Arc::new((options, Mutex::new(known))),
+            gate: Gate::default(),
             joins_statements: false,
             cleans_up: false,
+            imports_to_skip: Arc::default(),
             has_trials: false,
         }
     }

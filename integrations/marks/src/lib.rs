@@ -63,6 +63,8 @@
 mod backend;
 mod backoff;
 mod batch_limit;
+#[doc(hidden)]
+pub mod check;
 mod collisions;
 mod dialect;
 mod error;
@@ -70,12 +72,15 @@ mod failure;
 mod guard;
 mod instance;
 mod marks;
+mod observer;
 mod operation;
 mod options;
 #[doc(hidden)]
 pub mod planted;
 mod progress;
+pub mod rows;
 mod schema;
+mod sequences;
 mod session;
 mod settings;
 mod skipped;
@@ -96,7 +101,7 @@ pub use options::Options;
 pub use session::apply::Applied;
 pub use session::position::Position;
 pub use session::watch::WATCH_AFTER;
-pub use skipped::{Skipped, continuing_groups};
+pub use skipped::{Selection, Skipped, continuing_groups};
 pub use statement::Mode;
 pub use statement::{Layout, Purpose, Statement};
 pub use table::{TableName, TableNameError};

@@ -1,5 +1,6 @@
 //! `Marks`, which starts the operations on a marks table.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use crate::guard::Guard;
 use crate::instance::Instance;
 use crate::operation::{Operation, Port};
 use crate::options::Options;
+use crate::rows::{Comparison, Reading, Scope};
 use crate::session::Session;
 use crate::session::apply::Applied;
 use crate::session::position::Position;
@@ -22,7 +24,7 @@ use crate::trial::TrialOperation;
 /// A marks table as one instance of a service uses it. Clones share their state.
 #[derive(Debug, Clone)]
 pub struct Marks {
-    instance: Instance,
+    pub(crate) instance: Instance,
 }
 
 impl Marks {
@@ -52,6 +54,13 @@ impl Marks {
     #[must_use]
     pub fn with_trials(mut self) -> Self {
         self.instance.has_trials = true;
+        self
+    }
+
+    /// Names the imports whose rows the database has already, according to the application's settings.
+    #[must_use]
+    pub fn skipping_imports(mut self, ids: BTreeSet<String>) -> Self {
+        self.instance.imports_to_skip = ids.into();
         self
     }
 
@@ -141,6 +150,38 @@ impl Marks {
         self.start(move |mut session| async move { session.fact(&fact, new).await })
     }
 
+    /// Whether feeds may start without a search of the log for an import that the settings name.
+    pub fn may_start<E: Send + 'static>(
+        &self,
+        import: String,
+    ) -> Operation<Result<bool, Error<E>>, E> {
+        self.start(move |mut session| async move { session.may_start(&import).await })
+    }
+
+    /// Decides about an import that this search has found. Returns `false` if the tables don't show whether to skip it.
+    pub fn import_found<E: Send + 'static>(
+        &self,
+        import: String,
+    ) -> Operation<Result<bool, Error<E>>, E> {
+        self.start(move |mut session| async move { session.import_found(&import).await })
+    }
+
+    /// Records that the database is the source of an import that the settings name, unless its tables are empty.
+    pub fn importing<E: Send + 'static>(
+        &self,
+        import: String,
+    ) -> Operation<Result<(), Error<E>>, E> {
+        self.start(move |mut session| async move { session.importing(&import).await })
+    }
+
+    /// Selects the imports that the database skips, among those that have rows in a batch.
+    pub fn skipped_imports<E: Send + 'static>(
+        &self,
+        imports: BTreeSet<String>,
+    ) -> Operation<Result<BTreeSet<String>, Error<E>>, E> {
+        self.start(move |mut session| async move { session.skipped_imports(imports).await })
+    }
+
     /// Applies the `count` transactions from `first` on, or as many of them as fit one batch. It
     /// skips those that another instance has applied.
     pub fn apply<E: Send + 'static>(
@@ -165,7 +206,24 @@ impl Marks {
         skipped: Vec<Skipped>,
     ) -> Operation<Applied<E>, E> {
         let selection = Selection::without(skipped);
+        self.apply_selected(partition, first, count, BTreeSet::new(), |_| selection)
+    }
+
+    /// Runs [`Self::skipped_imports`], passes the result to `select`, and goes on like [`Self::apply_except`].
+    pub fn apply_selected<E: Send + 'static>(
+        &self,
+        partition: PartitionId,
+        first: TransactionId,
+        count: NonZeroUsize,
+        imports: BTreeSet<String>,
+        select: impl FnOnce(BTreeSet<String>) -> Selection + Send + 'static,
+    ) -> Operation<Applied<E>, E> {
         self.start(move |mut session| async move {
+            let selection = match session.skipped_imports(imports).await {
+                Ok(skipped) => select(skipped),
+                Err(error) => return Applied { count: 0, error: Some(error) },
+            };
+            session.observe_fixtures().await;
             session.apply(partition, first, count, &selection).await
         })
     }
@@ -182,6 +240,7 @@ impl Marks {
         is_fresh: bool,
     ) -> TrialOperation<E> {
         TrialOperation(self.start(move |mut session| async move {
+            session.observe_fixtures().await;
             session.trial(partition, applied, is_fresh).await
         }))
     }
@@ -215,6 +274,31 @@ impl Marks {
         })
     }
 
+    /// Compares the tables of this copy with those of the `original`, in bounded memory.
+    ///
+    /// With a `timeout`, the comparison is made at equal marks, and [`Self::admit`] holds the copy back for at most that
+    /// long. Without one, the marks are ignored.
+    pub fn compare(
+        &self,
+        original: &Self,
+        scope: Scope,
+        timeout: Option<Duration>,
+    ) -> Reading<Comparison> {
+        let gate = timeout.map(|timeout| (self.instance.gate.clone(), timeout));
+        Reading::of_two(original.options(), self.options().clone(), scope, gate)
+    }
+
+    /// Waits while a [comparison](Self::compare) holds the partition back, and returns how many of the `count`
+    /// transactions the driver may [apply](Self::apply) now. The wait must not occupy a thread that other partitions need.
+    pub async fn admit(
+        &self,
+        partition: PartitionId,
+        first: TransactionId,
+        count: NonZeroUsize,
+    ) -> NonZeroUsize {
+        self.instance.gate.admit(partition, first, count).await
+    }
+
     /// Finds out whether a connection has died silently. The driver starts this when a step or a statement of the
     /// application has waited for [`WATCH_AFTER`](crate::WATCH_AFTER), performs it on another connection, and drops it
     /// when the wait ends. If it ends first, the driver abandons the waiting connection, and reports the returned text as
@@ -238,11 +322,12 @@ impl Marks {
         self.start(move |mut session| async move { session.cancel(waiting).await })
     }
 
-    fn start<E, F: Future + Send + 'static>(
+    pub(crate) fn start<E, F: Future + Send + 'static>(
         &self,
         rules: impl FnOnce(Session<E>) -> F,
     ) -> Operation<F::Output, E> {
-        self.start_on(Guard::new(self.options()), Backend::default(), rules)
+        let writes = self.instance.known().observer.as_ref().map(|it| it.writes.clone());
+        self.start_on(Guard::new(self.options()).recording(writes), Backend::default(), rules)
     }
 
     fn start_on<E, F: Future + Send + 'static>(

@@ -31,21 +31,38 @@ pub fn continuing_groups(group_continues: &[bool], skipped: &[Skipped]) -> Vec<b
 
 /// Converts *offsets*, which count all transactions of a batch, to the *indexes* in steps, which leave out the skipped.
 #[derive(Debug)]
-pub(crate) struct Selection(Vec<Skipped>);
+pub struct Selection {
+    skipped: Vec<Skipped>,
+    pub(crate) imported_rows: usize,
+}
 
 impl Selection {
-    pub(crate) fn without(skipped: Vec<Skipped>) -> Self {
+    /// Selects all transactions but the `skipped`.
+    ///
+    /// # Panics
+    /// When their offsets do not ascend.
+    pub fn without(skipped: Vec<Skipped>) -> Self {
         assert!(skipped.is_sorted_by(|a, b| a.offset < b.offset), "the offsets have to ascend");
-        Self(skipped)
+        Self { skipped, imported_rows: 0 }
+    }
+
+    /// Declares that the batch begins with so many imported rows. An import only groups its rows for speed, so such a
+    /// group is split if it fails. The driver must not tell the application that these groups continue.
+    #[must_use]
+    pub fn beginning_with_imported(self, imported_rows: usize) -> Self {
+        Self { imported_rows, ..self }
     }
 
     pub(crate) fn skipped(&self, offset: usize) -> Option<Skipped> {
-        self.0.binary_search_by_key(&offset, |one| one.offset).ok().map(|found| self.0[found])
+        self.skipped
+            .binary_search_by_key(&offset, |one| one.offset)
+            .ok()
+            .map(|found| self.skipped[found])
     }
 
     /// The index of the first transaction at or after `offset` that is not skipped.
     pub(crate) fn index(&self, offset: usize) -> usize {
-        offset - self.0.partition_point(|one| one.offset < offset)
+        offset - self.skipped.partition_point(|one| one.offset < offset)
     }
 
     pub(crate) fn indexes(&self, offsets: Range<usize>) -> Range<usize> {

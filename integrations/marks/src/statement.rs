@@ -99,7 +99,7 @@ impl Layout {
         if self == Self::Current { 2 } else { 1 }
     }
 
-    fn column(self) -> &'static str {
+    pub(crate) fn column(self) -> &'static str {
         if self == Self::WePay { "HIGH_WATER_MARK" } else { "next_id" }
     }
 }

@@ -1,5 +1,6 @@
 //! `SqlCallbacks`, which implements the client's callbacks on a SQL database.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -11,11 +12,11 @@ use tokio::sync::{Mutex, OnceCell};
 use tokio::time::timeout;
 use waltz_client::trial::{Trial, TrialSettings};
 use waltz_client::{
-    CallbackError, ClientCallbacks, CreationId, DatabaseFact, FeedStart, LogFork, Mark,
-    PartitionId, StoredFact, Transaction,
+    CallbackError, ClientCallbacks, CreationId, DatabaseFact, FeedStart, ImportStep, LogFork, Mark,
+    PartitionId, SkipRule, StoredFact, Transaction,
 };
 use waltz_marks::{
-    Applied, Dialect, Marks, Operation, Options, Position, Skipped, continuing_groups,
+    Applied, Dialect, Marks, Operation, Options, Position, Selection, Skipped, continuing_groups,
 };
 
 use crate::apply::SqlApply;
@@ -60,6 +61,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
             ..Options::new(DB::DIALECT)
         })
         .joining_statements()
+        .skipping_imports(options.skip.imports.clone())
         .cleaning_up();
         let marks = if options.trials.is_some() { marks.with_trials() } else { marks };
         let (pools, pooler_checked) = (Arc::new(Pools::new(pool)), OnceCell::new());
@@ -162,6 +164,20 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
         self.run(record).await.map(drop).map_err(callback_error)
     }
 
+    fn imports_to_skip(&self) -> Vec<String> {
+        self.shared.options.skip.imports.iter().cloned().collect()
+    }
+
+    async fn settle_import(&self, id: &str, step: ImportStep) -> Result<bool, CallbackError> {
+        let (marks, id) = (&self.shared.marks, id.to_owned());
+        let operation = match step {
+            ImportStep::Starting => marks.may_start(id),
+            ImportStep::FoundInLog => marks.import_found(id),
+            ImportStep::Importing => marks.importing(id).map(|result| result.map(|()| true)),
+        };
+        self.run(operation).await.map_err(callback_error)
+    }
+
     async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), CallbackError> {
         self.run(self.shared.marks.follow(partition, log)).await.map_err(callback_error)
     }
@@ -179,25 +195,38 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
     }
 
     async fn apply_batch(&self, batch: &[Transaction]) -> (usize, Result<(), CallbackError>) {
+        let imports = batch.iter().filter_map(Transaction::import_id).map(str::to_owned).collect();
+        let skip = match self.run(self.shared.marks.skipped_imports(imports)).await {
+            Ok(imports) => SkipRule { records: self.shared.options.skip.records, imports },
+            Err(error) => return (0, Err(callback_error(error))),
+        };
         let mut applied = 0;
         while let Some(left) = NonZeroUsize::new(batch.len() - applied) {
-            let rest = &batch[applied..];
+            let next = &batch[applied];
+            let left = self.shared.marks.admit(next.partition(), next.id(), left).await;
+            let rest = &batch[applied..applied + left.get()];
             let (mut selected, mut skipped) = (Vec::new(), Vec::new());
             for (offset, one) in rest.iter().enumerate() {
-                match self.shared.options.skip.includes(one.event(), one.import_id()) {
+                match skip.includes(one.event(), one.import_id()) {
                     true => {
                         skipped.push(Skipped { offset, group_continues: one.group_continues() })
                     }
                     false => selected.push((one, one.id())),
                 }
             }
-            let continuing: Vec<_> = rest.iter().map(Transaction::group_continues).collect();
+            let continuing: Vec<_> =
+                rest.iter().map(|one| one.group_continues() && one.import_id().is_none()).collect();
             let continuing = continuing_groups(&continuing, &skipped);
             for next in (1..selected.len()).rev().filter(|next| continuing[next - 1]) {
                 selected[next - 1].1 = selected[next].1;
             }
             let (partition, first) = (rest[0].partition(), rest[0].id());
-            let operation = self.shared.marks.apply_except(partition, first, left, skipped);
+            let imported = rest.iter().take_while(|one| one.import_id().is_some()).count();
+            let selection = Selection::without(skipped).beginning_with_imported(imported);
+            let operation =
+                self.shared
+                    .marks
+                    .apply_selected(partition, first, left, BTreeSet::new(), |_| selection);
             let Applied { count, error } =
                 Driver::new(&self.shared, operation, &selected).run().await;
             applied += count;

@@ -112,7 +112,7 @@ impl SqlOptions {
     }
 
     /// Skips the transactions of an import, because this database has its rows already. All instances that share the
-    /// database must have this option before the import begins, and a database that is being rebuilt must not.
+    /// database must have this option before the import begins. An empty database and a rebuild apply the import anyway.
     #[must_use]
     pub fn skip_import(mut self, id: impl Into<String>) -> Self {
         self.skip.imports.insert(id.into());

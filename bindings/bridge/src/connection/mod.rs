@@ -40,7 +40,7 @@ pub(crate) struct Connection {
     tasks: Mutex<mpsc::UnboundedReceiver<Value>>,
     recorder: Arc<ClientRecorder>,
     jobs: RunningJobs,
-    engine: Engine,
+    pub(crate) engine: Engine,
 }
 
 impl Connection {
@@ -81,6 +81,10 @@ impl Connection {
             engine,
         };
         Ok(Call::answer(Arc::new(opened)))
+    }
+
+    pub(crate) fn client(&self) -> Result<&Client, Fault> {
+        self.client.get().ok_or_else(Fault::closed)
     }
 
     fn asking(&self) -> Result<Asking, Fault> {
@@ -143,6 +147,7 @@ impl Connection {
         let (partition, at) = (arguments.partition()?, arguments.optional(Arguments::mark)?);
         let options = CallOptions::take(&mut arguments)?;
         let mut draft = Draft::take(&mut arguments)?;
+        draft.declare_locks(client.lock_names());
         let unless = draft.unless.take();
         let request = options.of_append(draft.into_request());
         let request = at.into_iter().fold(request, AppendRequest::at);
@@ -197,7 +202,14 @@ impl Connection {
                 crate::workers::open(client, self.jobs.clone(), self.closing.listener(), given)
                     .await?
             }
-            "import" => crate::import::open(client, given).await?,
+            "import" => crate::import::open(client, None, given).await?,
+            "rehearse_import" => {
+                let copy = Callbacks::new(self.asking()?, None);
+                crate::import::open(client, Some(copy), given).await?
+            }
+            "announce_import" => {
+                client.announce_import(&crate::import::take_options(given)?).await?.into()
+            }
             "wait_for_jobs" => {
                 let timeout = given.optional(|it| it.duration("a timeout"))?;
                 client.wait_for_jobs(timeout.unwrap_or(request_timeout)).await?.into()
@@ -281,7 +293,7 @@ impl Target for Connection {
             }
             _ => {}
         }
-        let client = self.client.get().ok_or_else(Fault::closed)?;
+        let client = self.client()?;
         Ok(match name {
             "append" => self.append(client, None, arguments)?,
             "append_once" => {

@@ -248,6 +248,8 @@ def test_the_command_imports_a_table_that_the_database_then_skips(orm, cluster, 
         call_command("waltz_consume", until_now=True)
         for arguments, message in [
             (["entries", "waltz.entries", "--jobs"], "was begun without the option `jobs`"),
+            (["entry", "waltz.entries"], 'but not "entry".*Nothing was appended'),
+            (["entries", "waltz.entries", "--rehearse=default"], "belongs to the copy that WALTZ describes"),
             (["entries", "waltz.missing"], "can't find the function"),
             (["entries", "waltz.entries", "--since=5"], "write marks as in"),
         ]:
@@ -507,6 +509,19 @@ def test_a_rebuild_with_another_apply_does_not_use_the_serving_batch_handler(orm
     with override_settings(WALTZ={"APPLY": then(), "APPLY_TOGETHER": batches.append, "CLIENT": {"server": cluster}}):
         call_command("waltz_rebuild", "v2", apply=apply_as_negative, marks="marks_v2", until_caught_up=True)
     assert (orm.execute("SELECT id FROM entries ORDER BY id"), batches) == ([(-3,), (-2,), (-1,)], [])
+
+
+@only_sqlite
+def test_a_rebuild_is_compared_with_the_serving_tables(orm, configure, other_alias, new_store, transactions, capsys):
+    copy = new_store("sqlite")
+    copy.execute("CREATE TABLE entries (id INTEGER PRIMARY KEY)")
+    other_alias(NAME=copy.name)
+    configure().flush()
+    call_command("waltz_rebuild", "v2", "--database=other", "--compare")
+    assert "the copy is equal: 3 rows in 1 table" in capsys.readouterr().out
+    orm.execute("DELETE FROM entries WHERE id = 1")
+    with pytest.raises(CommandError, match="table entries, row id = 1: only in the copy"):
+        call_command("waltz_rebuild", "v2", "--database=other", "--compare", "--table=entries")
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""Moves the Django service in `bank` to Waltz and replaces its read model, while it serves requests.
+"""Moves the Django service in `bank` to Waltz and replaces its read model while it serves, and loses its database.
 
 The steps are those of docs/guide-importing.md and docs/guide-rebuilding.md, on PostgreSQL and three nodes.
 """
@@ -26,6 +26,13 @@ import waltz
 ACCOUNTS = 100
 BUSY_ACCOUNTS = 3
 OPENING_BALANCE = 20
+# The generated ids have gaps, and some customers have no address.
+SHOP = [
+    "INSERT INTO bank_customer (email, town) SELECT nullif(n % 4, 0) || '@example.com', n FROM generate_series(1, 9) n",
+    "DELETE FROM bank_customer WHERE id IN (1, 5)",
+    "INSERT INTO bank_order (customer_id, town, placed) SELECT id, town, now() FROM bank_customer ORDER BY id DESC",
+    "DELETE FROM bank_order WHERE id = 1",
+]
 
 
 @dataclass(frozen=True)
@@ -33,6 +40,14 @@ class Server:
     release: str
     address: tuple[str, int]
     process: subprocess.Popen
+
+    def post(self, path):
+        with contextlib.closing(HTTPConnection(*self.address, timeout=60)) as connection:
+            connection.request("POST", path)
+            response = connection.getresponse()
+            body = response.read()
+        assert response.status == (503 if self.release == "paused" else 200), body
+        return json.loads(body)
 
 
 class Deployment:
@@ -112,13 +127,9 @@ class Load:
                 server = dice.choice(self._servers)
                 self._in_flight[server] += 1
             account, amount = f"a{dice.randrange(BUSY_ACCOUNTS)}", dice.randint(-12, 10)
-            with contextlib.closing(HTTPConnection(*server.address, timeout=60)) as connection:
-                connection.request("POST", f"/{account}/{amount}")
-                response = connection.getresponse()
-                body = response.read()
-            assert response.status == (503 if server.release == "paused" else 200), body
+            answer = server.post(f"/{account}/{amount}")
             with self._lock:
-                self.answers.append((server, account, amount, json.loads(body).get("state")))
+                self.answers.append((server, account, amount, answer.get("state")))
                 self._in_flight[server] -= 1
 
     def wait(self, condition):
@@ -171,27 +182,39 @@ def histories(answers):
     return balances
 
 
+def contents(store):
+    return [store.execute(f"SELECT * FROM bank_{table} ORDER BY id") for table in ("account", "customer", "order")]
+
+
 def test_a_service_moves_to_waltz_and_replaces_its_read_model(load, new_store, waltz_program, tmp_path):
-    tables, check = new_store("postgres"), new_store("postgres")
+    stores = {alias: new_store("postgres") for alias in ("default", "check", "keys")}
+    tables, check = stores["default"], stores["check"]
+    databases = {alias: database(store) for alias, store in stores.items()}
     accounts = "SELECT id, changes, balance FROM bank_account"
     with contextlib.ExitStack() as processes:
-        site = Deployment(processes, waltz_program, tmp_path, {"default": database(tables), "check": database(check)})
+        site = Deployment(processes, waltz_program, tmp_path, databases)
         finish(site.manage("plain", "migrate --run-syncdb"))
         numbers = f"generate_series(0, {ACCOUNTS - 1}) AS number"
-        tables.execute(f"INSERT INTO bank_account SELECT 'a' || number, 0, {OPENING_BALANCE} FROM {numbers}")
+        tables.execute(f"INSERT INTO bank_account SELECT 'a' || number, 0, {OPENING_BALANCE} FROM {numbers}", *SHOP)
         load.route(site.serve("plain"))
 
-        # Move the table: pause its writes, import, check against a rebuild, and switch.
-        finish(site.manage("paused", "migrate"))
+        # Move the tables: pause their writes, rehearse, import, check against a rebuild, and switch.
+        for options in "", "--database keys", "--database check --run-syncdb":
+            finish(site.manage("paused", f"migrate {options}"))
         load.route(site.serve("paused"))
-        finish(site.manage("paused", "waltz_import accounts-1 bank.v1.rows"))
-        finish(site.manage("paused", "migrate --database check --run-syncdb"))
-        finish(site.manage("paused", "waltz_rebuild check --database check --until-caught-up"))
+        rehearsal = "--rehearse check --table bank_customer --table bank_order"
+        finish(site.manage("paused", f"waltz_import shop-1 bank.shop.rows {rehearsal}"))
+        finish(site.manage("paused", "flush --database check --no-input"))
+        for source in "shop-1 bank.shop.rows", "accounts-1 bank.v1.rows":
+            finish(site.manage("paused", f"waltz_import {source}"))
+            finish(site.manage("paused", "waltz_rebuild check --database check --until-caught-up"))
+            site.release_hold("check")
+        assert contents(check) == contents(tables)
         imported = sorted(tables.execute(accounts))
-        assert sorted(check.execute(accounts)) == imported
-        site.release_hold("check")
         old = site.serve("v1")
         load.route(old)
+        new_orders = {old.post(f"/order/{customer}")["id"]: customer for customer in (2, 3, 4, 2)}
+        old.post("/erase/2")
 
         # Build the second read model. Its first run is killed.
         command = "waltz_rebuild v2 --apply bank.v2.apply --marks marks_v2"
@@ -222,6 +245,19 @@ def test_a_service_moves_to_waltz_and_replaces_its_read_model(load, new_store, w
         assert "caught up" in finish(site.manage("v2", "waltz_consume --until-now"))
         with waltz.connect(site.node) as client:
             assert [client.consumer_positions(f"rebuild.{name}") for name in ("check", "v1", "v2")] == [{}] * 3
+
+        # Lose the database, and start on empty tables with the same settings.
+        stop(old.process)
+        replacement = new_store("postgres")
+        site.variables["DATABASES"] = json.dumps(databases | {"default": database(replacement)})
+        finish(site.manage("v1", "migrate --run-syncdb"))
+        finish(site.manage("v1", "waltz_consume --until-now"))
+
+    assert contents(replacement) == contents(tables)
+    emails = dict(tables.execute("SELECT id, email FROM bank_customer"))
+    assert (len(emails), emails[2], emails[3], emails[4]) == (7, None, "3@example.com", None)
+    orders = dict(tables.execute("SELECT id, customer_id FROM bank_order"))
+    assert orders == {2: 8, 3: 7, 4: 6, 5: 4, 6: 3, 7: 2} | new_orders
 
     assert {server.release for server, *_, state in load.answers if state} == {"plain", "v1", "v2"}
     balances = histories(load.answers)

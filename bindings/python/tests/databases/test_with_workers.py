@@ -111,8 +111,9 @@ def test_only_the_named_import_is_skipped(cluster, client, sqlite, service, skip
     client.append(0, "live")
     client.import_rows("other", [waltz.Row(0, "", partition=0)])
     client.import_rows("old", [waltz.Row(2, "", partition=0)])
+    sqlite.execute("INSERT INTO applied VALUES (-1)")
     with service(cluster, sqlite, lazy=True, skip_imports=skip_imports):
-        assert applied(sqlite) == [2, 3]
+        assert applied(sqlite) == [-1, 2, 3]
     assert sqlite.execute("SELECT max(next_id) FROM waltz_marks") == [(5,)]
 
 

@@ -24,10 +24,12 @@ use super::{Event, in_words};
 use crate::connection::channel::call::Appended;
 use crate::connection::channel::permits::Taken;
 use crate::connection::channel::waiter::{End, Waiter};
+use crate::connection::client::Client;
 use crate::connection::dynamic::{AnyCallbacks, Fed};
 use crate::connection::interrupt::Interrupt;
 use crate::connection::mark_checks::{Access, CheckRequest, Checked, Stamp};
 use crate::connection::shared::Shared;
+use crate::connection::skipped_imports;
 use crate::connection::telemetry::{Count, PartitionTelemetry, Telemetry};
 use crate::values::error::FeedError;
 use crate::values::stall::{DatabaseWentBack, is_caused_by, not_applied};
@@ -39,6 +41,8 @@ const SLOW_BATCH: Duration = Duration::from_secs(10);
 pub(crate) enum Work {
     Begin {
         attachment: Attachment,
+        /// Searches the log for the imports that the callbacks are set to skip, if there are any.
+        searcher: Option<Client>,
     },
     Follow {
         attachment: Attachment,
@@ -165,7 +169,7 @@ impl<T: Timer> Applier<T> {
         let mut before_trial = 0;
         while let Some(work) = self.next_work(works, &mut before_trial).await {
             match work {
-                Work::Begin { attachment } => self.begin(attachment).await,
+                Work::Begin { attachment, searcher } => self.begin(attachment, searcher).await,
                 Work::Follow { attachment, log } => {
                     let result = self.callbacks.follow(self.partition, log).await;
                     self.shared.watches.follow(self.partition, result.is_ok().then_some(log));
@@ -233,11 +237,16 @@ impl<T: Timer> Applier<T> {
         }
     }
 
-    async fn begin(&mut self, attachment: Attachment) {
+    async fn begin(&mut self, attachment: Attachment, searcher: Option<Client>) {
         let checks = &self.shared.mark_checks;
         let began = checks.begin(self.partition, Access::Start);
-        let start = self.callbacks.feed_start(self.partition).await;
-        let start = match start {
+        let start = async {
+            if let Some(searcher) = searcher {
+                Box::pin(skipped_imports::settle(searcher, &*self.callbacks)).await?;
+            }
+            self.callbacks.feed_start(self.partition).await
+        };
+        let start = match start.await {
             Ok(FeedStart { start: Start::Newest, .. }) if self.trials.is_some() => {
                 Err("with trials, the feed has to start at the database's mark".into())
             }
@@ -412,6 +421,7 @@ impl<T: Timer> Applier<T> {
                 .say(|| format!("partition {partition}: transaction {id} fails to apply: {error}"));
         }
         self.batch.clear();
+        self.shared.lock_names.examine(&runs);
         self.finish_batch(attachment, mark, failure);
     }
 
@@ -431,6 +441,10 @@ impl<T: Timer> Applier<T> {
     }
 
     fn finish_batch(&mut self, attachment: Attachment, mark: Mark, failure: Option<NotApplied>) {
+        for warning in self.shared.lock_names.take_warnings() {
+            tracing::warn!("{warning}");
+            self.shared.telemetry.say(|| warning);
+        }
         let is_observing = failure.is_none() && self.callbacks.is_observing(self.partition);
         self.tell(Event::Applied { attachment, mark, failure, is_observing });
         // Notify callers only after the mark has moved. Otherwise their next context would execute at the old mark, and

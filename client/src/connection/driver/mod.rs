@@ -486,7 +486,9 @@ impl<R: Runtime> Driver<R> {
                 ClientEffect::WakeAt(time) => self.wake = Some(time),
                 ClientEffect::Report(report) => self.log(&report),
                 ClientEffect::Begin { attachment } => {
-                    self.work(attachment.partition, Work::Begin { attachment });
+                    let skips_imports = !self.callbacks.imports_to_skip().is_empty();
+                    let searcher = skips_imports.then(|| self.handle()).flatten();
+                    self.work(attachment.partition, Work::Begin { attachment, searcher });
                 }
                 ClientEffect::Follow { attachment, log } => {
                     self.work(attachment.partition, Work::Follow { attachment, log });

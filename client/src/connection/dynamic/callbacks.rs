@@ -7,7 +7,7 @@ use waltz_core_client::{DatabaseFact, FeedStart, LogFork, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId};
 use waltz_protocol::record::Run;
 
-use crate::values::callbacks::{ClientCallbacks, NoDatabase};
+use crate::values::callbacks::{ClientCallbacks, ImportStep, NoDatabase};
 use crate::values::error::{CallbackError, FeedError};
 use crate::values::transaction::{Loader, Transaction};
 use crate::values::trial::{Trial, TrialSettings};
@@ -43,6 +43,18 @@ pub(crate) trait AnyCallbacks: Send + Sync {
     ) -> Boxed<'a, (usize, Done)>;
     fn stored_mark(&self, _: PartitionId) -> Boxed<'_, Result<Option<Mark>, CallbackError>> {
         Box::pin(async { Ok(None) })
+    }
+
+    fn imports_to_skip(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn settle_import<'a>(
+        &'a self,
+        _: &'a str,
+        _: ImportStep,
+    ) -> Boxed<'a, Result<bool, CallbackError>> {
+        unreachable!("these callbacks skip no import")
     }
 
     fn is_observing(&self, _: PartitionId) -> bool {
@@ -95,6 +107,18 @@ impl<C: ClientCallbacks> AnyCallbacks for C {
         partition: PartitionId,
     ) -> Boxed<'_, Result<Option<Mark>, CallbackError>> {
         Box::pin(ClientCallbacks::stored_mark(self, partition))
+    }
+
+    fn imports_to_skip(&self) -> Vec<String> {
+        ClientCallbacks::imports_to_skip(self)
+    }
+
+    fn settle_import<'a>(
+        &'a self,
+        id: &'a str,
+        step: ImportStep,
+    ) -> Boxed<'a, Result<bool, CallbackError>> {
+        Box::pin(ClientCallbacks::settle_import(self, id, step))
     }
 
     fn is_observing(&self, partition: PartitionId) -> bool {

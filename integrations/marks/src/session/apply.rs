@@ -85,7 +85,32 @@ impl<E> Session<E> {
         if boundaries.is_empty() {
             return Applied { count: 0, error: Some(Error::IncompleteGroup { partition, first }) };
         }
-        let boundaries = Boundaries(&boundaries);
+        let applied = self.apply_loaded(partition, first, count, selection, &boundaries).await;
+        let is_refused = matches!(
+            applied.error,
+            Some(Error::Application { .. } | Error::Database { .. } | Error::StatementFailed(_))
+        );
+        // Groups of an import in two partitions may each need a row of the other. The whole group is tried first,
+        // because with deferred constraints its rows may also refer to later ones.
+        if applied.count == 0
+            && is_refused
+            && (2..=selection.imported_rows).contains(&boundaries[0])
+        {
+            let single_rows = Vec::from_iter(1..=boundaries[0]);
+            return self.apply_loaded(partition, first, count, selection, &single_rows).await;
+        }
+        applied
+    }
+
+    async fn apply_loaded(
+        &mut self,
+        partition: PartitionId,
+        first: TransactionId,
+        count: NonZeroUsize,
+        selection: &Selection,
+        boundaries: &[usize],
+    ) -> Applied<E> {
+        let boundaries = Boundaries(boundaries);
         self.longest_step =
             self.instance.known().longest_steps.get(&partition).copied().unwrap_or_default();
         let (mut progress, mut together) =
@@ -102,6 +127,7 @@ impl<E> Session<E> {
                 },
             };
             self.release().await;
+            self.warn_of_sequences().await;
             self.backoff = Backoff::default();
             match attempt {
                 Attempt::Committed(end) => {
@@ -289,6 +315,7 @@ impl<E> Session<E> {
         {
             return Err(migrated(table.to_owned()));
         }
+        self.check_for_sequence().await?;
         match self.commit().await {
             Ok(()) => Ok(Attempt::Committed(end)),
             // A deferred constraint, for example.
@@ -421,7 +448,7 @@ impl<E> Session<E> {
 
     /// Combines the application's result with the errors that the guard has seen, which the
     /// application may have caught. Returns the error that rejects the transaction, if any.
-    pub(super) fn judge(&mut self, reply: Reply<E>) -> Result<Option<Error<E>>, Setback<E>> {
+    pub(crate) fn judge(&mut self, reply: Reply<E>) -> Result<Option<Error<E>>, Setback<E>> {
         let (failure, cause) = match reply {
             Reply::Failed(failure, cause) => (Some(failure), Some(cause)),
             _ => (None, None),

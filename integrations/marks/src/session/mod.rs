@@ -3,9 +3,13 @@
 pub(crate) mod apply;
 pub(crate) mod claim;
 mod facts;
+mod fixtures;
+pub(crate) mod imports;
 pub(crate) mod migrate;
 pub(crate) mod observe;
 pub(crate) mod position;
+mod rows;
+mod sequences;
 pub(crate) mod snapshot;
 mod trial;
 pub(crate) mod watch;
@@ -51,6 +55,8 @@ pub(crate) struct Session<E> {
     pub(crate) was_answered: bool,
     /// Whether the latest failure was a serialization failure.
     pub(crate) was_overtaken: bool,
+    /// The sequences that `apply` has drawn from, until the warning is logged.
+    drawn_sequences: Vec<String>,
     /// When the driver was asked for its connection, until that has answered a statement.
     connecting_since: Option<Time>,
     /// Statements whose results don't matter. They are sent with the next one, if the driver joins statements.
@@ -113,6 +119,7 @@ impl<E> Session<E> {
             was_denied: false,
             was_answered: false,
             was_overtaken: false,
+            drawn_sequences: Vec::new(),
             connecting_since: None,
             unsent: Vec::new(),
             discard: None,

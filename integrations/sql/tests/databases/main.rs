@@ -1,8 +1,11 @@
 //! Tests the same promises on PostgreSQL, MariaDB and SQLite, each a real one.
 
+mod comparison;
+mod checks;
 mod crash;
 mod end_to_end;
 mod failover;
+mod imports;
 mod job_results;
 mod keys;
 mod ledger;

@@ -15,3 +15,16 @@ class Line(models.Model):
     account = models.CharField(max_length=20, db_index=True)
     changes = models.IntegerField()
     balance = models.IntegerField()
+
+
+class Customer(models.Model):
+    """The database has generated the ids of the existing customers and orders."""
+
+    email = models.TextField(null=True)
+    town = models.TextField()
+
+
+class Order(models.Model):
+    customer = models.ForeignKey(Customer, models.PROTECT)
+    town = models.TextField()
+    placed = models.DateTimeField()

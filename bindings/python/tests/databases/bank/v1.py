@@ -4,15 +4,18 @@ from django.db.models import F
 
 import waltz
 
+from . import shop
 from .models import Account
 
 
 def apply(transaction):
-    data = json.loads(transaction.data)
     if transaction.event == "opened":
-        Account.objects.create(**data)
-    else:
+        Account.objects.create(**json.loads(transaction.data))
+    elif transaction.event == "changed":
+        data = json.loads(transaction.data)
         Account.objects.filter(id=data["id"]).update(changes=F("changes") + 1, balance=F("balance") + data["amount"])
+    else:
+        shop.apply(transaction)
 
 
 def state(id):

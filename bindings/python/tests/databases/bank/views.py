@@ -1,4 +1,7 @@
-"""`POST /ID/AMOUNT` changes an account unless that would overdraw it, and returns its new state."""
+"""`POST /ID/AMOUNT` changes an account unless that would overdraw it, and returns its new state.
+
+`POST /order/ID` and `POST /erase/ID` are about a customer.
+"""
 
 import json
 
@@ -9,7 +12,7 @@ from django.urls import path
 
 import waltz.django
 
-from . import v1, v2
+from . import shop, v1, v2
 from .models import Account
 
 
@@ -41,4 +44,13 @@ def change(request, id, amount):
     return JsonResponse({"state": (change_table if settings.RELEASE == "plain" else change_log)(id, int(amount))})
 
 
-urlpatterns = [path("<id>/<amount>", change)]
+def order(request, customer):
+    return JsonResponse({"id": shop.place_order(customer)})
+
+
+def erase(request, customer):
+    waltz.django.vault().erase(customer)
+    return JsonResponse({})
+
+
+urlpatterns = [path("order/<int:customer>", order), path("erase/<customer>", erase), path("<id>/<amount>", change)]

@@ -164,6 +164,7 @@ impl Queue {
         if self.is_fed_data
             && missing.len() <= MOST_MISSING
             && !last.group_continues()
+            && missing.iter().all(|one| one.import_id().is_none())
             && !awaits_quiet
         {
             return Some(missing);
@@ -191,9 +192,9 @@ impl Queue {
         received
     }
 
-    /// Whether the application's `apply` gets a transaction.
+    /// Whether the application's `apply` may get a transaction. Only an ordinary batch knows which imports are skipped.
     pub(super) fn is_applied(&self, transaction: &Transaction) -> bool {
-        !self.skip.includes(transaction.event(), transaction.import_id())
+        !self.skip.includes(transaction.event(), None)
     }
 
     /// Refuses the oldest decisions while they would expire in a trial, unless they would delay nobody.

@@ -3,16 +3,21 @@
 import argparse
 import contextlib
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
+from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.utils.module_loading import import_string
 
 from ...._client import connect
 from ...._errors import WaltzError
-from ...._imports import ImportProgress
+from ...._imports import ImportProgress, OnProgress, Row, import_options
+from ...._rehearsal import rehearse_import
 from ... import _service
+from ..._copy import copy_database, without_serving_client
+from ..._database import Database
+from ..._settings import configured_database, database_arguments
 
 _SECONDS_BETWEEN_LINES = 2
 
@@ -30,13 +35,39 @@ class Command(BaseCommand):
             metavar="PARTITION=MARK,...",
             help="for a trimmed log: where its partitions ended before the first run of this import",
         )
+        parser.add_argument(
+            "--no-strict",
+            dest="strict",
+            action="store_false",
+            help='accept likely mistakes, such as an id that WALTZ["SKIP_IMPORTS"] lacks or a time without a zone',
+        )
+        parser.add_argument(
+            "--rehearse",
+            metavar="ALIAS",
+            help="append nothing: apply the log and the rows to this empty database, and compare the tables",
+        )
+        parser.add_argument("--table", action="append", default=[], help="compare only these; repeatable")
+        parser.add_argument(
+            "--ignore", action="append", default=[], metavar="TABLE[.COLUMN]", help="don't compare these; repeatable"
+        )
 
     def handle(self, *_: object, **options: Any) -> None:
+        if (options["table"] or options["ignore"]) and options["rehearse"] is None:
+            raise CommandError("--table and --ignore need --rehearse")
         try:
             source = import_string(options["rows"])
         except ImportError as error:
             raise CommandError(f"can't find the function {options['rows']}: {error}") from error
-        began = time.monotonic()
+        try:
+            if options["rehearse"] is None:
+                self._import(source, options)
+            else:
+                self._rehearse(source, options)
+        except (WaltzError, ImproperlyConfigured, ValueError) as error:
+            raise CommandError(str(error)) from error
+
+    def _import(self, source: Callable[[], Iterable[Row]], options: dict[str, Any]) -> None:
+        began, choices = time.monotonic(), {name: options[name] for name in ("id", "jobs", "since", "strict")}
         try:
             with contextlib.ExitStack() as at_end:
                 # The rows may need the process's own client, for the vault.
@@ -44,27 +75,49 @@ class Command(BaseCommand):
                     at_end.callback(_service.close)
                 # A client with callbacks would import only as fast as it applies.
                 client = at_end.enter_context(connect(**_service.process.arguments()))
-                show = self._progress_lines(began)
-                total = client.import_rows(
-                    options["id"], source(), jobs=options["jobs"], since=options["since"], progress=show
-                )
+                rows = _announced(source(), import_options(**choices))
+                show = self._progress_lines(lambda progress: _describe(progress, began))
+                total = client.import_rows(rows=rows, progress=show, **choices)
         except KeyboardInterrupt:
             raise CommandError("interrupted; run the same command again to continue") from None
-        except (WaltzError, ValueError) as error:
-            raise CommandError(str(error)) from error
         self.stdout.write(f"Finished: {_describe(total, began)}")
 
-    def _progress_lines(self, began: float) -> Callable[[ImportProgress], None]:
-        shown_at = began
+    def _rehearse(self, source: Callable[[], Iterable[Row]], options: dict[str, Any]) -> None:
+        arguments = {name: options[name] for name in ("ignore", "jobs", "strict")} | _service.process.arguments()
+        show = self._progress_lines(lambda progress: f"{progress.read:,} rows rehearsed")
+        arguments |= {"tables": options["table"], "progress": show}
+        with (
+            contextlib.closing(copy_database(options["rehearse"], None, None, None, adopt=False)) as copy,
+            contextlib.closing(configured_database(Database)) as original,
+            without_serving_client(),
+        ):
+            comparison = rehearse_import(options["id"], source(), original, copy, **arguments)
+        self.stdout.write(f"Rehearsed, and nothing was appended: {comparison}")
+
+    def _progress_lines(self, describe: Callable[[ImportProgress], str]) -> OnProgress:
+        shown_at = time.monotonic()
 
         def show(progress: ImportProgress) -> None:
             nonlocal shown_at
             if time.monotonic() - shown_at >= _SECONDS_BETWEEN_LINES:
                 shown_at = time.monotonic()
-                self.stdout.write(_describe(progress, began))
+                self.stdout.write(describe(progress))
                 self.stdout.flush()
 
         return show
+
+
+def _announced(rows: Iterable[Row], options: tuple[object, ...]) -> Iterator[Row]:
+    """Once the source has a row, lets the serving database check and record the import, as its own client would."""
+    for index, row in enumerate(rows):
+        if index == 0 and database_arguments().get("skip_imports"):
+            unmounted: dict[str, Any] = {**_service.process.arguments(), "partitions": []}
+            with (
+                contextlib.closing(configured_database(Database)) as database,
+                connect(callbacks=database, **unmounted) as client,
+            ):
+                client._native.ask("announce_import", *options)
+        yield row
 
 
 def _describe(progress: ImportProgress, began: float) -> str:

@@ -8,6 +8,7 @@ import java.util.function.Consumer;
 public final class ImportOptions {
     final String id;
     boolean jobs;
+    boolean strict = true;
     Map<Integer, Long> since = Map.of();
     Consumer<ImportProgress> progress = ignored -> { };
 
@@ -31,6 +32,15 @@ public final class ImportOptions {
      */
     public ImportOptions since(Map<Integer, Long> marks) {
         since = Map.copyOf(marks);
+        return this;
+    }
+
+    /**
+     * Sets whether likely mistakes are refused, as they are by default: a row that its entity would never read, or a
+     * new import while the client's database is set to skip only other imports.
+     */
+    public ImportOptions strict(boolean isStrict) {
+        strict = isStrict;
         return this;
     }
 

@@ -15,8 +15,9 @@ final class Importer {
     }
 
     /** Runs the check while it waits, as {@link Handle#askChecking} does. */
-    static ImportProgress run(Handle client, ImportOptions options, Iterator<ImportRow> rows, Runnable check) {
-        Handle run = (Handle) client.ask("import", options.id, options.jobs, options.since);
+    static ImportProgress run(Handle client, String call, ImportOptions options, Iterator<ImportRow> rows,
+        Runnable check) {
+        Handle run = (Handle) client.ask(call, options.id, options.jobs, options.since, options.strict);
         try {
             while (rows.hasNext()) {
                 report(run.askChecking(nextBatch(rows), check), options);
@@ -34,6 +35,8 @@ final class Importer {
             ImportRow row = rows.next();
             List<Object> fields = new ArrayList<>(List.of(row.key(), row.partitionId()));
             fields.add(row.time() == null ? null : microsSince1970(row.time()));
+            // No field of a row depends on this machine.
+            fields.add(null);
             row.draft().addFieldsTo(fields);
             batch.put(fields);
         }

@@ -48,7 +48,7 @@ public final class JdbcOptions {
 
     /**
      * Skips the transactions of these imports, because the database has their rows already. All instances that share
-     * the database must have this option before an import begins, and a database that is being rebuilt must not.
+     * the database must have this option before an import begins. An empty database and a rebuild apply it anyway.
      */
     public JdbcOptions skipImports(String... ids) {
         skipImports = List.of(ids);

@@ -48,6 +48,8 @@ public class WaltzClient implements AutoCloseable {
     private final Submissions submissions;
     private final Decisions decisions;
     private final Contexts contexts;
+    /** Null unless a test has turned them on. */
+    private final TestChecks checks;
     private final int id;
     /** Not a monitor: before Java 24, a virtual thread that waits in a monitor occupies its carrier thread. */
     private final Lock choosing = new ReentrantLock();
@@ -64,12 +66,22 @@ public class WaltzClient implements AutoCloseable {
 
     /** Connects a client that delivers committed transactions to the callbacks, starting after their marks. */
     public WaltzClient(WaltzClientCallbacks callbacks, WaltzClientConfig config) {
-        this(callbacks, config, connection -> connection.ask("connect",
+        this(callbacks, config, config.checks(), connection -> connection.ask("connect",
             callbacks instanceof AbstractClientCallbacksForJDBC database ? database.marksTable().attach() : null));
     }
 
-    /** Starts the client's threads, and then lets {@code connect} connect the native client. */
+    /** Creates the client of a second copy of the database, which the checks of a test do not observe. */
     WaltzClient(WaltzClientCallbacks callbacks, WaltzClientConfig config, Consumer<Handle> connect) {
+        this(callbacks, config, null, connect);
+    }
+
+    /** Starts the client's threads, and then lets {@code connect} connect the native client. */
+    private WaltzClient(WaltzClientCallbacks callbacks, WaltzClientConfig config, TestChecks checks,
+        Consumer<Handle> connect) {
+        this.checks = checks;
+        if (checks != null) {
+            checks.attach(callbacks);
+        }
         int appliers =
             config.count(WaltzClientConfig.NUM_CONSUMER_THREADS, WaltzClientConfig.DEFAULT_NUM_CONSUMER_THREADS);
         int deciders = config.count(
@@ -91,7 +103,7 @@ public class WaltzClient implements AutoCloseable {
         client = (Handle) config.opener().ask("open", settings, callbacks != null, lazy);
         source = new Transaction.Source(client, tracing);
         appends = new Completions(client, deadlocks);
-        submissions = new Submissions(client, executions, results, deadlocks, tracing, threads.cancellation());
+        submissions = new Submissions(client, executions, results, deadlocks, tracing, threads.cancellation(), checks);
         decisions = new Decisions(submissions);
         contexts = new Contexts(submissions, room);
         Threads.Pool markReaders = threads.pool("waltz-marks", appliers);
@@ -107,6 +119,9 @@ public class WaltzClient implements AutoCloseable {
         } catch (RuntimeException error) {
             end(Duration.ZERO);
             throw error;
+        }
+        if (checks != null && callbacks instanceof AbstractClientCallbacksForJDBC database) {
+            checks.onConnected(source, database);
         }
     }
 
@@ -355,7 +370,8 @@ public class WaltzClient implements AutoCloseable {
      * Each row is appended exactly once, however often the import is killed, run again or run twice at the same time.
      * Of rows with the same key, the first is taken. Only a few thousand rows are in memory at a time.
      *
-     * <p>A client with callbacks imports only as fast as it applies, so prefer one without.
+     * <p>A client with a database checks the id against {@link JdbcOptions#skipImports}. It imports only as fast as it
+     * applies or skips.
      *
      * @throws IllegalArgumentException for a bad row, which the message names
      * @throws RefusedException if a worker of version 0.1.2 would treat the rows as jobs
@@ -363,7 +379,7 @@ public class WaltzClient implements AutoCloseable {
      */
     public ImportProgress importRows(ImportOptions options, Iterator<ImportRow> rows) {
         checkWaitForAllPartitions();
-        return Importer.run(client, options, rows, this::checkWaitForAllPartitions);
+        return Importer.run(client, "import", options, rows, this::checkWaitForAllPartitions);
     }
 
     /** Starts this process's share of a worker, and creates the worker if it is new. */
@@ -453,7 +469,7 @@ public class WaltzClient implements AutoCloseable {
     /** Calls {@link #close(Duration)} with a timeout of 10 seconds. */
     @Override
     public void close() {
-        end(CLOSE_TIMEOUT);
+        checkAndEnd(CLOSE_TIMEOUT);
     }
 
     /**
@@ -462,9 +478,21 @@ public class WaltzClient implements AutoCloseable {
      * logged. Waits for the database also end at the timeout. Other code in callbacks and decisions is awaited without
      * a limit. On a client's own thread, or after an interrupt, this method returns at once and the client closes in
      * the background.
+     *
+     * @throws AssertionError if the client has {@link TestChecks}, and they fail; it is closed nevertheless
      */
     public void close(Duration timeout) {
-        end(Objects.requireNonNull(timeout, "the timeout"));
+        checkAndEnd(Objects.requireNonNull(timeout, "the timeout"));
+    }
+
+    private void checkAndEnd(Duration timeout) {
+        try {
+            if (checks != null) {
+                checks.beforeClose(source);
+            }
+        } finally {
+            end(timeout);
+        }
     }
 
     private Object askEvenIfClosed(String call) {

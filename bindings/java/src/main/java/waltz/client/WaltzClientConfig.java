@@ -54,6 +54,8 @@ public class WaltzClientConfig {
     private final Handle cluster;
     /** Null if the application has installed none. */
     private final Tracing tracing;
+    /** Null unless a test has turned them on. */
+    private final TestChecks checks;
 
     /** Takes all settings from environment variables. */
     public WaltzClientConfig() {
@@ -73,6 +75,7 @@ public class WaltzClientConfig {
     WaltzClientConfig(String prefix, Map<?, ?> configValues, Handle cluster) {
         this.cluster = cluster;
         this.tracing = null;
+        this.checks = null;
         if (configValues instanceof Properties properties) {
             // Its defaults are not among its entries.
             properties.stringPropertyNames().forEach(key -> put(prefix, key, properties.getProperty(key)));
@@ -80,15 +83,31 @@ public class WaltzClientConfig {
         configValues.forEach((key, value) -> put(prefix, key, value));
     }
 
-    private WaltzClientConfig(WaltzClientConfig original, Tracing tracing) {
+    private WaltzClientConfig(WaltzClientConfig original, Tracing tracing, TestChecks checks) {
         this.cluster = original.cluster;
         this.tracing = tracing;
+        this.checks = checks;
         values.putAll(original.values);
     }
 
     /** Returns a copy of these settings whose client carries trace contexts from appends to callbacks. */
     public WaltzClientConfig withTracing(Tracing hook) {
-        return new WaltzClientConfig(this, Objects.requireNonNull(hook, "the tracing hook"));
+        return new WaltzClientConfig(this, Objects.requireNonNull(hook, "the tracing hook"), checks);
+    }
+
+    /** Returns a copy of these settings whose client runs the checks when it closes. Use it only in tests. */
+    public WaltzClientConfig withChecks(TestChecks testChecks) {
+        return new WaltzClientConfig(this, tracing, Objects.requireNonNull(testChecks, "the checks"));
+    }
+
+    TestChecks checks() {
+        return checks;
+    }
+
+    WaltzClientConfig withoutPartitions() {
+        WaltzClientConfig copy = new WaltzClientConfig(this, tracing, checks);
+        copy.values.put(CLIENT + "partitions", "none");
+        return copy;
     }
 
     Tracing tracing() {

@@ -28,6 +28,7 @@ import org.springframework.context.annotation.Lazy;
 import org.springframework.core.env.Environment;
 import org.springframework.transaction.PlatformTransactionManager;
 import waltz.client.Rebuild;
+import waltz.client.TestChecks;
 import waltz.client.Tracing;
 import waltz.client.Vault;
 import waltz.client.VaultKeyStore;
@@ -58,8 +59,8 @@ public final class WaltzAutoConfiguration {
 
     @Bean
     WaltzLifecycle waltzLifecycle(WaltzProperties properties, AutowireCapableBeanFactory beans,
-        Environment environment, ObjectProvider<RebuildRunner> rebuild) {
-        boolean isRebuild = rebuild.getIfAvailable() != null;
+        Environment environment, ObjectProvider<RebuildRunner> rebuild, ObjectProvider<RehearsalRunner> rehearsal) {
+        boolean isRebuild = rebuild.getIfAvailable() != null || rehearsal.getIfAvailable() != null;
         Duration shutdownTimeout = Binder.get(environment)
             .bind("spring.lifecycle.timeout-per-shutdown-phase", Duration.class).orElse(DEFAULT_SHUTDOWN_TIMEOUT);
         return new WaltzLifecycle(() -> clientConfig(properties, beans),
@@ -70,7 +71,7 @@ public final class WaltzAutoConfiguration {
     @ConditionalOnProperty("waltz.rebuild.name")
     RebuildRunner waltzRebuildRunner(WaltzProperties properties, AutowireCapableBeanFactory beans) {
         String name = properties.rebuild().name();
-        return new RebuildRunner(() -> {
+        return new RebuildRunner(properties.rebuild().compare(), () -> {
             SpringCallbacks callbacks = callbacks(properties, beans);
             if (callbacks == null) {
                 throw new IllegalStateException("waltz.rebuild.name is set, but there is no TransactionApplier bean");
@@ -85,9 +86,27 @@ public final class WaltzAutoConfiguration {
         });
     }
 
+    @Bean
+    @ConditionalOnProperty("waltz.rebuild.rehearse")
+    RehearsalRunner waltzRehearsalRunner(WaltzProperties properties, AutowireCapableBeanFactory beans) {
+        return new RehearsalRunner(() -> {
+            SpringCallbacks copy = callbacks(properties, beans);
+            if (copy == null) {
+                throw new IllegalStateException("a rehearsal needs a TransactionApplier bean");
+            }
+            ImportSource source = beans.getBean(properties.rebuild().rehearse(), ImportSource.class);
+            ServingDatabase original = new ServingDatabase(properties.rebuild().compare());
+            return original.rehearse(source, copy, clientConfig(properties, beans));
+        });
+    }
+
     private static WaltzClientConfig clientConfig(WaltzProperties properties, AutowireCapableBeanFactory beans) {
         WaltzClientConfig settings =
             beans.getBeanProvider(WaltzClientConfig.class).getIfAvailable(properties::clientConfig);
+        TestChecks checks = beans.getBeanProvider(TestChecks.class).getIfAvailable();
+        if (checks != null) {
+            settings = settings.withChecks(checks);
+        }
         Tracing tracing = beans.getBeanProvider(Tracing.class).getIfAvailable();
         return tracing == null ? settings : settings.withTracing(tracing);
     }

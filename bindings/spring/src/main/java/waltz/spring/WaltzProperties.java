@@ -50,8 +50,45 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
      *
      * @param name the name of the copy that this process builds and keeps current; without it, the process serves
      * @param adopt whether to continue an existing copy, such as the old one after a switch
+     * @param compare the serving database, with which the copy is compared once it has caught up
+     * @param rehearse in place of a name, the ImportSource bean whose import this process rehearses in its database
      */
-    public record Copy(String name, boolean adopt) {
+    public record Copy(String name, boolean adopt, Compare compare, String rehearse) {
+        /** The constructor that Spring binds the properties to. */
+        @ConstructorBinding
+        public Copy {
+            if (rehearse != null && (name != null || compare == null)) {
+                throw new IllegalArgumentException(
+                    "waltz.rebuild.rehearse needs waltz.rebuild.compare.url, and no waltz.rebuild.name");
+            }
+            if (name == null && rehearse == null && compare != null) {
+                throw new IllegalArgumentException("waltz.rebuild.compare needs waltz.rebuild.name");
+            }
+        }
+
+        /** Compares nothing. */
+        public Copy(String name, boolean adopt) {
+            this(name, adopt, null, null);
+        }
+    }
+
+    /**
+     * The properties under {@code waltz.rebuild.compare}.
+     *
+     * @param url the JDBC URL of the serving database
+     * @param username its user, unless the URL has one
+     * @param password that user's password
+     * @param marks the name of its marks table
+     * @param tables the tables to compare, such as orders or orders=orders_v2; by default all
+     * @param ignore the tables and columns to leave out, such as audit or orders.seen_at
+     */
+    public record Compare(String url, String username, String password, @DefaultValue("waltz_marks") String marks,
+        @DefaultValue List<String> tables, @DefaultValue List<String> ignore) {
+        /** Leaves out the URL too, which may contain a password. */
+        @Override
+        public String toString() {
+            return "Compare[marks=" + marks + ", tables=" + tables + ", ignore=" + ignore + "]";
+        }
     }
 
     /**

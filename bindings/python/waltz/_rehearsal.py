@@ -1,0 +1,84 @@
+"""Rehearses an import in an empty database, and compares the result with the original."""
+
+from collections.abc import AsyncIterable, Collection, Iterable
+from typing import Any
+
+from ._async import connect_async
+from ._callbacks import Callbacks
+from ._client import connect
+from ._comparison import Comparison, compare
+from ._connection import Server
+from ._errors import Refused
+from ._imports import OnProgress, Row, import_options, run_import, run_import_async
+from ._rebuild import _databases
+
+
+def rehearse_import(
+    id: str,
+    rows: Iterable[Row],
+    original: Callbacks,
+    copy: Callbacks,
+    server: Server = None,
+    *,
+    tables: Collection[str] = (),
+    ignore: Collection[str] = (),
+    jobs: bool = False,
+    strict: bool = True,
+    progress: OnProgress = None,
+    **settings: Any,
+) -> Comparison:
+    """Applies the log and then the rows to the empty database `copy`, and compares its `tables` with the `original`.
+
+    Nothing is appended. A row at which a rebuild would fail raises `ValueError`, and a difference raises `Refused`.
+    Empty or drop the copy afterwards. `Client.import_rows`, `Rebuild.compare` and `connect` describe the arguments.
+    """
+    databases = _Databases(original, copy, tables, ignore)
+    databases.require_distinct()
+    settings["partitions"] = []
+    with connect(server, callbacks=copy, **settings) as client:
+        run_import(client._native, import_options(id, jobs, None, strict), rows, progress, "rehearse_import")
+    return databases.require_equal()
+
+
+async def rehearse_import_async(
+    id: str,
+    rows: Iterable[Row] | AsyncIterable[Row],
+    original: Callbacks,
+    copy: Callbacks,
+    server: Server = None,
+    *,
+    tables: Collection[str] = (),
+    ignore: Collection[str] = (),
+    jobs: bool = False,
+    strict: bool = True,
+    progress: OnProgress = None,
+    **settings: Any,
+) -> Comparison:
+    """Like `rehearse_import`, for databases that run in this event loop."""
+    databases, options = _Databases(original, copy, tables, ignore), import_options(id, jobs, None, strict)
+    await databases.copy._drive(databases.require_distinct)
+    settings["partitions"] = []
+    async with await connect_async(server, callbacks=copy, **settings) as client:
+        await run_import_async(client._calls, client._native, options, rows, progress, "rehearse_import")
+    results: list[Comparison] = []
+    await databases.copy._drive(lambda: results.append(databases.require_equal()))
+    return results[0]
+
+
+class _Databases:
+    def __init__(self, original: Callbacks, copy: Callbacks, tables: Collection[str], ignore: Collection[str]) -> None:
+        self._original, self.copy = _databases(original, copy)
+        self._scope = tables, ignore
+
+    def require_distinct(self) -> None:
+        """The original's marks may be unused too, so they don't keep it from being taken for the copy."""
+        if (before := self._compare()).equal and before.rows:
+            raise Refused("the copy has the original's rows already; each rehearsal needs empty tables")
+
+    def require_equal(self) -> Comparison:
+        if not (comparison := self._compare()).equal:
+            raise Refused(f"a rebuild would differ from the original. Nothing was appended. {comparison}")
+        return comparison
+
+    def _compare(self) -> Comparison:
+        return compare(self._original._marks, self.copy._marks, *self._scope)
