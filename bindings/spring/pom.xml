@@ -47,6 +47,10 @@
       <groupId>io.micrometer</groupId><artifactId>micrometer-tracing</artifactId>
       <optional>true</optional>
     </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId><artifactId>spring-test</artifactId>
+      <optional>true</optional>
+    </dependency>
     <!-- The compiler warns without it, because Actuator's classes carry its annotations. -->
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-annotations</artifactId>
@@ -59,10 +63,6 @@
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId><artifactId>spring-boot-test</artifactId>
-      <scope>test</scope>
-    </dependency>
-    <dependency>
-      <groupId>org.springframework</groupId><artifactId>spring-test</artifactId>
       <scope>test</scope>
     </dependency>
     <dependency>

@@ -3,6 +3,10 @@ package hotel;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.time.Duration;
+import java.time.Instant;
+import java.time.OffsetDateTime;
+import java.util.Map;
+import java.util.UUID;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.stereotype.Service;
@@ -32,6 +36,7 @@ class Hotel implements TransactionApplier {
     Void decide(TransactionBuilder builder, String room, String guest, String email) {
         if (jdbc.queryForList("SELECT room FROM hold WHERE room = ?", room).isEmpty()) {
             builder.set(new Draft(vault.encrypt(guest, email.getBytes(UTF_8))).event("held")
+                .label("id", UUID.randomUUID().toString()).label("since", Instant.now().toString())
                 .label("room", room).label("guest", guest).writeLock(new PartitionLocalLock("room", room))
                 .followedBy(new JobTimer("expire", room).after(Duration.ofMinutes(15), new byte[0])));
         }
@@ -41,9 +46,10 @@ class Hotel implements TransactionApplier {
     @Override
     public void apply(Transaction transaction) {
         String data = new String(transaction.getData(), UTF_8);
+        Map<String, String> labels = transaction.getLabels();
         switch (transaction.getEvent()) {
-            case "held" -> jdbc.update("INSERT INTO hold VALUES (?, ?, ?)",
-                transaction.getLabels().get("room"), transaction.getLabels().get("guest"),
+            case "held" -> jdbc.update("INSERT INTO hold VALUES (?, ?, ?, ?, ?)",
+                labels.get("id"), OffsetDateTime.parse(labels.get("since")), labels.get("room"), labels.get("guest"),
                 vault.decrypt(data).map(email -> new String(email, UTF_8)).orElse(null));
             case "expired" -> jdbc.update("DELETE FROM hold WHERE room = ?", data);
             case Vault.ERASED -> jdbc.update("UPDATE hold SET email = NULL WHERE guest = ?", data);

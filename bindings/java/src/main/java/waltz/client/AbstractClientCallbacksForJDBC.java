@@ -41,10 +41,17 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
         this.marks = new MarksTable(dataSource, options);
         appliesOneByOne = overrides("applyTransaction", Transaction.class);
         readsMarkFromTable = !overrides("getClientHighWaterMark", int.class) && !overrides("getPosition", int.class);
-        if (marks.hasTrials && (appliesOneByOne || !readsMarkFromTable || overrides("applySome", List.class))) {
+        if (marks.hasTrials) {
+            requireNoBypassedOverrides("trials");
+        }
+    }
+
+    /** Trials and checks call only the methods that take a connection. */
+    final void requireNoBypassedOverrides(String feature) {
+        if (appliesOneByOne || !readsMarkFromTable || overrides("applySome", List.class)) {
             throw new IllegalArgumentException(getClass().getName() + " overrides applyTransaction(Transaction), "
-                + "applySome, getClientHighWaterMark or getPosition, which a trial would bypass. Move that code to "
-                + "applyTransaction(Transaction, Connection), or turn trials off");
+                + "applySome, getClientHighWaterMark or getPosition, which " + feature + " would bypass. Move that "
+                + "code to applyTransaction(Transaction, Connection), or turn " + feature + " off");
         }
     }
 

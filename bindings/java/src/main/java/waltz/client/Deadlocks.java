@@ -31,7 +31,12 @@ final class Deadlocks {
 
     /** Refuses a call that depends on {@code apply} in a tried decision, whose trial holds up {@code apply}. */
     void checkOutsideTrial() {
-        if (!lanes.isEmpty() && Snapshots.currentLease() != null) {
+        Lease lease = Snapshots.currentLease();
+        if (lease != null && lease.isForChecks) {
+            throw new IllegalStateException(
+                "a decision that the lock check runs again cannot submit, append, flush or wait for a transaction");
+        }
+        if (!lanes.isEmpty() && lease != null) {
             throw new IllegalStateException("a tried decision cannot submit, append, flush or wait for a transaction, "
                 + "because its trial keeps the mark locked until the decision returns. Add the transaction with "
                 + "Draft.followedBy, or make the call after submit has returned");

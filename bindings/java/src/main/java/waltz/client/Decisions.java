@@ -76,7 +76,13 @@ final class Decisions {
 
     private static <T> Submission.Code codeOf(Decision<T> decision, AtomicReference<T> value) {
         return execution -> {
-            value.set(decision.decide(execution));
+            if (!execution.isForChecks()) {
+                value.set(decision.decide(execution));
+            } else if (decision instanceof TransactionFramework.ObservedDecision<T> observed) {
+                observed.decideForChecks(execution);
+            } else {
+                decision.decide(execution);
+            }
             return execution.end();
         };
     }

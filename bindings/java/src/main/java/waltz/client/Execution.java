@@ -144,6 +144,11 @@ final class Execution implements TransactionBuilder {
         }
     }
 
+    /** Whether {@link TestChecks} repeat a decision that has already ended. */
+    boolean isForChecks() {
+        return snapshots.lease != null && snapshots.lease.isForChecks;
+    }
+
     boolean isNamed() {
         return isNamed;
     }

@@ -18,7 +18,11 @@ final class Lease {
     /** By the number of the decision, which is unique in the process. */
     private static final Map<Long, Lease> PUBLISHED = new ConcurrentHashMap<>();
 
-    private final MarksTable table;
+    /** Whether {@link TestChecks} lend their connection, instead of a trial. */
+    final boolean isForChecks;
+
+    /** The marks tables whose snapshots the lease replaces. All are in one database. */
+    private final List<MarksTable> tables;
     private final DatabaseTransaction transaction;
     private final Handle operation;
     private final List<GuardedConnection> lent = new CopyOnWriteArrayList<>();
@@ -27,9 +31,19 @@ final class Lease {
     private volatile Throwable rejection;
 
     Lease(MarksTable table, DatabaseTransaction transaction, Handle operation) {
-        this.table = table;
+        this(List.of(table), transaction, operation, false);
+    }
+
+    private Lease(List<MarksTable> tables, DatabaseTransaction transaction, Handle operation, boolean isForChecks) {
+        this.tables = tables;
+        this.isForChecks = isForChecks;
         this.transaction = transaction;
         this.operation = operation;
+    }
+
+    /** The checks run a decision on their own thread, so this lease is not published. */
+    static Lease ofChecks(List<MarksTable> tables, DatabaseTransaction transaction, Handle operation) {
+        return new Lease(tables, transaction, operation, true);
     }
 
     /** Returns null for an execution without a number, which is not tried. An evicted one gets a revoked lease. */
@@ -39,7 +53,7 @@ final class Lease {
         }
         Lease lease = PUBLISHED.get(number);
         if (lease == null) {
-            lease = new Lease(null, null, null);
+            lease = new Lease(List.of(), null, null, false);
             lease.revoke();
         }
         return lease;
@@ -57,7 +71,7 @@ final class Lease {
     }
 
     boolean belongsTo(MarksTable other) {
-        return table == other;
+        return tables.contains(other);
     }
 
     /** A decision that executes no statement on the connection has not seen the trial. */
@@ -119,7 +133,7 @@ final class Lease {
     void makeWayFor(Connection sqlite) throws SQLException {
         Connection own;
         synchronized (this) {
-            if (isRevoked || !table.dialect().equals(MarksTable.SQLITE)) {
+            if (isRevoked || tables.stream().noneMatch(table -> MarksTable.SQLITE.equals(table.dialect()))) {
                 return;
             }
             own = lend(sql -> { });
@@ -130,6 +144,10 @@ final class Lease {
     }
 
     private synchronized void leave() {
+        if (isForChecks) {
+            throw new IllegalStateException("the vault can't store a key while the checks lock its SQLite file. Keep "
+                + "the keys of this test in another file");
+        }
         if (!isRevoked) {
             revoke();
             operation.ask("leave");

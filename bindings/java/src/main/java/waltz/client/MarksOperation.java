@@ -37,8 +37,11 @@ final class MarksOperation implements AutoCloseable {
     private boolean isFirstUse;
     /** Null unless this is a decision's snapshot. */
     private PoolWait poolWait;
-    // Only a trial has these.
+    /** Null unless this is a trial or a run of the checks. */
     private Transaction.Source source;
+    /** Null unless this is a run of the checks. */
+    private RecordedDecisions recorded;
+    // Only a trial has these.
     private Lease latestLease;
     private Guesses guesses;
 
@@ -65,6 +68,16 @@ final class MarksOperation implements AutoCloseable {
             new MarksOperation(table, () -> trial.ask("start", true), Threads.currentCancellation());
         created.source = source;
         created.application = callbacks;
+        return created;
+    }
+
+    /** Creates the operation that drives a run of {@link TestChecks}. The dialect must be known. */
+    static MarksOperation ofChecks(Handle started, Transaction.Source source, AbstractClientCallbacksForJDBC callbacks,
+        RecordedDecisions recorded) {
+        MarksOperation created = new MarksOperation(callbacks.marksTable(), () -> started, Cancellation.NEVER);
+        created.source = source;
+        created.application = callbacks;
+        created.recorded = recorded;
         return created;
     }
 
@@ -127,7 +140,11 @@ final class MarksOperation implements AutoCloseable {
                     step = lendToDecision((Long) step.get(1));
                     continue;
                 }
-                case "append" -> {
+                case "decide_again" -> {
+                    endApplying();
+                    recorded.decideAgain(step, transaction, operation);
+                }
+                case "append", "wait" -> {
                     step = (List<?>) operation.ask("wait");
                     continue;
                 }
@@ -174,6 +191,11 @@ final class MarksOperation implements AutoCloseable {
     Connection lendSnapshot(AutoCloseable onClose) {
         guarded = new GuardedConnection(transaction, operation, onClose, sql -> requireCaller());
         return guarded.lent();
+    }
+
+    /** Runs a query of the native library in the read transaction that a finished "snapshot" leaves open. */
+    List<Object> firstRowOf(String sql) throws SQLException {
+        return transaction.execute(sql).firstRow();
     }
 
     /** Takes the snapshot back, and throws unless what it has read is valid. */
@@ -265,6 +287,11 @@ final class MarksOperation implements AutoCloseable {
                     return Request.of("decline");
                 }
             }
+            case "apply_all" -> {
+                if (!application.applyTogether(Transaction.listOf(step.get(1), source), lendToApply())) {
+                    return Request.of("decline");
+                }
+            }
             case "commit" -> commit();
             case "warn" -> Threads.LOG.log(System.Logger.Level.WARNING, (String) step.get(1));
             default -> throw new IllegalStateException("the native library asks for the unknown step " + name);
@@ -305,6 +332,10 @@ final class MarksOperation implements AutoCloseable {
     }
 
     private void applyTried(Transaction tried) throws SQLException {
+        if (recorded != null) {
+            application.applyTransaction(tried, lendToApply());
+            return;
+        }
         guesses = guesses == null ? new Guesses(operation) : guesses;
         apply(guesses.track(tried));
         if (participant != null && participant.mayHaveGeneratedKeys()) {
@@ -369,16 +400,21 @@ final class MarksOperation implements AutoCloseable {
         }
     }
 
-    private void release(boolean discard) {
+    /** Takes the connection back from {@code apply}, and unbinds the framework from this thread. */
+    private void endApplying() {
         endGuesses(false);
         if (guarded != null) {
             guarded.end();
             guarded = null;
         }
         if (participant != null) {
-            Threads.tell(participant::close);
+            Threads.tell(recorded == null ? participant::close : participant::closeForChecks);
             participant = null;
         }
+    }
+
+    private void release(boolean discard) {
+        endApplying();
         if (transaction != null) {
             transaction.release(discard);
             transaction = null;
@@ -398,6 +434,9 @@ final class MarksOperation implements AutoCloseable {
         String kind = (String) step.get(1);
         String message = (String) step.get(2);
         Throwable cause = step.get(3) == null ? null : failures.get(intAt(step, 3));
+        if (kind.equals("check")) {
+            throw new AssertionError(message, cause);
+        }
         if (cause != null && (kind.equals("application") || kind.equals("database"))) {
             return DatabaseError.rethrow(cause);
         }

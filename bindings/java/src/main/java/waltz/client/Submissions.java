@@ -22,9 +22,12 @@ final class Submissions {
     final ThreadLocal<Submission> running = new ThreadLocal<>();
 
     private final AtomicLong numbers = new AtomicLong();
+    /** Null unless a test has turned them on. */
+    private final TestChecks checks;
 
     Submissions(Handle client, Threads.Pool decisions, Threads.Pool results, Deadlocks deadlocks, Tracing tracing,
-        Cancellation closing) {
+        Cancellation closing, TestChecks checks) {
+        this.checks = checks;
         this.closing = closing;
         this.client = client;
         this.steps = new Completions(client, deadlocks);
@@ -55,6 +58,10 @@ final class Submissions {
         Map<String, String> trace = tracing.capture();
         Handle submitted = (Handle) target.ask("submit", partition, limits.timeout(), limits.retries(),
             isContext ? number : null, isContext ? orderKey() : null);
+        // A job's final decision commits at most once, so repeating it would show races that can't happen.
+        if (checks != null && target == client) {
+            checks.record(submitted, code);
+        }
         Submission submission =
             new Submission(this, submitted, number, isContext, partition, code, trace, limits.timeout());
         pending.add(submission);

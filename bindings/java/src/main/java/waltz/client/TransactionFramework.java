@@ -39,6 +39,11 @@ public interface TransactionFramework {
             return false;
         }
 
+        /** Replaces {@link #close} for work of {@link TestChecks}, which the application's listeners must not see. */
+        default void closeForChecks() {
+            close();
+        }
+
         /** Unbinds the framework from the thread. If there was no commit, Waltz rolls back after this call. */
         @Override
         void close();
@@ -52,6 +57,11 @@ public interface TransactionFramework {
     interface ObservedDecision<T> extends Decision<T> {
         /** Gets either the result or the error of the submission. The other argument is null. */
         void onOutcome(Decided<T> decided, Throwable error);
+
+        /** Executes the decision for {@link TestChecks}. Nothing is appended, and no outcome is reported. */
+        default void decideForChecks(TransactionBuilder builder) throws Exception {
+            decide(builder);
+        }
     }
 
     /** The commit of the database transaction. */

@@ -32,18 +32,12 @@ abstract class OnDatabaseServer extends OnCluster {
 
     @BeforeEach
     void startService() throws Exception {
-        String named = System.getenv(isPostgres() ? "WALTZ_TEST_POSTGRES" : "WALTZ_TEST_MARIADB");
-        assumeTrue(named != null, "no server is named");
-        URI server = URI.create(named);
-        String template = "jdbc:" + driver + "://127.0.0.1:%d/%s?user=" + server.getUserInfo();
-        String name = "test_" + UUID.randomUUID().toString().replace("-", "");
-        directUrl = template.formatted(server.getPort(), server.getPath().substring(1));
-        execute("CREATE DATABASE " + name);
-        directUrl = template.formatted(server.getPort(), name);
+        directUrl = createDatabase(driver);
         execute("CREATE TABLE account (balance INTEGER)");
         execute("INSERT INTO account VALUES (0)");
-        proxy = new SilencingProxy(server.getPort());
-        pool.setJdbcUrl(template.formatted(proxy.port(), name));
+        int port = URI.create(directUrl.substring("jdbc:".length())).getPort();
+        proxy = new SilencingProxy(port);
+        pool.setJdbcUrl(directUrl.replace(":" + port + "/", ":" + proxy.port() + "/"));
         pool.setMaximumPoolSize(1);
         callbacks = new AbstractClientCallbacksForJDBC(pool, options()) {
             @Override
@@ -65,6 +59,19 @@ abstract class OnDatabaseServer extends OnCluster {
         // Callbacks release their state machine when they are collected.
         service = null;
         callbacks = null;
+    }
+
+    /** Returns the URL of a new database, or skips the test if the driver has no server. */
+    static String createDatabase(String driver) throws SQLException {
+        String named = System.getenv(driver.equals("postgresql") ? "WALTZ_TEST_POSTGRES" : "WALTZ_TEST_MARIADB");
+        assumeTrue(named != null, "no server is named");
+        URI server = URI.create(named);
+        String template = "jdbc:" + driver + "://127.0.0.1:" + server.getPort() + "/%s?user=" + server.getUserInfo();
+        String name = "test_" + UUID.randomUUID().toString().replace("-", "");
+        try (Connection connection = DriverManager.getConnection(template.formatted(server.getPath().substring(1)))) {
+            execute(connection, "CREATE DATABASE " + name);
+        }
+        return template.formatted(name);
     }
 
     JdbcOptions options() {

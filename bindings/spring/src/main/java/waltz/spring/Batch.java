@@ -72,6 +72,12 @@ final class Batch implements TransactionFramework.Participant {
     }
 
     @Override
+    public void closeForChecks() {
+        deferred.forEach(DeferredHooks::dropEventListeners);
+        close();
+    }
+
+    @Override
     public void close() {
         // Without a commit the batch still holds its locks, so the hooks must not get a connection that waits for them.
         if (outcome == TransactionSynchronization.STATUS_COMMITTED) {

@@ -38,10 +38,19 @@ final class DeferredHooks {
         resources.putAll(unbindAllExcept(kept));
     }
 
-    /** Whether an event was published for a {@code @TransactionalEventListener}. Its class is not public. */
+    /** Whether an event was published for a {@code @TransactionalEventListener}. */
     boolean hasEventListeners() {
-        String events = TransactionPhase.class.getPackageName();
-        return synchronizations.stream().anyMatch(one -> one.getClass().getPackageName().equals(events));
+        return synchronizations.stream().anyMatch(DeferredHooks::isEventListener);
+    }
+
+    /** Drops the published events. Other hooks stay, because they may have resources to release. */
+    void dropEventListeners() {
+        synchronizations.removeIf(DeferredHooks::isEventListener);
+    }
+
+    /** The class of these synchronizations is not public. */
+    private static boolean isEventListener(TransactionSynchronization synchronization) {
+        return synchronization.getClass().getPackageName().equals(TransactionPhase.class.getPackageName());
     }
 
     /**

@@ -46,6 +46,17 @@ final class SnapshotDecision<T> implements TransactionFramework.ObservedDecision
         }
     }
 
+    @Override
+    public void decideForChecks(TransactionBuilder builder) throws Exception {
+        DeferredHooks hooks = new DeferredHooks();
+        try {
+            callbacks.inSnapshot(SharedConnection.Purpose.DECISION, builder, hooks, () -> decision.decide(builder));
+        } finally {
+            hooks.dropEventListeners();
+            complete(hooks, STATUS_ROLLED_BACK);
+        }
+    }
+
     /** Runs the hooks of the last execution on this thread. Takes the result or the error of the submission. */
     @Override
     public void onOutcome(Decided<T> decided, Throwable error) {

@@ -1,0 +1,166 @@
+package waltz.client;
+
+import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+
+/**
+ * Finds mistakes of an application at the end of a test. Pass it to {@link WaltzClientConfig#withChecks}, and closing
+ * the client throws an {@link AssertionError} that names the mistake.
+ *
+ * <p>The <em>replay check</em> applies the log again in several orders, and compares the rows. The <em>lock check</em>
+ * runs the test's decisions again on other states, and reports races that their locks would not prevent. It sees only
+ * what they read through {@link AbstractClientCallbacksForJDBC#snapshot}. Both checks use the test's database, and roll
+ * their changes back. Use one instance for one log and its database.
+ */
+public final class TestChecks {
+    private static final Set<String> OWN_PACKAGES = Set.of("waltz.client", "waltz.spring");
+
+    private final List<String> ignored = new ArrayList<>();
+    private final List<List<String>> allowed = new ArrayList<>();
+    private boolean checksReplay = true;
+    private boolean checksLocks = true;
+    private boolean spansTests;
+    /** A later run, as when a second instance closes, may have nothing new to check. */
+    private boolean hasRun;
+    /** The native object, which has all rules. Null until the first client opens. */
+    private Handle checks;
+    private final List<MarksTable> tables = new ArrayList<>();
+    private final List<Instance> instances = new ArrayList<>();
+    /** The decisions since the last run, by the numbers that the native object has given them. */
+    private final Map<Long, Submission.Code> decisions = new HashMap<>();
+
+    /** An open client that applies the log. */
+    private record Instance(Transaction.Source source, AbstractClientCallbacksForJDBC callbacks) {
+    }
+
+    /** Turns both checks on. */
+    public TestChecks() {
+    }
+
+    /** Turns the replay check on or off. */
+    public TestChecks replay(boolean isOn) {
+        return configure(() -> checksReplay = isOn);
+    }
+
+    /** Turns the lock check on or off. */
+    public TestChecks locks(boolean isOn) {
+        return configure(() -> checksLocks = isOn);
+    }
+
+    /** Excludes tables or columns from the comparison. Each name is {@code table} or {@code table.column}. */
+    public TestChecks ignore(String... names) {
+        return configure(() -> ignored.addAll(List.of(names)));
+    }
+
+    /** Accepts that a decision which appends {@code event} races with transactions of {@code otherEvent}. */
+    public TestChecks allow(String event, String otherEvent) {
+        return configure(() -> allowed.add(List.of(event, otherEvent)));
+    }
+
+    /**
+     * Declares that several tests share the client, and call {@link #run} after each test. Closing the client then
+     * checks nothing, and an empty log is no error.
+     */
+    public TestChecks acrossTests() {
+        return configure(() -> spansTests = true);
+    }
+
+    /**
+     * Checks the whole log, and the decisions since the last run. The application's code runs on this thread.
+     *
+     * @throws AssertionError if a check finds a mistake or can't run
+     */
+    public void run() {
+        run(newestInstance());
+    }
+
+    /** Starts to observe a client before it connects. The callbacks are null for a client that only appends. */
+    synchronized void attach(WaltzClientCallbacks callbacks) {
+        if (callbacks instanceof AbstractClientCallbacksForJDBC database) {
+            database.requireNoBypassedOverrides("the checks");
+            if (checks == null) {
+                checks = (Handle) Native.LIBRARY.ask("checks", checksReplay, checksLocks, ignored, allowed);
+                MarksTable.CLEANER.register(this, checks::release);
+            }
+            checks.ask("attach", database.marksTable().machine());
+            tables.add(database.marksTable());
+        } else if (callbacks != null || checks == null) {
+            throw new IllegalArgumentException("the checks need a client that applies the log to a SQL database. Pass "
+                + "an AbstractClientCallbacksForJDBC without a wrapper, or in Spring define a TransactionApplier");
+        }
+    }
+
+    synchronized void onConnected(Transaction.Source source, AbstractClientCallbacksForJDBC callbacks) {
+        instances.add(new Instance(source, callbacks));
+    }
+
+    /** Runs the checks when a client is about to close for the first time. */
+    void beforeClose(Transaction.Source source) {
+        Instance closing;
+        synchronized (this) {
+            closing = instances.stream().filter(instance -> instance.source == source).findAny().orElse(null);
+            if (!instances.remove(closing) || spansTests) {
+                return;
+            }
+        }
+        run(closing);
+    }
+
+    synchronized void record(Handle submitted, Submission.Code code) {
+        decisions.put(checks.askNumber("record", submitted, nameOfCaller()), code);
+    }
+
+    private synchronized TestChecks configure(Runnable change) {
+        if (checks != null) {
+            throw new IllegalStateException("a client uses these checks already; set their options before it opens");
+        }
+        change.run();
+        return this;
+    }
+
+    private synchronized Instance newestInstance() {
+        if (instances.isEmpty()) {
+            throw new AssertionError("the checks can't run, because no open client uses them. Open the client with "
+                + "WaltzClientConfig.withChecks, and keep it open until they have run");
+        }
+        return instances.get(instances.size() - 1);
+    }
+
+    private void run(Instance instance) {
+        if (Threads.isOwn()) {
+            throw new IllegalStateException("the checks wait for the client, so they can't run on one of its threads. "
+                + "Run them, and close the client, on the test's thread");
+        }
+        if (!instance.callbacks.marksTable().knowsDialect()) {
+            // An operation that learns the dialect starts over, which a run of the checks can't do.
+            instance.callbacks.storedMark(0);
+        }
+        try (MarksOperation operation = start(instance)) {
+            operation.run();
+        } catch (SQLException error) {
+            throw new AssertionError("the checks can't use the database: " + error.getMessage(), error);
+        }
+    }
+
+    private synchronized MarksOperation start(Instance instance) {
+        // The native object uses the table that was attached last.
+        checks.ask("attach", instance.callbacks.marksTable().machine());
+        Handle started = (Handle) checks.ask("run", instance.source.client(), spansTests || hasRun);
+        hasRun = true;
+        RecordedDecisions recorded = new RecordedDecisions(Map.copyOf(decisions), List.copyOf(tables));
+        decisions.clear();
+        return MarksOperation.ofChecks(started, instance.source, instance.callbacks, recorded);
+    }
+
+    /** A lambda has no useful name, so messages name the place that has submitted it. */
+    private static String nameOfCaller() {
+        return StackWalker.getInstance(StackWalker.Option.RETAIN_CLASS_REFERENCE).walk(frames -> frames
+            .filter(frame -> !OWN_PACKAGES.contains(frame.getDeclaringClass().getPackageName()))
+            .map(frame -> frame.getMethodName() + " (" + frame.getFileName() + ":" + frame.getLineNumber() + ")")
+            .findFirst().orElse("unknown"));
+    }
+}

@@ -1,0 +1,147 @@
+package waltz.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static waltz.client.OnDatabaseServer.execute;
+
+import com.zaxxer.hikari.HikariDataSource;
+import java.nio.file.Path;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.List;
+import java.util.UUID;
+import java.util.function.UnaryOperator;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.Parameter;
+import org.junit.jupiter.params.ParameterizedClass;
+import org.junit.jupiter.params.provider.ValueSource;
+
+/** The replay and lock checks with plain JDBC. */
+@ParameterizedClass
+@ValueSource(strings = {"h2", "sqlite", "postgresql", "mariadb"})
+class ChecksTest extends OnCluster {
+    private static final String BALANCE = "SELECT balance FROM account";
+
+    @Parameter
+    String driver;
+
+    private final HikariDataSource pool = new HikariDataSource();
+    private final JdbcOptions options = new JdbcOptions();
+    private UnaryOperator<Draft> locking = draft -> draft.writeLock(ACCOUNT);
+    private UnaryOperator<String> storedId = id -> id;
+    private boolean hasWrongBatches;
+
+    /** Each payment takes 60 from an account that starts with 130. */
+    private final class Wallet extends AbstractClientCallbacksForJDBC {
+        Wallet() {
+            super(pool, options);
+        }
+
+        @Override
+        protected void applyTransaction(Transaction transaction, Connection rows) throws SQLException {
+            String id = storedId.apply(transaction.getTransactionData(Serializer.UTF_8));
+            execute(rows, "UPDATE account SET balance = balance - 60, last_payment = '" + id + "'");
+        }
+
+        @Override
+        protected boolean applyTogether(List<Transaction> transactions, Connection rows) throws SQLException {
+            if (hasWrongBatches) {
+                applyTransaction(transactions.get(transactions.size() - 1), rows);
+            }
+            return hasWrongBatches;
+        }
+
+        boolean pay(TransactionBuilder builder) throws SQLException {
+            boolean isCovered = Integer.parseInt(execute(snapshot(builder), BALANCE)) >= 60;
+            if (isCovered) {
+                builder.set(locking.apply(new Draft(UUID.randomUUID().toString()).event("paid")));
+            }
+            return isCovered;
+        }
+    }
+
+    @BeforeEach
+    void createDatabase(@TempDir Path folder) throws SQLException {
+        pool.setJdbcUrl(switch (driver) {
+            case "h2" -> "jdbc:h2:mem:" + UUID.randomUUID();
+            case "sqlite" -> "jdbc:sqlite:" + folder.resolve("wallet.db");
+            default -> OnDatabaseServer.createDatabase(driver);
+        });
+        pool.setMaximumPoolSize(1);
+        query("CREATE TABLE account (id INT PRIMARY KEY, balance INT, last_payment VARCHAR(40))");
+        query("INSERT INTO account VALUES (7, 130, NULL)");
+    }
+
+    @AfterEach
+    void closePool() {
+        pool.close();
+    }
+
+    @Test
+    void aCorrectServicePassesAndKeepsItsRows() throws SQLException {
+        payTwice();
+        assertEquals("10", query(BALANCE));
+    }
+
+    @Test
+    void aMissingLockIsFoundAlthoughATrialHidesIt() {
+        options.trials("wallet");
+        locking = draft -> draft;
+        assertFinds("lock is missing", this::payTwice);
+    }
+
+    @Test
+    void aRandomValueOfApplyIsFound() {
+        storedId = id -> UUID.randomUUID().toString();
+        assertFinds("random value", this::payTwice);
+    }
+
+    @Test
+    void aWrongBatchHandlerIsFound() {
+        hasWrongBatches = true;
+        assertFinds("batch", this::payTwice);
+    }
+
+    @Test
+    void theDecisionsOfAnotherInstanceAreChecked() {
+        locking = draft -> draft.readLock(ACCOUNT);
+        WaltzClientConfig config = cluster.config().withChecks(new TestChecks());
+        Wallet wallet = new Wallet();
+        try (WaltzClient first = new WaltzClient(wallet, config)) {
+            first.submitAndWait(0, wallet::pay);
+            assertFinds("wrong kind", new WaltzClient(new Wallet(), config)::close);
+        }
+    }
+
+    @Test
+    void checksThatWouldSeeNothingFail() {
+        WaltzClientConfig config = cluster.config().withChecks(new TestChecks());
+        assertThrows(IllegalArgumentException.class, () -> new WaltzClient(config));
+        assertThrows(AssertionError.class, config.checks()::run);
+        assertThrows(AssertionError.class, new WaltzClient(new Wallet(), config)::close);
+    }
+
+    private void payTwice() {
+        Wallet wallet = new Wallet();
+        try (WaltzClient service = new WaltzClient(wallet, cluster.config().withChecks(new TestChecks()))) {
+            assertTrue(service.submitAndWait(0, wallet::pay).value());
+            assertTrue(service.submit(0, wallet::pay).join().value());
+        }
+    }
+
+    private String query(String sql) throws SQLException {
+        try (Connection connection = pool.getConnection()) {
+            return execute(connection, sql);
+        }
+    }
+
+    private static void assertFinds(String mistake, Executable test) {
+        String message = assertThrows(AssertionError.class, test).getMessage();
+        assertTrue(message.contains(mistake), message);
+    }
+}
