@@ -6,7 +6,7 @@ import org.springframework.data.jpa.repository.Query;
 import org.springframework.data.repository.CrudRepository;
 
 /** The journal of deliveries and orders. */
-interface MovementRepository extends CrudRepository<Movement, Long> {
+interface MovementRepository extends CrudRepository<Movement, Movement.Key> {
     Optional<Movement> findFirstByEventAndProductAndReference(String event, String product, String reference);
 
     default Optional<Movement> find(String event, Item item) {

@@ -16,12 +16,14 @@ import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.Primary;
 import org.springframework.web.server.ResponseStatusException;
 import waltz.spring.test.TestJobs;
+import waltz.spring.test.WithChecks;
 import waltz.spring.test.WithTestCluster;
 
 /** The tests share one log in this process, so each has its own product. They move the log's clock and never sleep. */
 @SpringBootTest(properties = {"spring.datasource.url=jdbc:h2:mem:shop;MODE=PostgreSQL", "waltz.timeout=2m",
     "spring.main.banner-mode=off", "logging.level.root=error"})
 @WithTestCluster
+@WithChecks
 @Import(ShopTest.Outbox.class)
 class ShopTest {
     private static final Duration TIME_TO_PAY = Duration.ofMinutes(15);
@@ -53,10 +55,10 @@ class ShopTest {
 
     @Test
     void aCancelledOrderReturnsItsStockOnce() {
-        orderTwoOfThree("pears");
-        shop.cancel("pears", "o1");
+        orderTwoOfThree("dates");
+        shop.cancel("dates", "o1");
         jobs.advance(TIME_TO_PAY);
-        assertEquals(3, inStock("pears"));
+        assertEquals(3, inStock("dates"));
     }
 
     @Test
@@ -69,13 +71,13 @@ class ShopTest {
 
     @Test
     void anErasedCustomerHasNoAddress() {
-        Item order = orderTwoOfThree("plums");
-        shop.pay("plums", "o1", "c3", "cy@example.com");
+        Item order = orderTwoOfThree("limes");
+        shop.pay("limes", "o1", "c3", "cy@example.com");
         assertEquals("cy@example.com", movements.find(Shop.PAID, order).orElseThrow().item().email());
         shop.erase("c3");
         assertNull(movements.find(Shop.PAID, order).orElseThrow().item().email());
-        shop.order(new Item("plums", "o2", 1));
-        assertEquals(410, statusOf(() -> shop.pay("plums", "o2", "c3", "cy@example.com")));
+        shop.order(new Item("limes", "o2", 1));
+        assertEquals(410, statusOf(() -> shop.pay("limes", "o2", "c3", "cy@example.com")));
     }
 
     private Item orderTwoOfThree(String product) {
