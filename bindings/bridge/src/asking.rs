@@ -7,7 +7,7 @@ use futures_util::future::{Either, select};
 use tokio::sync::{mpsc, oneshot};
 use waltz_client::{
     CallbackError, DatabaseWentBack, FeedStart, Mark, NotYetKnown, RequestName, StaleSnapshot,
-    Start, StoredFact,
+    Start, StoredFact, TransactionBuilder,
 };
 
 use crate::draft::{Draft, take_request_name};
@@ -40,6 +40,33 @@ impl Answer {
         }
     }
 
+    /// Passes a decision's answer to its builder, and returns whether it appends.
+    pub(crate) fn build(self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
+        match self {
+            Self::Named(names, answer) => {
+                names.into_iter().for_each(|name| _ = builder.once(name));
+                answer.build(builder)
+            }
+            Self::Append(draft, at) => {
+                draft.build(builder);
+                if let Some(at) = at {
+                    builder.computed_at(at);
+                }
+                Ok(true)
+            }
+            other => other.into_result().map(|()| false),
+        }
+    }
+
+    /// What a decision appends.
+    pub(crate) fn draft(&self) -> Option<&Draft> {
+        match self {
+            Self::Named(_, answer) => answer.draft(),
+            Self::Append(draft, _) => Some(draft),
+            _ => None,
+        }
+    }
+
     pub(crate) fn into_result(self) -> Result<(), CallbackError> {
         match self {
             Self::Done => Ok(()),
@@ -62,6 +89,13 @@ pub(crate) fn take_error(arguments: &mut Arguments) -> Result<CallbackError, Fau
 
 /// Takes the answer to one task. Without one, the task fails when this is dropped.
 pub(crate) struct Asker(Mutex<Option<(oneshot::Sender<Answer>, Vec<RequestName>)>>);
+
+impl Asker {
+    pub(crate) fn new() -> (Arc<Self>, oneshot::Receiver<Answer>) {
+        let (asked, answer) = oneshot::channel();
+        (Arc::new(Self(Mutex::new(Some((asked, Vec::new()))))), answer)
+    }
+}
 
 impl Target for Asker {
     fn call(self: Arc<Self>, name: &str, mut arguments: Arguments) -> Result<Call, Fault> {
@@ -132,9 +166,9 @@ impl Asking {
         task: impl FnOnce(Arc<Asker>) -> Value,
         given_up: impl Future<Output = ()>,
     ) -> Answer {
-        let (asked, answer) = oneshot::channel();
+        let (asker, answer) = Asker::new();
         let asking = async {
-            self.tell(task(Arc::new(Asker(Mutex::new(Some((asked, Vec::new())))))));
+            self.tell(task(asker));
             match select(answer, pin!(given_up)).await {
                 Either::Left((answer, _)) => answer.ok(),
                 Either::Right(_) => None,

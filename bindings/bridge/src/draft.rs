@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use waltz_client::{
-    AppendRequest, EmptyCondition, LockKind, PartitionLocalLock, Query, RequestName, ReservedLabel,
-    SubmitOptions, Tag, TransactionBuilder,
+    AppendRequest, EmptyCondition, LockKind, LockNames, NumericLock, PartitionLocalLock, Query,
+    RequestName, ReservedLabel, SubmitOptions, Tag, TransactionBuilder,
 };
 
 use crate::value::fault::Fault;
@@ -25,6 +25,7 @@ struct Member {
     event: Option<String>,
     labels: Vec<(String, String)>,
     locks: Vec<(LockKind, PartitionLocalLock, Option<Tag>)>,
+    numeric_locks: Vec<NumericLock>,
 }
 
 impl Draft {
@@ -35,6 +36,17 @@ impl Draft {
         let following = arguments
             .each("a group", |it| Member::take(&mut it.list("a transaction")?, &mut unless))?;
         Ok(Self { first, following, unless })
+    }
+
+    /// Tells the client the names of the locks, which a request has only as hashes.
+    pub(crate) fn declare_locks(&self, names: &LockNames) {
+        for member in std::iter::once(&self.first).chain(&self.following) {
+            names.declare(&member.numeric_locks);
+        }
+    }
+
+    pub(crate) fn last_data(&self) -> Bytes {
+        self.following.last().unwrap_or(&self.first).data.clone()
     }
 
     /// All but its condition.
@@ -71,9 +83,13 @@ impl Member {
         for (name, _) in &labels {
             ReservedLabel::check(name).map_err(Fault::invalid)?;
         }
-        let mut locks = Vec::new();
+        let (mut locks, mut numeric_locks) = (Vec::new(), Vec::new());
         for kind in LockKind::ALL {
-            locks.extend(arguments.each("locks", |it| Ok((kind, take_lock(it)?, None)))?);
+            locks.extend(arguments.each("locks", |it| {
+                let (lock, numeric) = take_lock_with_name(it)?;
+                numeric_locks.extend(numeric);
+                Ok((kind, lock, None))
+            })?);
         }
         *unless =
             unless.take().into_iter().chain(arguments.optional(take_condition)?).reduce(Query::or);
@@ -92,7 +108,7 @@ impl Member {
                 }
             }
         }
-        Ok(Self { data, header, event, labels, locks })
+        Ok(Self { data, header, event, labels, locks, numeric_locks })
     }
 
     fn into_request(self) -> AppendRequest {
@@ -155,14 +171,28 @@ pub(crate) fn take_request_name(arguments: &mut Arguments) -> Result<RequestName
 fn take_name_and_key(arguments: &mut Arguments) -> Result<(String, Value), Fault> {
     let wrong = |_| Fault::invalid("locks come in a list, and each has a name and a number or key");
     let mut lock = arguments.pair("a lock").map_err(wrong)?;
-    Ok((lock.text("the name of a lock")?, lock.value()))
+    let (name, key) = (lock.text("the name of a lock")?, lock.value());
+    crate::lock_texts::report(&name, &key);
+    Ok((name, key))
 }
 
 pub(crate) fn take_lock(arguments: &mut Arguments) -> Result<PartitionLocalLock, Fault> {
+    take_lock_with_name(arguments).map(|(lock, _)| lock)
+}
+
+fn take_lock_with_name(
+    arguments: &mut Arguments,
+) -> Result<(PartitionLocalLock, Option<NumericLock>), Fault> {
+    let keyed = |name: String, key: &[u8]| {
+        Ok((PartitionLocalLock::keyed(&name, key), NumericLock::of_key(name, key)))
+    };
     match take_name_and_key(arguments)? {
-        (name, Value::Number(number)) => Ok(PartitionLocalLock::new(&name, number.cast_unsigned())),
-        (name, Value::Text(key)) => Ok(PartitionLocalLock::keyed(&name, key)),
-        (name, Value::Bytes(key)) => Ok(PartitionLocalLock::keyed(&name, key)),
+        (name, Value::Number(number)) => {
+            let lock = PartitionLocalLock::new(&name, number.cast_unsigned());
+            Ok((lock, Some(NumericLock::of_number(name, number))))
+        }
+        (name, Value::Text(key)) => keyed(name, key.as_bytes()),
+        (name, Value::Bytes(key)) => keyed(name, &key),
         (name, _) => {
             Err(Fault::invalid(format!("the lock {name} needs a number, a string or bytes")))
         }

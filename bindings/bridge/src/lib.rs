@@ -11,6 +11,7 @@
 
 mod asking;
 mod callbacks;
+mod checks;
 mod completions;
 mod connection;
 mod draft;
@@ -21,10 +22,12 @@ mod feed;
 mod health;
 mod import;
 mod library;
+mod lock_texts;
 mod logging;
 mod marks;
 mod rebuild;
 mod recorder;
+mod rows;
 mod running_jobs;
 mod submitted;
 mod trial;

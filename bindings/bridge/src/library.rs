@@ -34,6 +34,7 @@ impl Target for Library {
             "test_cluster" => Cluster::start(arguments)?,
             "entity_changes" => crate::entities::changes(arguments)?,
             "marks" => crate::marks::open(arguments)?,
+            "checks" => crate::checks::open(arguments)?,
             "check_marks_table" => {
                 Call::answer(crate::marks::take_table(&mut arguments).map(drop)?)
             }

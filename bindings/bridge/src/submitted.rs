@@ -7,14 +7,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, Waker};
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 use waltz_client::{
-    CallbackError, Client, Conflict, Outcome, PartitionId, SubmitError, SubmitOptions,
-    TransactionBuilder, TransactionContext, TransactionId,
+    CallbackError, Client, Conflict, LockNames, Mark, Outcome, PartitionId, SubmitError,
+    SubmitOptions, TransactionBuilder, TransactionContext, TransactionId,
 };
 
-use crate::asking::{Answer, Asking};
+use crate::asking::Asking;
+use crate::draft::Draft;
 use crate::engine::{Listener, locked};
 use crate::trial::decision_number;
 use crate::value::call::{Call, Ended};
@@ -24,11 +26,15 @@ use crate::value::{Arguments, Target, Value, list};
 /// The step that asks the language to execute the decision.
 const EXECUTE: &str = "execute";
 
+/// The partition and mark of a decision's last execution, and the data of its last record, for the checks of tests.
+pub(crate) type LastExecution = Arc<Mutex<Option<(PartitionId, Mark, Option<Bytes>)>>>;
+
 /// Dropping it withdraws the decision.
 pub(crate) struct Submitted {
     /// `None` once it has ended.
     in_flight: Mutex<Option<InFlight>>,
     repeated: OnceLock<TransactionId>,
+    pub(crate) last_execution: LastExecution,
 }
 
 struct InFlight {
@@ -55,7 +61,7 @@ impl Submitted {
         closing: Listener,
         reporter: Option<Reporter>,
     ) -> Self {
-        Self::start(partition, closing, reporter, |decision| {
+        Self::start(partition, closing, client.lock_names(), reporter, |decision| {
             let (submission, client) = (client.submit_with(decision, options), client.clone());
             async move {
                 match submission.await {
@@ -72,16 +78,24 @@ impl Submitted {
     pub(crate) fn start<F: Future<Output = Outcome> + Send + 'static>(
         partition: PartitionId,
         closing: Listener,
+        lock_names: &LockNames,
         reporter: Option<Reporter>,
         submit: impl FnOnce(Decision) -> F,
     ) -> Self {
         let (tasks, steps) = mpsc::unbounded_channel();
         let (asking, is_applied) = (Asking { tasks, closing }, Arc::<AtomicBool>::default());
-        let decision =
-            Decision { partition, steps: asking, reporter, is_applied: is_applied.clone() };
+        let last_execution = LastExecution::default();
+        let decision = Decision {
+            partition,
+            steps: asking,
+            lock_names: lock_names.clone(),
+            reporter,
+            is_applied: is_applied.clone(),
+            last_execution: last_execution.clone(),
+        };
         let submission = Box::pin(submit(decision));
         let in_flight = InFlight { submission, outcome: None, is_applied, steps, waker: None };
-        Self { in_flight: Mutex::new(Some(in_flight)), repeated: OnceLock::new() }
+        Self { in_flight: Mutex::new(Some(in_flight)), repeated: OnceLock::new(), last_execution }
     }
 
     fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Ended> {
@@ -147,8 +161,10 @@ impl Target for Submitted {
 pub(crate) struct Decision {
     partition: PartitionId,
     steps: Asking,
+    lock_names: LockNames,
     reporter: Option<Reporter>,
     is_applied: Arc<AtomicBool>,
+    last_execution: LastExecution,
 }
 
 impl Decision {
@@ -167,25 +183,14 @@ impl TransactionContext for Decision {
     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
         let (mark, number) = (builder.high_water_mark(), builder.trial().and_then(decision_number));
         let task = |asker| list![EXECUTE, asker, mark, number];
-        let mut answer = match number {
+        let answer = match number {
             // After its caller has left, a tried decision still uses the connection until it returns or is evicted.
             Some(_) => self.steps.ask_until(task, std::future::pending()).await,
             None => self.steps.ask(task).await,
         };
-        if let Answer::Named(names, named) = answer {
-            names.into_iter().for_each(|name| _ = builder.once(name));
-            answer = *named;
-        }
-        match answer {
-            Answer::Append(draft, at) => {
-                draft.build(builder);
-                if let Some(at) = at {
-                    builder.computed_at(at);
-                }
-                Ok(true)
-            }
-            other => other.into_result().map(|()| false),
-        }
+        let draft = answer.draft().inspect(|draft| draft.declare_locks(&self.lock_names));
+        *locked(&self.last_execution) = Some((self.partition, mark, draft.map(Draft::last_data)));
+        answer.build(builder)
     }
 
     fn on_lock_failure(&mut self, _: &Conflict) {

@@ -10,6 +10,7 @@ use waltz_core_client::ClientMachine;
 use waltz_protocol::id::{ClusterKey, LogId, Mark, PartitionId, TransactionId};
 
 use crate::connection::channel::permits::{CallPermits, Taken};
+use crate::connection::lock_names::LockNames;
 use crate::connection::mark_checks::MarkChecks;
 use crate::connection::telemetry::Telemetry;
 use crate::connection::watches::Watches;
@@ -32,6 +33,7 @@ pub(crate) struct Shared {
     pub(crate) marks: HighWaterMarks,
     /// The stalled partitions, with the reason for each.
     pub(crate) standstills: Stalls,
+    pub(crate) lock_names: LockNames,
     pub(crate) mark_checks: MarkChecks,
     /// Wakes tasks that wait for a transaction to be applied.
     pub(crate) progress: ProgressSignals,
@@ -42,6 +44,7 @@ pub(crate) struct Shared {
     pub(crate) taps: crate::connection::taps::Taps,
     #[cfg(any(feature = "workers", feature = "erasure"))]
     pub(crate) extensions: crate::connection::extensions::Extensions,
+    pub(crate) kept_decisions: crate::connection::dynamic::kept::KeptDecisions,
     /// Why the client has ended, once it has.
     pub(crate) end: watch::Sender<Option<ClientEnd>>,
     pub(crate) telemetry: Telemetry,
@@ -63,6 +66,7 @@ impl Shared {
             has_trials: AtomicBool::new(false),
             marks: HighWaterMarks::default(),
             standstills: Stalls::default(),
+            lock_names: LockNames::default(),
             mark_checks: MarkChecks::default(),
             progress: ProgressSignals::default(),
             monitor: Monitor::default(),
@@ -71,6 +75,7 @@ impl Shared {
             taps: Default::default(),
             #[cfg(any(feature = "workers", feature = "erasure"))]
             extensions: Default::default(),
+            kept_decisions: Default::default(),
             end: watch::Sender::new(None),
             permits: CallPermits::new(most, telemetry.pending.clone()),
             telemetry,

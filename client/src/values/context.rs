@@ -74,9 +74,15 @@ pub struct SubmitOptions {
     pub(crate) limits: CallLimits,
     pub(crate) timeout_covers_apply: bool,
     pub(crate) order_key: Option<u64>,
+    pub(crate) is_internal: bool,
 }
 
 impl SubmitOptions {
+    /// The options of the client's own contexts, such as a job's result. The Locks check does not execute those again.
+    pub(crate) fn internal() -> Self {
+        Self { is_internal: true, ..Self::default() }
+    }
+
     /// Gives up after this long, even while the context executes. The execution is not interrupted, but its result is
     /// discarded, and [`TransactionContext::on_exception`] is called when it has returned.
     #[must_use]

@@ -103,7 +103,7 @@ impl ResultSubmission {
         let fails_on_conflict = self.output.is_conditional();
         loop {
             let left = self.deadline.since(client.clock().now());
-            let options = SubmitOptions::default().timeout(left).timeout_covers_apply();
+            let options = SubmitOptions::internal().timeout(left).timeout_covers_apply();
             let options = if fails_on_conflict { options.retries(0) } else { options };
             match client.submit_with(ResultContext(self.clone()), options).await {
                 Outcome::Failed(error)

@@ -1,5 +1,7 @@
 //! The calls that submit transaction contexts.
 
+use std::any::type_name;
+
 use crate::connection::channel::call::{Call, Submitted};
 use crate::connection::channel::permits::Admitted;
 use crate::connection::channel::queue::TooLate;
@@ -74,7 +76,13 @@ impl Client {
         };
         let partition = context.partition(self.partitions());
         let span = submission_span(partition, end.call());
-        let submission = Submitted { context: Box::new(context), waiter, span };
+        let context = match options.is_internal {
+            true => Box::new(context),
+            false => {
+                self.shared.kept_decisions.keep(Box::new(context), type_name::<C>(), partition)
+            }
+        };
+        let submission = Submitted { context, waiter, span };
         let sent = self.calls.send(Call::Submit { partition, options, submission });
         if let Err(TooLate(call)) = sent
             && let Call::Submit { mut submission, .. } = *call

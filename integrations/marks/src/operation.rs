@@ -103,6 +103,17 @@ pub enum Cell {
     Text(String),
 }
 
+impl Cell {
+    /// Returns the value as a text, or `None` for `NULL`.
+    pub fn into_text(self) -> Option<String> {
+        match self {
+            Self::Null => None,
+            Self::Number(number) => Some(number.to_string()),
+            Self::Text(text) => Some(text),
+        }
+    }
+}
+
 /// What an operation yields.
 #[derive(Debug)]
 pub enum Next<T> {
@@ -202,6 +213,8 @@ pub(crate) enum Yielded<E> {
     Step(Step),
     Ask(TrialRequest),
     Reject(Error<E>),
+    /// The checks have left a step in their mailbox.
+    Check,
 }
 
 impl<E> Port<E> {
@@ -224,6 +237,10 @@ impl<E> Port<E> {
 
     pub(crate) async fn reject(&self, error: Error<E>) {
         self.exchange(Yielded::Reject(error)).await;
+    }
+
+    pub(crate) async fn ask_for_check(&self) -> Reply<E> {
+        self.exchange(Yielded::Check).await.0
     }
 
     async fn exchange(&self, step: Yielded<E>) -> (Reply<E>, TrialReply) {

@@ -58,6 +58,7 @@ impl<E> TrialOperation<E> {
             Continue(Yielded::Step(step)) => TrialStep::Database(step),
             Continue(Yielded::Ask(request)) => TrialStep::Ask(request),
             Continue(Yielded::Reject(error)) => TrialStep::Reject(error),
+            Continue(Yielded::Check) => unreachable!("a trial runs no checks"),
         }
     }
 }

@@ -235,13 +235,7 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>, M: Machine<DB>> Driver<'a, DB, A, M> 
                 }
                 Next::Step(Step::ApplyTogether(range)) => {
                     let mut lent = Connection::new(&mut *connection, &guard, watchdog);
-                    let applied = application.apply_together(&self.loaded[range], &mut lent).await;
-                    lent.report_abandoned_statement();
-                    match applied {
-                        Ok(true) => Reply::Done,
-                        Ok(false) => Reply::Declined,
-                        Err(error) => rejected(error),
-                    }
+                    apply_together(application, &self.loaded[range], &mut lent).await
                 }
                 other => return other,
             };
@@ -268,6 +262,20 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>, M: Machine<DB>> Driver<'a, DB, A, M> 
             }
         }
         Reply::Loaded(sizes)
+    }
+}
+
+pub(crate) async fn apply_together<DB: SqlDatabase>(
+    application: &impl SqlApply<DB>,
+    transactions: &[Transaction],
+    connection: &mut Connection<'_, DB>,
+) -> Reply<Cause> {
+    let applied = application.apply_together(transactions, connection).await;
+    connection.report_abandoned_statement();
+    match applied {
+        Ok(true) => Reply::Done,
+        Ok(false) => Reply::Declined,
+        Err(error) => rejected(error),
     }
 }
 

@@ -3,8 +3,10 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 
+use futures_util::future::{Either, select};
 use tokio::sync::{mpsc, oneshot};
 use waltz_client::trial::Trial;
 
@@ -67,8 +69,19 @@ impl<DB: SqlDatabase> Lender<DB> {
         Self(received)
     }
 
-    /// Executes the decision's statements until this future is dropped.
-    pub(crate) async fn serve(mut self, connection: &mut Connection<'_, DB>) -> Infallible {
+    /// Executes the decision's statements until `decision` has ended.
+    pub(crate) async fn serve_during<T>(
+        self,
+        connection: &mut Connection<'_, DB>,
+        decision: impl Future<Output = T>,
+    ) -> T {
+        match select(pin!(decision), pin!(self.serve(connection))).await {
+            Either::Left((result, _)) => result,
+            Either::Right((never, _)) => match never {},
+        }
+    }
+
+    async fn serve(mut self, connection: &mut Connection<'_, DB>) -> Infallible {
         while let Some(request) = self.0.recv().await {
             match request {
                 Request::Fetch { statement, max_rows, reply } => {

@@ -164,6 +164,7 @@
 
 mod apply;
 mod callbacks;
+mod compare;
 mod connection;
 mod database;
 mod deadline;
@@ -180,6 +181,7 @@ mod query;
 mod reader;
 mod shared;
 mod snapshot;
+pub mod testing;
 #[cfg(all(test, feature = "sqlite"))]
 mod tests;
 mod trial;
@@ -187,6 +189,7 @@ mod watchdog;
 
 pub use apply::SqlApply;
 pub use callbacks::SqlCallbacks;
+pub use compare::CompareError;
 pub use connection::Connection;
 pub use database::SqlDatabase;
 pub use error::SqlError;
@@ -197,4 +200,5 @@ pub use options::SqlOptions;
 pub use query::ReadQuery;
 pub use reader::Reader;
 pub use sqlx;
+pub use waltz_marks::rows::{Cause, Comparison, Difference, RowsError, Scope};
 pub use waltz_marks::{TableName, TableNameError};

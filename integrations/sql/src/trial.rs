@@ -2,13 +2,11 @@
 //! applies their records.
 
 use std::panic::AssertUnwindSafe;
-use std::pin::pin;
 
 use futures_util::FutureExt;
-use futures_util::future::{Either, select};
 use tokio::time::Instant;
-use waltz_client::CallbackError;
 use waltz_client::trial::{Trial, TrialReply, TrialRequest};
+use waltz_client::{CallbackError, Transaction};
 use waltz_marks::{Backend, Guard, Next, Reply, Step, TrialOperation, TrialStep};
 use waltz_protocol::time::Time;
 
@@ -39,28 +37,26 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>> TrialMachine<'a, DB, A> {
 
     async fn decide(&mut self, connection: &mut Connection<'_, DB>) -> TrialReply {
         let stop = connection.make_interruptible().await;
-        let reply = {
-            let serving = pin!(Lender::offer(&self.trial, &self.shared.pools).serve(connection));
-            match select(pin!(self.trial.answer(TrialRequest::Decide)), serving).await {
-                Either::Left((reply, _)) => reply,
-                Either::Right((never, _)) => match never {},
-            }
-        };
+        let lender = Lender::offer(&self.trial, &self.shared.pools);
+        let reply = lender.serve_during(connection, self.trial.answer(TrialRequest::Decide)).await;
         connection.interrupt(&stop).await;
         reply
     }
+}
 
-    /// A panic is caught, because it would fail the other decisions of the trial too.
-    async fn apply(&mut self, index: usize, connection: &mut Connection<'_, DB>) -> Reply<Cause> {
-        let (application, record) = (&self.shared.application, self.trial.record(index));
-        let applying = AssertUnwindSafe(async { application.apply(&record, connection).await });
-        let applied = applying.catch_unwind().await.unwrap_or_else(|panic| {
-            let text = panic.downcast_ref().map(String::as_str).or(panic.downcast_ref().copied());
-            Err(format!("`apply` panicked: {}", text.unwrap_or("no message")).into())
-        });
-        connection.report_abandoned_statement();
-        applied.map_or_else(rejected, |()| Reply::Done)
-    }
+/// A panic is caught, because it would fail the other decisions of a trial too.
+pub(crate) async fn apply_tried<DB: SqlDatabase>(
+    application: &impl SqlApply<DB>,
+    record: &Transaction,
+    connection: &mut Connection<'_, DB>,
+) -> Reply<Cause> {
+    let applying = AssertUnwindSafe(async { application.apply(record, connection).await });
+    let applied = applying.catch_unwind().await.unwrap_or_else(|panic| {
+        let text = panic.downcast_ref().map(String::as_str).or(panic.downcast_ref().copied());
+        Err(format!("`apply` panicked: {}", text.unwrap_or("no message")).into())
+    });
+    connection.report_abandoned_statement();
+    applied.map_or_else(rejected, |()| Reply::Done)
 }
 
 impl<DB: SqlDatabase, A: SqlApply<DB>> Machine<DB> for TrialMachine<'_, DB, A> {
@@ -98,8 +94,10 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> Machine<DB> for TrialMachine<'_, DB, A> {
                     self.operation.resume(now(), Reply::Done)
                 }
                 TrialStep::Database(Step::Apply(index)) => {
+                    let lent = connection.as_mut().expect(NEEDS_CONNECTION);
                     let reply =
-                        self.apply(index, connection.as_mut().expect(NEEDS_CONNECTION)).await;
+                        apply_tried(&self.shared.application, &self.trial.record(index), lent)
+                            .await;
                     self.operation.resume(now(), reply)
                 }
                 // SQLite's statement has ended, and a database in memory would end with its last connection.

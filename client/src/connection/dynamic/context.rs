@@ -8,6 +8,7 @@ use waltz_core_client::{Conflict, Draft, InDoubt};
 use waltz_protocol::id::Mark;
 use waltz_protocol::query::Query;
 
+use super::callbacks::Boxed;
 use crate::connection::interrupt::Interrupt;
 use crate::values::context::{Built, TransactionBuilder, TransactionContext, compute};
 use crate::values::error::{CallbackError, SubmitError};
@@ -30,6 +31,36 @@ pub(crate) enum Ran {
     Failed(CallbackError),
     /// The outcome counts only if the log has none of these request names.
     Named(Vec<RequestName>, Box<Ran>),
+}
+
+/// The result of [`compute`].
+type Computed = (Result<Option<Built>, CallbackError>, Vec<RequestName>);
+
+impl Ran {
+    /// `None` stands for an execution that was interrupted.
+    pub(super) fn of(computed: Option<Computed>) -> Self {
+        let (built, names) =
+            computed.unwrap_or_else(|| (Err(SubmitError::Closed.into()), Vec::new()));
+        let ran = match built {
+            Ok(Some(Built { draft, computed_at: at, unless })) => {
+                Self::Append { draft, at, unless }
+            }
+            Ok(None) => Self::Ignored,
+            Err(error) => Self::Failed(error),
+        };
+        if names.is_empty() { ran } else { Self::Named(names, Box::new(ran)) }
+    }
+}
+
+/// A context that can be executed without giving it away, so that it outlives a panic.
+pub(crate) trait Repeatable: AnyContext {
+    fn compute(&mut self, builder: TransactionBuilder) -> Boxed<'_, Computed>;
+}
+
+impl<C: TransactionContext> Repeatable for C {
+    fn compute(&mut self, builder: TransactionBuilder) -> Boxed<'_, Computed> {
+        Box::pin(compute(self, builder))
+    }
 }
 
 /// A context without its type.
@@ -69,17 +100,7 @@ impl<C: TransactionContext> AnyContext for C {
     ) -> Pin<Box<dyn Execution>> {
         Box::pin(async move {
             let computed = interrupt.run(pin!(compute(&mut *self, builder))).await;
-            let (built, names) =
-                computed.unwrap_or_else(|| (Err(SubmitError::Closed.into()), Vec::new()));
-            let ran = match built {
-                Ok(Some(Built { draft, computed_at: at, unless })) => {
-                    Ran::Append { draft, at, unless }
-                }
-                Ok(None) => Ran::Ignored,
-                Err(error) => Ran::Failed(error),
-            };
-            let ran = if names.is_empty() { ran } else { Ran::Named(names, Box::new(ran)) };
-            (self as Box<dyn AnyContext>, ran)
+            (self as Box<dyn AnyContext>, Ran::of(computed))
         })
     }
 

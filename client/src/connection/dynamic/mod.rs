@@ -2,6 +2,7 @@
 
 mod callbacks;
 mod context;
+pub(crate) mod kept;
 
 pub(crate) use callbacks::{AnyCallbacks, AnyDatabase, Boxed, Done, Fed};
-pub(crate) use context::{AnyContext, Execution, Ran, said_by, tell};
+pub(crate) use context::{AnyContext, Execution, Ran, Repeatable, said_by, tell};

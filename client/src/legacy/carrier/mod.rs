@@ -40,6 +40,7 @@ use waltz_protocol::log::lineage::Lineage;
 use crate::connection::client::Client;
 use crate::reading::feed::{Feed, FeedOptions};
 use crate::reading::named::NamedLog;
+use crate::values::context::SubmitOptions;
 use crate::values::error::{
     CallbackError, ClientError, FeedError, FetchError, Outcome, SubmitError,
 };
@@ -338,7 +339,7 @@ impl<R: Recipient> Carrier<R> {
             *known = Some(lineage.clone());
             let (recipient, delivery) = (self.recipient.clone(), delivery.clone());
             let give = Give { recipient, delivery, lineage, planted: self.client.planted };
-            let reason = match self.client.submit(give).await {
+            let reason = match self.client.submit_with(give, SubmitOptions::internal()).await {
                 Outcome::Ignored => return Ok(()),
                 Outcome::Committed(id) => break id,
                 Outcome::Failed(SubmitError::Closed) | Outcome::Abandoned => {

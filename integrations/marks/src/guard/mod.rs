@@ -11,17 +11,20 @@ mod lexer;
 mod rules;
 #[cfg(test)]
 mod tests;
+mod writes;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rules::Verdict;
 use thiserror::Error;
 use waltz_protocol::planted::Planted;
+pub(crate) use writes::Writes;
 
 use crate::dialect::Dialect;
 use crate::failure::{Failure, Severity};
 use crate::options::Options;
 use crate::planted::MarksBug;
+use crate::sequences::Inserts;
 
 /// Judges the application's statements within one operation. Clones share their state.
 #[derive(Debug, Clone)]
@@ -30,6 +33,7 @@ pub struct Guard {
     abort_on_error: bool,
     planted: Planted,
     state: Arc<Mutex<State>>,
+    writes: Option<Writes>,
 }
 
 /// What has happened in the current database transaction.
@@ -51,6 +55,8 @@ struct State {
     phase: Option<Phase>,
     has_changed_setting: bool,
     has_inserted: bool,
+    /// The inserts of the whole database transaction, including earlier phases.
+    inserts: Inserts,
 }
 
 /// Whose statements a trial is running.
@@ -102,7 +108,12 @@ pub enum Refusal {
 impl Guard {
     pub(crate) fn new(options: &Options) -> Self {
         let &Options { dialect, abort_on_error, planted, .. } = options;
-        Self { dialect, abort_on_error, planted, state: Arc::default() }
+        Self { dialect, abort_on_error, planted, state: Arc::default(), writes: None }
+    }
+
+    /// Has the guard record which tables the accepted statements write.
+    pub(crate) fn recording(self, writes: Option<Writes>) -> Self {
+        Self { writes, ..self }
     }
 
     /// Checks SQL text before the driver executes it.
@@ -144,8 +155,12 @@ impl Guard {
         (state.failure, state.savepoints) = (failure.cloned(), savepoints);
         state.has_changed_setting |= state.phase.is_some()
             && statements.iter().any(|(word, _)| rules::changes_setting(word, sql));
-        state.has_inserted |= state.phase == Some(Phase::Apply) && rules::inserts(sql);
+        if state.phase != Some(Phase::Decision) && rules::inserts(sql) {
+            state.has_inserted = true;
+            state.inserts.add(sql);
+        }
         state.is_used = true;
+        self.writes.iter().for_each(|writes| writes.record(self.dialect, sql));
         state.went_on_after_failure = state.has_failed;
         state.has_called_procedure |= statements.iter().any(|(_, it)| *it == Verdict::Call);
         let is_about_savepoint =
@@ -227,7 +242,12 @@ impl Guard {
 
     /// Starts a decision of a trial, or the `apply` of its records. Earlier failures were dealt with.
     pub(crate) fn enter(&self, phase: Phase) {
-        *self.lock() = State { phase: Some(phase), ..State::default() };
+        let inserts = self.take_inserts();
+        *self.lock() = State { phase: Some(phase), inserts, ..State::default() };
+    }
+
+    pub(crate) fn take_inserts(&self) -> Inserts {
+        std::mem::take(&mut self.lock().inserts)
     }
 
     pub(crate) fn has_changed_setting(&self) -> bool {

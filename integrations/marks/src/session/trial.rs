@@ -102,6 +102,7 @@ impl<E> Session<E> {
             self.recover(setback).await?;
         }
         self.release().await;
+        self.warn_of_sequences().await;
         Ok(())
     }
 
@@ -202,7 +203,7 @@ impl<E> Session<E> {
         match outcome {
             Err(Spoiled::NeedsBatch) => {}
             Err(Spoiled::Rejected(_)) if is_deferred => {}
-            Ok(()) => return Ok(true),
+            Ok(()) => return self.check_for_sequence().await.map(|()| true),
             Err(Spoiled::Setback(setback)) => {
                 // The server may still be running the statement of a connection that the driver has closed.
                 if self.guard.snapshot_failure().is_some() {
@@ -366,18 +367,26 @@ impl<E> Session<E> {
                 _ => _ = self.execute(TRY, trial.layout, Purpose::Savepoint).await?,
             }
         }
-        if count > 0 {
-            let violations = self.sqlite_violations().await?;
-            let is_new = |row: &&str| !trial.violations.split(", ").any(|known| known == *row);
-            if let Some(row) = violations.split_terminator(", ").find(is_new) {
-                let reason = format!("FOREIGN KEY constraint failed in {row}");
-                return Err(Spoiled::Rejected(Error::StatementFailed(reason)));
-            }
+        if count > 0
+            && let Some(error) = self.new_sqlite_violation(&trial.violations).await?
+        {
+            return Err(Spoiled::Rejected(error));
         }
         Ok(())
     }
 
-    async fn sqlite_violations(&mut self) -> Result<String, Setback<E>> {
+    /// The error for a violated foreign key that is not among the `known` ones.
+    pub(crate) async fn new_sqlite_violation(
+        &mut self,
+        known: &str,
+    ) -> Result<Option<Error<E>>, Setback<E>> {
+        let violations = self.sqlite_violations().await?;
+        let row =
+            violations.split_terminator(", ").find(|row| !known.split(", ").any(|it| it == *row));
+        Ok(row.map(|row| Error::StatementFailed(format!("FOREIGN KEY constraint failed in {row}"))))
+    }
+
+    pub(crate) async fn sqlite_violations(&mut self) -> Result<String, Setback<E>> {
         if self.options().dialect != Dialect::Sqlite {
             return Ok(String::new());
         }

@@ -1,0 +1,56 @@
+//! What a driver tells the checks about a test.
+
+use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::locks::LockId;
+use waltz_protocol::time::WallTime;
+
+/// The application's choices.
+#[derive(Debug, Clone)]
+pub struct CheckOptions {
+    /// Whether the Replay check runs.
+    pub replay: bool,
+    /// Whether the Locks check runs.
+    pub locks: bool,
+    /// What is not compared, as `table` or `table.column`.
+    pub ignore: Vec<String>,
+    /// Intended races: the event that a decision appends, and the event of the other transaction or `*`.
+    pub allow: Vec<(String, String)>,
+}
+
+impl Default for CheckOptions {
+    fn default() -> Self {
+        Self { replay: true, locks: true, ignore: Vec::new(), allow: Vec::new() }
+    }
+}
+
+/// The last execution of a decision during the test.
+#[derive(Debug, Clone)]
+pub struct SubmittedDecision {
+    /// The number by which the driver knows the decision.
+    pub number: usize,
+    /// Its name in messages.
+    pub name: String,
+    /// Its partition.
+    pub partition: PartitionId,
+    /// The mark that it was executed at.
+    pub mark: Mark,
+    /// The data of its last record, unless it declined or failed.
+    pub data: Option<Vec<u8>>,
+}
+
+/// A test that has ended.
+#[derive(Debug, Clone)]
+pub struct CheckedTest {
+    /// The application's choices.
+    pub options: CheckOptions,
+    /// The decisions, in the order of their submission.
+    pub decisions: Vec<SubmittedDecision>,
+    /// The mark of each partition when the observation began. It is empty if that was before the client connected.
+    pub unobserved: Vec<Mark>,
+    /// The lock that each tried decision writes, which protects nothing against other services.
+    pub trial_lock: Option<LockId>,
+    /// Whether a test passes that has left nothing to check.
+    pub may_be_empty: bool,
+    /// The time of the system, which a test cluster's clock may be ahead of.
+    pub now: WallTime,
+}

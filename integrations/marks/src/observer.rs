@@ -1,0 +1,36 @@
+//! `Observer`, which collects what the checks have to know about a running test.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use waltz_protocol::locks::LockId;
+
+use crate::guard::Writes;
+
+/// For each table that had rows, the statement that inserts them again.
+pub(crate) type Fixtures = BTreeMap<String, String>;
+
+/// Collects what the checks have to know about the tests on one log. Clones share their state.
+#[derive(Debug, Clone, Default)]
+pub struct Observer {
+    pub(crate) writes: Writes,
+    state: Arc<Mutex<Observed>>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Observed {
+    /// `None` until a batch or a trial has begun.
+    pub(crate) fixtures: Option<Result<Fixtures, String>>,
+    pub(crate) lock_texts: BTreeMap<LockId, String>,
+}
+
+impl Observer {
+    /// Remembers a lock's text for messages, because records only have its hash.
+    pub fn name_lock(&self, lock: LockId, text: String) {
+        self.lock().lock_texts.insert(lock, text);
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Observed> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,101 @@
+//! Performs the steps that only the checks have: it reads the log, applies records, and executes decisions again.
+
+use tokio::time::Instant;
+use waltz_client::checking::{self, DryRun, KeptDecision, Unsent};
+use waltz_client::{Client, Transaction};
+use waltz_marks::check::{CheckOperation, CheckReply, CheckStep, Checked, Outcome, Record, Rerun};
+use waltz_marks::{Backend, Guard, Next, Reply};
+use waltz_protocol::time::Time;
+
+use crate::apply::SqlApply;
+use crate::connection::Connection;
+use crate::database::SqlDatabase;
+use crate::driver::{Machine, apply_together};
+use crate::error::Cause;
+use crate::lease::Lender;
+use crate::shared::Shared;
+use crate::trial::apply_tried;
+
+const NEEDS_CONNECTION: &str = "the checks decide and apply inside their database transaction";
+
+/// Makes the checks look like any other operation to the [`Driver`](crate::driver::Driver).
+pub(super) struct CheckMachine<'a, DB: SqlDatabase, A> {
+    pub(super) shared: &'a Shared<DB, A>,
+    pub(super) client: &'a Client,
+    pub(super) kept: Vec<KeptDecision>,
+    pub(super) operation: CheckOperation<Cause>,
+}
+
+impl<DB: SqlDatabase, A: SqlApply<DB>> CheckMachine<'_, DB, A> {
+    async fn decide(&mut self, rerun: Rerun, connection: &mut Connection<'_, DB>) -> Outcome {
+        let Rerun { number, partition, mark, first, time } = rerun;
+        let run = DryRun::new(self.client, partition, mark, first, time);
+        let lender = Lender::offer(&run.trial, &self.shared.pools);
+        match lender.serve_during(connection, run.repeat(&mut self.kept[number])).await {
+            Ok(Unsent { transactions, unless, request_names }) => {
+                Outcome::decided(self.records(&transactions), unless, request_names)
+            }
+            Err(error) => Outcome::failed(&error.to_string()),
+        }
+    }
+
+    fn records(&self, transactions: &[Transaction]) -> Vec<Record> {
+        let record = |it: &Transaction| {
+            let is_skipped = self.shared.options.skip.includes(it.event(), None);
+            Record::new(&it.view(), it.group_continues(), is_skipped, it.import_id())
+        };
+        transactions.iter().map(record).collect()
+    }
+}
+
+fn transaction(record: &Record) -> Transaction {
+    checking::transaction_of(&record.view(), record.group_end())
+}
+
+impl<DB: SqlDatabase, A: SqlApply<DB>> Machine<DB> for CheckMachine<'_, DB, A> {
+    type Output = Result<Checked, String>;
+
+    fn guard(&self) -> &Guard {
+        self.operation.guard()
+    }
+
+    fn backend(&self) -> &Backend {
+        self.operation.backend()
+    }
+
+    async fn advance(
+        &mut self,
+        began: Instant,
+        reply: Reply<Cause>,
+        mut connection: Option<Connection<'_, DB>>,
+    ) -> Next<Self::Output> {
+        let (now, application) = (|| Time::ZERO + began.elapsed(), &self.shared.application);
+        let mut step = self.operation.resume(now(), reply);
+        loop {
+            let lent = connection.as_mut();
+            step = match step {
+                CheckStep::ReadLog => {
+                    let log = checking::read_log(self.client).await.map(|log| self.records(&log));
+                    self.operation.answer(now(), CheckReply::Log(log))
+                }
+                CheckStep::Apply(record) => {
+                    let lent = lent.expect(NEEDS_CONNECTION);
+                    let reply = apply_tried(application, &transaction(&record), lent).await;
+                    self.operation.resume(now(), reply)
+                }
+                CheckStep::ApplyTogether(records) => {
+                    let batch: Vec<_> = records.iter().map(transaction).collect();
+                    let reply =
+                        apply_together(application, &batch, lent.expect(NEEDS_CONNECTION)).await;
+                    self.operation.resume(now(), reply)
+                }
+                CheckStep::Decide(rerun) => {
+                    let outcome = self.decide(rerun, lent.expect(NEEDS_CONNECTION)).await;
+                    self.operation.answer(now(), CheckReply::Decided(outcome))
+                }
+                CheckStep::Database(step) => return Next::Step(step),
+                CheckStep::End(result) => return Next::End(result.map_err(|it| it.message)),
+            };
+        }
+    }
+}

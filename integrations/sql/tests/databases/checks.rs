@@ -1,0 +1,314 @@
+//! The Replay and Locks checks on each database. The example `store` has the usual mistakes, and this file the rest.
+
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use sqlx::{AssertSqlSafe, Sqlite};
+use waltz_client::prelude::*;
+use waltz_client::testing::TestCluster;
+use waltz_client::{RequestName, Utf8};
+use waltz_marks::Dialect;
+use waltz_sql::testing::{Checked, Checks};
+use waltz_sql::{Connection, SqlApply, SqlCallbacks};
+
+use crate::support::{P, TestDatabase};
+
+crate::on_every_database!(
+    fixtures_and_other_tables_raise_no_alarm_and_stay_unchanged,
+    a_generated_id_is_found,
+    a_clock_of_seconds_or_days_is_found,
+    a_row_of_another_partition_is_found,
+    equal_calls_that_overdraw_together_are_found,
+);
+
+const WALLET: &str = "CREATE TABLE wallets (id BIGINT PRIMARY KEY, cents BIGINT NOT NULL);
+    INSERT INTO wallets VALUES (7, 100)";
+const BALANCE: &str = "SELECT cents FROM wallets WHERE id = 7";
+const DEBIT: &str = "UPDATE wallets SET cents = cents - 30 WHERE id = 7";
+
+/// The data of each transaction is the statement that applies it.
+struct Statements;
+
+impl<DB: TestDatabase> SqlApply<DB> for Statements {
+    async fn apply(
+        &self,
+        one: &Transaction,
+        rows: &mut Connection<'_, DB>,
+    ) -> Result<(), CallbackError> {
+        rows.execute(AssertSqlSafe(one.data(&Utf8).await?)).await?;
+        Ok(())
+    }
+
+    /// It takes only a batch that asks for it, and then forgets all but the first transaction.
+    async fn apply_together(
+        &self,
+        batch: &[Transaction],
+        rows: &mut Connection<'_, DB>,
+    ) -> Result<bool, CallbackError> {
+        self.apply(&batch[0], rows).await?;
+        Ok(batch[0].data(&Utf8).await?.ends_with("-- batch"))
+    }
+}
+
+struct Service<DB: TestDatabase> {
+    client: Client,
+    database: SqlCallbacks<DB, Statements>,
+    _running: (TestCluster, DB::Place),
+}
+
+impl<DB: TestDatabase> Service<DB> {
+    async fn start(schema: &str) -> Self {
+        let (place, cluster) = (DB::place().await, TestCluster::start());
+        let database = SqlCallbacks::new(DB::connect(&place).await, Statements);
+        database.migrate().await.unwrap();
+        DB::execute(database.pool(), schema).await;
+        Self {
+            client: cluster.client(database.clone()).await,
+            database,
+            _running: (cluster, place),
+        }
+    }
+
+    async fn append(&self, partition: PartitionId, sql: &str) {
+        let request = AppendRequest::new(sql.to_owned()).event("changed");
+        self.client.append(partition, request).await.unwrap();
+        self.client.flush().await.unwrap();
+    }
+
+    /// Submits a decision that gets the balance, and returns whether it appends.
+    async fn decide(
+        &self,
+        decide: impl Fn(i64, &mut TransactionBuilder) -> bool + Clone + Send + 'static,
+    ) {
+        let database = self.database.clone();
+        let deciding = self.client.submit_fn(P, move |mut builder| {
+            let (database, decide) = (database.clone(), decide.clone());
+            async move {
+                let row = database.read(&mut builder).await?.fetch_optional(BALANCE).await?;
+                let balance = DB::integer(&row.expect("the wallet exists"));
+                let appends = decide(balance, builder.event("debited").data_bytes(DEBIT));
+                Ok(if appends { builder.commit(()) } else { builder.decline(()) })
+            }
+        });
+        deciding.await.unwrap();
+    }
+
+    async fn passes(&self, checks: Checks, test: impl Future<Output = ()>) -> Checked {
+        checks.run(&self.client, &self.database, test).await
+    }
+
+    async fn fails(&self, checks: Checks, texts: &[&str], test: impl Future<Output = ()>) {
+        let error = checks.try_run(&self.client, &self.database, test).await.unwrap_err();
+        assert!(texts.iter().all(|text| error.to_string().contains(text)), "{error}");
+    }
+}
+
+fn replay() -> Checks {
+    Checks::new().locks(false)
+}
+
+/// A correct decision, whose data differs in each execution.
+fn debit(balance: i64, builder: &mut TransactionBuilder) -> bool {
+    let random = RandomState::new().hash_one(());
+    builder.data_bytes(format!("{DEBIT} -- {random} {}", random % 2));
+    builder.write_lock(PartitionLocalLock::new("wallet", 7));
+    balance >= 30
+}
+
+async fn fixtures_and_other_tables_raise_no_alarm_and_stay_unchanged<DB: TestDatabase>() {
+    let (blob, bytes) = match DB::DIALECT {
+        Dialect::Postgres => ("BYTEA", r"'\x00ff'"),
+        _ => ("BLOB", "x'00ff'"),
+    };
+    let service = Service::<DB>::start(&format!(
+        r"{WALLET};
+        CREATE TABLE cards (id BIGINT PRIMARY KEY, wallet BIGINT REFERENCES wallets (id), note TEXT,
+            photo {blob}, rate DOUBLE PRECISION, twice BIGINT GENERATED ALWAYS AS (id * 2) STORED);
+        INSERT INTO cards (id, wallet, note, photo, rate)
+            VALUES (1, 7, 'it''s \\ 5% ü{}', {bytes}, 0.1), (2, NULL, NULL, NULL, NULL);
+        CREATE TABLE logins (wallet BIGINT REFERENCES wallets (id))",
+        "x".repeat(2000)
+    ))
+    .await;
+    let pool = service.database.pool();
+    let test = async {
+        DB::execute(pool, "INSERT INTO wallets VALUES (8, 5)").await;
+        for _ in 0..4 {
+            service.decide(debit).await;
+        }
+        DB::execute(pool, "INSERT INTO logins VALUES (7)").await;
+        // A credit needs no lock, because it spoils no debit.
+        service.append(P, "UPDATE wallets SET cents = cents + 50 WHERE id = 7").await;
+        service.append(PartitionId(0), "INSERT INTO cards (id, wallet) VALUES (3, 8)").await;
+        service.decide(debit).await;
+    };
+    let checked = service.passes(Checks::new(), test).await;
+    assert_eq!((checked.transactions, checked.decisions), (6, 5));
+    service.decide(debit).await;
+    let state = format!("SELECT ({BALANCE}), (SELECT COUNT(*) FROM cards), COUNT(*) FROM logins");
+    assert_eq!(DB::integers(pool, &state).await, [[0, 3, 1]]);
+}
+
+async fn a_generated_id_is_found<DB: TestDatabase>() {
+    let id = match DB::DIALECT {
+        Dialect::Postgres => "BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY",
+        Dialect::MySql => "BIGINT AUTO_INCREMENT PRIMARY KEY",
+        _ => "INTEGER PRIMARY KEY AUTOINCREMENT",
+    };
+    let insert = "INSERT INTO people (name) VALUES ('Ada')";
+    let schema = format!("CREATE TABLE people (id {id}, name TEXT); {insert}");
+    let service = Service::<DB>::start(&schema).await;
+    let texts = ["table people, row id = 2, column id", "draws a generated id"];
+    service.fails(replay(), &texts, service.append(P, insert)).await;
+    let service = Service::<DB>::start(&schema).await;
+    service.passes(replay().ignore("people.id"), service.append(P, insert)).await;
+}
+
+async fn a_clock_of_seconds_or_days_is_found<DB: TestDatabase>() {
+    for column in ["TIMESTAMP(0) DEFAULT CURRENT_TIMESTAMP", "DATE DEFAULT (CURRENT_DATE)"] {
+        let schema = format!("CREATE TABLE visits (id BIGINT PRIMARY KEY, seen {column})");
+        let service = Service::<DB>::start(&schema).await;
+        let texts = ["table visits, row id = 1, column seen", "reads the clock"];
+        service
+            .fails(replay(), &texts, service.append(P, "INSERT INTO visits (id) VALUES (1)"))
+            .await;
+    }
+}
+
+async fn a_row_of_another_partition_is_found<DB: TestDatabase>() {
+    let deferred = if DB::DIALECT == Dialect::MySql { "" } else { "DEFERRABLE INITIALLY DEFERRED" };
+    let schema =
+        format!("{WALLET}; CREATE TABLE cards (wallet BIGINT REFERENCES wallets (id) {deferred})");
+    for (value, text) in [
+        ("8", "stops at transaction 0 of partition 3"),
+        ("(SELECT id FROM wallets WHERE id = 8)", "NULL"),
+    ] {
+        let service = Service::<DB>::start(&schema).await;
+        let test = async {
+            service.append(PartitionId(0), "INSERT INTO wallets VALUES (8, 0)").await;
+            service.append(P, &format!("INSERT INTO cards VALUES ({value})")).await;
+        };
+        service.fails(replay(), &[text, "another partition"], test).await;
+    }
+}
+
+async fn equal_calls_that_overdraw_together_are_found<DB: TestDatabase>() {
+    let service = Service::<DB>::start(WALLET).await;
+    let texts = ["4 calls at once", "lock is missing"];
+    service.fails(Checks::new(), &texts, service.decide(|balance, _| balance >= 30)).await;
+}
+
+#[tokio::test]
+async fn a_stale_value_beside_a_random_one_is_found_unless_the_race_is_allowed() {
+    let test = async |service: &Service<Sqlite>| {
+        service.append(P, "UPDATE wallets SET cents = 200").await;
+        let deciding = service.decide(|balance, builder| {
+            builder.write_lock(PartitionLocalLock::new("wallet", 7));
+            builder.data_bytes(format!("{DEBIT} -- {} {balance}", RandomState::new().hash_one(())));
+            true
+        });
+        deciding.await;
+    };
+    let service = Service::start(WALLET).await;
+    service.fails(Checks::new(), &["200 instead of 100"], test(&service)).await;
+    let service = Service::start(WALLET).await;
+    service.passes(Checks::new().allow("debited", "changed"), test(&service)).await;
+}
+
+#[tokio::test]
+async fn conditions_and_request_names_protect_like_locks() {
+    let protections: [fn(&mut TransactionBuilder); 2] = [
+        |it| _ = it.unless(&Query::new().event("debited")),
+        |it| _ = it.once(RequestName::new("a")),
+    ];
+    for protect in protections {
+        let service = Service::<Sqlite>::start(WALLET).await;
+        let test = service.decide(move |balance, builder| {
+            protect(builder);
+            balance == 100
+        });
+        service.passes(Checks::new(), test).await;
+    }
+}
+
+#[tokio::test]
+async fn a_decision_may_panic_on_an_earlier_state() {
+    let service = Service::<Sqlite>::start(&format!("{WALLET}; DELETE FROM wallets")).await;
+    let test = async {
+        service.append(P, "INSERT INTO wallets VALUES (7, 100)").await;
+        service.decide(debit).await;
+    };
+    service.passes(Checks::new(), test).await;
+}
+
+#[tokio::test]
+async fn a_key_of_two_types_is_found_without_a_race() {
+    let service = Service::<Sqlite>::start(WALLET).await;
+    let test = async {
+        service.decide(debit).await;
+        let request =
+            AppendRequest::new("SELECT 1").append_lock(PartitionLocalLock::keyed("wallet", "7"));
+        service.client.append(P, request).await.unwrap();
+    };
+    service.fails(Checks::new(), &["wallet:7 and wallet=7"], test).await;
+}
+
+#[tokio::test]
+async fn a_current_time_from_the_event_raises_no_alarm() {
+    let service = Service::<Sqlite>::start("CREATE TABLE visits (day TEXT, time TEXT)").await;
+    let query = sqlx::query_scalar("SELECT CURRENT_TIMESTAMP");
+    let now: String = query.fetch_one(service.database.pool()).await.unwrap();
+    let insert = format!("INSERT INTO visits VALUES (date('{now}'), '{now}')");
+    service.passes(replay(), service.append(P, &insert)).await;
+}
+
+#[tokio::test]
+async fn tables_that_only_a_trigger_writes_are_reset_and_compared() {
+    for value in ["NEW.cents", "random()"] {
+        let service = Service::<Sqlite>::start(WALLET).await;
+        let trigger = format!(
+            "CREATE TABLE history (cents BIGINT UNIQUE);
+            CREATE TRIGGER keep AFTER UPDATE ON wallets BEGIN INSERT INTO history VALUES ({value}); END"
+        );
+        sqlx::raw_sql(AssertSqlSafe(trigger)).execute(service.database.pool()).await.unwrap();
+        match value {
+            "random()" => service.fails(replay(), &["table history"], service.decide(debit)).await,
+            _ => _ = service.passes(Checks::new(), service.decide(debit)).await,
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_batch_and_an_edit_by_hand_are_found() {
+    let service = Service::<Sqlite>::start(WALLET).await;
+    let test = async {
+        service.append(P, &format!("{DEBIT} -- batch")).await;
+        service.append(P, DEBIT).await;
+    };
+    service.fails(replay(), &["column cents", "a batch at once"], test).await;
+
+    let service = Service::<Sqlite>::start(WALLET).await;
+    let test = async {
+        service.append(P, DEBIT).await;
+        Sqlite::execute(service.database.pool(), DEBIT).await;
+    };
+    service.fails(replay(), &["column cents", "outside of apply"], test).await;
+}
+
+#[tokio::test]
+async fn checks_that_cannot_run_or_see_nothing_fail() {
+    let service = Service::<Sqlite>::start(WALLET).await;
+    service.fails(Checks::new(), &["nothing to check"], async {}).await;
+    service.fails(Checks::new(), &["no submitted decision"], service.append(P, DEBIT)).await;
+    service.fails(Checks::new(), &["before the first append"], service.decide(debit)).await;
+
+    let service = Service::<Sqlite>::start(WALLET).await;
+    service
+        .fails(replay().ignore("wallets"), &["nothing to compare"], service.append(P, DEBIT))
+        .await;
+
+    let (service, calls) = (Service::<Sqlite>::start(WALLET).await, Arc::new(AtomicI64::new(0)));
+    let only_once = service.decide(move |_, _| calls.fetch_add(1, Ordering::Relaxed) == 0);
+    service.fails(Checks::new(), &["could not run", "it now declines"], only_once).await;
+}
