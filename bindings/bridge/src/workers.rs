@@ -14,8 +14,8 @@ use futures_util::FutureExt;
 use futures_util::future::{poll_fn, select};
 use tokio::sync::watch;
 use tracing::dispatcher::{self, WeakDispatch};
-use waltz_client::Client;
 use waltz_client::workers::{self, JobError, WorkerOptions, WorkerStart};
+use waltz_client::{Client, LockNames};
 
 use crate::asking::take_error;
 use crate::draft::{Draft, take_request_name};
@@ -30,6 +30,7 @@ use crate::value::{Arguments, Target, Value, list};
 const MOST_REPLACED: usize = 64;
 
 struct Worker {
+    lock_names: LockNames,
     inner: workers::Worker,
     concurrency: usize,
     /// The number of runners, including the stuck ones.
@@ -81,9 +82,13 @@ pub(crate) async fn open(
     }
     let concurrency = given.number("the concurrency")?;
     let inner = client.worker(options).await?;
+    let lock_names = client.lock_names().clone();
     let timeout = inner.timeout().as_micros() as u64;
     let (runners, log) = (watch::Sender::new(0), Log::of_this_thread());
-    Ok(list![Arc::new(Worker { inner, concurrency, runners, jobs, closing, log }), timeout])
+    Ok(list![
+        Arc::new(Worker { lock_names, inner, concurrency, runners, jobs, closing, log }),
+        timeout
+    ])
 }
 
 impl Worker {
@@ -198,6 +203,7 @@ impl Drop for Runner {
 }
 
 struct Job {
+    lock_names: LockNames,
     inner: Mutex<Option<workers::Job>>,
     jobs: RunningJobs,
     listed: OnceLock<Listed>,
@@ -209,7 +215,14 @@ impl Job {
     fn new(job: workers::Job, worker: &Worker) -> Self {
         let (jobs, closing, log) =
             (worker.jobs.clone(), worker.closing.clone(), worker.log.clone());
-        Self { inner: Mutex::new(Some(job)), jobs, listed: OnceLock::new(), closing, log }
+        Self {
+            lock_names: worker.lock_names.clone(),
+            inner: Mutex::new(Some(job)),
+            jobs,
+            listed: OnceLock::new(),
+            closing,
+            log,
+        }
     }
 
     fn number(&self) -> Result<u64, Fault> {
@@ -251,12 +264,16 @@ impl Target for Job {
                     self.number()?;
                     let (partition, closing, job) =
                         (given.partition()?, self.closing.clone(), job()?);
-                    let submitted = Submitted::start(partition, closing, None, |it| job.submit(it));
+                    let submitted =
+                        Submitted::start(partition, closing, &self.lock_names, None, |it| {
+                            job.submit(it)
+                        });
                     return Ok(Call::answer(Arc::new(submitted)));
                 }
                 "done" => job()?.complete(None),
                 "append" => {
                     let (at, mut draft) = (given.mark()?, Draft::take(&mut given)?);
+                    draft.declare_locks(&self.lock_names);
                     match (draft.unless.take(), draft.into_request().at(at)) {
                         (Some(unless), result) => job()?.complete_unless(result, unless),
                         (None, result) => job()?.complete(Some(result)),

@@ -94,7 +94,7 @@ pub(crate) mod mysql {
         let (idle, lock) = (idle_timeout.as_secs(), LOCK_TIMEOUT.as_secs());
         format!(
             "SET @waltz_lock_wait = @@innodb_lock_wait_timeout, @waltz_wait = @@wait_timeout, \
-             @waltz_net_write = @@net_write_timeout, \
+             @waltz_net_write = @@net_write_timeout, @waltz_insert_id = LAST_INSERT_ID(0), \
              innodb_lock_wait_timeout = CAST(LEAST(@@innodb_lock_wait_timeout, {lock}) AS UNSIGNED), \
              wait_timeout = CAST(LEAST(@@wait_timeout, {idle}) AS UNSIGNED), \
              net_write_timeout = CAST(LEAST(@@net_write_timeout, {idle}) AS UNSIGNED)"

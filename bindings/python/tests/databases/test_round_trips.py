@@ -42,8 +42,10 @@ def recording(postgres, texts):
 def test_a_batch_takes_three_round_trips_and_a_snapshot_begins_with_one(postgres, transactions):
     texts = []
     with started(recording(postgres, texts)) as database:
-        texts.clear()
+        # The first batch with a new kind of insert also checks for a sequence.
         database.apply(transactions[0])
+        texts.clear()
+        database.apply(transactions[1])
         assert len(texts) == 3 + 1
         texts.clear()
         with database.snapshot(waltz.testing.decision(mark=0)) as rows:
