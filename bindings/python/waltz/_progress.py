@@ -16,7 +16,7 @@ class RebuildProgress:
     per_second: int | None
     """Transactions applied per second, over about 30 s. `None` until there are two measurements."""
     time_left: timedelta | None
-    """The estimated time until the copy has caught up. `None` while the lag does not shrink."""
+    """The estimated time until the copy has caught up. `None` while the lag does not shrink, or with a problem."""
     caught_up: bool
     """The copy has applied, within a second, everything that was committed when this report began."""
     problem: str | None

@@ -10,6 +10,7 @@ use waltz_protocol::time::Time;
 
 use crate::connection::client::Client;
 use crate::values::error::{FeedError, FetchError};
+use crate::values::planted::ClientBug;
 
 /// The time between two reports. An application that reaches the end of the log within it has caught up.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -19,6 +20,12 @@ const CHECK_EVERY: Duration = Duration::from_millis(20);
 const WINDOW: usize = 30;
 /// A partition that is not ready is normal while it catches up. After this many reports without progress it is not.
 const REPORTS_UNTIL_STUCK: usize = 5;
+/// A mark moves only at the end of a batch, so a mounted partition gets more time.
+const REPORTS_UNTIL_SLOW: usize = 10;
+/// The most stalled partitions whose reasons a report has.
+const MOST_REASONS: usize = 4;
+const OTHER_PARTITION: &str = "if `apply` misses a row, that row may come later in the log, belong to another \
+    partition, or be omitted after an erasure";
 
 /// How far a [`Rebuild`](crate::Rebuild) has come, summed over its partitions. It displays as one line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,7 +38,7 @@ pub struct RebuildProgress {
     /// Transactions applied per second, over about 30 s. `None` until there are two measurements.
     pub per_second: Option<u64>,
     /// The estimated time until the copy has caught up, allowing for the log's growth. `None` while the lag does not
-    /// shrink.
+    /// shrink, or there is a problem.
     pub time_left: Option<Duration>,
     /// Whether the copy has applied, within a second, everything that a quorum had committed when this report began.
     pub is_caught_up: bool,
@@ -53,6 +60,7 @@ impl fmt::Display for RebuildProgress {
                 Some(seconds @ ..120) => write!(f, ", about {seconds} s left")?,
                 Some(seconds @ ..7200) => write!(f, ", about {} min left", seconds / 60)?,
                 Some(seconds) => write!(f, ", about {} h left", seconds / 3600)?,
+                None if self.problem.is_some() => {}
                 None => f.write_str(", not gaining on the log")?,
             }
         }
@@ -65,6 +73,7 @@ struct Sample {
     at: Time,
     applied: u64,
     lag: u64,
+    is_stalled: bool,
 }
 
 /// The sum of the partitions' states at one moment.
@@ -75,13 +84,15 @@ struct State {
     /// Whether the mark of some partition has not been read yet.
     is_incomplete: bool,
     mounting: Option<String>,
-    stalled: Option<String>,
+    stalled: Vec<String>,
+    /// The first partition that has received transactions and not applied them yet, and its mark.
+    applying: Option<(PartitionId, Mark)>,
 }
 
 impl State {
     /// A mark counts only once its partition is mounted, because it may belong to another log.
     fn is_caught_up(&self) -> bool {
-        self.lag == 0 && !self.is_incomplete && self.mounting.is_none() && self.stalled.is_none()
+        self.lag == 0 && !self.is_incomplete && self.mounting.is_none() && self.stalled.is_empty()
     }
 }
 
@@ -106,7 +117,8 @@ impl CatchUp {
     /// Measures progress towards the end of the log, which is read again for each report.
     pub(crate) fn following(client: Client) -> Self {
         let next_report = client.clock().now();
-        Self { client, is_until_now: false, ends: None, next_report, samples: VecDeque::new() }
+        let is_until_now = client.planted.has(ClientBug::CaughtUpWithOldEnd);
+        Self { client, is_until_now, ends: None, next_report, samples: VecDeque::new() }
     }
 
     /// Waits for the next report.
@@ -163,13 +175,15 @@ impl CatchUp {
                     state.mounting.get_or_insert(format!("partition {partition}: {reason}"));
                 }
                 Some(Obstacle::Stalled(reason)) => {
-                    state.stalled.get_or_insert(format!("partition {partition}: {reason}"));
+                    state.stalled.push(format!("partition {partition}: {reason}"));
                 }
                 Some(Obstacle::Ended(failure)) => {
                     return Err(Unanswered::Broken(partition, failure).into());
                 }
             }
             let mark = progress.received.and(self.client.high_water_mark(partition));
+            let unapplied = mark.filter(|mark| Some(*mark) < progress.received);
+            state.applying = state.applying.or(unapplied.map(|mark| (partition, mark)));
             let end = self.ends.as_ref().and_then(|ends| ends.get(&partition).copied());
             let [applied, end] = [mark, end].map(|mark| mark.map_or(0, |mark| mark.count()));
             state.is_incomplete |= mark.is_none();
@@ -179,11 +193,40 @@ impl CatchUp {
         Ok(state)
     }
 
+    /// Why the application makes no progress, if it makes none.
+    fn problem(&self, state: &State) -> Option<String> {
+        let latest = || self.samples.iter().rev();
+        if !state.stalled.is_empty() {
+            let mut reasons = state.stalled.clone();
+            if reasons.len() > MOST_REASONS {
+                reasons.truncate(MOST_REASONS);
+                reasons.push(format!("{} partitions are stalled in all", state.stalled.len()));
+            }
+            if latest().take_while(|sample| sample.is_stalled).count() >= REPORTS_UNTIL_STUCK {
+                reasons.push(OTHER_PARTITION.to_owned());
+            }
+            return Some(reasons.join("; "));
+        }
+        let unchanged = || latest().take_while(|sample| sample.applied == state.applied);
+        let is_stuck = state.is_incomplete || unchanged().count() >= REPORTS_UNTIL_STUCK;
+        let mounting = state.mounting.clone().filter(|_| is_stuck);
+        if state.lag == 0 || unchanged().filter(|it| it.lag > 0).count() < REPORTS_UNTIL_SLOW {
+            return mounting;
+        }
+        let slow = state.applying.map(|(partition, mark)| {
+            format!(
+                "partition {partition}: the batch from transaction {} on is still being applied; `apply` is slow, or \
+                 waits for a lock or a connection",
+                mark.next()
+            )
+        });
+        slow.or(mounting).or_else(|| Some("no further transactions arrive from the log".to_owned()))
+    }
+
     fn report(&mut self, now: Time, state: State, unanswered: Option<String>) -> RebuildProgress {
         let is_caught_up = state.is_caught_up() && unanswered.is_none();
-        let State { applied, lag, is_incomplete, mounting, stalled } = state;
-        let unchanged = self.samples.iter().rev().take_while(|sample| sample.applied == applied);
-        let is_stuck = is_incomplete || unchanged.count() >= REPORTS_UNTIL_STUCK;
+        let State { applied, lag, is_incomplete, .. } = state;
+        let (problem, is_stalled) = (self.problem(&state), !state.stalled.is_empty());
         let (mut per_second, mut time_left) = (None, is_caught_up.then_some(Duration::ZERO));
         if !is_incomplete && unanswered.is_none() {
             if let Some(oldest) = self.samples.front() {
@@ -197,9 +240,10 @@ impl CatchUp {
             if self.samples.len() == WINDOW {
                 self.samples.pop_front();
             }
-            self.samples.push_back(Sample { at: now, applied, lag });
+            self.samples.push_back(Sample { at: now, applied, lag, is_stalled });
         }
-        let problem = unanswered.or(stalled).or(mounting.filter(|_| is_stuck));
+        let problem = unanswered.or(problem);
+        let time_left = time_left.filter(|_| problem.is_none());
         let total = applied + lag;
         RebuildProgress { applied, total, per_second, time_left, is_caught_up, problem }
     }

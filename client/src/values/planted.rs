@@ -90,6 +90,14 @@ waltz_protocol::planted_bugs! {
     DecideOnGuess,
     /// A trial commits rows that were written with a wrong id or time.
     CommitGuess,
+    /// A rebuild applies to a copy whose marks another client has written.
+    RebuildOnForeignMarks,
+    /// A rebuild reads the log before it has registered its retention hold.
+    RebuildWithoutHold,
+    /// A rebuild keeps its retention hold ahead of a copy that has lost transactions.
+    RebuildHoldNeverGoesBack,
+    /// A rebuild reports that it has caught up when it reaches the end that the log had at its start.
+    CaughtUpWithOldEnd,
     /// A trial commits although another writer's record precedes its own.
     CommitTrialOverOthers,
     /// Readers see all decisions of a trial as one atomic group.

@@ -228,6 +228,27 @@ async fn a_failing_apply_and_an_outage_are_reported_and_survived() {
     until(&mut rebuild, |progress| progress.is_caught_up).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_rebuild_that_stops_making_progress_says_why_and_gives_no_estimate() {
+    for (mode, reason, reports) in
+        [(Mode::Fails, "another partition", 7), (Mode::Hangs, "waits for a lock", 12)]
+    {
+        let (cluster, writer) = log_of(50).await;
+        let copy = Gated::new(Mode::Hangs);
+        let mut rebuild = start(&cluster, copy.clone()).await.expect("it starts");
+        rebuild.progress().await.expect("it reports");
+        copy.set(Mode::Applies);
+        let mut progress = until(&mut rebuild, |progress| progress.is_caught_up).await;
+        copy.set(mode);
+        append(&writer).await;
+        for _ in 0..reports {
+            progress = rebuild.progress().await.expect("it keeps trying");
+        }
+        assert!(progress.time_left.is_none(), "{progress}");
+        assert!(progress.to_string().contains(reason), "{progress}");
+    }
+}
+
 /// A copy that implements `stored_mark`, as programs for 0.1.3 could.
 #[derive(Clone, Default)]
 struct MarksTable(Tables);

@@ -29,7 +29,7 @@ public final class RebuildProgress {
         return Reply.optional(fields.get(2));
     }
 
-    /** The estimated time until the copy has caught up. Empty while the lag does not shrink. */
+    /** The estimated time until the copy has caught up. Empty while the lag does not shrink, or with a problem. */
     public Optional<Duration> timeLeft() {
         return Optional.ofNullable((Long) fields.get(3)).map(micros -> Duration.of(micros, ChronoUnit.MICROS));
     }
