@@ -158,3 +158,17 @@ def test_retention_waits_for_a_stopped_rebuild_and_a_later_one_fails(start_node,
         assert rows(file, "v2") == ["held"]
         with waltz.rebuild("v3", version("v3"), node) as rebuild, pytest.raises(waltz.Trimmed):
             caught_up(rebuild)
+
+
+def test_a_rebuild_that_version_0_1_3_began_continues_and_can_be_compared(cluster, version, file):
+    serving, copy = version("v1"), version("v2")
+    with contextlib.closing(sqlite3.connect(file)) as connection, connection:
+        # The second row records the owner "v2", as that version stored it.
+        connection.execute("INSERT INTO v2_marks VALUES (0, 1, NULL), (2147483647, 0, '6723bfdccc433651')")
+        connection.execute("INSERT INTO v2 VALUES ('a')")
+    with waltz.connect(cluster, callbacks=serving) as client:
+        client.advance_consumer("rebuild.v2", {0: client.append(0, "a")})
+        client.append(0, "b")
+        client.flush()
+        with waltz.rebuild("v2", copy, cluster) as rebuild:
+            assert str(rebuild.compare(serving, tables=["v1=v2"])) == "the copy is equal: 2 rows in 1 table"

@@ -1,10 +1,13 @@
 """Builds a second copy of a read model while the first one serves."""
 
 import asyncio
+import inspect
+from collections.abc import Iterable
 
 from ._async import AsyncClient
-from ._callbacks import Callbacks
+from ._callbacks import Callbacks, DatabaseCallbacks
 from ._client import Client
+from ._comparison import Comparison, compare
 from ._connection import Server
 from ._native import Object
 from ._progress import RebuildProgress, progress_of
@@ -30,7 +33,7 @@ def rebuild(
     """
     client = Client(server, callbacks, lazy, threads, 0, settings, None)
     try:
-        return Rebuild(client, *client._native.ask("rebuild", name, bool(adopt)))
+        return Rebuild(client, callbacks, *client._native.ask("rebuild", name, bool(adopt)))
     except BaseException:
         client.close()
         raise
@@ -50,10 +53,18 @@ async def rebuild_async(
     loop = asyncio.get_running_loop()
     client = AsyncClient(server, callbacks, lazy, threads, 0, settings, loop)
     try:
-        return AsyncRebuild(client, *await client._ask("rebuild", name, bool(adopt)))
+        return AsyncRebuild(client, callbacks, *await client._ask("rebuild", name, bool(adopt)))
     except BaseException:
         await client.close()
         raise
+
+
+def _databases(serving: Callbacks, copy: Callbacks) -> tuple[DatabaseCallbacks, DatabaseCallbacks]:
+    if not (isinstance(serving, DatabaseCallbacks) and isinstance(copy, DatabaseCallbacks)):
+        raise TypeError(f"only two `Database` objects can be compared, not {serving!r} and {copy!r}")
+    if inspect.iscoroutinefunction(serving.position) != inspect.iscoroutinefunction(copy.position):
+        raise TypeError("an `AsyncDatabase` can be compared only with another `AsyncDatabase`")
+    return serving, copy
 
 
 class Rebuild:
@@ -63,8 +74,8 @@ class Rebuild:
     raises `Trimmed` or `OtherLog` if the copy can never catch up.
     """
 
-    def __init__(self, client: Client, reports: Object, consumer: str) -> None:
-        self._client, self._reports = client, reports
+    def __init__(self, client: Client, copy: Callbacks, reports: Object, consumer: str) -> None:
+        self._client, self._copy, self._reports = client, copy, reports
         self.consumer = consumer
         """The consumer that holds back retention. Pass it to `Client.remove_consumer` after the last run."""
 
@@ -73,6 +84,20 @@ class Rebuild:
 
     def __next__(self) -> RebuildProgress:
         return progress_of(self._reports.ask("next"))
+
+    def compare(
+        self, serving: Callbacks, *, tables: Iterable[str] = (), ignore: Iterable[str] = (), timeout: float = 60
+    ) -> Comparison:
+        """Compares the copy with the `serving` database at equal marks, in bounded memory. Let it catch up first.
+
+        `tables` names the tables, as "orders", or as "orders=orders_v2" if the copy has another name. The default is
+        all but those of Waltz and of migration tools. `ignore` leaves out tables, and columns such as "orders.seen_at".
+
+        The copy is held back until the marks are equal, and `TimedOut` is raised after `timeout` seconds. The serving
+        database is only read, in one snapshot, so `serving` needs no client.
+        """
+        original, copy = _databases(serving, self._copy)
+        return compare(original._marks, copy._marks, tables, ignore, float(timeout))
 
     def close(self) -> None:
         """Stops applying. The hold stays, so that a later run can continue."""
@@ -88,8 +113,8 @@ class Rebuild:
 class AsyncRebuild:
     """Like `Rebuild`, with `async for` and `async with`."""
 
-    def __init__(self, client: AsyncClient, reports: Object, consumer: str) -> None:
-        self._client, self._reports = client, reports
+    def __init__(self, client: AsyncClient, copy: Callbacks, reports: Object, consumer: str) -> None:
+        self._client, self._copy, self._reports = client, copy, reports
         self.consumer = consumer
 
     def __aiter__(self) -> "AsyncRebuild":
@@ -97,6 +122,15 @@ class AsyncRebuild:
 
     async def __anext__(self) -> RebuildProgress:
         return progress_of(await self._client._calls.ask(self._reports, "next"))
+
+    async def compare(
+        self, serving: Callbacks, *, tables: Iterable[str] = (), ignore: Iterable[str] = (), timeout: float = 60
+    ) -> Comparison:
+        """See `Rebuild.compare`."""
+        original, copy = _databases(serving, self._copy)
+        results: list[Comparison] = []
+        await copy._drive(lambda: results.append(compare(original._marks, copy._marks, tables, ignore, float(timeout))))
+        return results[0]
 
     async def close(self) -> None:
         """Stops applying. The hold stays, so that a later run can continue."""

@@ -5,6 +5,7 @@
 #![expect(clippy::print_stdout, reason = "it shows what it did")]
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::ensure;
 use clap::Parser;
@@ -15,7 +16,7 @@ use waltz_client::{
 use waltz_examples::own_log;
 use waltz_sql::sqlx::sqlite::SqliteConnectOptions;
 use waltz_sql::sqlx::{self, Sqlite, SqlitePool};
-use waltz_sql::{Connection, SqlApply, SqlCallbacks};
+use waltz_sql::{Connection, Scope, SqlApply, SqlCallbacks};
 
 /// The header of readings. Others use the log, too: their transactions are passed over.
 const READING: u32 = u32::from_be_bytes(*b"metr");
@@ -85,15 +86,15 @@ async fn main() -> anyhow::Result<()> {
             break;
         }
     }
+    let comparison = second.compare_with(&first, Scope::default(), Duration::from_secs(60)).await?;
+    ensure!(comparison.is_equal(), "{comparison}");
     rebuild.close().await;
     client.close().await;
 
-    let (served, rebuilt) = (usage(first.pool()).await?, usage(second.pool()).await?);
     println!("\nmeter  readings  kilowatt-hours");
-    for (meter, readings, kilowatt_hours) in &rebuilt {
+    for (meter, readings, kilowatt_hours) in usage(second.pool()).await? {
         println!("{meter:>5}  {readings:>8}  {kilowatt_hours:>14}");
     }
-    ensure!(served == rebuilt, "the first copy differs: {served:?}");
     println!("\nthe two copies are equal");
     Ok(())
 }

@@ -38,4 +38,10 @@ waltz_protocol::planted_bugs! {
     TryOnRewrittenTable,
     /// A decision sees a key that a sequence has generated for an earlier decision of its trial.
     DecideOnGeneratedKey,
+    /// A copy is compared although it has applied more than the snapshot of the serving database.
+    CompareCopyAhead,
+    /// A copy is compared before it has reached the marks in the snapshot of the serving database.
+    CompareCopyBehind,
+    /// A comparison counts although a migration has rewritten a table since its snapshot.
+    CompareRewrittenTable,
 }

@@ -24,9 +24,7 @@ use super::{Session, Setback, retry};
 use crate::error::Error;
 use crate::rows::{Reading, Scope};
 use crate::statement::{Layout, Mode, Purpose};
-
-/// The rows of imports are from here up to, but without, `i32::MAX`.
-pub(crate) const FIRST_ROW: u32 = 1 << 30;
+use crate::table::FIRST_IMPORT_ROW;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Decision {
@@ -44,7 +42,9 @@ enum Filled {
 }
 
 fn row_of(id: &str) -> PartitionId {
-    PartitionId(FIRST_ROW + (stable_hash(id.bytes()) % u64::from(FIRST_ROW - 1)) as u32)
+    PartitionId(
+        FIRST_IMPORT_ROW + (stable_hash(id.bytes()) % u64::from(FIRST_IMPORT_ROW - 1)) as u32,
+    )
 }
 
 impl<E> Session<E> {
@@ -147,7 +147,7 @@ impl<E> Session<E> {
         let (table, column, unused) = (&self.options().table, layout.column(), layout.encode(0));
         let has_log = if layout == Layout::Current { " OR log_id IS NOT NULL" } else { "" };
         let sql = format!(
-            "SELECT {column} FROM {table} WHERE partition_id < {FIRST_ROW} AND ({column} <> {unused}{has_log})"
+            "SELECT {column} FROM {table} WHERE partition_id < {FIRST_IMPORT_ROW} AND ({column} <> {unused}{has_log})"
         );
         self.begin(Mode::Autocommit).await?;
         let used = self.query("read the high-water marks", sql).await?;

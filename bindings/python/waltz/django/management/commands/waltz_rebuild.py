@@ -6,10 +6,13 @@ from typing import Any
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 
+from ...._comparison import Comparison
 from ...._errors import WaltzError
-from ...._rebuild import rebuild
+from ...._rebuild import Rebuild, rebuild
 from ... import _service
 from ..._copy import copy_database, without_serving_client
+from ..._database import Database
+from ..._settings import configured_database
 from .._signals import first_sigterm_as_interrupt
 
 
@@ -33,14 +36,27 @@ class Command(BaseCommand):
         parser.add_argument(
             "--until-caught-up", action="store_true", help="exit once the copy has caught up, or if `apply` fails"
         )
+        parser.add_argument(
+            "--compare", action="store_true", help="catch up, compare with the serving tables, and fail if they differ"
+        )
+        parser.add_argument(
+            "--table", action="append", default=[], metavar="TABLE[=COPY]", help="compare only these; repeatable"
+        )
+        parser.add_argument(
+            "--ignore", action="append", default=[], metavar="TABLE[.COLUMN]", help="don't compare these; repeatable"
+        )
 
     def handle(self, *_: object, **options: Any) -> None:
+        if (options["table"] or options["ignore"]) and not options["compare"]:
+            raise CommandError("--table and --ignore need --compare")
+        options["until_caught_up"] = options["until_caught_up"] or options["compare"]
         try:
             with first_sigterm_as_interrupt():
                 self._rebuild(options)
         except KeyboardInterrupt:
             if options["until_caught_up"]:
-                raise CommandError("interrupted before the copy had caught up; run the command again") from None
+                goal = "was compared" if options["compare"] else "had caught up"
+                raise CommandError(f"interrupted before the copy {goal}; run the command again") from None
         except (WaltzError, ImproperlyConfigured, ValueError) as error:
             raise CommandError(str(error)) from error
 
@@ -63,7 +79,17 @@ class Command(BaseCommand):
                 if not (progress.caught_up and was_caught_up):
                     say(progress)
                 was_caught_up = progress.caught_up
+                if options["compare"] and progress.caught_up:
+                    say(_require_equal(reports, options))
                 if options["until_caught_up"] and progress.caught_up:
                     return
                 if options["until_caught_up"] and database.failure:
                     raise CommandError(database.failure)
+
+
+def _require_equal(copy: Rebuild, options: dict[str, Any]) -> Comparison:
+    with contextlib.closing(configured_database(Database)) as serving:
+        comparison = copy.compare(serving, tables=options["table"], ignore=options["ignore"])
+    if not comparison.equal:
+        raise CommandError(str(comparison))
+    return comparison

@@ -1,5 +1,6 @@
 package waltz.client;
 
+import java.sql.SQLException;
 import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.atomic.AtomicReference;
@@ -14,6 +15,7 @@ import java.util.concurrent.atomic.AtomicReference;
  */
 public final class Rebuild implements AutoCloseable {
     private final WaltzClient client;
+    private final WaltzClientCallbacks copy;
     private final Handle reports;
     private final String consumer;
 
@@ -21,6 +23,7 @@ public final class Rebuild implements AutoCloseable {
         AtomicReference<List<?>> reply = new AtomicReference<>();
         client = new WaltzClient(Objects.requireNonNull(callbacks, "the callbacks"), config,
             connection -> reply.set((List<?>) connection.ask("rebuild", name, adopts)));
+        copy = callbacks;
         reports = (Handle) reply.get().get(0);
         consumer = (String) reply.get().get(1);
     }
@@ -52,6 +55,21 @@ public final class Rebuild implements AutoCloseable {
      */
     public RebuildProgress progress() {
         return new RebuildProgress(reports.ask("next"));
+    }
+
+    /**
+     * Compares the copy with the serving database at equal marks, in bounded memory. Let the copy catch up first. It is
+     * held back until the marks are equal. The serving database is only read, in one snapshot, and needs no client.
+     *
+     * @throws SQLException if one of the databases fails
+     * @throws ClientTimeoutException if the marks don't become equal in time
+     * @throws IllegalArgumentException if a named table is missing, or there are no tables to compare
+     */
+    public Comparison compare(AbstractClientCallbacksForJDBC serving, CompareOptions options) throws SQLException {
+        if (!(copy instanceof AbstractClientCallbacksForJDBC database)) {
+            throw new IllegalStateException("only a rebuild with AbstractClientCallbacksForJDBC has tables to compare");
+        }
+        return Comparer.compare(serving.marksTable(), database.marksTable(), options, true);
     }
 
     /** The consumer that holds back retention. Pass it to {@link WaltzClient#removeConsumer} after the last run. */

@@ -1,5 +1,6 @@
 package waltz.spring;
 
+import java.sql.SQLException;
 import java.util.function.Supplier;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
@@ -19,11 +20,14 @@ final class RebuildRunner implements ApplicationRunner, SmartLifecycle, Priority
     private static final Log LOG = LogFactory.getLog("waltz");
 
     private final Supplier<Rebuild> connect;
+    /** Null if the copy is not compared. */
+    private final ServingDatabase serving;
     /** Null before the start. */
     private volatile Rebuild rebuild;
     private volatile boolean isRunning;
 
-    RebuildRunner(Supplier<Rebuild> connect) {
+    RebuildRunner(WaltzProperties.Compare compare, Supplier<Rebuild> connect) {
+        this.serving = compare == null ? null : new ServingDatabase(compare);
         this.connect = connect;
     }
 
@@ -34,9 +38,10 @@ final class RebuildRunner implements ApplicationRunner, SmartLifecycle, Priority
     }
 
     @Override
-    public void run(ApplicationArguments arguments) {
+    public void run(ApplicationArguments arguments) throws SQLException {
         LOG.info("the consumer " + rebuild.consumer() + " holds back retention until you remove it");
         boolean wasCaughtUp = false;
+        boolean mustCompare = serving != null;
         try {
             while (isRunning) {
                 RebuildProgress progress = rebuild.progress();
@@ -44,6 +49,10 @@ final class RebuildRunner implements ApplicationRunner, SmartLifecycle, Priority
                     LOG.info(progress);
                 }
                 wasCaughtUp = progress.isCaughtUp();
+                if (mustCompare && wasCaughtUp) {
+                    LOG.info(serving.requireEqualTo(rebuild));
+                    mustCompare = false;
+                }
             }
         } catch (ClientClosedException closed) {
             if (isRunning) {

@@ -3,6 +3,7 @@ package waltz.spring;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 import static waltz.spring.OnApplication.assertCausedBy;
 import static waltz.spring.OnApplication.until;
 
@@ -105,6 +106,18 @@ class RebuildTest {
         try (context) {
             until(() -> notes().equals(List.of("a", "b")));
         }
+    }
+
+    @Test
+    void aCopyThatDiffersFromTheServingDatabaseEndsTheProcess() {
+        jdbc.execute("CREATE TABLE note (text VARCHAR(20))");
+        jdbc.execute("CREATE TABLE old_note AS SELECT 'edited' text");
+        jdbc.execute("CREATE TABLE old_marks AS SELECT 0 partition_id, 1 next_id");
+        writer.append(0, new Draft("a")).join();
+        Run run = run("--waltz.rebuild.name=v2", "--waltz.rebuild.compare.url=" + url,
+            "--waltz.rebuild.compare.marks=old_marks", "--waltz.rebuild.compare.tables=old_note=note");
+        String message = assertThrows(Exception.class, () -> run.end().get()).getMessage();
+        assertTrue(message.contains("column text: \"edited\" in the original, but \"a\" in the copy"), message);
     }
 
     private List<String> notes() {

@@ -1,0 +1,93 @@
+//! `Scope`, which chooses the tables and columns to read.
+
+use super::catalog::{Table, find};
+use super::source::{RowsError, Side};
+
+/// Tables that migration tools and frameworks fill by themselves.
+const NOT_FROM_LOG: [&str; 10] = [
+    "_sqlx_migrations",
+    "alembic_version",
+    "auth_permission",
+    "databasechangelog",
+    "databasechangeloglock",
+    "django_admin_log",
+    "django_content_type",
+    "django_migrations",
+    "django_session",
+    "flyway_schema_history",
+];
+
+/// The tables and columns to read. The default is every table that queries find without a schema, except marks tables,
+/// those whose names begin with `waltz_`, and the bookkeeping of Django and of common migration tools.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Scope {
+    /// The name of each table in the original and in the copy.
+    tables: Vec<[String; 2]>,
+    ignored: Vec<String>,
+}
+
+impl Scope {
+    /// Reads only these tables. `orders=orders_v2` names a table of the original and its counterpart in the copy.
+    #[must_use]
+    pub fn tables(mut self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        for name in names {
+            let name = name.as_ref();
+            let (original, copy) = name.split_once('=').unwrap_or((name, name));
+            self.tables.push([original, copy].map(|name| name.trim().to_owned()));
+        }
+        self
+    }
+
+    /// Leaves out tables, such as `audit`, and columns, such as `orders.seen_at`.
+    #[must_use]
+    pub fn ignore(mut self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        self.ignored.extend(names.into_iter().map(|name| name.as_ref().to_owned()));
+        self
+    }
+
+    /// Whether the tables are named. [`Self::select`] then returns counterparts at equal positions.
+    pub(super) fn is_explicit(&self) -> bool {
+        !self.tables.is_empty()
+    }
+
+    pub(super) fn schemas(&self) -> Vec<String> {
+        let qualified = self.tables.iter().flatten().filter_map(|name| name.split_once('.'));
+        qualified.flat_map(|(schema, _)| [schema.to_owned(), schema.to_lowercase()]).collect()
+    }
+
+    pub(super) fn select(&self, all: &[Table], side: Side) -> Result<Vec<Table>, RowsError> {
+        if !self.is_explicit() {
+            let chosen = all.iter().filter(|it| is_default(it) && !self.ignores(&it.name));
+            return Ok(chosen.map(|table| self.without_ignored(table, &[&table.name])).collect());
+        }
+        let chosen = self.tables.iter().filter(|names| !names.iter().any(|it| self.ignores(it)));
+        let found = chosen.map(|names| {
+            let name = &names[side as usize];
+            let table = find(all, name).map(|table| self.without_ignored(table, &names.each_ref()));
+            table.ok_or_else(|| RowsError::Invalid(format!("{side} has no table {name:?}")))
+        });
+        found.collect()
+    }
+
+    fn ignores(&self, name: &str) -> bool {
+        self.ignored.iter().any(|ignored| ignored.eq_ignore_ascii_case(name))
+    }
+
+    fn without_ignored(&self, table: &Table, names: &[&String]) -> Table {
+        let mut columns = table.columns.clone();
+        columns.retain(|it| !names.iter().any(|name| self.ignores(&format!("{name}.{}", it.name))));
+        table.with_columns(columns)
+    }
+}
+
+fn is_default(table: &Table) -> bool {
+    let name = table.name.to_lowercase();
+    let has = |column| table.column(column).is_some();
+    let is_marks = table.columns.len() <= 3
+        && has("partition_id")
+        && (has("next_id") || has("high_water_mark"));
+    table.is_visible()
+        && !is_marks
+        && !name.starts_with("waltz_")
+        && !NOT_FROM_LOG.contains(&&*name)
+}

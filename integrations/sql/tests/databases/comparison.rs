@@ -1,0 +1,38 @@
+//! Tests the comparison of a rebuild's copy with a database that is being written.
+
+use std::time::Duration;
+
+use waltz_client::{AppendRequest, Client, PartitionId, Rebuild, RebuildOptions};
+use waltz_sql::Scope;
+
+use crate::ledger::Books;
+use crate::node::TestNode;
+use crate::support::TestDatabase;
+
+crate::on_every_database!(a_copy_is_compared_while_the_service_writes);
+
+async fn a_copy_is_compared_while_the_service_writes<DB: TestDatabase>() {
+    let (books, node) = ([Books::<DB>::new().await, Books::new().await], TestNode::start(1));
+    let (serving, copy) = (books[0].instance(1).await, books[1].instance(2).await);
+    let client = Client::connect(node.config(), serving.clone()).await.expect("it connects");
+    let rebuild = Rebuild::connect(node.config(), copy.clone(), RebuildOptions::new("v2")).await;
+    let rebuild = rebuild.expect("it starts");
+    let write = async || {
+        client.append(PartitionId(0), AppendRequest::new("write")).await.expect("it commits");
+    };
+    write().await;
+    client.flush().await.expect("it is applied");
+    let compare = async |scope| {
+        tokio::select! {
+            result = copy.compare_with(&serving, scope, Duration::from_secs(120)) => result.expect("it compares"),
+            never = async { loop { write().await } } => never,
+        }
+    };
+
+    let equal = compare(Scope::default().ignore(["entries.instance"])).await;
+    assert!(equal.is_equal() && equal.tables == 2, "{equal}");
+    let found = compare(Scope::default()).await.to_string();
+    assert!(found.contains("column instance: 1 in the original, but 2 in the copy"), "{found}");
+    rebuild.close().await;
+    client.close().await;
+}
