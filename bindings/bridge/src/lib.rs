@@ -27,7 +27,6 @@ mod logging;
 mod marks;
 mod rebuild;
 mod recorder;
-mod rows;
 mod running_jobs;
 mod submitted;
 mod trial;

@@ -9,6 +9,8 @@
 //! `end_snapshot` resumes a finished snapshot with the steps that confirm it. `watch` and `cancel` return a new
 //! operation, for a connection that waits.
 
+mod rows;
+
 use std::hash::{BuildHasher, RandomState};
 use std::num::NonZeroUsize;
 use std::ops::Range;
@@ -192,7 +194,7 @@ impl Target for Table {
                 }
             }
             "apply" => self.apply(given)?,
-            "compare" => crate::rows::compare(marks, given)?,
+            "compare" => rows::compare(marks, given)?,
             "snapshot" => {
                 let partition = given.optional(Arguments::partition)?;
                 let mark = given.optional(Arguments::mark)?.unwrap_or_default();
@@ -426,7 +428,7 @@ pub(crate) fn take_reply(given: &mut Arguments) -> Result<Reply<i64>, Fault> {
     })
 }
 
-pub(crate) fn take_cell(row: &mut Arguments) -> Result<Cell, Fault> {
+fn take_cell(row: &mut Arguments) -> Result<Cell, Fault> {
     Ok(match row.value() {
         Value::Nothing => Cell::Null,
         Value::Number(number) => Cell::Number(number),

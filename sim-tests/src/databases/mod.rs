@@ -12,9 +12,10 @@
 //! has to take one more decision and apply it, through one [`Stall`]. Then the database fails over once more, and
 //! an instance has to notice that although the partitions are quiet.
 //!
-//! `trials/` runs another application on the same database and driver.
+//! `trials/` runs another application on the same database and driver, and `rebuilds.rs` adds a second database.
 
 mod database;
+mod rebuilds;
 mod service;
 mod trials;
 
@@ -46,6 +47,7 @@ pub(crate) enum Scenario {
     Refill,
     Trials,
     Waiting,
+    Rebuilds,
 }
 
 /// Makes a plan one of these runs.
@@ -58,10 +60,13 @@ pub(crate) fn prepare(plan: &mut Plan, number: u32) {
         2 => Scenario::Refill,
         3 => Scenario::Trials,
         4 => Scenario::Waiting,
+        5 => Scenario::Rebuilds,
         _ => Scenario::Apply,
     };
     if matches!(plan.database_scenario, Scenario::Trials | Scenario::Waiting) {
         trials::prepare(plan);
+    } else if plan.database_scenario == Scenario::Rebuilds {
+        rebuilds::prepare(plan);
     }
 }
 
@@ -69,6 +74,9 @@ pub(crate) fn prepare(plan: &mut Plan, number: u32) {
 pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     if matches!(stage.plan.database_scenario, Scenario::Trials | Scenario::Waiting) {
         return Box::pin(trials::perform(stage)).await;
+    }
+    if stage.plan.database_scenario == Scenario::Rebuilds {
+        return Box::pin(rebuilds::perform(stage)).await;
     }
     let mut random = stage.world.random();
     let database = Database::new(Random::new(random.bits()));

@@ -15,6 +15,7 @@ use waltz_client::{
     TransactionContext, TransactionId,
 };
 use waltz_core::time::Time;
+use waltz_marks::rows::{Comparison, ReadStep, Scope};
 use waltz_marks::{
     Applied, Backend, Error, Failure, FailureKind, Guard, Loaded, Marks, Next, Operation, Options,
     Position, Reply, Skipped, Step, TrialStep, WATCH_AFTER,
@@ -186,6 +187,30 @@ impl Service {
         Ok((mark, result.map_err(|failure| failure.message)?))
     }
 
+    /// Compares this copy with the serving database at equal marks.
+    pub(super) async fn compare_with(&self, serving: &Self) -> Result<Comparison, CallbackError> {
+        let timeout = Some(Duration::from_secs(1));
+        let mut reading = self.marks.compare(&serving.marks, Scope::default(), timeout);
+        let (began, mut answer, mut snapshots) = (Instant::now(), None, [None, None]);
+        loop {
+            match reading.resume(Time::ZERO + began.elapsed(), answer.take()) {
+                ReadStep::Open(side) => {
+                    let service = [serving, self][side as usize];
+                    let (opened, connection) =
+                        service.drive(service.marks.snapshot(None), &[]).await;
+                    snapshots[side as usize] = opened.map(|_| connection)?;
+                }
+                ReadStep::Query(side, query) => {
+                    let snapshot = snapshots[side as usize].as_ref().expect("it is open");
+                    answer = snapshot.answer(&query.purpose).await.map_err(|it| it.message)?;
+                }
+                ReadStep::Close(side) => snapshots[side as usize] = None,
+                ReadStep::Sleep(pause) => sleep(pause).await,
+                ReadStep::End(result) => return Ok(result?),
+            }
+        }
+    }
+
     /// Awaits a statement, and abandons its connection if the state machine says so.
     async fn wait<T>(
         &self,
@@ -330,7 +355,10 @@ impl ClientCallbacks for Service {
     async fn apply_batch(&self, batch: &[Transaction]) -> (usize, Result<(), CallbackError>) {
         let mut applied = 0;
         while let Some(left) = NonZeroUsize::new(batch.len() - applied) {
-            let (rest, failovers) = (&batch[applied..], self.database.failovers());
+            let left =
+                self.marks.admit(batch[applied].partition(), batch[applied].id(), left).await;
+            let (rest, failovers) =
+                (&batch[applied..applied + left.get()], self.database.failovers());
             let (partition, first) = (rest[0].partition(), rest[0].id());
             self.database.begin_batch(self.instance, partition);
             let (rule, mut skipped, mut selected) = (self.skip_rule(), Vec::new(), Vec::new());

@@ -126,6 +126,11 @@ fn instances_that_share_a_database_apply_each_transaction_once() {
 }
 
 #[test]
+fn a_rebuild_catches_up_holds_back_retention_and_compares_at_equal_marks() {
+    assert_passes("databases=5", 1, 0..20).assert_first_is_repeatable();
+}
+
+#[test]
 fn tried_decisions_are_serializable_and_fail_alone() {
     let runs = assert_passes("databases=3", 4, 1..100);
     runs.assert_commit_more_than(5_000);

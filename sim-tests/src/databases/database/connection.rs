@@ -102,7 +102,7 @@ impl Connection {
     }
 
     /// The application's table, if this transaction has used it and a migration has changed it since the snapshot.
-    fn changed_table(&self) -> Result<Option<String>, Failure> {
+    pub(super) fn changed_table(&self) -> Result<Option<String>, Failure> {
         let mut state = self.database.lock();
         let (migrations, session) = (state.migrations, state.session(self.number)?);
         Ok((session.uses_table && session.migrations != Some(migrations))

@@ -11,6 +11,7 @@
 
 mod accounts;
 mod connection;
+mod reading;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -110,6 +111,8 @@ struct State {
     /// Whether the application of this run ever commits or rolls back behind the guard.
     tampers: bool,
     tampered: BTreeSet<PartitionId>,
+    /// The key of the row that was edited by hand.
+    edited_row: Option<u64>,
     random: Random,
     violations: Vec<String>,
 }
@@ -150,9 +153,18 @@ impl Database {
             has_faults: true,
             tampers: random.bits().is_multiple_of(2),
             tampered: BTreeSet::new(),
+            edited_row: None,
             random,
             violations: Vec::new(),
         })))
+    }
+
+    /// A server whose application never stops a partition, and whose connections can last through a comparison.
+    pub(super) fn for_rebuilds(random: Random) -> Self {
+        let database = Self::new(random);
+        database.lock().tampers = false;
+        database.lock().statements_per_loss = 300;
+        database
     }
 
     pub(super) async fn connect(&self, instance: u32, mode: Mode) -> Connection {

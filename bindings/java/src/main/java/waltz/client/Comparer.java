@@ -4,7 +4,7 @@ import java.sql.SQLException;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
 
-/** Performs the steps of a comparison of two databases, which {@code bindings/bridge/src/rows.rs} describes. */
+/** Performs the steps of a comparison, which {@code bindings/bridge/src/marks/rows.rs} describes. */
 final class Comparer {
     private Comparer() {
     }

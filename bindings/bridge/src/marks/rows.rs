@@ -18,7 +18,7 @@ use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
 
 /// Takes the original's marks table, the tables, what to ignore, and a timeout unless the marks don't matter.
-pub(crate) fn compare(copy: &Marks, mut given: Arguments) -> Result<Call, Fault> {
+pub(super) fn compare(copy: &Marks, mut given: Arguments) -> Result<Call, Fault> {
     let original = given.object::<Table>("a marks table")?.marks();
     let scope = Scope::default()
         .tables(given.each("`tables`", |it| it.text("a table"))?)
