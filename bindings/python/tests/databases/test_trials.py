@@ -119,6 +119,37 @@ def test_a_deferred_constraint_raises_the_exception_of_the_framework(layer, name
     assert layer.submit(counting(layer)).id == 0
 
 
+@on([("dbapi", "postgres")])
+def test_a_setting_that_a_function_makes_ends_with_its_decision(layer, store):
+    store.execute("CREATE FUNCTION enter() RETURNS text LANGUAGE sql AS $$SELECT set_config('app.n', '7', true)$$")
+
+    async def decide(decision):
+        async with layer.snapshot(decision) as query:
+            await query("SELECT * FROM enter()")
+        decision.append("INSERT INTO numbers SELECT concat(1, current_setting('app.n', true))::int", event="sql")
+
+    layer.submit(decide)
+    assert store.execute("SELECT n FROM numbers") == [(1,)]
+
+
+@on([("dbapi", "postgres")])
+def test_no_decision_sees_an_uncommitted_key_that_a_trigger_has_drawn(layer, store):
+    store.execute(
+        "CREATE TABLE audit (id serial, transaction bigint DEFAULT txid_current())",
+        "CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS"
+        " $$BEGIN INSERT INTO audit DEFAULT VALUES; RETURN NULL; END$$",
+        "CREATE TRIGGER note AFTER UPDATE ON numbers EXECUTE FUNCTION note()",
+    )
+
+    async def decide(decision):
+        async with layer.snapshot(decision) as query:
+            [(uncommitted,)] = await query("SELECT count(*) FROM audit WHERE transaction = txid_current()")
+        decision.append("UPDATE numbers SET n = n", event="sql")
+        return uncommitted
+
+    assert outcomes(layer, [decide] * 8) == [0] * 8
+
+
 @on([*POSTGRES, ("dbapi", "mariadb"), *SQLITE])
 def test_a_decision_is_evicted_in_the_middle_of_a_statement(layer, store):
     has_begun, timeout = threading.Event(), 0.15

@@ -7,6 +7,7 @@
 //! The guard protects against mistakes, not against an application that means to get past it.
 //! [`Marks::apply`](crate::Marks::apply) detects a commit that does.
 
+mod calls;
 mod lexer;
 mod rules;
 #[cfg(test)]
@@ -143,8 +144,9 @@ impl Guard {
         }
         (state.failure, state.savepoints) = (failure.cloned(), savepoints);
         state.has_changed_setting |= state.phase.is_some()
-            && statements.iter().any(|(word, _)| rules::changes_setting(word, sql));
-        state.has_inserted |= state.phase == Some(Phase::Apply) && rules::inserts(sql);
+            && statements.iter().any(|(word, _)| rules::changes_setting(self.dialect, word, sql));
+        state.has_inserted |=
+            state.phase == Some(Phase::Apply) && rules::inserts(self.dialect, sql);
         state.is_used = true;
         state.went_on_after_failure = state.has_failed;
         state.has_called_procedure |= statements.iter().any(|(_, it)| *it == Verdict::Call);

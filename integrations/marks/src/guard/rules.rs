@@ -3,6 +3,7 @@
 //! For the known databases, a statement has to begin with a word from a list. MySQL commits
 //! implicitly before many statements, and a list of the safe ones stays right when it gets more.
 
+use super::calls::calls_unknown_function;
 use super::lexer::{Lexer, Token};
 use crate::dialect::Dialect;
 use crate::statement::SAVEPOINT;
@@ -168,18 +169,17 @@ pub(super) fn writing_word(dialect: Dialect, sql: &str) -> Option<&str> {
 }
 
 /// Whether a statement may change a setting or a constraint's mode for the rest of the database transaction.
-pub(super) fn changes_setting(first_word: &str, sql: &str) -> bool {
-    ["SET", "RESET", "PRAGMA", "DO", "CALL"]
-        .iter()
-        .any(|word| first_word.eq_ignore_ascii_case(word))
+pub(super) fn changes_setting(dialect: Dialect, first_word: &str, sql: &str) -> bool {
+    let is = |words: &str| starts_with(&[Token::Word(first_word)], &[words]);
+    is("SET|RESET|PRAGMA|DO|CALL|EXECUTE")
         || mentions(sql, "set_config")
-        // A query without a table calls a function for its effect, as in `SELECT set_tenant(7)`.
-        || first_word.eq_ignore_ascii_case("SELECT") && sql.contains('(') && !mentions(sql, "from")
+        || is("SELECT|WITH|VALUES|DECLARE") && calls_unknown_function(dialect, sql)
 }
 
-/// Whether a statement may insert rows or draw from a sequence.
-pub(super) fn inserts(sql: &str) -> bool {
-    ["insert", "replace", "copy", "nextval"].iter().any(|word| mentions(sql, word))
+/// Whether a statement may insert rows or draw from a sequence, other than through a trigger.
+pub(super) fn inserts(dialect: Dialect, sql: &str) -> bool {
+    ["insert", "replace", "copy", "default"].iter().any(|word| mentions(sql, word))
+        || calls_unknown_function(dialect, sql)
 }
 
 fn mentions(sql: &str, word: &str) -> bool {

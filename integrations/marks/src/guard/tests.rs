@@ -189,7 +189,13 @@ fn a_tried_decision_may_read_but_not_write() {
         let refusal = guard.check(sql).expect_err(sql).to_string();
         assert!(refusal.contains("a decision is read-only"), "{refusal}");
     }
-    for (sql, is_setting) in [("SELECT count(*) FROM a", false), ("SELECT set_tenant(7)", true)] {
+    for (sql, is_setting) in [
+        ("SELECT count(*) FROM a", false),
+        ("SELECT set_tenant(7)", true),
+        ("SELECT set_tenant(id) FROM a", true),
+        ("SELECT * FROM app.set_tenant(7)", true),
+        ("SELECT sum(n) FROM (VALUES (1)) AS a (n) WHERE (n IN (1, 2))", false),
+    ] {
         guard.enter(super::Phase::Decision);
         assert!(guard.check(sql).is_ok() && guard.has_changed_setting() == is_setting, "{sql}");
     }

@@ -34,8 +34,10 @@ const UNDO: &str = "ROLLBACK TO SAVEPOINT waltz_batch";
 const READ_ONLY: &str = "SET TRANSACTION READ ONLY";
 const CHECK_DEFERRED: &str = "SET CONSTRAINTS ALL IMMEDIATE";
 
-const POSTGRES_DEFERRED_TRIGGER: &str =
-    "SELECT 1 FROM pg_trigger WHERE tginitdeferred AND NOT tgisinternal LIMIT 1";
+/// Returns null without triggers, and otherwise whether one is deferred.
+const POSTGRES_TRIGGERS: &str =
+    "SELECT bool_or(tginitdeferred)::int::text FROM pg_trigger WHERE NOT tgisinternal";
+const SQLITE_TRIGGERS: &str = "SELECT '0' FROM sqlite_master WHERE type = 'trigger' LIMIT 1";
 const POSTGRES_USED_SEQUENCE: &str = "SELECT 1 FROM pg_lock_status() \
     WHERE pid = pg_backend_pid() AND (SELECT true FROM pg_sequence WHERE seqrelid = relation) LIMIT 1";
 /// SQLite tells only a commit whether deferred foreign keys hold, so this lists the rows that violate them.
@@ -59,6 +61,8 @@ struct Trial {
     decisions: usize,
     /// Whether the latest decision has changed rows, whose deferred constraints are not checked yet.
     is_unchecked: bool,
+    /// Whether the database has triggers, which may insert rows. It is known after the first decision.
+    has_triggers: bool,
     /// The foreign keys of SQLite that were violated before the trial.
     violations: String,
 }
@@ -165,6 +169,7 @@ impl<E> Session<E> {
             missing: count,
             decisions: 0,
             is_unchecked: false,
+            has_triggers: false,
             violations,
         }))
     }
@@ -265,19 +270,27 @@ impl<E> Session<E> {
         }
     }
 
-    async fn takes_another(&mut self, trial: &Trial) -> Result<bool, Setback<E>> {
+    async fn takes_another(&mut self, trial: &mut Trial) -> Result<bool, Setback<E>> {
         if self.guard.is_commit_requested()
             || self.guard.has_changed_setting()
             || !self.confirm(TrialRequest::HasNext).await
         {
             return Ok(false);
         }
-        if self.guard.has_inserted() && self.has_generated_key().await? {
-            return Ok(false);
+        let triggers = match self.options().dialect {
+            Dialect::Postgres => Some(POSTGRES_TRIGGERS),
+            Dialect::Sqlite => Some(SQLITE_TRIGGERS),
+            _ => None,
+        };
+        if let Some(sql) = triggers.filter(|_| trial.decisions == 1) {
+            match self.query(TRY, sql).await?.number(0) {
+                // The next decision would not see what a deferred trigger writes.
+                Some(1) => return Ok(false),
+                found => trial.has_triggers = found.is_some(),
+            }
         }
-        // The next decision would not see what such a trigger writes.
-        let must_ask = self.options().dialect == Dialect::Postgres && trial.decisions == 1;
-        Ok(!must_ask || self.query(TRY, POSTGRES_DEFERRED_TRIGGER).await?.count == 0)
+        let may_have_inserted = trial.has_triggers || self.guard.has_inserted();
+        Ok(!may_have_inserted || !self.has_generated_key().await?)
     }
 
     /// A key that the database generates is a guess too: it is another one if the record is applied again from the log.
