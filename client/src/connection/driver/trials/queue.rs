@@ -28,6 +28,8 @@ use crate::values::trial::{Overloaded, TrialError};
 
 /// A trial applies at most this many transactions from the log, because its rollback wastes that work.
 const MOST_MISSING: usize = 32;
+/// Applying this many transactions again costs about as much as another database transaction.
+const FEW_MISSING: usize = 4;
 
 /// What trials know about a submission.
 pub(crate) struct Ticket {
@@ -82,6 +84,8 @@ pub(super) struct State {
     pub(super) stored: Mark,
     /// Whether the callbacks have applied a batch since the last trial.
     has_caught_up: bool,
+    /// Whether the last trial has left its decisions to the next one.
+    was_without_decisions: bool,
     /// Whether another writer's record has come between the last trial and its append.
     pub(super) has_other_writers: bool,
     pub(super) has_warned_of_times: bool,
@@ -132,6 +136,15 @@ impl Queue {
 
     pub(crate) fn caught_up(&self) {
         self.state().has_caught_up = true;
+    }
+
+    /// Decides whether a trial commits its missing transactions without any decision, which never happens twice in a
+    /// row. Beside other writers a trial is usually rolled back, and each waiting instance would apply them again.
+    pub(super) fn only_catches_up(&self, missing: usize) -> bool {
+        let mut state = self.state();
+        state.was_without_decisions =
+            state.has_other_writers && missing > FEW_MISSING && !state.was_without_decisions;
+        state.was_without_decisions
     }
 
     /// Forgets all marks, because the feed restarts.

@@ -1,36 +1,33 @@
-//! Runs one trial: answers the database integration's requests, executes the decisions, and bounds their time.
+//! Runs one trial: answers the database integration's requests, and bounds the time of decisions and of the append.
 //!
 //! The integration may call from a thread without a runtime, so only the applier's task has a timer.
+
+mod decision;
 
 use std::future::poll_fn;
 use std::panic::RefUnwindSafe;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Poll, ready};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 use waltz_core_client::{TrialReply, TrialRequest, TrialVerdict};
 use waltz_protocol::id::Mark;
-use waltz_protocol::locks::LockId;
 use waltz_protocol::time::Time;
 use waltz_runtime::Timer;
 
+use self::decision::Decided;
 use super::batch::Batch;
-use super::queue::{Candidate, Queue, Ticket};
+use super::queue::{Queue, Ticket};
 use crate::connection::driver::Event;
-use crate::connection::driver::execution::{Due, Executed, Running};
-use crate::connection::dynamic::{AnyCallbacks, Boxed, Done, Ran};
+use crate::connection::dynamic::{AnyCallbacks, Boxed, Done};
 use crate::connection::interrupt::Interrupt;
 use crate::connection::telemetry::Count;
-use crate::values::classify::{Classify, ErrorKind};
-use crate::values::context::TransactionBuilder;
-use crate::values::error::{AppendError, CallbackError, OnceError};
+use crate::values::error::CallbackError;
 use crate::values::planted::ClientBug;
-use crate::values::request_name::{Repeated, RequestName};
 use crate::values::stall::{DatabaseWentBack, is_caused_by};
 use crate::values::transaction::{Guess, Transaction};
-use crate::values::trial::{Host, Resource, Trial, TrialError};
+use crate::values::trial::{Host, Resource, Trial};
 
 const TICK: Duration = Duration::from_millis(25);
 /// The database ends a transaction that is idle for 5 s.
@@ -42,16 +39,6 @@ const LONGEST_APPEND: Duration = Duration::from_secs(2);
 /// [`LONGEST_DECISION`], and at the latest after [`MOST_SETBACKS`].
 const FEW_SETBACKS: u32 = 3;
 const MOST_SETBACKS: u32 = 20;
-
-/// A decision that has ended, and was looked up in the log.
-struct Decided {
-    executed: Executed,
-    names: Vec<LockId>,
-    /// Whether it has read through the trial, and has declared no other read with `computed_at`.
-    is_current: bool,
-    /// Whether its own code has returned before any eviction.
-    is_in_time: bool,
-}
 
 struct TrialHost {
     queue: Arc<Queue>,
@@ -126,36 +113,6 @@ impl Queue {
             other => other,
         }
     }
-
-    /// Searches the log for what the server will not check: the request's names, and conflicts between an older mark and
-    /// the trial's. If there is no such conflict, the decision holds at the trial's mark.
-    async fn look_up(&self, ran: &mut Ran, names: &[RequestName], start: Mark) -> Done {
-        // A replica that can't be read says nothing about the decision, so the caller may try again.
-        let unread = |error: OnceError| match error {
-            OnceError::Search(cause) if names.is_empty() || cause.kind() == ErrorKind::Failed => {
-                TrialError::Unavailable(format!("the log can't be searched: {cause}")).into()
-            }
-            error => CallbackError::from(error),
-        };
-        let client = || (self.handle)().ok_or(OnceError::from(AppendError::Closed));
-        if !names.is_empty()
-            && let Some(id) =
-                client()?.earlier_attempt(self.partition, names).await.map_err(unread)?
-        {
-            return Err(Repeated(id).into());
-        }
-        if let Ran::Append { draft, at: Some(at), unless } = ran
-            && *at < start
-            && (self.planted.has(ClientBug::RaiseMarkUnchecked)
-                || !client()?
-                    .has_conflict(self.partition, draft, unless.as_ref(), *at, start)
-                    .await
-                    .map_err(unread)?)
-        {
-            *at = start;
-        }
-        Ok(())
-    }
 }
 
 impl TrialHost {
@@ -201,125 +158,11 @@ impl TrialHost {
         let missing = self.has_next(&state, now).then(|| self.queue.missing_at(mark));
         let Some(missing) = missing.flatten() else { return TrialReply::No };
         state.committed = mark;
+        state.batch.is_closed = self.queue.only_catches_up(missing.len());
         state.caught_up_to = missing.last().map(|last| last.id().mark());
         (state.batch.start, state.to_apply) =
             (state.caught_up_to.unwrap_or(mark), self.queue.to_apply(&missing));
         TrialReply::Decided { count: state.to_apply.len(), end: state.batch.start }
-    }
-
-    /// Takes the next decision out of the queue, unless its caller has left meanwhile.
-    fn begin_decision(&self, trial: Trial) -> Option<()> {
-        let (mut running, mut state) = (self.running(), self.state());
-        let (queue, now) = (self.queue.clone(), self.queue.clock.now());
-        state.batch.next_decision();
-        self.has_next(&state, now).then_some(())?;
-        let (call, Candidate { ticket, context }) = queue.state().waiting.pop_first()?;
-        let (at, start, evicted) = (state.committed, state.batch.start, self.evicted.clone());
-        let mut builder = TransactionBuilder::new(queue.partition, at);
-        builder.time_left = ticket.timeout.map(|timeout| (ticket.submitted + timeout).since(now));
-        builder.trial = Some(trial.clone());
-        let span = tracing::debug_span!(parent: &ticket.span, "waltz.execute", %at);
-        let mut execution =
-            Running::new(Due { call, context, builder, span, interrupt: evicted.clone() }, now);
-        queue.shared.telemetry.add(Count::Executions, 1);
-        (state.deciding, state.has_read) = (Some((ticket, now)), false);
-        *running = Some(Box::pin(async move {
-            let mut executed = poll_fn(|cx| trial.enter(|| execution.poll(cx))).await;
-            let mut names = Vec::new();
-            if let Ran::Named(given, ran) = executed.ran {
-                (names, executed.ran) = (given, *ran);
-            }
-            let mut is_current = trial.host.has_read();
-            if let Ran::Append { at: declared, .. } = &mut executed.ran {
-                is_current &= declared.is_none();
-                *declared = (!is_current).then(|| declared.map_or(at, |declared| declared.min(at)));
-            }
-            let is_in_time = !evicted.is_raised();
-            let looked_up =
-                evicted.run(pin!(queue.look_up(&mut executed.ran, &names, start))).await;
-            if let Some(Err(error)) = looked_up {
-                executed.ran = Ran::Failed(error);
-            }
-            Decided {
-                executed,
-                names: names.iter().map(|name| name.lock.id()).collect(),
-                is_current,
-                is_in_time,
-            }
-        }));
-        Some(())
-    }
-
-    async fn decide(&self, trial: Trial) -> TrialReply {
-        if self.begin_decision(trial).is_none() {
-            return TrialReply::Decided { count: 0, end: self.state().batch.end() };
-        }
-        let deciding = poll_fn(|cx| {
-            let mut running = self.running();
-            let Some(decision) = running.as_mut() else {
-                return Poll::Ready(TrialReply::Interrupted);
-            };
-            let decided = ready!(decision.as_mut().poll(cx));
-            *running = None;
-            Poll::Ready(self.end_decision(decided))
-        });
-        self.left.run(pin!(deciding)).await.unwrap_or_else(|| self.detach_decision())
-    }
-
-    fn end_decision(
-        &self,
-        Decided { executed, names, is_current, is_in_time }: Decided,
-    ) -> TrialReply {
-        let (mut state, queue) = (self.state(), &*self.queue);
-        let (ticket, began) = state.deciding.take().expect("a running decision has a ticket");
-        let took = queue.clock.now().since(began);
-        queue.shared.telemetry.executions.record(took);
-        if self.left.is_raised() {
-            run_again(queue, ticket, executed, TrialError::KeepsLeaving);
-        } else if self.evicted.is_raised() && is_in_time {
-            let reason = "the log does not answer the search for its request name or its conflicts";
-            run_again(queue, ticket, executed, TrialError::Unavailable(reason.to_owned()));
-        } else if self.evicted.is_raised() {
-            queue.report(vec![Executed {
-                ran: Ran::Failed(TrialError::TooSlow(took).into()),
-                ..executed
-            }]);
-        } else {
-            queue.state().decision_pace.record(took);
-            state.to_apply = match executed {
-                Executed { call, context: Some(context), ran } if queue.is_wanted(call) => {
-                    state.batch.add(queue, Candidate { ticket, context }, ran, &names, is_current)
-                }
-                // The decision has panicked, or its call has ended.
-                executed => {
-                    queue.report(vec![executed]);
-                    Vec::new()
-                }
-            };
-            return TrialReply::Decided { count: state.to_apply.len(), end: state.batch.end() };
-        }
-        state.is_over = true;
-        TrialReply::Interrupted
-    }
-
-    /// Lets the running decision, if there is one, go on outside of the trial.
-    fn detach_decision(&self) -> TrialReply {
-        let (mut running, mut state) = (self.running(), self.state());
-        state.is_over = true;
-        if let Some((mut decision, (ticket, _))) = running.take().zip(state.deciding.take()) {
-            let (queue, evicted) = (self.queue.clone(), self.evicted.clone());
-            (self.queue.spawn)(Box::pin(async move {
-                let decided = match queue.closing.run(pin!(&mut decision)).await {
-                    Some(decided) => decided,
-                    None => {
-                        evicted.raise();
-                        decision.await
-                    }
-                };
-                run_again(&queue, ticket, decided.executed, TrialError::KeepsLeaving);
-            }));
-        }
-        TrialReply::Interrupted
     }
 
     /// Counts a restart against the latest decision, and returns whether that has to fail.
@@ -366,17 +209,6 @@ impl TrialHost {
         }
         TrialReply::No
     }
-}
-
-/// Discards the result of a decision that its trial could not wait for. In the end it fails with `error`.
-fn run_again(queue: &Queue, mut ticket: Ticket, mut executed: Executed, error: TrialError) {
-    ticket.setbacks += 1;
-    if ticket.setbacks > MOST_SETBACKS {
-        executed.ran = Ran::Failed(error.into());
-    } else if let Some(context) = executed.context.take() {
-        return queue.push_again(Candidate { ticket, context });
-    }
-    queue.report(vec![executed]);
 }
 
 impl Host for TrialHost {
