@@ -27,6 +27,8 @@ def find_program(name: str, *folders: Path) -> str:
 def frozen(process: subprocess.Popen[str]) -> Iterator[None]:
     """Stops the process for the duration of the block. Its connections stay open."""
     process.send_signal(signal.SIGSTOP)
+    # Other threads keep running until one of them has handled the signal.
+    os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
     try:
         yield
     finally:

@@ -168,6 +168,7 @@ class MySqlServer(Server):
             execute(connection, f"CHANGE {change} TO " + ", ".join(f"{source}_{setting}" for setting in settings))
             execute(connection, "START REPLICA")
             [(file, position, *_)] = primary.execute(f"SHOW {log} STATUS")
-            [(waited,)] = execute(connection, f"SELECT {source}_POS_WAIT('{file}', {position}, {TIMEOUT:.0f})")
+            # The binary log has the work of all earlier scenarios.
+            [(waited,)] = execute(connection, f"SELECT {source}_POS_WAIT('{file}', {position}, {5 * TIMEOUT:.0f})")
             assert waited not in (None, -1), execute(connection, "SHOW REPLICA STATUS")
             execute(connection, "STOP REPLICA")
