@@ -11,7 +11,8 @@ use super::{Launch, Service, pick};
 use crate::instance::jdbc_url;
 use crate::root;
 
-const PRODUCTS: [&str; 4] = ["apples", "figs", "pears", "plums"];
+/// They hash to three different partitions.
+const PRODUCTS: [&str; 4] = ["apples", "dates", "figs", "limes"];
 
 pub(super) struct Shop;
 
