@@ -11,6 +11,9 @@ const WITHOUT_EFFECT: &str = "abs all and any array array_agg as avg between boo
     then timestamp trim union unnest upper using values varchar when where";
 
 pub(super) fn calls_unknown_function(dialect: Dialect, sql: &str) -> bool {
+    if !sql.contains('(') {
+        return false;
+    }
     let tokens: Vec<_> = Lexer::new(dialect, sql).collect();
     tokens.windows(3).any(|tokens| match *tokens {
         // An alias with a list of columns, or a type.
