@@ -1,7 +1,8 @@
 //! Periodically checks the invariants of a simulated node's state between event loop iterations.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Context;
 use std::time::Duration;
 
@@ -21,6 +22,21 @@ use crate::scribe::Scribe;
 const EVERY: u64 = 16;
 /// The same in a run of hours, in which nearly all turns are pings.
 const EVERY_IN_HOURS: u64 = 4096;
+/// The same in a run with sick nodes, in which most turns are pings.
+const EVERY_WITH_SICK_NODES: u64 = 256;
+
+/// How often a node's measurements are published.
+const PUBLISH_EVERY: Duration = Duration::from_millis(400);
+
+/// The newest measurements of each node, by its index. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NewestMeasurements(Arc<Mutex<BTreeMap<u32, Measurements>>>);
+
+impl NewestMeasurements {
+    pub(crate) fn all(&self) -> BTreeMap<u32, Measurements> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
 
 /// Watches one life of a node. What it finds is a panic, which names the seed.
 #[derive(Debug)]
@@ -36,6 +52,8 @@ pub(crate) struct Auditor {
     /// How far the cluster metadata has been checked since the node booted.
     recorded: Revision,
     scribe: Scribe,
+    /// Where the measurements go, and when next.
+    published: Option<(NewestMeasurements, Time)>,
 }
 
 impl Auditor {
@@ -50,9 +68,27 @@ impl Auditor {
             plan.calm.filter(|calm| *calm != Calm::Lossy).map(|_| plan.lease),
             Revision::default(),
         );
-        let every =
-            if matches!(plan.disasters, Some(Pace::Hours(_))) { EVERY_IN_HOURS } else { EVERY };
-        Self { turns: 0, every, calm_lease, node, coordinates, record, recorded, scribe }
+        let every = match plan.disasters {
+            Some(Pace::Hours(_)) => EVERY_IN_HOURS,
+            _ if plan.sick.is_some() => EVERY_WITH_SICK_NODES,
+            _ => EVERY,
+        };
+        Self {
+            turns: 0,
+            every,
+            calm_lease,
+            node,
+            coordinates,
+            record,
+            recorded,
+            scribe,
+            published: None,
+        }
+    }
+
+    /// Also publishes the node's measurements, if there is a place for them.
+    pub(crate) fn publishing(self, to: Option<NewestMeasurements>) -> Self {
+        Self { published: to.map(|to| (to, Time::ZERO)), ..self }
     }
 }
 
@@ -63,6 +99,12 @@ impl Observer for Auditor {
         // First, so that readers have the state that a check may panic on.
         self.scribe.turned(now, node);
         self.turns += 1;
+        if let Some((to, due)) = self.published.as_mut().filter(|(_, due)| *due <= now) {
+            *due = now + PUBLISH_EVERY;
+            to.0.lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .insert(self.node, node.measure(now));
+        }
         if self.turns.is_multiple_of(self.every) {
             node.assert_sound();
             if node.coordinator().is_some() {

@@ -23,7 +23,7 @@ use waltz_runtime_sim::{Crash, DiskCopy, Event, SimHost, SimWorld};
 
 use crate::archive::Archive;
 use crate::archiving;
-use crate::auditor::Auditor;
+use crate::auditor::{Auditor, NewestMeasurements};
 use crate::coordinator::Outside;
 use crate::copies::Copies;
 use crate::disk_log::DiskLog;
@@ -77,6 +77,7 @@ struct State {
     /// The node that coordinated last, as far as was looked.
     coordinates: Arc<AtomicU32>,
     record: RecordHistory,
+    measurements: NewestMeasurements,
 }
 
 /// A node's disk as it was at some time, and what is known of it.
@@ -173,10 +174,16 @@ impl Cluster {
         self.lock().coordinates.load(Ordering::Relaxed)
     }
 
+    /// What the nodes have measured last, in runs with sick nodes.
+    pub(crate) fn measurements(&self) -> NewestMeasurements {
+        self.lock().measurements.clone()
+    }
+
     fn auditor(&self, index: u32) -> Auditor {
         let state = self.lock();
         let scribe = Scribe::new(self.world.clone(), self.history.clone(), NodeId(index + 1));
         Auditor::new(&self.plan, index, state.coordinates.clone(), state.record.clone(), scribe)
+            .publishing(self.plan.sick.map(|_| state.measurements.clone()))
     }
 
     /// Whether a node never comes back.

@@ -53,6 +53,7 @@ mod run;
 mod scribe;
 mod shards;
 pub mod shrink;
+mod sick;
 mod story;
 mod sweep;
 mod terminal;

@@ -28,7 +28,7 @@ use crate::remains::Remains;
 use crate::witness::Witness;
 use crate::workloads::followers::Followers;
 use crate::workloads::{self, Stage};
-use crate::{archiving, copying, disasters, restores, shards};
+use crate::{archiving, copying, disasters, restores, shards, sick};
 
 /// No run takes this long of virtual time beside the hours that it is to last; a live-lock ends here.
 const LIMIT: Duration = Duration::from_secs(900);
@@ -210,6 +210,10 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     if let Some(focus) = case.or(product).or(vault).or(numbered) {
         return Box::pin(restores::perform(&world, &plan, focus)).await;
     }
+    if plan.sick.is_some() {
+        // Timers are punctual only if the nodes agree on the date.
+        world.clocks().synchronize();
+    }
     let history = JournalHistory::default();
     let cluster = Cluster::new(world.clone(), plan.clone(), history.clone(), remains.clone());
     for index in 0..plan.shape.nodes {
@@ -227,6 +231,14 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
             Summary { committed, operations, archive, ..Summary::of(&world, cluster.boots()) };
         remains.recordings.gather().await;
         return (summary, violations);
+    }
+    if let Some(scenario) = plan.sick {
+        let (committed, mut violations) =
+            Box::pin(sick::perform(&world, (&cluster, plan.shape, scenario), &history)).await;
+        violations.extend(cluster.violations());
+        violations.extend(history.violations());
+        remains.recordings.gather().await;
+        return (Summary { committed, ..Summary::of(&world, cluster.boots()) }, violations);
     }
     let witness = Witness::new(world.clone(), history.clone(), &plan);
     let operations = Operations::new(world.clone());

@@ -5,8 +5,9 @@
 //! partitions, then the assignments. It writes by compare-and-set and has no essential state, so it can restart at any
 //! time.
 //!
-//! A partition whose server's lease has expired is reassigned immediately. Partitions move between live servers only
-//! after the set of servers has been stable for a while, so that a flapping node does not move them twice.
+//! A partition whose server's lease has expired, or whose server is sick, is reassigned immediately. Partitions move
+//! between healthy servers only after the set of servers has been stable for a while, so that a flapping node does not
+//! move them twice.
 //!
 //! The controller also replaces replicas on missing disks (`placement/healing.rs`), adds replicas to partitions that
 //! were created with too few (`placement/growth.rs`), and balances the shards of a process (`placement/leveling.rs`).
@@ -136,8 +137,10 @@ impl ControllerConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Controller {
     bootstrap: Option<ControllerConfig>,
-    /// The live servers seen last, without those that are drained while there are others.
+    /// The servers that could be assigned partitions in the last plan.
     servers: BTreeSet<NodeId>,
+    /// The nodes that do not answer the controller's node. No partition leaves a healthy server for one of them.
+    silent: BTreeSet<NodeId>,
     /// Until when partitions stay with live servers.
     settles_at: Option<Time>,
     /// Whether it was reported that the cluster is another than the configured one.
@@ -157,6 +160,7 @@ impl Controller {
         Self {
             bootstrap,
             servers: BTreeSet::new(),
+            silent: BTreeSet::new(),
             settles_at: None,
             reported: false,
             begins_at: None,
@@ -180,6 +184,11 @@ impl Controller {
         }
         self.holds_off_until.take_if(|until| *until <= now);
         self.holds_off_until.is_some()
+    }
+
+    /// Sets the nodes that do not answer. Returns whether a move that was held back may now be possible.
+    pub(super) fn set_silent(&mut self, silent: BTreeSet<NodeId>) -> bool {
+        !std::mem::replace(&mut self.silent, silent).is_subset(&self.silent)
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
@@ -344,8 +353,9 @@ impl Controller {
         let settled = self.settles_at.is_none();
         let stays = |partition: &PartitionId, server: &NodeId| {
             let current = directory.assignment(*partition).map(|(current, _)| current);
+            let waits = !settled || self.silent.contains(server);
             current == Some(*server)
-                || !settled && current.is_some_and(|current| self.servers.contains(&current))
+                || waits && current.is_some_and(|current| self.servers.contains(&current))
         };
         target
             .into_iter()

@@ -6,6 +6,7 @@
 //! - [`coordinator`]: the state machine of the embedded coordinator.
 //! - [`metadata`]: the schema of the keys, each node's cached copy, changes to one key, and the consumers and retention
 //!   holds that block trimming.
+//! - [`health`]: decides whether a live node fails at its work, and how long its probation lasts.
 //! - [`placement`]: the policies that choose servers, disks for replicas, and the voters that replicate the metadata.
 //! - [`admin`]: validates admin requests, and translates them into edits.
 //! - [`controller`]: creates partitions and assigns them to servers. It runs in one agent: that of the node that hosts
@@ -23,6 +24,7 @@ pub mod admin;
 pub mod agent;
 pub mod controller;
 pub mod coordinator;
+pub mod health;
 pub mod metadata;
 pub mod placement;
 pub mod planted;

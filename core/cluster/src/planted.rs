@@ -22,4 +22,12 @@ waltz_protocol::planted_bugs! {
     SpinWhilePlanning,
     /// A node that others have declared failed assigns a partition to itself again.
     ReclaimWhileFailed,
+    /// A node that has lost its partitions gets them back without a probation.
+    GivePartitionBack,
+    /// Every probation is as short as the first.
+    ForgetRelapses,
+    /// A probation never ends.
+    ProbationForEver,
+    /// A node calls itself sick although most nodes have the same symptom.
+    JudgeWithoutPeers,
 }

@@ -88,4 +88,6 @@ waltz_protocol::planted_bugs! {
     RefuseUnconfirmed,
     /// A recovery by force that continues from the archive discards the records of a survivor.
     RecoveryDiscardsSurvivor,
+    /// A read waits for the replica that was asked first, usually the local one, however long that takes.
+    ReadOnlyLocally,
 }

@@ -38,4 +38,8 @@ waltz_protocol::planted_bugs! {
     ReadWithoutLease,
     /// A node without a lease queues an admin request for a log whose name it has not confirmed.
     EditUnconfirmedLog,
+    /// A sick node goes on hosting the coordinator.
+    CoordinateWhileSick,
+    /// A coordinator that hears no quorum of voters goes on, and ends the leases of the other nodes.
+    CoordinateWhileIsolated,
 }

@@ -2,6 +2,7 @@
 
 mod access;
 mod appends;
+mod attachments;
 mod bootstrap;
 mod bundles;
 mod duplicate_ids;
@@ -10,6 +11,7 @@ mod full_disks;
 mod healing;
 mod history;
 mod holds;
+mod hung_disks;
 mod labels;
 mod log_rates;
 mod logs;

@@ -121,6 +121,36 @@ fn a_node_that_comes_back_is_ready_once_its_replicas_have_what_they_missed() {
 }
 
 #[test]
+fn a_restarted_node_is_not_ready_for_a_single_turn_before_it_has_synced_what_it_missed() {
+    let mut early = Vec::new();
+    for (had, has_lost_its_disk) in [(0, false), (20, false), (20, true)] {
+        let mut rig = Rig::new(3);
+        let client = Mounted::new(&mut rig);
+        let other = (client.owner + 1) % 3;
+        client.grow(&mut rig, 0, had);
+        rig.kill(other);
+        rig.run(Duration::from_secs(5));
+        client.grow(&mut rig, had, 1950);
+        match has_lost_its_disk {
+            true => rig.boot(other, 77),
+            false => rig.restart(other),
+        }
+        // The replica's records and its synced bytes, whenever the node is ready.
+        let mut states = Vec::new();
+        rig.run_watching(Duration::from_secs(10), |rig| {
+            let node = rig.nodes().nth(other).expect("it runs").measure(rig.now);
+            if node.missing().is_empty() {
+                states.push(node.replicas.first().map(|one| (one.last.count(), one.bytes)));
+            }
+        });
+        states.dedup();
+        assert_eq!(states.pop().flatten().map(|(records, _)| records), Some(had + 1950));
+        early.extend(states.into_iter().map(|state| (had, has_lost_its_disk, state)));
+    }
+    assert_eq!(early, []);
+}
+
+#[test]
 fn nodes_are_ready_again_when_all_were_restarted() {
     for had in [0, 20] {
         let mut rig = Rig::new(3);

@@ -277,10 +277,16 @@ impl Rig {
 
     /// Runs for a while of virtual time.
     pub(crate) fn run(&mut self, duration: Duration) {
+        self.run_watching(duration, |_| {});
+    }
+
+    /// Like [`Self::run`], and calls `watch` after every turn of a node.
+    pub(crate) fn run_watching(&mut self, duration: Duration, mut watch: impl FnMut(&Self)) {
         let until = self.now + duration;
         while self.now < until {
             while let Some(index) = self.hosts.iter().position(|host| !host.inputs.is_empty()) {
                 self.turn(index);
+                watch(self);
             }
             self.now = self.now + Duration::from_millis(1);
             for host in &mut self.hosts {

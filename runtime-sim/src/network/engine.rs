@@ -220,7 +220,8 @@ impl Engine {
         if connection.end(packet.from).lost_tail && !matches!(packet.content, Content::Reset) {
             return;
         }
-        if self.links.is_cut(way, self.time.now()) || !self.hosts[way.1.0].answers {
+        let is_blocked = self.links.blocked.contains(&connection.way_from(Side::Dialer));
+        if is_blocked || self.links.is_cut(way, self.time.now()) || !self.hosts[way.1.0].answers {
             return self.send_again(packet);
         }
         let (key, to) = (packet.connection, packet.from.other());

@@ -1,6 +1,6 @@
 //! A one-way link between two simulated hosts: its latency, its fault rates, and whether it is cut.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use waltz_core::time::{Random, Time};
@@ -50,6 +50,8 @@ pub(super) struct Links {
     usual: Quality,
     qualities: BTreeMap<(HostId, HostId), Quality>,
     passages: BTreeMap<(HostId, HostId), Passage>,
+    /// The diallers and acceptors between which a firewall drops all packets of a connection.
+    pub(super) blocked: BTreeSet<(HostId, HostId)>,
 }
 
 impl Links {
@@ -80,6 +82,7 @@ impl Links {
 
     pub(super) fn heal_all(&mut self) {
         self.passages.clear();
+        self.blocked.clear();
     }
 
     /// Whether nothing passes at this moment. A host always reaches itself.

@@ -94,6 +94,14 @@ impl Network {
         engine.links.cut(way);
     }
 
+    /// Drops the packets of all connections that `dialer` makes or has made to `acceptor`, until [`Self::heal_all`].
+    /// Connections in the other direction still work.
+    pub fn block(&self, dialer: &Address, acceptor: &Address) {
+        let mut engine = self.lock();
+        let way = engine.way(dialer, acceptor);
+        engine.links.blocked.insert(way);
+    }
+
     /// The way from one host to the other is open for `up`, cut for `down`, and so on.
     pub fn flap(&self, from: &Address, to: &Address, up: Duration, down: Duration) {
         let mut engine = self.lock();

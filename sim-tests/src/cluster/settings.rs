@@ -92,6 +92,11 @@ impl Cluster {
             pace.quieten(&mut config);
             config.access = disasters::access();
         }
+        if self.plan.sick.is_some() {
+            // Every read goes to a disk. The scrub only has to notice a disk whose reads hang.
+            config.recent_bytes = 0;
+            config.storage.scrub.interval = Duration::from_secs(2);
+        }
         config.archives = self.plan.archiving;
         if self.plan.archive {
             Arc::make_mut(&mut config.partition.mounts).archive_reads = ARCHIVE_READS;

@@ -170,6 +170,8 @@ pub struct Plan {
     pub(crate) only_disaster: Option<Disaster>,
     /// The cluster's initial state in the disaster scenario.
     pub(crate) past: Past,
+    /// Lasting faults take the place of the workload and the storm.
+    pub(crate) sick: Option<crate::sick::Scenario>,
     /// Whether processes have two shards.
     pub shards: bool,
     /// Whether nothing fails, and what clients do meanwhile.
@@ -241,6 +243,7 @@ impl Plan {
             disasters: None,
             only_disaster: None,
             past: Past::of(seed),
+            sick: None,
             shards: false,
             calm: None,
             heal_after: None,

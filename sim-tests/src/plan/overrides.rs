@@ -107,6 +107,10 @@ pub struct Overrides {
     pub disasters: Option<u32>,
     /// The same for so many hours, with quiet times between.
     pub hours: Option<u32>,
+    /// Lasting faults strike a minority of the nodes (1) or all nodes (2), in place of the workload and the storm.
+    pub sick: Option<u32>,
+    /// Chooses that fault by its position in `sick/faults.rs`, counted from 0.
+    pub sickness: Option<u32>,
     /// Each process has two shards: 1 or 0. No disk is lost alone then, as the operator knows first shards only.
     pub shards: Option<u32>,
     /// The cluster replaces disks that are missing for so many milliseconds; 0: the operator does.
@@ -234,6 +238,9 @@ impl Overrides {
             plan.faults.remove(&FaultKind::Roll);
             plan.old = false;
         }
+        if let Some(number @ 1..) = self.sick {
+            crate::sick::prepare(plan, number, self.sickness);
+        }
         if self.story.is_some() {
             story::prepare(plan);
         }
@@ -246,7 +253,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 36] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 38] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -280,6 +287,8 @@ impl Overrides {
             ("groups", self.groups),
             ("disasters", self.disasters),
             ("hours", self.hours),
+            ("sick", self.sick),
+            ("sickness", self.sickness),
             ("shards", self.shards),
             ("heal_ms", self.heal_ms),
             ("faults", self.faults),
@@ -322,6 +331,8 @@ impl Overrides {
             // `upheaval` is the older name, which saved commands may still use.
             "disasters" | "upheaval" => Some(&mut self.disasters),
             "hours" => Some(&mut self.hours),
+            "sick" => Some(&mut self.sick),
+            "sickness" => Some(&mut self.sickness),
             "shards" => Some(&mut self.shards),
             "heal_ms" => Some(&mut self.heal_ms),
             "faults" => Some(&mut self.faults),

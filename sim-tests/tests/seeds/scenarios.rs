@@ -227,6 +227,17 @@ fn shards_of_a_process_die_together_and_keep_one_replica_of_a_partition() {
 }
 
 #[test]
+fn a_healthy_majority_works_around_nodes_that_stay_sick() {
+    assert_passes("sick=1,nodes=3", 16, 0..200).assert_first_is_repeatable();
+    assert_passes("sick=1,nodes=5", 4, 200..300);
+}
+
+#[test]
+fn a_fault_of_all_nodes_makes_no_node_sick() {
+    assert_passes("sick=2", 4, 0..100);
+}
+
+#[test]
 fn five_replicas_survive_the_permanent_loss_of_two_twice() {
     let runs = assert_passes("story=1", 3, 0..100);
     for (seed, Outcome { summary, .. }) in &runs.outcomes {

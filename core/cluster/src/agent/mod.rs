@@ -13,6 +13,7 @@ mod disk_generation;
 mod duplicate_id;
 mod editing;
 mod epochs;
+mod health;
 mod kafka;
 mod pending;
 mod prolonged;
@@ -36,6 +37,7 @@ use waltz_protocol::planted::Planted;
 use waltz_protocol::time::{Random, Time};
 
 use crate::controller::{Control, Controller};
+use crate::health::HealthMonitor;
 use crate::metadata::edit_queue::{Edits, Write};
 use crate::metadata::mirror::Mirror;
 use crate::metadata::schema::Role;
@@ -154,6 +156,7 @@ pub struct Agent {
     /// The epochs that it has given way to and got no answer from the metadata.
     passed: BTreeMap<PartitionId, Epoch>,
     edits: Edits,
+    health: HealthMonitor,
     generations: Option<DiskGenerations>,
     controller: Option<Controller>,
     /// Something may have to be asked for.
@@ -186,6 +189,7 @@ impl Agent {
             renewals: BTreeMap::new(),
             passed: BTreeMap::new(),
             edits: Edits::default(),
+            health: HealthMonitor::default(),
             generations: config
                 .stamps
                 .clone()
@@ -463,6 +467,16 @@ impl Agent {
             self.mirror.learn(cx, name, current);
             return self.on_group_recorded(key, &before, events);
         }
+        if let Name::Health(_) = name {
+            // Most reports change no verdict, and planning is expensive in a large cluster.
+            let before = self.directory().health();
+            self.mirror.learn(cx, name, current);
+            if self.directory().health() != before {
+                self.is_plan_stale = true;
+                events.push(AgentEvent::DirectoryChanged);
+            }
+            return;
+        }
         let partition = name.partition();
         let assignment = |mirror: &Mirror| {
             partition.and_then(|one| mirror.directory.entries.assignments.get(&one).copied())
@@ -523,6 +537,10 @@ impl Agent {
         self.is_plan_stale |= self.paused.len() < paused;
         if self.link != Link::Synced {
             return;
+        }
+        // The report comes first, so that a node that registers again is already on probation.
+        if let Some(write) = self.wanted_health() {
+            self.propose(cx, write, Vec::new(), out);
         }
         for entry in self.wanted_registration().into_iter().chain(self.wanted_control()) {
             self.propose(cx, Write::Set(entry), Vec::new(), out);

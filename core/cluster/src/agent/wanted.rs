@@ -8,6 +8,7 @@ use waltz_protocol::time::Time;
 use super::Agent;
 use crate::agent::AgentConfig;
 use crate::controller::Control;
+use crate::health::Cause;
 use crate::metadata::{MetadataEntry, Name, NodeRecord, StorageRecord};
 use crate::planted::ClusterBug;
 
@@ -23,6 +24,7 @@ impl Agent {
             return;
         }
         self.out_since = cx.now;
+        self.health.on_fault(cx.now, Cause::Outage, self.planted);
         let text = match holder {
             None => {
                 format!("the lease of {node} ended while the node was running; it registers again")

@@ -275,7 +275,8 @@ impl Directory {
             let drained = self.operations(node).is_some_and(|of| of.storage_drained);
             let drained = drained || self.is_suspect(record.storage);
             let locality = self.locality(node).cloned().unwrap_or_default();
-            PlacementStorage::registered(member, locality, self.is_live(node), drained)
+            let works = self.is_live(node) && !self.has_sick_disk(node);
+            PlacementStorage::registered(member, locality, works, drained)
         };
         self.entries.storages.iter().map(storage).collect()
     }
@@ -302,11 +303,13 @@ impl Directory {
     }
 
     /// Whether a disk is there: its node is live, as far as is known here, and has it, with all that it had.
+    /// A disk that hangs is not there.
     pub fn is_there(&self, disk: Member) -> bool {
         let has_it = |record: &NodeRecord| record.storage == Some(disk.storage);
         self.node(disk.node).is_some_and(has_it)
             && !self.lost.contains_key(&disk.node)
             && !self.is_suspect(disk.storage)
+            && !self.has_sick_disk(disk.node)
     }
 
     /// Whether a disk has forgotten something, so that its replicas count for nothing.

@@ -4,6 +4,7 @@ pub(crate) mod counter_bump;
 pub(crate) mod directory;
 pub(crate) mod edit;
 pub(crate) mod edit_queue;
+pub(crate) mod health;
 pub(crate) mod kafka;
 pub(crate) mod mirror;
 pub(crate) mod processes;
@@ -15,6 +16,7 @@ pub use counter_bump::bump_counters;
 pub use directory::Directory;
 pub use edit::{Edit, Operation};
 pub use edit_queue::EditId;
+pub use health::{HealthReport, NodeHealth, Sickness};
 pub use processes::Processes;
 pub use retention::consumers::{ConsumerLogs, Consumers};
 pub use schema::{

@@ -21,7 +21,7 @@ use waltz_protocol::net::Address;
 
 pub use self::declare::SchemaError;
 use self::declare::{Subject, about, declare_record, decode, encode};
-use crate::metadata::{ConsumerLogs, Consumers};
+use crate::metadata::{ConsumerLogs, Consumers, HealthReport};
 
 declare_record! {
     /// The cluster's figures.
@@ -74,6 +74,8 @@ declare_record! {
     Broker(of: NodeId)            = brokers:       Address,       [Leased];
     /// The offsets of a Kafka consumer group in one topic.
     Group(of: GroupKey)           = groups:        GroupOffsets,  [Deleted];
+    /// What a node has observed of its own health and its peers', while anything is wrong.
+    Health(of: NodeId)            = health:        HealthReport,  [Leased];
 }
 
 /// What the values of a key are to the nodes.
@@ -181,6 +183,7 @@ mod tests {
     use waltz_protocol::log::lineage::Lineage;
 
     use super::*;
+    use crate::metadata::Sickness;
 
     fn logs() -> Logs {
         let mut logs = Logs::default();
@@ -318,6 +321,17 @@ mod tests {
                     .into(),
                 },
             ),
+            MetadataEntry::Health(
+                NodeId(3),
+                HealthReport {
+                    paused_percent: 4,
+                    stalled_percent: 100,
+                    is_cut_off: true,
+                    complaints: (5..).map(NodeId).zip(Sickness::ALL.iter().copied()).collect(),
+                    verdict: Some(Sickness::Disk),
+                    probation: Some(std::time::Duration::from_secs(8)),
+                },
+            ),
         ]
     }
 
@@ -333,7 +347,7 @@ mod tests {
     /// Whoever changes an encoding adds a version, and reads this one as well.
     #[test]
     fn entries_are_encoded_as_in_older_versions() {
-        let recorded: [(&str, &[u8]); 25] = [
+        let recorded: [(&str, &[u8]); 26] = [
             ("cluster", b"\x01\x04\x03"),
             ("nodes/3", b"\x01\x01\x06host:1\x00\x01\x01\x07"),
             ("storages/3", b"\x01\x05\x00\x01"),
@@ -364,6 +378,7 @@ mod tests {
             ("survived", b"\x01\x02\t"),
             ("brokers/3", b"\x01\x06host:1"),
             ("groups/7565046998534675538", b"\x01\x05audit\x06orders\x02\x05\x06\x01\x07\x04\t\x01m"),
+            ("health/3", b"\x01\x04\x64\x01\x05\x05\x00\x06\x01\x07\x02\x08\x03\t\x04\x01\x02\x01\x08\x00"),
         ];
         assert_eq!(entries().len(), recorded.len(), "every key has its row");
         for (entry, (key, value)) in entries().into_iter().zip(recorded) {

@@ -1,7 +1,7 @@
 //! Automatic replacement of replicas whose disks are missing.
 //!
-//! A disk is missing while no live node has it, or while it is suspect (it has lost data). If its node returns with a
-//! new disk, the replicas are rebuilt there; if the node stays down, on other nodes. The wait is much shorter for a
+//! A disk is missing while no live node has it, it hangs, or it is suspect (it has lost data). If its node returns with
+//! a new disk, the replicas are rebuilt there; if the node stays down, on other nodes. The wait is much shorter for a
 //! shard that its restarted process no longer runs. Replacement can't lose data:
 //!
 //! - It is an ordinary replica set change, made by the partition's server. The new replica has the whole log before the
@@ -120,8 +120,9 @@ impl Healing {
                 old.node, new.node
             ),
             false => {
-                let is_suspect = directory.is_suspect(old.storage);
-                let what = if is_suspect { "unusable" } else { "missing" };
+                let is_unusable =
+                    directory.is_suspect(old.storage) || directory.has_sick_disk(old.node);
+                let what = if is_unusable { "unusable" } else { "missing" };
                 format!(
                     "the disk of {} has been {what} for {after:?}: rebuilding its replica on {}",
                     old.node, new.node

@@ -25,14 +25,39 @@ pub(crate) fn target(
     assign_near(servers, &preferences, directory.loads(), &current, partitions, &replicas)
 }
 
-/// The live servers that are not drained; if all are, all of them. One that this node has seen go is
-/// not live, whatever its lease says.
+/// The servers that may be assigned partitions: the live servers with the least objection. A server that this node has
+/// seen fail is not live, whatever its lease says.
 pub(crate) fn assignable(directory: &Directory) -> BTreeSet<NodeId> {
     let live = directory.nodes().filter(|(_, record)| record.server).map(|(node, _)| node);
     let live = live.filter(|node| !directory.lost.contains_key(node));
-    let (drained, others): (BTreeSet<_>, BTreeSet<_>) =
-        live.partition(|node| directory.operations(*node).is_some_and(|of| of.server_drained));
-    if others.is_empty() { drained } else { others }
+    let ranked: Vec<_> = live.map(|node| (objection(directory, node), node)).collect();
+    let least = ranked.iter().map(|(objection, _)| *objection).min();
+    ranked.into_iter().filter(|(it, _)| Some(*it) == least).map(|(_, node)| node).collect()
+}
+
+/// A reason to assign no partitions to a server, from the weakest to the strongest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Objection {
+    Probation,
+    Drained,
+    Sick,
+}
+
+/// Probation takes no partitions away. It keeps a server from getting them back, unless most servers are on probation.
+fn objection(directory: &Directory, node: NodeId) -> Option<Objection> {
+    let serves = || directory.entries.assignments.values().any(|it| it.server == node);
+    let is_recovering =
+        |node| directory.is_on_probation(node) && directory.sickness(node).is_none();
+    if directory.sickness(node).is_some() && (directory.must_hand_over(node) || !serves()) {
+        Some(Objection::Sick)
+    } else if directory.operations(node).is_some_and(|of| of.server_drained) {
+        Some(Objection::Drained)
+    } else {
+        let waits = is_recovering(node)
+            && !serves()
+            && !directory.holds_for_most(|_, record| record.server, is_recovering);
+        waits.then_some(Objection::Probation)
+    }
 }
 
 /// Returns the partitions that each live node would rather serve: by itself, as operators want,

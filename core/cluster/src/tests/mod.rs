@@ -4,6 +4,7 @@ mod disk_generation;
 mod edits;
 mod growth;
 mod healing;
+mod health;
 mod network;
 mod operations;
 mod shards;

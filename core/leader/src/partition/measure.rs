@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use waltz_protocol::id::Mark;
+use waltz_protocol::id::{Mark, NodeId};
 use waltz_protocol::locks::HotLock;
-use waltz_protocol::time::WallTime;
+use waltz_protocol::time::{Time, WallTime};
 use waltz_protocol::wire::ConsumerLag;
 
 use super::server::{PartitionServer, State};
@@ -56,6 +56,11 @@ impl PartitionServer {
             _ => None,
         };
         ConsumerLag { transactions, age }
+    }
+
+    /// For each replica, how long it has lacked a committed record in this session.
+    pub fn replica_lags(&self, now: Time) -> impl Iterator<Item = (NodeId, Duration)> {
+        self.sequencer().into_iter().flat_map(move |sequencer| sequencer.replica_lags(now))
     }
 
     /// The locks that caused the most conflicts.

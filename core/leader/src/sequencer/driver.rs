@@ -4,6 +4,7 @@ use bytes::Bytes;
 use waltz_io::Context;
 use waltz_io::outputs::Outputs;
 use waltz_protocol::id::NodeId;
+use waltz_protocol::time::Time;
 use waltz_protocol::wire::{FromReplica, Version};
 
 use super::{Sequencer, SequencerOutput, SequencerOutputs};
@@ -62,6 +63,13 @@ pub trait Driver {
             let mut said = SequencerOutputs::new();
             act(sequencer, &mut said);
             self.settle(cx, said, out);
+        }
+    }
+
+    /// Calls [`Sequencer::on_end_of_turn`] on the session, if there is one.
+    fn on_end_of_turn(&mut self, now: Time) {
+        if let Some(sequencer) = self.sequencer_mut() {
+            sequencer.on_end_of_turn(now);
         }
     }
 

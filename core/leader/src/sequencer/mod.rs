@@ -19,9 +19,9 @@
 //!
 //! This file contains the state, the owner's interface and the dispatch of responses. `opening` collects promises until
 //! `choose` picks a log. `replication` catches each replica up, tracks it in `progress`, and sends it new records from
-//! the `pipeline`. `quorums` counts majorities, and `changes` changes membership. `reads`, `sources` and `searches`
-//! read from replicas. `repair`, `trimming` and `timers` do maintenance, and `status` reports progress. `force`
-//! and `archive_plan` choose the log in a recovery by force.
+//! the `pipeline`. `quorums` counts majorities, and `changes` changes membership. `reads`, `sources`, `hedging` and
+//! `searches` read from replicas. `repair`, `trimming` and `timers` do maintenance, and `status` and `lag` report
+//! progress. `force` and `archive_plan` choose the log in a recovery by force.
 
 mod archive_plan;
 mod changes;
@@ -29,6 +29,8 @@ mod choose;
 mod config;
 mod driver;
 mod force;
+mod hedging;
+mod lag;
 mod opening;
 mod output;
 mod pipeline;
@@ -53,6 +55,7 @@ use choose::{Vote, Votes};
 pub use config::SequencerConfig;
 pub use driver::Driver;
 use force::Recovery;
+use lag::CommitTimes;
 pub use output::{SequencerOutput, SequencerOutputs, output_text};
 use pipeline::Pipeline;
 use progress::{Progress, Stage};
@@ -106,6 +109,7 @@ pub struct Sequencer {
     replicas: BTreeMap<NodeId, Box<Progress>>,
     pipeline: Pipeline,
     reads: ReplicaReads,
+    commit_times: CommitTimes,
     round: Option<Round>,
     quiet_since: Time,
     /// Since when an open session has had fewer than a quorum of joined replicas.
@@ -143,6 +147,7 @@ impl Sequencer {
             phase: Phase::Opening { votes: Votes::new() },
             replicas,
             reads: ReplicaReads::default(),
+            commit_times: CommitTimes::default(),
             round: None,
             quiet_since: Time::ZERO,
             alone_since: None,

@@ -121,6 +121,8 @@ pub(super) struct Progress {
     pub(super) is_over_quota: bool,
     /// It was told to keep an index, on this connection.
     pub(super) keeps_index: bool,
+    /// Until when reads prefer other replicas, because this replica was slow to answer a read.
+    pub(super) avoided_until: Option<Time>,
     /// What was sent and not yet acknowledged: where each part ends, and its bytes.
     unacknowledged: VecDeque<(Mark, usize)>,
     unacknowledged_bytes: usize,
@@ -149,6 +151,7 @@ impl Progress {
             is_full: false,
             is_over_quota: false,
             keeps_index: false,
+            avoided_until: None,
             unacknowledged: VecDeque::new(),
             unacknowledged_bytes: 0,
         }

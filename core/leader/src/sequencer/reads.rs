@@ -1,13 +1,14 @@
 //! Tracks a session's in-flight reads from replicas, which supply client feeds and replicas that are catching up.
 //!
 //! A read goes to one joined replica or, before any has joined, to the replica whose log was chosen. If that replica
-//! disconnects or fails the read, another one is tried.
+//! disconnects, fails the read or does not answer, another one is tried.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{Mark, NodeId, TransactionId};
 use waltz_protocol::search::Search;
+use waltz_protocol::time::Time;
 
 /// The purpose of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -32,8 +33,11 @@ pub(super) struct Read {
     pub(super) to: Mark,
     /// Bytes still wanted, roughly.
     pub(super) max_bytes: u32,
-    /// The replica that serves the read. `None` while no replica can.
-    pub(super) source: Option<NodeId>,
+    /// The replicas whose answers are awaited, in the order in which they were asked. Empty while no replica can serve
+    /// the read.
+    pub(super) sources: Vec<NodeId>,
+    /// When a further replica is asked.
+    pub(super) hedges_at: Option<Time>,
     /// The replicas that have failed this read.
     pub(super) failed: BTreeSet<NodeId>,
     /// The search, if this read is one.
@@ -57,8 +61,8 @@ impl ReplicaReads {
         max_bytes: u32,
     ) -> u64 {
         self.last += 1;
-        let (source, failed, search) = Default::default();
-        let read = Read { purpose, next, to, max_bytes, source, failed, search };
+        let (sources, hedges_at, failed, search) = Default::default();
+        let read = Read { purpose, next, to, max_bytes, sources, hedges_at, failed, search };
         self.in_flight.insert(self.last, read);
         self.last
     }
@@ -72,7 +76,7 @@ impl ReplicaReads {
 
     /// The read of this number, if it is in flight and `node` was asked.
     pub(super) fn asked_of(&mut self, request: u64, node: NodeId) -> Option<&mut Read> {
-        self.in_flight.get_mut(&request).filter(|read| read.source == Some(node))
+        self.in_flight.get_mut(&request).filter(|read| read.sources.contains(&node))
     }
 
     /// The read of this number, if it is in flight.
@@ -103,15 +107,35 @@ impl ReplicaReads {
     /// Unassigns all reads from a lost source. Replicas that failed these reads earlier may be asked again, because
     /// they may be the only sources left.
     pub(super) fn abandon(&mut self, source: NodeId) {
-        for read in self.in_flight.values_mut().filter(|read| read.source == Some(source)) {
-            read.source = None;
+        for read in self.in_flight.values_mut().filter(|read| read.sources.contains(&source)) {
+            read.sources.retain(|other| *other != source);
             read.failed.clear();
         }
     }
 
+    /// The reads that have a source.
+    pub(super) fn assigned_mut(&mut self) -> impl Iterator<Item = &mut Read> {
+        self.in_flight.values_mut().filter(|read| !read.sources.is_empty())
+    }
+
+    /// The reads whose sources have not answered in time.
+    pub(super) fn overdue(&self, now: Time) -> Vec<u64> {
+        self.timeouts().filter(|(_, time)| *time <= now).map(|(request, _)| request).collect()
+    }
+
+    /// When the next read is overdue.
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.timeouts().map(|(_, time)| time).min()
+    }
+
+    fn timeouts(&self) -> impl Iterator<Item = (u64, Time)> {
+        let assigned = self.in_flight.iter().filter(|(_, read)| !read.sources.is_empty());
+        assigned.filter_map(|(request, read)| Some((*request, read.hedges_at?)))
+    }
+
     /// The reads that have no source.
     pub(super) fn waiting(&self) -> Vec<u64> {
-        let waiting = self.in_flight.iter().filter(|(_, read)| read.source.is_none());
+        let waiting = self.in_flight.iter().filter(|(_, read)| read.sources.is_empty());
         waiting.map(|(request, _)| *request).collect()
     }
 }

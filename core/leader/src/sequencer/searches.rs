@@ -60,6 +60,7 @@ impl Sequencer {
         let is_own = node == self.session.server;
         match if is_own { Ok(()) } else { search.verify(self.partition, &page) } {
             Ok(()) => {
+                self.keep_source(now, request, node);
                 self.reads.end(request);
                 outputs.push(SequencerOutput::Searched { asked, result: Ok(page) });
             }

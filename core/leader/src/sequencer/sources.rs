@@ -24,6 +24,8 @@ enum Worth {
     Suspect,
     /// The replica has reported the first wanted record as damaged.
     Damaged,
+    /// The replica can read the records, but was recently slow to answer.
+    Slow,
     /// The replica can read the records.
     Whole,
     /// The replica can read the records, and is on this node.
@@ -76,11 +78,16 @@ impl Sequencer {
             return;
         };
         match run {
-            Ok(run) => self.deliver(request, run, done, outputs),
+            Ok(run) => {
+                self.keep_source(now, request, node);
+                self.deliver(request, run, done, outputs);
+            }
             Err(reason) => {
                 read.failed.insert(node);
-                read.source = None;
-                self.retry_or_fail(now, request, reason, outputs);
+                read.sources.retain(|source| *source != node);
+                if read.sources.is_empty() {
+                    self.retry_or_fail(now, request, reason, outputs);
+                }
             }
         }
     }
@@ -177,8 +184,8 @@ impl Sequencer {
         }
     }
 
-    /// Sends a read to the best source, preferring the local replica. Returns false if no replica can serve it; the
-    /// read then waits for a source.
+    /// Sends a read to the best source that was not asked yet, preferring the local replica. Returns false if there is
+    /// none; the read then waits.
     pub(super) fn assign_read(&mut self, request: u64, outputs: &mut SequencerOutputs) -> bool {
         if self.archived_part(request).is_some() {
             return true;
@@ -188,6 +195,7 @@ impl Sequencer {
         };
         let wanted = read.clone();
         let nodes = self.replicas.keys().copied().filter(|node| !wanted.failed.contains(node));
+        let nodes = nodes.filter(|node| !wanted.sources.contains(node));
         // Ties go to the lowest node.
         let offers = nodes.filter_map(|node| {
             let (worth, to) = self.worth(node, &wanted)?;
@@ -197,7 +205,8 @@ impl Sequencer {
             return false;
         };
         let read = self.reads.find(request).expect("it was found before");
-        read.source = Some(node);
+        read.sources.push(node);
+        read.hedges_at = None;
         let (first, max_bytes) = (read.next, read.max_bytes);
         let request = match wanted.search {
             Some(search) => ReplicaRequest::Search { request, search },
@@ -233,6 +242,7 @@ impl Sequencer {
             _ if suspect => (Worth::Suspect, to),
             Some(range) if range.contains(read.next) => (Worth::Damaged, to),
             Some(range) => (Worth::Whole, to.min(Mark::before(range.first))),
+            None if progress.avoided_until.is_some() => (Worth::Slow, to),
             None if node == self.config.node => (Worth::Here, to),
             None => (Worth::Whole, to),
         })

@@ -1,5 +1,5 @@
-//! A session's timers. They retry replicas after a backoff, retry failed repairs, send the committed mark while the
-//! session is idle, and stop the session after too long without a quorum.
+//! A session's timers. They retry replicas after a backoff, retry failed repairs, hedge reads, send the committed mark
+//! while the session is idle, and stop the session after too long without a quorum.
 
 use bytes::Bytes;
 use waltz_protocol::id::NodeId;
@@ -19,7 +19,14 @@ impl Sequencer {
         let idle = self.untold().next().map(|_| self.quiet_since + self.config.idle_commit);
         let lonely = self.alone_since.map(|since| since + self.config.patience);
         let waits = self.waits_until.filter(|_| matches!(self.phase, Phase::Opening { .. }));
-        resting.chain(idle).chain(lonely).chain(waits).min()
+        resting.chain(idle).chain(lonely).chain(waits).chain(self.reads.deadline()).min()
+    }
+
+    /// Times the reads and commits of this event loop iteration. The owner calls it at the end of each iteration in
+    /// which the session had an input or a timer, before it asks for the deadline.
+    pub fn on_end_of_turn(&mut self, now: Time) {
+        self.time_reads(now);
+        self.sample_commit_time(now);
     }
 
     /// Handles expired timers.
@@ -42,6 +49,7 @@ impl Sequencer {
             self.begin_with(node, outputs);
         }
         self.assign_waiting_reads(outputs);
+        self.hedge_reads(now, outputs);
         self.repair_all(outputs);
         if now >= self.quiet_since + self.config.idle_commit {
             let (committed, untold) = (self.committed(), self.untold().collect::<Vec<_>>());

@@ -4,9 +4,11 @@
 //! monotonic during one assignment to this node, and restart with the next assignment. Export formats are defined
 //! elsewhere.
 
+mod health;
 mod readiness;
 mod trend;
 
+pub use health::HealthMeasurements;
 pub use readiness::Missing;
 use serde::{Deserialize, Serialize};
 pub(crate) use trend::Trend;
@@ -48,6 +50,8 @@ pub struct Measurements {
     pub catching_up: Vec<PartitionId>,
     /// What it does for its replicas.
     pub storage: StorageMeasurements,
+    /// Its own health, and the sick nodes of its cluster.
+    pub health: HealthMeasurements,
 }
 
 /// How many connections a node has, by what they are for.

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use waltz_cluster::metadata::Sickness;
 use waltz_leader::measure::ServingState;
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::text::lists::LogNames;
@@ -38,6 +39,8 @@ pub enum Missing {
         /// Of which partition.
         partition: PartitionId,
     },
+    /// The node is sick.
+    Health(Sickness),
 }
 
 impl fmt::Display for Missing {
@@ -51,6 +54,7 @@ impl Missing {
     pub fn told(&self, names: &LogNames) -> String {
         match self {
             Self::Stopped => "the node has stopped".to_owned(),
+            Self::Health(sickness) => format!("this node is sick: {sickness}"),
             Self::Journal => "the journal lost entries; this node needs a new one".to_owned(),
             Self::Registration => "the coordinator has not registered this node".to_owned(),
             Self::Partitions => {
@@ -73,7 +77,7 @@ impl Missing {
 impl Measurements {
     /// What the node lacks for being ready; it is ready when that is nothing.
     ///
-    /// It is ready when it was registered by its coordinator, everything assigned to it can be
+    /// It is ready when it was registered by its coordinator and is not sick, everything assigned to it can be
     /// appended to, and the replicas that it has come back with have caught up. A coordinator that is
     /// lost later takes nothing away: what is served is served. Nor does a replica that falls behind
     /// later, or comes to the node.
@@ -86,6 +90,7 @@ impl Measurements {
             (self.is_registered && self.cluster_partitions == 0, Missing::Partitions),
         ];
         missing.extend(whole.into_iter().filter(|(lacks, _)| *lacks).map(|(_, what)| what));
+        missing.extend(self.health.sickness.map(Missing::Health));
         missing.extend(self.partitions.iter().filter_map(|served| {
             let (partition, state) = (served.partition, served.state);
             match (state, served.has_quorum) {

@@ -71,9 +71,10 @@ impl Hosting {
         }
     }
 
-    pub(super) fn deadline(&self) -> Option<Time> {
+    pub(super) fn deadline(&self, keeps_leases_until: Time) -> Option<Time> {
+        let expiry = self.coordinator.deadline().map(|time| time.max(keeps_leases_until));
         let session = self.sequencer().and_then(Sequencer::deadline);
-        session.into_iter().chain(self.coordinator.deadline()).chain(self.reviews_at).min()
+        session.into_iter().chain(expiry).chain(self.reviews_at).min()
     }
 
     pub(super) fn on_durable(&mut self, up_to: Ticket, out: &mut MetadataQuorumOutputs) {
@@ -149,7 +150,7 @@ impl MetadataQuorum {
             out.push(MetadataQuorumOutput::Rearrange);
         }
         let coordinator = self.coordinator().and_then(Coordinator::deadline);
-        if coordinator.is_some_and(|time| time <= cx.now) {
+        if coordinator.is_some_and(|time| time.max(self.handover.keeps_leases_until) <= cx.now) {
             self.decide(cx, out, Coordinator::on_timer);
         }
     }

@@ -21,6 +21,7 @@
 mod absence;
 mod discovery;
 mod entries;
+mod handover;
 mod hosting;
 mod ledger;
 mod notes;
@@ -40,6 +41,7 @@ use absence::Absence;
 use discovery::{Search, Step};
 use entries::Fold;
 pub use entries::{EntryError, changes_in};
+use handover::Handover;
 use hosting::Hosting;
 pub(crate) use notes::noted_metadata_copy;
 pub use notes::noted_stamps;
@@ -132,6 +134,7 @@ pub struct MetadataQuorum {
     voters: Option<Voters>,
     search: Search,
     absence: Absence,
+    handover: Handover,
     /// When this node opens a session, if nobody else coordinates by then.
     stands_at: Option<Time>,
     /// Until when it leaves that to another member, which has asked this one for a promise.
@@ -181,6 +184,7 @@ impl MetadataQuorum {
             voters,
             search,
             absence: Absence::default(),
+            handover: Handover::default(),
             stands_at: None,
             yields_until: Time::ZERO,
             survivors: None,
@@ -438,7 +442,7 @@ impl MetadataQuorum {
     /// When [`Self::on_timer`] wants to be called.
     pub fn deadline(&self) -> Option<Time> {
         let hosted = match &self.role {
-            Role::Hosting(hosting) => hosting.deadline(),
+            Role::Hosting(hosting) => hosting.deadline(self.handover.keeps_leases_until),
             _ => self.sequencer().and_then(Sequencer::deadline),
         };
         [hosted, self.search.deadline(), self.stands_at].into_iter().flatten().min()
@@ -499,6 +503,7 @@ impl MetadataQuorum {
                     // A sole voter does not wait.
                     let others = self.voters.iter().any(|voters| voters.members.len() > 1);
                     let pause = TURN * rank as u32 + cx.random.between(Duration::ZERO, TURN / 4);
+                    let pause = pause + self.handover.election_delay();
                     let stands_at = if others { cx.now + pause } else { cx.now };
                     self.stands_at = Some(stands_at.max(self.yields_until));
                 }

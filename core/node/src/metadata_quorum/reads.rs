@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 use waltz_io::{Caller, Context};
 use waltz_leader::sequencer::{Driver, SequencerOutputs};
+use waltz_protocol::id::NodeId;
 use waltz_protocol::wire::{FromCoordinator, ToCoordinator};
 
 use super::hosting::reply;
@@ -56,6 +57,26 @@ impl MetadataQuorum {
         }
         hosting.reads.waiting.push((caller, request));
         if hosting.reads.begin_round() {
+            let round = hosting.reads.round;
+            self.with_sequencer(cx, out, |sequencer, said| sequencer.confirm(round, said));
+        }
+    }
+
+    /// Begins a round without reads if most voters have no lease here. They may have elected another coordinator, which
+    /// this node would otherwise learn only at its next write.
+    pub fn confirm_if_abandoned(
+        &mut self,
+        cx: &mut Context<'_>,
+        is_live: impl Fn(NodeId) -> bool,
+        out: &mut MetadataQuorumOutputs,
+    ) {
+        let Role::Hosting(hosting) = &mut self.role else { return };
+        let Some(session) = hosting.sequencer().filter(|session| session.is_open()) else { return };
+        let voters = &session.set().replicas;
+        let is_abandoned = voters.nodes().filter(|node| is_live(*node)).count() < voters.quorum();
+        if is_abandoned && hosting.reads.confirming.is_none() {
+            hosting.reads.confirming = Some(Vec::new());
+            hosting.reads.round += 1;
             let round = hosting.reads.round;
             self.with_sequencer(cx, out, |sequencer, said| sequencer.confirm(round, said));
         }

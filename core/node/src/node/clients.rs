@@ -18,7 +18,7 @@ use waltz_protocol::wire::{
     NodeStatus, OperatorRefusal, OperatorRequest, PartitionStatus, ServerReply,
 };
 
-use super::Body;
+use super::{Body, attachment};
 use crate::planted::NodeBug;
 
 /// How many hot locks a node tells of.
@@ -71,8 +71,16 @@ impl Body {
                 return;
             }
             ClientRequest::Standing { call } => {
+                if let Some(node) = attachment::decode(payload) {
+                    if self.agent.directory().is_up(node) {
+                        self.client_reports.record(cx.now, client, node);
+                    }
+                    return;
+                }
                 let reply = ServerReply::Standing { call: *call, standing: self.node_info() };
-                self.links.send(cx, conn, &Message::Server(reply));
+                let health = self.health_in_scope(cx.now, self.links.scope(conn));
+                let health = attachment::encode(&health, self.links.agreed(conn));
+                self.links.send_with(cx, conn, &Message::Server(reply), health);
                 return;
             }
             ClientRequest::Trend { call } => {

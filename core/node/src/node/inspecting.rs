@@ -1,13 +1,15 @@
 //! Builds the replies to inspection requests from admin tools: this node's view of the cluster metadata, its replicas,
-//! its release and the voters.
+//! its release, the voters and the nodes' health.
 
 use waltz_cluster::placement::target_voters;
-use waltz_protocol::cluster::Voters;
+use waltz_protocol::cluster::{Scope, Voters};
 use waltz_protocol::id::{Member, NodeId, PartitionId, ReplicaSet};
+use waltz_protocol::time::Time;
 use waltz_protocol::wire::{NodeInfo, NodeInspection, NodeRegistration, ReplicaInspection};
 use waltz_replica::storage::Replica;
 
 use super::Body;
+use crate::measure::HealthMeasurements;
 
 impl Body {
     /// The cluster metadata as this node knows it, and the replicas that it keeps.
@@ -51,6 +53,16 @@ impl Body {
             keepers: current.or(on_disk).iter().flat_map(ReplicaSet::nodes).collect(),
             next_keepers: next.map(|next| next.nodes().collect()),
         }
+    }
+
+    /// [`Self::measure_health`] for a client, with only the lagging replicas of the partitions that it sees.
+    pub(super) fn health_in_scope(&self, now: Time, scope: Scope) -> HealthMeasurements {
+        let mut health = self.measure_health(now);
+        health.replica_lags.retain(|(partition, _, lag)| scope.has(*partition) && !lag.is_zero());
+        for (partition, ..) in &mut health.replica_lags {
+            *partition = scope.name(*partition);
+        }
+        health
     }
 
     fn partition_replicas(&self) -> impl Iterator<Item = (PartitionId, &Replica)> {

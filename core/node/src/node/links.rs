@@ -11,6 +11,7 @@ mod access;
 mod clocks;
 mod dialing;
 mod greeting;
+mod round_trips;
 mod scopes;
 mod trouble;
 mod watch;
@@ -20,6 +21,7 @@ use std::time::Duration;
 
 pub(super) use access::Shown;
 use bytes::Bytes;
+use round_trips::RoundTrips;
 use serde::{Deserialize, Serialize};
 use waltz_io::{Context, Effect};
 use waltz_protocol::access::{AccessConfig, Rights, Role, TokenHash};
@@ -185,6 +187,7 @@ struct Wanted {
     /// Whether its connection broke, or never came up, and nobody has heard of that.
     is_broken: bool,
     pulse: Pulse,
+    round_trips: RoundTrips,
 }
 
 /// All connections of a node.
@@ -465,7 +468,7 @@ impl Links {
                 self.refuse(cx, conn, "it did not begin with a hello", events);
             }
             (_, Message::Ping) => self.send(cx, conn, &Message::Pong),
-            (_, Message::Pong) => {}
+            (_, Message::Pong) => self.on_pong(cx.now, conn),
             (State::Ours(Peer::Node(node)), Message::Clock { time }) => {
                 self.clocks.heard(cx.now, node, time);
             }
@@ -524,7 +527,7 @@ impl Links {
                 .map(|(c, _)| *c)
                 .collect();
             for conn in quiet {
-                self.send(cx, conn, &Message::Ping);
+                self.ping(cx, conn);
             }
             self.tell_clocks(cx);
         }

@@ -76,6 +76,7 @@ impl Body {
             replicas: self.storage.measure_replicas(),
             catching_up: self.catching_up(),
             storage: self.storage.measure(),
+            health: self.measure_health(now),
         }
     }
 }

@@ -13,12 +13,15 @@
 //! components make the protocol decisions.
 
 mod access;
+pub mod attachment;
+mod client_reports;
 mod clients;
 mod clock;
 mod config;
 mod directory;
 mod disk_generation;
 mod duplicate_id;
+mod health;
 mod holds;
 mod inspecting;
 mod kafka;
@@ -43,7 +46,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use client_reports::ClientReports;
 pub use config::{CoordinatorAt, NodeConfig, Roles};
+use health::HealthSensors;
 pub use links::LinkConfig;
 use links::{Links, Peer, Shown};
 pub use log_rates::LogRate;
@@ -64,6 +69,7 @@ use waltz_cluster::coordinator::Coordinator;
 use waltz_io::journal::Place;
 use waltz_io::{Caller, Context, Effect, Input, Ticket, Tickets};
 use waltz_leader::partition::server::{PartitionConfig, PartitionServer};
+use waltz_leader::sequencer::Driver;
 use waltz_protocol::cluster::Scope;
 use waltz_protocol::id::{Mark, Member, NodeId, PartitionId, StorageId};
 use waltz_protocol::net::{Address, ConnectionId};
@@ -120,7 +126,9 @@ struct Body {
     takeovers: Takeovers,
     trend: Trend,
     stall: StallReport,
+    health: HealthSensors,
     returned: Returned,
+    client_reports: ClientReports,
     /// Who asks replicas here while it is not known whether the disk was set back.
     waiting: BTreeMap<(Caller, PartitionId), (ToReplica, Bytes)>,
     /// The last entry with disk generations, until it is durable.
@@ -207,7 +215,9 @@ impl Node {
             takeovers: Takeovers::default(),
             trend: Trend::default(),
             stall: StallReport::default(),
+            health: HealthSensors::default(),
             returned: Returned::default(),
+            client_reports: ClientReports::default(),
             waiting: BTreeMap::new(),
             stamped_at: None,
             timers: Timers::default(),
@@ -265,6 +275,7 @@ impl Body {
         if !std::mem::replace(&mut self.started, true) {
             self.start(cx);
         }
+        self.health.before_step(cx.now, self.timers.announced(), &input);
         match input {
             Input::Opened { conn, identity, from } => {
                 self.with_links(|links, events| {
@@ -317,6 +328,7 @@ impl Body {
             Input::Shutdown => self.shut_down(cx, "asked to stop"),
         }
         self.run_tasks(cx);
+        self.health.after_step(cx);
     }
 
     fn start(&mut self, cx: &mut Context<'_>) {
@@ -402,6 +414,7 @@ impl Body {
     /// Sends what was held back to be batched, and says when to wake.
     fn on_end_of_turn(&mut self, cx: &mut Context<'_>) {
         self.register_use(cx);
+        self.check_health(cx);
         self.settle(cx);
         self.confirm_names(cx);
         let touched: Vec<_> = self.touched.iter().copied().collect();
@@ -415,7 +428,11 @@ impl Body {
         self.with_quorum(cx, MetadataQuorum::flush);
         self.run_tasks(cx);
         self.settle(cx);
+        self.quorum.on_end_of_turn(cx.now);
         for partition in std::mem::take(&mut self.touched) {
+            if let Some(server) = self.partitions.get_mut(&partition) {
+                server.on_end_of_turn(cx.now);
+            }
             let server = self.partitions.get(&partition);
             let deadline = server.and_then(|server| server.deadline());
             self.timers.set(Alarm::Partition(partition), deadline);

@@ -24,11 +24,13 @@ impl Body {
             // Whoever asks will hear of it, too. Until then nothing more comes on this disk.
             return;
         }
-        if self.may_have_missed_deletion(&request) {
-            let ToReplica { partition, session, .. } = request;
+        let refusal = self.may_have_missed_deletion(&request).then(|| {
             let reason = "the log is being deleted, and this server has no lease".to_owned();
-            let message =
-                FromReplica { partition, session, answer: ReplicaAnswer::OutOfPlace { reason } };
+            ReplicaAnswer::OutOfPlace { reason }
+        });
+        if let Some(answer) = refusal.or_else(|| self.refuse_for_disk(cx.now, &request)) {
+            let ToReplica { partition, session, .. } = request;
+            let message = FromReplica { partition, session, answer };
             return self
                 .answer(cx, vec![StorageReply { to: caller, message, payload: Bytes::new() }]);
         }
@@ -39,6 +41,7 @@ impl Body {
             self.waiting.insert((caller, request.partition), (request, payload));
             return;
         }
+        self.returned.on_request(&self.storage, &request, &payload);
         let mut replies = Vec::new();
         self.storage.on_request(cx, caller, request, payload, &mut replies);
         self.answer(cx, replies);
@@ -59,6 +62,7 @@ impl Body {
     /// Delivers what the replicas kept here answer.
     pub(super) fn answer(&mut self, cx: &mut Context<'_>, replies: Vec<StorageReply>) {
         for StorageReply { to, message, payload } in replies {
+            self.returned.on_answer(&message);
             match to {
                 Caller::Local => {
                     self.tasks.push_back(Task::FromReplica(self.config.node, message, payload));

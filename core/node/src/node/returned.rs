@@ -1,56 +1,135 @@
 //! Tracks which replicas of a restarted node are still catching up. In a rolling restart, they must finish before the
 //! next node is stopped.
 //!
+//! A replica has caught up once it has joined its session and has synced a committed mark that its server has sent.
+//! Joining alone proves nothing: a replica joins at the position where the session began, which may be an empty log. So
+//! the server attaches its committed mark to the requests that precede the join.
+//!
 //! Replicas that are moved to the node later do not count, because other nodes store them during the copy.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use waltz_protocol::id::PartitionId;
+use waltz_protocol::id::{Mark, NodeId, PartitionId};
+use waltz_protocol::wire::{FromReplica, ReplicaAnswer, ReplicaRequest, ToReplica};
+use waltz_replica::storage::Storage;
 
-use super::Body;
+use super::{Body, attachment};
 
-/// The partitions that had a replica on this node, on this disk or a former one, when the node first
-/// heard of its cluster, and still have. `None`: it has not heard of one.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(super) struct Returned(Option<BTreeSet<PartitionId>>);
+pub(super) struct Returned {
+    /// Whether the node has heard of its cluster. Until then, it tracks every replica that gets a request.
+    knows_cluster: bool,
+    /// The partitions that then had a replica on this node, on this disk or a former one, until they have caught up.
+    replicas: BTreeMap<PartitionId, CatchUp>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct CatchUp {
+    /// The committed mark to reach.
+    goal: Mark,
+    /// The end of the synced log, as last reported to the server.
+    durable: Mark,
+}
+
+impl CatchUp {
+    const UNKNOWN: Self = Self { goal: Mark::NONE, durable: Mark::NONE };
+
+    fn is_done(self, storage: &Storage, partition: PartitionId) -> bool {
+        self.durable >= self.goal && storage.has_caught_up(partition)
+    }
+}
+
+fn precedes_join(request: &ReplicaRequest) -> bool {
+    matches!(
+        request,
+        ReplicaRequest::Open { .. } | ReplicaRequest::Resume | ReplicaRequest::Join { .. }
+    )
+}
+
+impl Returned {
+    /// Updates a replica's goal, before `storage` gets the request.
+    pub(super) fn on_request(&mut self, storage: &Storage, message: &ToReplica, payload: &Bytes) {
+        let partition = message.partition;
+        if !self.knows_cluster {
+            self.replicas.entry(partition).or_insert(CatchUp::UNKNOWN);
+        }
+        let Some(progress) = self.replicas.get_mut(&partition) else { return };
+        let replica = storage.replica(partition);
+        if replica.and_then(|replica| replica.promise()) > Some(message.session) {
+            return;
+        }
+        // An empty replica stays tracked, because a server of 0.1.3 attaches no mark.
+        let has_received_all =
+            storage.has_caught_up(partition) && replica.is_some_and(|one| one.last() != Mark::NONE);
+        if self.knows_cluster && has_received_all && progress.is_done(storage, partition) {
+            self.replicas.remove(&partition);
+        } else if precedes_join(&message.request) {
+            progress.goal = attachment::decode(payload).unwrap_or(Mark::NONE);
+        } else if !has_received_all && let Some(committed) = message.request.committed() {
+            // The goal then stops moving, or the slowest disk of a busy partition would never reach it.
+            progress.goal = progress.goal.max(committed);
+        }
+    }
+
+    /// Notes how much of its log a replica has synced.
+    pub(super) fn on_answer(&mut self, message: &FromReplica) {
+        let Some(progress) = self.replicas.get_mut(&message.partition) else { return };
+        progress.durable = match &message.answer {
+            ReplicaAnswer::Opened { log, .. } => log.last,
+            ReplicaAnswer::Adopted { at, .. } | ReplicaAnswer::Resumed { at, .. } => at.last,
+            ReplicaAnswer::Copied { last } | ReplicaAnswer::Acked { last } => *last,
+            _ => return,
+        };
+    }
+}
 
 impl Body {
+    /// The attachment for a request of this server to the replica on `node`, if the request takes one.
+    pub(super) fn catch_up_goal(&self, node: NodeId, message: &ToReplica) -> Option<Bytes> {
+        if !precedes_join(&message.request) {
+            return None;
+        }
+        let committed = self.partitions.get(&message.partition)?.status().committed;
+        let version =
+            if self.is_here(node) { Some(self.config.newest) } else { self.links.version_of(node) };
+        (committed != Mark::NONE).then(|| attachment::encode(&committed, version))
+    }
+
     /// The cluster changed.
     pub(super) fn watch_returned(&mut self) {
         let (directory, here) = (self.agent.directory(), self.config.node);
         if directory.cluster().is_none() || !self.config.roles.storage {
             return;
         }
-        let is_here = |partition: &PartitionId| {
-            let meta = directory.partition(*partition);
-            meta.is_some_and(|meta| meta.replicas.nodes().any(|node| node == here))
-        };
-        match &mut self.returned.0 {
-            Some(returned) => returned.retain(is_here),
-            None => {
-                let partitions = directory.partitions().map(|(partition, _)| partition);
-                self.returned.0 = Some(partitions.filter(is_here).collect());
+        let Returned { knows_cluster, replicas } = &mut self.returned;
+        if !std::mem::replace(knows_cluster, true) {
+            for (partition, _) in directory.partitions() {
+                replicas.entry(partition).or_insert(CatchUp::UNKNOWN);
             }
         }
+        replicas.retain(|partition, _| {
+            let meta = directory.partition(*partition);
+            meta.is_some_and(|meta| meta.replicas.nodes().any(|node| node == here))
+        });
     }
 
-    /// Those of them that have not caught up since the node started, and will if one waits.
+    /// The replicas that have not caught up since the node started, but can.
     pub(super) fn catching_up(&self) -> Vec<PartitionId> {
-        let returned = self.returned.0.iter().flatten().copied();
-        let behind = returned.filter(|partition| !self.storage.has_caught_up(*partition));
-        behind.filter(|partition| self.can_catch_up(*partition)).collect()
+        let behind = self.returned.replicas.iter().filter(|(partition, progress)| {
+            !progress.is_done(&self.storage, **partition) && self.can_catch_up(**partition)
+        });
+        behind.map(|(partition, _)| *partition).collect()
     }
 
-    /// Whether there is a server that can tell what a partition's log is: a live one, with a majority of
-    /// the replicas.
+    /// Whether a partition has a majority of its replicas, and a live node that serves it or can take it over.
     fn can_catch_up(&self, partition: PartitionId) -> bool {
         let directory = self.agent.directory();
-        let server = directory.assignment(partition).map(|(server, _)| server);
         let has_majority = directory.partition(partition).is_some_and(|meta| {
             let there = meta.replicas.0.iter().filter(|member| directory.is_there(**member));
             there.count() >= meta.replicas.quorum()
         });
-        server.is_some_and(|server| directory.is_live(server)) && has_majority
+        has_majority && directory.nodes().any(|(_, node)| node.server)
     }
 }

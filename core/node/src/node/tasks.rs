@@ -125,9 +125,11 @@ impl Body {
         for message in messages {
             match message {
                 OutboundMessage::ToReplica { node, request, payload } if self.is_here(node) => {
+                    let payload = self.catch_up_goal(node, &request).unwrap_or(payload);
                     self.ask_replica(cx, Caller::Local, request, payload);
                 }
                 OutboundMessage::ToReplica { node, request, payload } => {
+                    let payload = self.catch_up_goal(node, &request).unwrap_or(payload);
                     self.links.send_to(cx, Peer::Node(node), &Message::ToReplica(request), payload);
                 }
                 OutboundMessage::Reply { conn, reply, payload } => {

@@ -69,6 +69,11 @@ impl Timers {
         self.announced = None;
     }
 
+    /// The time at which the runtime was asked to wake the node.
+    pub(super) fn announced(&self) -> Option<Time> {
+        self.announced
+    }
+
     /// The deadline to announce, if it is not the one announced already.
     pub(super) fn announce(&mut self) -> Option<Time> {
         let next = self.queue.first().map(|(time, _)| *time);

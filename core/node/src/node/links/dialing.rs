@@ -3,7 +3,7 @@
 use waltz_io::{Context, Effect};
 use waltz_protocol::net::{Address, ConnectionId};
 
-use super::{Link, LinkEvent, Links, Loss, Peer, Pulse, State, Wanted};
+use super::{Link, LinkEvent, Links, Loss, Peer, Pulse, RoundTrips, State, Wanted};
 
 impl Wanted {
     /// The next dial goes to the other address, if there is one.
@@ -31,6 +31,7 @@ impl Links {
             Some(wanted) if wanted.elsewhere.as_ref() == Some(address) => return events,
             Some(wanted) => {
                 (wanted.address, wanted.elsewhere) = (address.clone(), None);
+                wanted.round_trips = RoundTrips::default();
                 wanted.redial_at = cx.now;
                 if let Some(conn) = wanted.link {
                     self.close(cx, conn, "its address changed", &mut events);
@@ -56,6 +57,7 @@ impl Links {
                     has_answered: false,
                     is_broken: true,
                     pulse: Pulse::new(cx.now, self.times),
+                    round_trips: RoundTrips::default(),
                 };
                 self.wanted.insert(peer, wanted);
             }

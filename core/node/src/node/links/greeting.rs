@@ -109,6 +109,7 @@ impl Links {
         wanted.pause = self.config.redial_min;
         (wanted.since, wanted.has_answered, wanted.is_broken) = (cx.now, true, false);
         wanted.pulse.begin_anew(cx.now);
+        wanted.round_trips.on_connected(cx.now);
         let rights = self.rights(conn);
         self.links.insert(conn, Link::new(State::Ours(peer), version, rights, cx.now));
         events.push(LinkEvent::Up(peer, version));

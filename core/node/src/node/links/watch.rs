@@ -246,7 +246,10 @@ impl Links {
                 wanted.pulse.since = cx.now.min(heard.max(wanted.pulse.since) + time);
             }
             let pace = wanted.pulse.pace();
-            quiet.extend(up.filter(|_| cx.now.since(heard) >= pace.ping_after));
+            // A busy connection is pinged too, to time its round trip.
+            let is_untimed =
+                cx.now.since(wanted.round_trips.pinged_at) >= self.config.ping_after / 2;
+            quiet.extend(up.filter(|_| is_untimed || cx.now.since(heard) >= pace.ping_after));
             let silence = cx.now.since(heard.max(wanted.pulse.since));
             let Pulse { asked, asked_at, .. } = wanted.pulse;
             let is_due = asked == 0 || cx.now.since(asked_at) >= pace.shortest;
@@ -255,7 +258,7 @@ impl Links {
             }
         }
         for conn in quiet {
-            self.send(cx, conn, &Message::Ping);
+            self.ping(cx, conn);
         }
         for node in silent {
             self.ask_about(cx, node);

@@ -1,0 +1,134 @@
+//! Faults that last until the scenario repairs them.
+
+use std::slice;
+use std::time::Duration;
+
+use madsim::time::sleep;
+use waltz_core::io::Address;
+use waltz_core::time::{Random, Time};
+use waltz_runtime_sim::{Crash, Event, Latency, Quality};
+
+use super::{Run, SECOND, clients};
+use crate::cluster::address;
+
+/// A lasting fault of one node. `--set sickness=N` chooses one by its position, counted from 0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fault {
+    /// A firewall drops the connections to the node.
+    Inbound,
+    /// A firewall drops its connections to other nodes.
+    Outbound,
+    /// Its process is stopped for most of the time, too briefly for the failure detector.
+    ShortPauses,
+    /// The same with pauses of up to a second.
+    LongPauses,
+    HungDisk,
+    HungWrites,
+    HungReads,
+    SlowDisk,
+    SlowNetwork,
+    /// It reaches clients and an external coordinator, but no other node.
+    Isolated,
+    Dead,
+    /// It loses its network for a few seconds whenever it serves a partition.
+    Relapsing,
+    /// Only one client can't connect to it.
+    OneClient,
+}
+
+impl Fault {
+    pub(crate) const ALL: &[Self] = &[
+        Self::Inbound,
+        Self::Outbound,
+        Self::ShortPauses,
+        Self::LongPauses,
+        Self::HungDisk,
+        Self::HungWrites,
+        Self::HungReads,
+        Self::SlowDisk,
+        Self::SlowNetwork,
+        Self::Isolated,
+        Self::Dead,
+        Self::Relapsing,
+        Self::OneClient,
+    ];
+
+    /// The faults that also strike all nodes at once.
+    pub(super) const SHARED: &[Self] =
+        &[Self::ShortPauses, Self::HungDisk, Self::SlowDisk, Self::SlowNetwork];
+
+    pub(super) fn is_of_disk(self) -> bool {
+        matches!(self, Self::HungDisk | Self::HungWrites | Self::HungReads | Self::SlowDisk)
+    }
+
+    /// Whether the node is unfit to serve at all times.
+    pub(super) fn is_constant(self) -> bool {
+        !matches!(self, Self::Relapsing | Self::OneClient)
+    }
+
+    /// Keeps the fault in place until the given time. The caller then repairs networks and disks.
+    pub(super) async fn inject(self, run: Run, index: u32, until: Time, mut random: Random) {
+        let (world, host) = (&run.world, address(index));
+        world.trace().record(world.now(), Event::on(&host, format_args!("fault: {self:?}")));
+        let network = world.network();
+        let peers: Vec<_> = run.cluster.addresses().into_iter().filter(|it| *it != host).collect();
+        let all: Vec<Address> = peers.iter().cloned().chain([clients::host()]).collect();
+        let ways = || all.iter().flat_map(|other| [(&host, other), (other, &host)]);
+        match self {
+            Self::Inbound => all.iter().for_each(|other| network.block(other, &host)),
+            Self::Outbound => peers.iter().for_each(|other| network.block(&host, other)),
+            Self::Isolated => network.partition(&[slice::from_ref(&host), &peers]),
+            Self::OneClient => network.block(&clients::unlucky_host(), &host),
+            Self::SlowNetwork => {
+                let latency = Latency::micros(60_000, 70_000 + random.bits() % 60_000);
+                let slow = Quality { latency, ..Quality::default() };
+                ways().for_each(|(from, to)| network.set_quality(from, to, slow));
+            }
+            Self::SlowDisk => world.disks().change_quality(&host, |quality| {
+                quality.sync = Latency::micros(1_000_000, 2_000_000);
+                quality.read = quality.sync;
+            }),
+            Self::Dead => {
+                run.cluster.crash(index, Crash::Power);
+                sleep(until.since(world.now())).await;
+                run.cluster.boot(index);
+            }
+            Self::ShortPauses | Self::LongPauses => {
+                let (least, most) =
+                    if self == Self::ShortPauses { (110, 140) } else { (300, 1000) };
+                while world.now() < until {
+                    let pause = Duration::from_millis(least + random.bits() % (most - least));
+                    world.pause(&host);
+                    sleep(pause).await;
+                    world.resume(&host);
+                    sleep(pause / 4).await;
+                }
+            }
+            Self::HungDisk | Self::HungWrites | Self::HungReads => {
+                while world.now() < until {
+                    let left = until.since(world.now());
+                    let hung = Latency::micros(left.as_micros() as u64, left.as_micros() as u64);
+                    world.disks().change_quality(&host, |quality| match self {
+                        Self::HungWrites => quality.sync = hung,
+                        Self::HungReads => quality.read = hung,
+                        _ => (quality.sync, quality.read) = (hung, hung),
+                    });
+                    sleep(left.min(SECOND)).await;
+                }
+            }
+            Self::Relapsing => {
+                let mut known = 0;
+                while world.now() < until {
+                    let opened = run.sessions_of(index);
+                    if opened > known {
+                        ways().for_each(|(from, to)| network.cut(from, to));
+                        sleep(SECOND * 5 / 2).await;
+                        ways().for_each(|(from, to)| network.heal(from, to));
+                        known = run.sessions_of(index);
+                    }
+                    sleep(SECOND / 4).await;
+                }
+            }
+        }
+    }
+}
