@@ -1,6 +1,6 @@
 //! Inspects and operates a cluster through a client. The command line and the HTTP interface both build on this crate.
 //!
-//! [`status`], [`logs`] and [`checks`] report on a cluster, [`operate`] changes it, and [`values`] parses user input.
+//! [`status`], [`health`], [`logs`] and [`checks`] report on a cluster, [`operate`] changes it, and [`values`] parses user input.
 //! [`command`] has the flags, output and exit codes of all commands. [`node`] has what tools need to know about a node
 //! process, such as the layout of its data directory.
 
@@ -8,6 +8,7 @@
 
 pub mod checks;
 pub mod command;
+pub mod health;
 pub mod logs;
 pub mod node;
 pub mod operate;

@@ -11,6 +11,30 @@ use waltz_client::{
 use waltz_core::id::{Member, ReplicaSet};
 use waltz_core::wire::AppendRefusal;
 
+use crate::health::{ClusterHealth, HealthLines};
+
+/// Everything that `waltz status` shows.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct StatusReport {
+    #[serde(flatten)]
+    pub status: ClusterStatus,
+    #[serde(flatten)]
+    pub health: HealthLines,
+}
+
+impl StatusReport {
+    /// Completes a survey with the nodes' health and the consumers' lag.
+    ///
+    /// # Errors
+    /// When no node can be reached.
+    pub async fn gather(client: &Client, survey: &Survey) -> anyhow::Result<Self> {
+        let mut status = ClusterStatus::of(survey);
+        date_consumers(client, &survey.view, &mut status.partitions).await?;
+        Ok(Self { status, health: ClusterHealth::gather(client, survey).await?.lines(survey) })
+    }
+}
+
 /// The whole cluster, put together from what its nodes say.
 #[derive(Debug, Serialize)]
 pub struct ClusterStatus {

@@ -6,9 +6,10 @@ use clap::Args;
 use waltz_admin::command::connect::{ServerArgs, connect};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::{Output, Table};
+use waltz_admin::health::HealthLines;
 pub use waltz_admin::status::nodes_of;
 use waltz_admin::status::{
-    ClusterStatus, ConsumerLine, MemberLine, PartitionLine, date_consumers, obstacles,
+    ClusterStatus, ConsumerLine, MemberLine, PartitionLine, StatusReport, obstacles,
 };
 use waltz_client::tools::survey::Survey;
 use waltz_client::{NoDatabase, PartitionId};
@@ -27,21 +28,21 @@ pub struct StatusArgs {
 pub async fn run(args: StatusArgs) -> anyhow::Result<Exit> {
     let client = connect(args.server.looking(), NoDatabase::newest()).await?;
     let survey = Survey::take(&client).await?;
-    let mut status = ClusterStatus::of(&survey);
-    date_consumers(&client, &survey.view, &mut status.partitions).await?;
-    status.cluster = client.cluster_key().map(|key| key.to_string());
+    let mut report = StatusReport::gather(&client, &survey).await?;
+    report.status.cluster = client.cluster_key().map(|key| key.to_string());
     // Older versions don't report this, and can't be copies.
     if let Some(archive) = client.lineages(Some(PartitionId(0))).await.unwrap_or_default().source {
         tracing::warn!("the cluster is a copy of archive {archive}, and takes no appends yet");
     }
     client.close().await;
-    warn_of_silence(&status, &survey.names);
+    warn_of_silence(&report.status, &survey.names);
     obstacles(&survey).iter().for_each(|obstacle| tracing::warn!("{obstacle}"));
     let mut output = Output::new();
     if args.server.json {
-        output.json(&status)?;
+        output.json(&report)?;
     } else {
-        print_tables(&status, &mut output)?;
+        print_tables(&report.status, &mut output)?;
+        print_health(&report.health, &mut output)?;
     }
     output.flush()?;
     Ok(Exit::Success)
@@ -92,6 +93,20 @@ fn print_tables(status: &ClusterStatus, output: &mut Output) -> std::io::Result<
         true => Ok(()),
         false => output.paragraph(consumers),
     }
+}
+
+/// Prints nothing for a healthy cluster.
+fn print_health(health: &HealthLines, output: &mut Output) -> std::io::Result<()> {
+    let mut lags = Table::new("partition, replica, seconds behind");
+    for line in &health.lagging_replicas {
+        lags.row([line.name.clone(), line.node.to_string(), format!("{:.1}", line.lag_seconds)]);
+    }
+    let mut nodes = Table::new("node, reason, description");
+    for line in &health.sick_nodes {
+        nodes.row([line.node.to_string(), line.reason.to_owned(), line.description.clone()]);
+    }
+    let mut tables = [lags, nodes].into_iter().filter(|table| !table.is_empty());
+    tables.try_for_each(|table| output.paragraph(table))
 }
 
 /// The partitions, a row each.

@@ -212,3 +212,38 @@ tests:
         eval_time: 8m
         exp_samples:
           - { labels: '{alertname="WaltzJobsWaiting", consumer="worker.charge"}', value: 1 }
+
+  - name: a sick node fires one alert, which suppresses its symptoms
+    interval: 15s
+    input_series:
+      - { series: 'waltz_node_info{job="waltz", instance="a:1", node="1", cluster="a"}', values: "1x40" }
+      - { series: 'waltz_node_info{job="waltz", instance="a:2", node="2", cluster="a"}', values: "1x40" }
+      - { series: 'waltz_node_blocked_clients{job="waltz", instance="a:1", node="2"}', values: "3x40" }
+      - { series: 'waltz_disk_wait_seconds{job="waltz", instance="a:2"}', values: "60x40" }
+      - { series: 'waltz_replica_lag_seconds{job="waltz", instance="a:1", partition="0", replica="2"}', values: "60x40" }
+      - { series: 'waltz_replica_joined{job="waltz", instance="a:1", partition="0", replica="2"}', values: "1x40" }
+      - { series: 'waltz_ready{job="waltz", instance="a:2"}', values: "0x40" }
+      - { series: 'waltz_node_sick{job="waltz", instance="a:1", node="2", reason="disk"}', values: "1x40" }
+      - { series: 'waltz_node_sick{job="waltz", instance="a:2", node="2", reason="disk"}', values: "1x40" }
+    promql_expr_test:
+      - expr: count by (alertname, node, reason) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{alertname="WaltzNodeSick", node="2", reason="disk"}', value: 1 }
+
+  - name: the same symptoms name a node that the cluster has not found sick
+    interval: 15s
+    input_series:
+      - { series: 'waltz_node_info{job="waltz", instance="a:1", node="1", cluster="a"}', values: "1x40" }
+      - { series: 'waltz_node_info{job="waltz", instance="a:2", node="2", cluster="a"}', values: "1x40" }
+      - { series: 'waltz_node_blocked_clients{job="waltz", instance="a:1", node="2"}', values: "3x40" }
+      - { series: 'waltz_disk_wait_seconds{job="waltz", instance="a:2"}', values: "60x40" }
+      - { series: 'waltz_replica_lag_seconds{job="waltz", instance="a:1", partition="0", replica="2"}', values: "60x40" }
+      - { series: 'waltz_replica_joined{job="waltz", instance="a:1", partition="0", replica="2"}', values: "1x40" }
+    promql_expr_test:
+      - expr: count by (alertname, node, reason) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{alertname="WaltzClientsBlocked", node="2", reason="clients"}', value: 1 }
+          - { labels: '{alertname="WaltzDiskHangs", node="2"}', value: 1 }
+          - { labels: '{alertname="WaltzReplicaBehind", node="2"}', value: 1 }

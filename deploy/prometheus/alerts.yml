@@ -3,6 +3,30 @@
 # support any number of clusters and shards: each node names its cluster in waltz_node_info. The series of a node
 # that is down disappear, so missing series count as zero.
 groups:
+  # Nodes have watched a fault for seconds before they report it, so these alerts fire right after the next scrape.
+  - name: waltz-sick-nodes
+    interval: 3s
+    rules:
+      - record: waltz:nodes_sick
+        expr: max by (cluster, node, reason) (waltz_node_sick * on (job, instance, shard) group_left (cluster) waltz_node_info)
+      - alert: WaltzNodeSick
+        expr: waltz:nodes_sick
+        labels: { severity: page }
+        annotations:
+          summary: "Node {{ $labels.node }} of cluster {{ $labels.cluster }} is sick: {{ $labels.reason }}"
+          action: "Other nodes take over its partitions. Repair it before you stop another node (docs/troubleshooting.md)."
+      - alert: WaltzClientsBlocked
+        expr: max by (cluster, node) (waltz_node_blocked_clients * on (job, instance, shard) group_left (cluster) waltz_node_info) unless on (cluster, node) waltz:nodes_sick
+        labels: { severity: page, reason: clients }
+        annotations:
+          summary: "{{ $value }} clients can't reach node {{ $labels.node }} of cluster {{ $labels.cluster }}, but reach other nodes"
+          action: "Check firewalls and the node's advertised address. Its partitions stay there until you run waltz admin server drain."
+      - alert: WaltzDiskHangs
+        expr: (waltz_disk_wait_seconds > 10) * on (job, instance, shard) group_left (cluster, node) waltz_node_info unless on (cluster, node) waltz:nodes_sick
+        labels: { severity: page }
+        annotations:
+          summary: "A disk operation of node {{ $labels.node }} of cluster {{ $labels.cluster }} has not finished for {{ $value | humanizeDuration }}"
+          action: "The node stays in service, because no healthy majority can replace it. Look for a cause that the nodes' disks share."
   - name: waltz
     rules:
       # Nodes that can be scraped.
@@ -66,7 +90,7 @@ groups:
           summary: "{{ $labels.instance }} is running, but its event loop does not respond"
           action: "Look at its log, its processor and its disk. A restart loses no data."
       - alert: WaltzNodeNotReady
-        expr: max by (job, instance, cluster) ((waltz_ready == 0) + on (job, instance, shard) group_left (cluster) waltz_node_info) unless on (cluster) waltz:partitions_closed > 0 unless on (cluster) waltz:nodes_without_coordinator
+        expr: max by (job, instance, cluster) ((waltz_ready == 0) + on (job, instance, shard) group_left (cluster, node) waltz_node_info unless on (cluster, node) waltz:nodes_sick) unless on (cluster) waltz:partitions_closed > 0 unless on (cluster) waltz:nodes_without_coordinator
         for: 2m
         labels: { severity: page }
         annotations:
@@ -80,21 +104,21 @@ groups:
           summary: "More than one node of cluster {{ $labels.cluster }} believes that it assigns partitions"
           action: "Data is safe: one node's writes are refused. Check that both can reach the coordinator."
       - alert: WaltzReplicaStranded
-        expr: max by (cluster) (waltz_cluster_replicas_missing{state="stranded"} * on (job, instance, shard) group_left (cluster) waltz_node_info) > 0 unless on (cluster) waltz:nodes_down
+        expr: max by (cluster) (waltz_cluster_replicas_missing{state="stranded"} * on (job, instance, shard) group_left (cluster) waltz_node_info) > 0 unless on (cluster) waltz:nodes_down unless on (cluster) waltz:nodes_sick
         for: 10m
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} replicas of cluster {{ $labels.cluster }} are on missing disks, and no node can take their place"
           action: "Bring their nodes back with the disks that they had, or add a storage node."
       - alert: WaltzReplicaMissing
-        expr: count by (cluster, node) (label_replace((1 - waltz_replica_joined == 1) * on (job, instance, shard) group_left (cluster) waltz_node_info, "node", "$1", "replica", "(.*)")) unless on (cluster, node) waltz:nodes_down unless on (cluster) waltz:partitions_closed > 0
+        expr: count by (cluster, node) (label_replace((1 - waltz_replica_joined == 1) * on (job, instance, shard) group_left (cluster) waltz_node_info, "node", "$1", "replica", "(.*)")) unless on (cluster, node) waltz:nodes_down unless on (cluster, node) waltz:nodes_sick unless on (cluster) waltz:partitions_closed > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} replicas on node {{ $labels.node }} of cluster {{ $labels.cluster }} are not in sync"
           action: "Check that node's log, or move the replicas to another node."
       - alert: WaltzReplicaBehind
-        expr: count by (cluster, node) (label_replace((waltz_replica_lag_records > 100000) * on (job, instance, shard) group_left (cluster) waltz_node_info, "node", "$1", "replica", "(.*)")) unless on (cluster, node) waltz:nodes_down
+        expr: count by (cluster, node) (label_replace((waltz_replica_lag_records > 100000 or waltz_replica_lag_seconds > 10 and waltz_replica_joined == 1) * on (job, instance, shard) group_left (cluster) waltz_node_info, "node", "$1", "replica", "(.*)")) unless on (cluster, node) waltz:nodes_down unless on (cluster, node) waltz:nodes_sick
         for: 5m
         labels: { severity: ticket }
         annotations:

@@ -5,6 +5,7 @@
 //! as a temporary inconsistency.
 
 mod archives;
+mod health;
 mod nodes;
 mod partitions;
 mod records;
@@ -13,11 +14,14 @@ mod replicas;
 use std::time::Duration;
 
 pub use archives::{archive_is_own, archives_keep_up};
+pub use health::nodes_are_healthy;
 pub use records::Inspections;
 use serde::Serialize;
 use waltz_archive::Archive;
 use waltz_client::tools::survey::{Survey, consumer_lags, inspect_all, terms};
 use waltz_client::{Client, PartitionId};
+
+use crate::health::ClusterHealth;
 
 /// The result of a check, ordered by severity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -90,6 +94,7 @@ pub async fn verify(
     let survey = Survey::take(client).await?;
     let inspections = inspect_all(client, &survey.view).await?;
     let mut checks = check(&survey, &inspections, tolerances.max_lag);
+    checks.push(nodes_are_healthy(&survey, &ClusterHealth::gather(client, &survey).await?));
     // A cluster that is not formed yet has no metadata to read, and has failed a check above.
     if survey.view.partitions.is_empty() {
         return Ok(checks);

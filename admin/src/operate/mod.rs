@@ -13,6 +13,7 @@ mod from_flags;
 pub mod holds;
 pub mod identities;
 pub mod logs;
+mod majority;
 pub mod moves;
 pub mod nodes;
 pub mod opening;

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use waltz_client::tools::survey::Survey;
 use waltz_client::{NodeId, OperatorRequest};
 
+use super::majority::warn_if_needed;
 use super::moves::{Pace, carry_out};
 use super::operator::Operator;
 use super::plan::Layout;
@@ -22,6 +23,9 @@ pub async fn drain_server(
     undo: bool,
     detach: bool,
 ) -> anyhow::Result<Exit> {
+    if !undo {
+        warn_if_needed(operator, node, None).await?;
+    }
     let is_granted = operator.ask(OperatorRequest::DrainServer { node, drained: !undo }).await?;
     if is_granted && !undo && !detach && !operator.dry_run {
         wait_until_idle(operator, node).await?;

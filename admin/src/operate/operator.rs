@@ -120,6 +120,15 @@ impl Operator {
         self.output.flush()
     }
 
+    /// Prints a warning on standard error, or adds it to the output of a caller who sees only that.
+    pub(super) fn warn(&mut self, text: impl std::fmt::Display) -> std::io::Result<()> {
+        if self.output.text().is_some() {
+            return self.say(text);
+        }
+        tracing::warn!("{text}");
+        Ok(())
+    }
+
     /// The cluster's figures. One that is being formed is waited for.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ use anyhow::bail;
 use waltz_client::tools::survey::Survey;
 use waltz_client::{NodeId, OperatorRequest};
 
+use super::majority::warn_if_needed;
 use super::operator::Operator;
 use super::plan::{Layout, Move, Placing, PlanError};
 use super::roster::Roster;
@@ -27,6 +28,9 @@ pub async fn drain(
     let (layout, roster) = (Layout::of(&survey), Roster::take(&operator.client).await?);
     // Planned before anything is recorded: a node whose replicas have nowhere to go stays as it is.
     let moves = if undo { Vec::new() } else { leaving(&layout, &roster, node)? };
+    if !moves.is_empty() {
+        warn_if_needed(operator, node, Some(&moves)).await?;
+    }
     let request = OperatorRequest::DrainStorage { node, drained: !undo };
     Ok(match (operator.ask(request).await?, undo) {
         (false, _) => ControlFlow::Break(Exit::Failure),

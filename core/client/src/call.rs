@@ -290,6 +290,8 @@ pub enum Answer {
     Resolved(Resolution),
     /// The first page of a search.
     Found(SearchPage),
+    /// A node's encoded health report. It is empty if the node's version has none.
+    Health(Bytes),
 }
 
 /// The first page of a search, verified.

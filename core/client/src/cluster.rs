@@ -158,6 +158,10 @@ impl Cluster {
         self.nodes.contains_key(&node)
     }
 
+    pub(super) fn is_live(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|view| view.live)
+    }
+
     pub(super) fn owner(&self, partition: PartitionId) -> Option<(NodeId, Generation)> {
         let view = self.partitions.get(&partition)?;
         Some((view.owner?, view.generation))

@@ -236,6 +236,8 @@ pub enum NodeQuestion {
     Kafka(waltz_protocol::cluster::kafka::KafkaQuestion),
     /// A partition's high-water mark, confirmed by a quorum. The partition's server answers.
     End(PartitionId),
+    /// What the node knows about sick nodes and lagging replicas.
+    Health,
 }
 
 /// An action that the client's state machine asks its driver to perform.

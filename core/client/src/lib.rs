@@ -35,6 +35,7 @@ mod pace;
 mod partition;
 mod requests;
 mod trial;
+mod unreachable;
 
 pub use call::{
     Answer, CallId, CallLimits, Conflict, Draft, Ending, Executed, Failure, FeedStart, InDoubt,

@@ -108,6 +108,11 @@ impl Links {
         open.clone().find(|conn| self.version(*conn) >= version).or_else(|| open.clone().next())
     }
 
+    /// The open connections.
+    pub(super) fn open(&self) -> impl Iterator<Item = ConnectionId> {
+        self.links.keys().copied().filter(|conn| self.is_open(*conn))
+    }
+
     /// The protocol version negotiated on a connection.
     pub(super) fn version(&self, conn: ConnectionId) -> Version {
         self.links.get(&conn).map_or(Version::OLDEST, |link| link.version)
@@ -454,9 +459,9 @@ impl Links {
         base.push(ClientEffect::Close { conn, reason: why.to_owned() });
     }
 
-    /// Whether the last connection to an address broke, or could not be made.
-    pub(super) fn fails(&self, address: &Address) -> bool {
-        self.pauses.contains_key(address)
+    /// How many connections to an address in a row broke, or could not be made.
+    pub(super) fn failures(&self, address: &Address) -> u32 {
+        self.pauses.get(address).map_or(0, |pause| pause.failures)
     }
 
     /// Returns when the backoff for an address ends, or `None` if the address may be dialled now.
@@ -465,7 +470,7 @@ impl Links {
     }
 
     fn pause_after(&mut self, base: &mut Base, link: &Link, why: String) {
-        let failures = self.pauses.get(&link.address).map_or(0, |pause| pause.failures);
+        let failures = self.failures(&link.address);
         let until = base.now + base.pause_after(failures, FIRST_PAUSE, LONGEST_PAUSE);
         let pause = Pause { failures: failures + 1, until };
         self.pauses.insert(link.address.clone(), pause);

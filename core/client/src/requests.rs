@@ -246,6 +246,7 @@ impl Requests {
                 | (NodeQuestion::Terms, Answer::Terms(_))
                 | (NodeQuestion::Recollection, Answer::Recollection(_))
                 | (NodeQuestion::Standing, Answer::Standing(_))
+                | (NodeQuestion::Health, Answer::Health(_))
         );
         if answers_it {
             self.end(base, number, Ok(answer));
@@ -429,7 +430,7 @@ impl What {
             Self::AskNode { question: NodeQuestion::Recollection, .. } => {
                 ClientRequest::Recollect { call }
             }
-            Self::AskNode { question: NodeQuestion::Standing, .. } => {
+            Self::AskNode { question: NodeQuestion::Standing | NodeQuestion::Health, .. } => {
                 ClientRequest::Standing { call }
             }
             Self::AskNode { question: NodeQuestion::Kafka(question), .. } => {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   GET /livez    the node's event loop responded in time
-//!   GET /readyz   it is registered, everything assigned to it can be appended to, and its replicas have
+//!   GET /readyz   it is registered and not sick, everything assigned to it can be appended to, and its replicas have
 //!                 what they missed while it was away
 //!   GET /metrics  metrics in the OpenMetrics format
 //! ```

@@ -10,14 +10,15 @@ use bytes::Bytes;
 use serde::Serialize;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use waltz_admin::checks::{Check, Outcome, check};
+use waltz_admin::checks::{Check, Outcome, check, nodes_are_healthy};
 use waltz_admin::command::output::push_json_line;
+use waltz_admin::health::ClusterHealth;
 use waltz_admin::logs::{LogLine, cluster_of, list};
 use waltz_admin::status::{
     ClusterStatus, ConsumerLine, PartitionLine, ReplicaLine, date_consumers,
 };
 use waltz_client::tools::survey::Survey;
-use waltz_client::{Log, LogId, NodeInspection, NodeRegistration, PartitionId};
+use waltz_client::{Log, LogId, NodeId, NodeInspection, NodeRegistration, PartitionId};
 
 use super::answer::{JSON, bytes, json};
 use super::callers::Caller;
@@ -72,6 +73,11 @@ struct Node<'a> {
     storage_drained: bool,
     /// Whether it assigns partitions.
     controls: bool,
+    /// What is wrong with it although it runs, in one word and for people.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    condition: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -106,6 +112,8 @@ struct Replica<'a> {
     state: Option<&'a str>,
     #[serde(skip_serializing_if = "is_zero")]
     lag: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_seconds: Option<f64>,
     #[serde(skip_serializing_if = "is_zero")]
     damaged: u64,
 }
@@ -137,11 +145,13 @@ async fn gather(caller: &Caller) -> anyhow::Result<Bytes> {
     let logs = list(client, cluster_of(&inspection)?).await?;
     let mut status = ClusterStatus::of(&survey);
     date_consumers(client, &survey.view, &mut status.partitions).await?;
+    let health = ClusterHealth::gather(client, &survey).await?;
+    let node = |node| Node::of(node, &survey, &health, &inspection);
     let overview = Overview {
-        nodes: inspection.nodes.iter().map(|node| Node::of(node, &survey, &inspection)).collect(),
+        nodes: inspection.nodes.iter().map(node).collect(),
         logs: logs.iter().map(|(id, log)| LogLine::of(*id, log)).collect(),
-        partitions: partitions(&status.partitions, &logs),
-        wrong: wrong(&survey, inspection.clone()),
+        partitions: partitions(&status.partitions, &logs, &health),
+        wrong: wrong(&survey, &health, inspection.clone()),
     };
     let mut json = Vec::new();
     push_json_line(&mut json, &overview)?;
@@ -149,9 +159,10 @@ async fn gather(caller: &Caller) -> anyhow::Result<Bytes> {
 }
 
 /// What is not as it should be, the worst first.
-fn wrong(survey: &Survey, inspection: NodeInspection) -> Vec<Wrong> {
+fn wrong(survey: &Survey, health: &ClusterHealth, inspection: NodeInspection) -> Vec<Wrong> {
     let inspections = BTreeMap::from([(inspection.node, Ok(inspection))]);
-    let mut checks = check(survey, &inspections, MOST_LAG);
+    let mut checks = vec![nodes_are_healthy(survey, health)];
+    checks.extend(check(survey, &inspections, MOST_LAG));
     checks.retain(|check| check.outcome != Outcome::Pass);
     checks.sort_by_key(|check| std::cmp::Reverse(check.outcome));
     let wrong = |Check { name, outcome, mut found }: Check| {
@@ -163,7 +174,13 @@ fn wrong(survey: &Survey, inspection: NodeInspection) -> Vec<Wrong> {
 }
 
 impl<'a> Node<'a> {
-    fn of(node: &'a NodeRegistration, survey: &Survey, inspection: &NodeInspection) -> Self {
+    fn of(
+        node: &'a NodeRegistration,
+        survey: &Survey,
+        health: &ClusterHealth,
+        inspection: &NodeInspection,
+    ) -> Self {
+        let condition = health.conditions.get(&node.node);
         Self {
             node: node.node.0,
             address: node.address.as_ref().map(ToString::to_string),
@@ -177,31 +194,48 @@ impl<'a> Node<'a> {
             server_drained: node.operations.server_drained,
             storage_drained: node.operations.storage_drained,
             controls: inspection.controller == Some(node.node),
+            reason: condition.map(|condition| condition.reason()),
+            condition: condition.map(ToString::to_string),
         }
     }
 }
 
 /// Every partition with the name of its log. One whose log was deleted a moment ago is left out.
-fn partitions<'a>(lines: &'a [PartitionLine], logs: &'a [(LogId, Log)]) -> Vec<Partition<'a>> {
+fn partitions<'a>(
+    lines: &'a [PartitionLine],
+    logs: &'a [(LogId, Log)],
+    health: &ClusterHealth,
+) -> Vec<Partition<'a>> {
     let names: BTreeMap<_, _> = logs.iter().map(|(id, log)| (*id, log.name.as_str())).collect();
     let named = |line: &'a PartitionLine| {
         let log = names.get(&PartitionId(line.partition).log()).copied()?;
-        Some(Partition::of(log, line))
+        Some(Partition::of(log, line, health))
     };
     lines.iter().filter_map(named).collect()
 }
 
 impl<'a> Partition<'a> {
-    fn of(log: &'a str, line: &'a PartitionLine) -> Self {
+    fn of(log: &'a str, line: &'a PartitionLine, health: &ClusterHealth) -> Self {
         let nodes: BTreeSet<_> = line.members.iter().map(|member| member.node).collect();
         let target = line.target.iter().flatten().map(|member| member.node);
         let target = Some(target.collect::<Vec<_>>()).filter(|target| {
             !target.is_empty() && target.iter().copied().collect::<BTreeSet<_>>() != nodes
         });
-        let unknown =
-            |node: &u32| Replica { node: *node, state: Some("unknown"), lag: 0, damaged: 0 };
+        let unknown = |node: &u32| Replica {
+            node: *node,
+            state: Some("unknown"),
+            lag: 0,
+            lag_seconds: None,
+            damaged: 0,
+        };
+        let known = |replica: &'a ReplicaLine| {
+            Replica::of(
+                replica,
+                health.lag_seconds(PartitionId(line.partition), NodeId(replica.node)),
+            )
+        };
         let replicas = match line.answered {
-            true => line.replicas.iter().map(Replica::of).collect(),
+            true => line.replicas.iter().map(known).collect(),
             false => nodes.iter().map(unknown).collect(),
         };
         Self {
@@ -220,9 +254,9 @@ impl<'a> Partition<'a> {
 }
 
 impl<'a> Replica<'a> {
-    fn of(line: &'a ReplicaLine) -> Self {
+    fn of(line: &'a ReplicaLine, lag_seconds: Option<f64>) -> Self {
         let state = Some(line.state.as_str()).filter(|_| !line.has_joined());
-        Self { node: line.node, state, lag: line.lag, damaged: line.damaged }
+        Self { node: line.node, state, lag: line.lag, lag_seconds, damaged: line.damaged }
     }
 }
 

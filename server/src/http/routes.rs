@@ -16,7 +16,8 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use waltz_admin::status;
+use waltz_admin::status::StatusReport;
+use waltz_client::tools::survey::Survey;
 use waltz_client::workers::Unpark;
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
 
@@ -199,13 +200,8 @@ async fn describe() -> Response {
 async fn tell_status(State(front): Shared, place: Place, request: Request) -> Answer {
     let (request, _) = request.into_parts();
     let caller = front.caller(&request, place.log()?).await?;
-    let told = async {
-        let mut told = status::gather(&caller.client).await?;
-        let view = caller.client.cluster().await?;
-        status::date_consumers(&caller.client, &view, &mut told.partitions).await?;
-        anyhow::Ok(told)
-    };
-    Ok(json(&told.await?))
+    let survey = Survey::take(&caller.client).await?;
+    Ok(json(&StatusReport::gather(&caller.client, &survey).await?))
 }
 
 async fn tell_cluster(State(front): Shared, request: Request) -> Answer {

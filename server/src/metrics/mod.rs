@@ -7,6 +7,7 @@
 mod archive;
 #[cfg(test)]
 mod document;
+mod health;
 pub(crate) mod kafka;
 mod metric;
 mod node;
@@ -49,6 +50,7 @@ pub struct Snapshot<'a> {
 impl Snapshot<'_> {
     fn metrics(&self) -> Vec<Metric> {
         let mut metrics = node::metrics(self);
+        metrics.extend(health::metrics(self.measurements));
         metrics.extend(partition::metrics(self.measurements));
         metrics.extend(storage::metrics(self));
         metrics.extend(archive::metrics(self));

@@ -10,7 +10,7 @@ use super::super::operator::ChangeArgs;
 #[derive(Debug, Args)]
 #[command(
     after_help = "The node keeps its replicas, and still serves a partition if no other node \
-can. The drain lasts until --undo."
+can. The drain lasts until --undo. It warns if the other nodes are no working majority."
 )]
 pub struct DrainArgs {
     #[command(flatten)]

@@ -25,6 +25,7 @@ use crate::links::Links;
 use crate::partition::{Partition, PartitionProgress, Past};
 use crate::planted::ClientMachineBug;
 use crate::requests::{MarkPurpose, Marked, Requests};
+use crate::unreachable::Unreachable;
 
 /// While a partition is not ready, another node is asked about the cluster this often.
 const SCOUT_EVERY: Duration = Duration::from_secs(1);
@@ -40,6 +41,7 @@ pub struct ClientMachine {
     chosen: Partitions,
     cluster: Cluster,
     links: Links,
+    unreachable: Unreachable,
     partitions: BTreeMap<PartitionId, Partition>,
     attachments: u64,
     /// The counters and sessions of partitions that were attached earlier and are now detached.
@@ -87,6 +89,7 @@ impl ClientMachine {
             base: Base::new(id, config, seed),
             cluster: Cluster::default(),
             links: Links::default(),
+            unreachable: Unreachable::default(),
             partitions: BTreeMap::new(),
             attachments: 0,
             pasts: BTreeMap::new(),
@@ -461,7 +464,9 @@ impl ClientMachine {
             .filter_map(|id| self.cluster.owner(*id).map(|(node, _)| node))
             .chain(self.requests.wanted(&self.cluster))
             .collect();
-        let wanted = wanted.into_iter().chain(self.informants()).collect();
+        self.unreachable.expect(wanted.iter().copied());
+        let probed = self.unreachable.check(&mut self.base, &self.cluster, &self.links);
+        let wanted = wanted.into_iter().chain(self.informants()).chain(probed).collect();
         for conn in self.links.keep(&mut self.base, &self.cluster, &wanted) {
             // Unanswered requests to a partition's former server are resent to its new server.
             if !self.base.config.planted.has(ClientMachineBug::ForgetClosedRequest) {
@@ -493,7 +498,7 @@ impl ClientMachine {
         let (base, links, cluster) = (&mut self.base, &self.links, &self.cluster);
         let is_lost = |id| {
             let server = cluster.owner(id).and_then(|(node, _)| cluster.address(node));
-            server.is_some_and(|address| links.fails(address))
+            server.is_some_and(|address| links.failures(address) > 0)
         };
         let doubted =
             self.partitions.iter().filter(|(id, one)| is_lost(**id) || one.is_quiet(base));

@@ -17,6 +17,7 @@ impl ClientMachine {
             Incoming::Nothing => {}
             Incoming::Up(node, address) => {
                 self.cluster.on_reached(node, address);
+                self.unreachable.expect([node]);
                 self.stirred = true;
             }
             Incoming::Lost(refusal) => {
@@ -128,6 +129,7 @@ impl ClientMachine {
             }
             ServerReply::Standing { call, standing: info } => {
                 self.requests.on_told(base, conn, call, Answer::Standing(Box::new(info)));
+                self.requests.on_told(base, conn, call, Answer::Health(payload));
                 self.stirred = true;
             }
             ServerReply::Operated { call, result } => {

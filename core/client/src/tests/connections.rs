@@ -281,3 +281,24 @@ fn the_address_of_a_node_that_is_still_joining_is_not_used_for_the_only_register
     let (_, effects) = reached_at_mapped(2, one_process(1));
     assert_eq!(dialled(&effects), ["n1"]);
 }
+
+#[test]
+fn an_unreachable_node_is_reported_to_other_nodes_only_while_it_is_live() {
+    for is_live in [true, false] {
+        let mut rig = Rig::ready();
+        rig.closed(1);
+        rig.welcome(2, 2);
+        let mut cluster = view(2, 2);
+        cluster.nodes[0].live = is_live;
+        rig.reply(2, ServerReply::Cluster(cluster));
+        rig.mounted(2, 2, 2);
+        rig.make_ready(2, 2, 2, 0);
+        let reported: Vec<_> = (1..=12)
+            .filter(|_| {
+                rig.received(2, &Message::Pong, Bytes::new());
+                rig.after(seconds(1)).contains(&"#2 standing 0".to_owned())
+            })
+            .collect();
+        assert_eq!(reported, if is_live { &[7, 11][..] } else { &[] }, "seconds after the loss");
+    }
+}

@@ -100,6 +100,7 @@ function nodeRow(node, cluster) {
 }
 
 function stateOf(node) {
+  if (node.condition) return [node.reason === 'probation' ? 'late' : 'wrong', node.condition];
   if (node.gone) return ['wrong', 'gone'];
   if (!node.live) return ['late', node.address === null ? 'never seen' : 'does not answer'];
   const notes = [];

@@ -1,6 +1,7 @@
 // The cluster as the node told it last, with what only a comparison shows: rates, and what has changed.
 
 import { changes } from './changes.js';
+import { span } from './words.js';
 
 /** Rates are taken over so many milliseconds. */
 const OVER = 5000;
@@ -8,7 +9,7 @@ const OVER = 5000;
 /** How a partition is: `wrong` takes no appends, `late` lacks a replica or is changing, `well` is neither. */
 function healthOf(partition) {
   if (!partition.open) return 'wrong';
-  const lacking = partition.replicas.some((replica) => replica.state || replica.damaged);
+  const lacking = partition.replicas.some((replica) => replica.state || replica.damaged || replica.lag_seconds);
   return lacking || partition.target ? 'late' : 'well';
 }
 
@@ -19,8 +20,9 @@ export function wordsFor(partition) {
   if (partition.owner === null) return 'no server';
   const states = partition.replicas.filter((replica) => replica.state).map((replica) => `node ${replica.node} ${replica.state}`);
   const damaged = partition.replicas.filter((replica) => replica.damaged).map((replica) => `node ${replica.node} damaged`);
+  const behind = partition.replicas.filter((replica) => replica.lag_seconds && !replica.state).map((replica) => `node ${replica.node} ${span(replica.lag_seconds)} behind`);
   const target = partition.target ? [`moving to nodes ${partition.target.join(', ')}`] : [];
-  const reasons = [...target, ...states, ...damaged].join('; ');
+  const reasons = [...target, ...states, ...behind, ...damaged].join('; ');
   if (!partition.open) return reasons ? `closed; ${reasons}` : 'closed';
   return reasons || 'open';
 }

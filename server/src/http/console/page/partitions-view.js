@@ -105,7 +105,7 @@ export class PartitionsView {
     const replicas = row.replicas.map((replica) => make('tr', '',
       make('td', '', `node ${replica.node}`),
       make('td', '', make('i', `dot ${replica.state || replica.damaged ? 'late' : 'well'}`), ` ${replica.state ?? 'joined'}${replica.damaged ? `, ${number(replica.damaged)} damaged` : ''}`),
-      make('td', 'number', number(replica.lag ?? 0))));
+      make('td', 'number', `${number(replica.lag ?? 0)}${replica.lag_seconds ? `, ${span(replica.lag_seconds)}` : ''}`)));
     const consumers = (row.consumers ?? []).map((consumer) => make('li', '',
       `${consumer.name}: ${number(consumer.lag)} behind${consumer.lag_seconds ? `, ${span(consumer.lag_seconds)}` : ''}`));
     const link = make('a', 'button', 'Transactions');
