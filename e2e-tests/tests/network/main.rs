@@ -66,13 +66,13 @@ struct Arguments {
     #[arg(long, default_value = "20s", value_parser = parse_duration)]
     duration: Duration,
     /// Measure the pauses of so many cut servers instead.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", group = "measurement")]
     cuts: Option<u32>,
     /// The program that is measured.
-    #[arg(long, value_name = "FILE", default_value = WALTZ, requires = "cuts")]
+    #[arg(long, value_name = "FILE", default_value = WALTZ, requires = "measurement")]
     program: PathBuf,
     /// Count instead how often partitions move while everything is bad for so long.
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, group = "measurement")]
     steady: Option<Duration>,
     /// What the faults and the transfers follow from; a random one without it.
     #[arg(long)]
@@ -105,7 +105,7 @@ fn main() -> anyhow::Result<ExitCode> {
         return cuts::measure(cuts, &arguments.program);
     }
     if let Some(duration) = arguments.steady {
-        return steady::measure(duration);
+        return steady::measure(duration, &arguments.program);
     }
     let mut coordinators = arguments.coordinator.clone();
     // Nothing can be installed once this process is in a network of its own.

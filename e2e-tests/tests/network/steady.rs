@@ -1,5 +1,6 @@
 //! Counts how often partitions change server although no node has failed, under packet loss or tenfold CPU overload.
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +14,7 @@ use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
 
 use super::links::{Links, Machine};
 use super::machines::{Machines, host};
-use super::{WALTZ, say};
+use super::say;
 
 const NODES: usize = 3;
 const CLIENT: Machine = NODES;
@@ -23,18 +24,19 @@ const LOSS: u64 = 20;
 const WORK: usize = 10;
 
 /// Has each trouble last so long.
-pub(crate) fn measure(duration: Duration) -> anyhow::Result<ExitCode> {
+pub(crate) fn measure(duration: Duration, program: &Path) -> anyhow::Result<ExitCode> {
     let links = Arc::new(Links::new(NODES + 1));
     let machines = Machines::make(&links, NODES + 1, 0)?;
     machines.enter(CLIENT)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    runtime.block_on(trouble(&machines, &links, duration))
+    runtime.block_on(trouble(&machines, &links, duration, program))
 }
 
 async fn trouble(
     machines: &Machines,
     links: &Links,
     duration: Duration,
+    program: &Path,
 ) -> anyhow::Result<ExitCode> {
     let directory = tempfile::tempdir()?;
     let place =
@@ -44,7 +46,7 @@ async fn trouble(
         partitions: NODES as u32,
         places: (0..NODES).map(place).collect(),
         arguments: vec!["--insecure".to_owned()],
-        ..ClusterPlan::new(WALTZ, directory.path())
+        ..ClusterPlan::new(program, directory.path())
     })
     .await?;
     let all: Vec<Machine> = (0..NODES).collect();

@@ -36,6 +36,8 @@ mod first_release;
 mod full_disk;
 mod groups;
 mod health;
+#[path = "../shared/hello.rs"]
+mod hello;
 mod history;
 mod http;
 #[path = "../shared/keys.rs"]

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::BytesMut;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
+use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
-use waltz_client::{AppendRequest, Client, ClientConfig, Limits, Mark, NoDatabase, PartitionId};
-use waltz_core::wire::{Hello, Message, PREFACE_BYTES, Who, may_be_preface, split_frame};
+use waltz_client::{AppendRequest, Client, ClientConfig, Mark, NoDatabase, PartitionId};
 use waltz_databases::Held;
 
+use crate::hello::read_hello;
 use crate::proxy::Proxy;
 use crate::support::{Node, fed, waltz};
 
@@ -48,16 +47,8 @@ async fn forward_nodes(
     node: String,
     clients: Arc<AtomicUsize>,
 ) -> io::Result<()> {
-    let mut received = Vec::new();
-    let hello = loop {
-        received.push(dialler.read_u8().await?);
-        let start = if may_be_preface(received[0]) { PREFACE_BYTES } else { 0 };
-        let mut bytes = BytesMut::from(received.get(start..).unwrap_or_default());
-        if let Some(frame) = split_frame(&mut bytes, &Limits::default()).unwrap() {
-            break Message::decode(&frame.head).unwrap();
-        }
-    };
-    if let Message::Hello(Hello { who: Who::Client(_), .. }) = hello {
+    let (received, is_client) = read_hello(&mut dialler).await?;
+    if is_client {
         clients.fetch_add(1, Ordering::SeqCst);
         return Ok(());
     }

@@ -20,8 +20,13 @@ pub(crate) struct Ext4Disk {
 impl Ext4Disk {
     /// Mounts a new file system at `path`. `None` where this user or this kernel can't.
     pub(crate) fn mount(path: PathBuf) -> Option<Self> {
+        Self::mount_from(&std::env::temp_dir(), path)
+    }
+
+    /// Like [`Self::mount`], with the device's image in `folder`.
+    pub(crate) fn mount_from(folder: &Path, path: PathBuf) -> Option<Self> {
         fs::create_dir_all(&path).unwrap();
-        let image = NamedTempFile::new().unwrap();
+        let image = NamedTempFile::new_in(folder).unwrap();
         image.as_file().set_len(2 << 30).unwrap();
         let disk = Self { path, image };
         let is_mounted = run(Command::new("mkfs.ext4").arg("-qF").arg(disk.image.path()))
