@@ -7,6 +7,7 @@
 //! The guard protects against mistakes, not against an application that means to get past it.
 //! [`Marks::apply`](crate::Marks::apply) detects a commit that does.
 
+mod calls;
 mod lexer;
 mod rules;
 #[cfg(test)]
@@ -154,8 +155,8 @@ impl Guard {
         }
         (state.failure, state.savepoints) = (failure.cloned(), savepoints);
         state.has_changed_setting |= state.phase.is_some()
-            && statements.iter().any(|(word, _)| rules::changes_setting(word, sql));
-        if state.phase != Some(Phase::Decision) && rules::inserts(sql) {
+            && statements.iter().any(|(word, _)| rules::changes_setting(self.dialect, word, sql));
+        if state.phase != Some(Phase::Decision) && rules::inserts(self.dialect, sql) {
             state.has_inserted = true;
             state.inserts.add(sql);
         }
