@@ -56,8 +56,9 @@ pub(super) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     }
     let members = if stage.plan.groups { 3 } else { 1 };
     drop(start(stage, &serving, 0, move |client, _, random| write(client, random, members)));
-    let deployment =
-        Deployment { config: stage.client_config(), serving: serving.clone(), copy: copy.clone() };
+    // A rebuild asks particular nodes for its hold, and a node may be gone for good.
+    let config = stage.client_config().request_timeout(TIMEOUT / 10);
+    let deployment = Deployment { config, serving: serving.clone(), copy: copy.clone() };
     let kill = || {
         stage.world.crash(&late_host(), Crash::Process);
         serving.disconnect(INSTANCE);
