@@ -1,7 +1,7 @@
 //! Tests the same promises on PostgreSQL, MariaDB and SQLite, each a real one.
 
-mod comparison;
 mod checks;
+mod comparison;
 mod crash;
 mod end_to_end;
 mod failover;
