@@ -374,6 +374,10 @@ fn whatever_breaks_the_cluster_settles_once_nothing_does() {
             network.need_epoch(node, PartitionId(0), None);
         }
         network.run(SETTLED);
+        // A node that has lost its lease several times is on probation for up to 32 s.
+        if !settled(&network) {
+            network.run(Duration::from_secs(32));
+        }
         assert!(settled(&network), "seed {seed}");
         for (node, events) in asked {
             let epochs = network.peers[&node].events[events..].iter().filter(|event| {

@@ -17,6 +17,7 @@ use waltz_protocol::time::{Random, Time};
 use crate::agent::{Agent, AgentConfig, AgentEvent, LEASE_TTL};
 use crate::controller::{Control, ControllerConfig};
 use crate::coordinator::Coordinator;
+use crate::health::{HealthSample, SAMPLE_INTERVAL};
 use crate::metadata::{Assignment, DiskGeneration, Edit, EditId, MetadataEntry, Name};
 
 pub(super) const TICK: Duration = Duration::from_millis(10);
@@ -107,7 +108,11 @@ impl Checks {
         let Some((value, lease)) = &change.value else {
             let is_desired_state = matches!(
                 name,
-                Name::Operations(_) | Name::Region(_) | Name::Loads | Name::Growth(_)
+                Name::Operations(_)
+                    | Name::Region(_)
+                    | Name::Loads
+                    | Name::Growth(_)
+                    | Name::Health(_)
             );
             if is_desired_state || self.deletes.is_some_and(|deletes| deletes(name)) {
                 match name {
@@ -124,7 +129,7 @@ impl Checks {
             return assert!(ended, "{} lost its lease after {:?}", change.key, now - kept_alive);
         };
         match MetadataEntry::decode(name, value).expect("agents write facts only") {
-            MetadataEntry::Node(..) | MetadataEntry::Controller(_) => {
+            MetadataEntry::Node(..) | MetadataEntry::Controller(_) | MetadataEntry::Health(..) => {
                 self.holders.insert(name, lease.expect("such a key is leased"));
             }
             MetadataEntry::Assignment(partition, assignment) => {
@@ -407,6 +412,11 @@ impl Network {
             let now = self.now;
             if self.is_up(node) && !self.peers[&node].is_alone {
                 self.act(node, |agent, _, _, _| agent.on_heard(now));
+            }
+            if self.is_up(node) && u128::from(now.0).is_multiple_of(SAMPLE_INTERVAL.as_nanos()) {
+                let (paused, disk_wait, peers) = Default::default();
+                let sample = HealthSample { elapsed: SAMPLE_INTERVAL, paused, disk_wait, peers };
+                self.act(node, |agent, cx, _, _| agent.on_health_sample(cx, &sample));
             }
             if let Some(generations) = self.peer(node).generations.take() {
                 self.peer(node).config.stamps = Some(generations);
