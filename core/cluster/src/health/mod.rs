@@ -70,9 +70,13 @@ impl HealthMonitor {
     /// Updates the symptoms and the complaints.
     pub(crate) fn observe(&mut self, mirror: &Mirror, here: NodeId, sample: &HealthSample) {
         let HealthSample { elapsed, paused, disk_wait, ref peers } = *sample;
-        let running = elapsed.saturating_sub(paused);
+        // A pause delays disk operations too, so it counts only against a disk that is known to be sick.
+        let waited = match self.report.verdict {
+            Some(Sickness::Disk) => elapsed,
+            _ => elapsed.saturating_sub(paused),
+        };
         self.pauses.add(elapsed, paused);
-        self.stalls.add(elapsed, if disk_wait >= DISK_OVERDUE { running } else { Duration::ZERO });
+        self.stalls.add(elapsed, if disk_wait >= DISK_OVERDUE { waited } else { Duration::ZERO });
         // A node that is paused itself can't time its peers.
         self.peers.add(mirror, peers, self.report.paused_percent < PAUSED_PERCENT / 3);
         self.report = HealthReport {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use waltz_protocol::id::NodeId;
+use waltz_protocol::id::{NodeId, StorageId};
 use waltz_protocol::planted::Planted;
 
 use crate::health::{HealthMonitor, HealthSample, SAMPLE_INTERVAL};
@@ -14,18 +14,27 @@ const PEERS: [NodeId; 2] = [NodeId(2), NodeId(3)];
 
 /// Passes on one sample, while both peers report this percentage of pauses, or nothing.
 fn sample(monitor: &mut HealthMonitor, elapsed: Duration, paused: Duration, of_peers: Option<u8>) {
+    let sample = HealthSample { elapsed, paused, disk_wait: Duration::ZERO, peers: [].into() };
+    pass_on(monitor, &sample, of_peers);
+}
+
+fn pass_on(monitor: &mut HealthMonitor, sample: &HealthSample, of_peers: Option<u8>) {
     let mut mirror = Mirror::default();
     let entries = &mut mirror.directory.entries;
-    let record = NodeRecord { address: None, storage: None, server: true, preferred: [].into() };
+    let record = NodeRecord {
+        address: None,
+        storage: Some(StorageId(1)),
+        server: true,
+        preferred: [].into(),
+    };
     entries.nodes.extend(PEERS.into_iter().chain([HERE]).map(|node| (node, record.clone())));
     entries.health.insert(HERE, monitor.report().clone());
     if let Some(paused_percent) = of_peers {
         let report = HealthReport { paused_percent, ..HealthReport::default() };
         entries.health.extend(PEERS.map(|node| (node, report.clone())));
     }
-    let sample = HealthSample { elapsed, paused, disk_wait: Duration::ZERO, peers: [].into() };
-    monitor.observe(&mirror, HERE, &sample);
-    monitor.judge(&mirror.directory, HERE, elapsed, Planted::NONE);
+    monitor.observe(&mirror, HERE, sample);
+    monitor.judge(&mirror.directory, HERE, sample.elapsed, Planted::NONE);
 }
 
 /// The verdict after ten seconds with this percentage of pauses.
@@ -48,6 +57,17 @@ fn a_verdict_ends_when_most_nodes_are_about_as_slow() {
     assert_eq!(verdict(monitor, 80, Some(10)), Some(Sickness::Paused));
     assert_eq!(verdict(monitor, 80, Some(30)), Some(Sickness::Paused));
     assert_eq!(verdict(monitor, 40, Some(30)), None);
+}
+
+#[test]
+fn a_hung_disk_stays_sick_while_all_nodes_are_starved() {
+    let (monitor, elapsed) = (&mut HealthMonitor::default(), SAMPLE_INTERVAL);
+    for percent in [0, 90] {
+        let paused = elapsed * u32::from(percent) / 100;
+        let sample = HealthSample { elapsed, paused, disk_wait: Duration::MAX, peers: [].into() };
+        (0..40).for_each(|_| pass_on(monitor, &sample, Some(percent)));
+        assert_eq!(monitor.report().verdict, Some(Sickness::Disk), "{percent}% paused");
+    }
 }
 
 #[test]
