@@ -38,6 +38,11 @@ impl HealthSensors {
         self.disk.note_finished(input);
     }
 
+    /// Called for each decoded message. The size of a frame would depend on whether the recorder has removed a token.
+    pub(super) fn on_payload(&mut self, bytes: usize) {
+        self.pauses.allow_for(bytes);
+    }
+
     /// Called after each step.
     pub(super) fn after_step(&mut self, cx: &Context<'_>) {
         self.disk.note_begun(cx.now, cx.tickets);

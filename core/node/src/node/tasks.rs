@@ -251,6 +251,7 @@ impl Body {
             LinkEvent::Lost(node, how, since) => self.on_lost(node, how, since),
             LinkEvent::Gone(conn) => self.on_gone(conn),
             LinkEvent::Message(origin, message, payload) => {
+                self.health.on_payload(payload.len());
                 self.on_message(cx, origin, message, payload);
             }
         }

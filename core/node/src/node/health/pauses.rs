@@ -31,15 +31,15 @@ impl PauseDetector {
             self.paused += delay.filter(|delay| *delay >= SHORTEST).unwrap_or_default();
             self.turn = now;
         }
-        let bytes = match input {
-            Input::Received { frame, .. } | Input::ReceivedToken { frame, .. } => {
-                frame.payload.len()
-            }
-            Input::Read { result: Ok(bodies), .. } => bodies.iter().map(|body| body.len()).sum(),
-            _ => 0,
-        };
-        self.allowance +=
-            ALLOWANCE_PER_INPUT + Duration::from_nanos(ALLOWANCE_NANOS_PER_BYTE * bytes as u64);
+        self.allowance += ALLOWANCE_PER_INPUT;
+        if let Input::Read { result: Ok(bodies), .. } = input {
+            self.allow_for(bodies.iter().map(|body| body.len()).sum());
+        }
+    }
+
+    /// Notes that this turn handles so many bytes of records.
+    pub(super) fn allow_for(&mut self, bytes: usize) {
+        self.allowance += Duration::from_nanos(ALLOWANCE_NANOS_PER_BYTE * bytes as u64);
     }
 
     /// Returns the paused time since the last call.
