@@ -59,6 +59,8 @@ BILLING = {
     "row-of-another-partition": Mistake(
         "pays_at_most",
         [
+            # Transaction ids are unique only within a partition.
+            ("rules.py", "transaction_id=transaction.id", "transaction_id=4 * transaction.id + transaction.partition"),
             *payment_in_partition_1("m1"),
             add(
                 "rules.py",

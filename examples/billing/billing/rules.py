@@ -99,7 +99,7 @@ def apply(transaction: waltz.Transaction) -> None:
     email = waltz.django.vault().decrypt(fields.pop("email")) if event == "subscribed" else None
     item = Item(**fields)
     # An erased subscriber's entry is kept with a blank address, because later events and decisions need it.
-    Entry(transaction_id=transaction.id, event=event, email=(email or b"").decode(), **fields).save()
+    Entry.objects.create(transaction_id=transaction.id, event=event, email=(email or b"").decode(), **fields)
     account = Account.objects.filter(id=item.account).first() or Account(id=item.account)
     account.cents += SIGNS[event] * item.cents
     account.transaction_id = transaction.id
