@@ -15,7 +15,7 @@ const NOTABLE_LAG: Duration = Duration::from_secs(1);
 /// A replica that lags longer does not keep up.
 const LONGEST_LAG: Duration = Duration::from_secs(10);
 
-/// What is wrong with a live node. If several apply, the first one is reported.
+/// A health problem of a live node. If several apply, the first one is reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
     /// The cluster has found it sick.

@@ -1,5 +1,5 @@
-//! What the drivers of the Replay and Locks checks need from a client: the whole log, and further executions of
-//! decisions, which append nothing. The rules are in `waltz_marks::check`.
+//! The client's support for the Replay and Locks checks: it reads the whole log, and executes decisions again
+//! without appending. The rules are in `waltz_marks::check`.
 
 use std::future::{poll_fn, ready};
 use std::panic::{AssertUnwindSafe, catch_unwind};

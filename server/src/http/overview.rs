@@ -73,7 +73,7 @@ struct Node<'a> {
     storage_drained: bool,
     /// Whether it assigns partitions.
     controls: bool,
-    /// What is wrong with it although it runs, in one word and for people.
+    /// A running node's health problem, as a keyword and as a description.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]

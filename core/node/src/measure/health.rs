@@ -1,4 +1,4 @@
-//! What a node knows of its own health and of the health of its cluster.
+//! The health measurements of a node and of its cluster.
 
 use std::time::Duration;
 

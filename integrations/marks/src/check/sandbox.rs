@@ -48,7 +48,7 @@ pub(super) struct Sandbox<'a, E> {
     pub(super) session: &'a mut Session<E>,
     mailbox: &'a Mailbox<E>,
     layout: Layout,
-    /// What is compared.
+    /// The tables and columns to compare.
     scope: Scope,
     pub(super) fixtures: Fixtures,
     /// The tables that are reset to their fixtures.

@@ -1,4 +1,4 @@
-//! What a driver tells the checks about a test.
+//! The options and inputs that a driver passes to the checks.
 
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::locks::LockId;
@@ -11,7 +11,7 @@ pub struct CheckOptions {
     pub replay: bool,
     /// Whether the Locks check runs.
     pub locks: bool,
-    /// What is not compared, as `table` or `table.column`.
+    /// The tables and columns that are not compared, as `table` or `table.column`.
     pub ignore: Vec<String>,
     /// Intended races: the event that a decision appends, and the event of the other transaction or `*`.
     pub allow: Vec<(String, String)>,
