@@ -235,6 +235,8 @@ fn shards_of_a_process_die_together_and_keep_one_replica_of_a_partition() {
 fn a_healthy_majority_works_around_nodes_that_stay_sick() {
     assert_passes("sick=1,nodes=3", 16, 0..200).assert_first_is_repeatable();
     assert_passes("sick=1,nodes=5", 4, 200..300);
+    // In this run, the controller learns of a takeover before it notices the failure itself.
+    assert_passes("sick=1,nodes=3", 1, 5177..5178);
 }
 
 #[test]

@@ -162,6 +162,7 @@ impl Agent {
         });
         let gone = gone.flatten().map(Write::Delete);
         let room = AT_ONCE.saturating_sub(self.in_flight.count());
-        entries.chain(gone).filter(|write| !self.in_flight.has(write.name())).take(room).collect()
+        // A controller that saw a claim while the failed node is still registered would give the partition back.
+        gone.chain(entries).filter(|write| !self.in_flight.has(write.name())).take(room).collect()
     }
 }
