@@ -6,8 +6,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// The least length of a period. A pause is never split between two periods.
-const PERIOD: Duration = Duration::from_secs(1);
-const PERIODS: u32 = 6;
+const PERIOD: Duration = Duration::from_millis(500);
+/// The window has at least this length, and at least this many periods.
+const WINDOW: Duration = Duration::from_secs(6);
+const PERIODS: usize = 6;
 /// Smaller percentages, and smaller changes, are not worth a write to the metadata.
 const RESOLUTION: u8 = 4;
 
@@ -29,10 +31,12 @@ impl Gauge {
         self.current.length += elapsed;
         self.current.lost += lost.min(elapsed);
         if self.current.length >= PERIOD {
-            if self.completed.len() == PERIODS as usize {
+            self.completed.push_back(std::mem::take(&mut self.current));
+            while self.completed.len() > PERIODS
+                && self.length() - self.completed[0].length >= WINDOW
+            {
                 self.completed.pop_front();
             }
-            self.completed.push_back(std::mem::take(&mut self.current));
         }
     }
 
@@ -41,13 +45,13 @@ impl Gauge {
         let periods = || self.completed.iter();
         let Some(worst) = periods().max_by_key(|period| period.lost) else { return 0 };
         let lost = periods().map(|period| period.lost).sum::<Duration>() - worst.lost;
-        let length = periods().map(|period| period.length).sum::<Duration>() - worst.length;
-        (100 * lost.as_millis() / length.max(PERIOD * (PERIODS - 1)).as_millis()) as u8
+        let length = self.length() - worst.length;
+        (100 * lost.as_millis() / length.max(WINDOW - PERIOD).as_millis()) as u8
     }
 
-    /// Whether time was lost in the last completed period.
+    /// Whether time was lost in the last two completed periods.
     pub(super) fn is_losing(&self) -> bool {
-        self.completed.back().is_some_and(|period| !period.lost.is_zero())
+        self.completed.iter().rev().take(2).any(|period| !period.lost.is_zero())
     }
 
     /// The percentage to publish, which stays at `published` while that is close enough.
@@ -57,5 +61,9 @@ impl Gauge {
             percent if percent.abs_diff(published) < RESOLUTION.max(published / 4) => published,
             percent => percent,
         }
+    }
+
+    fn length(&self) -> Duration {
+        self.completed.iter().map(|period| period.length).sum()
     }
 }

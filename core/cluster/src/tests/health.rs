@@ -77,3 +77,12 @@ fn one_long_pause_is_no_symptom() {
     sample(monitor, pause, pause, Some(0));
     assert_eq!(*monitor.report(), HealthReport::default());
 }
+
+#[test]
+fn pauses_of_most_of_a_second_are_a_symptom_within_four_seconds() {
+    let monitor = &mut HealthMonitor::default();
+    let (elapsed, paused) = (Duration::from_millis(950), Duration::from_millis(700));
+    verdict(monitor, 0, Some(0));
+    (0..4).for_each(|_| sample(monitor, elapsed, paused, Some(0)));
+    assert!(monitor.report().has_symptom(), "{:?}", monitor.report());
+}
