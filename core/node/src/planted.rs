@@ -40,6 +40,8 @@ waltz_protocol::planted_bugs! {
     EditUnconfirmedLog,
     /// A sick node goes on hosting the coordinator.
     CoordinateWhileSick,
+    /// A server without a replica of its own keeps reading from a slow node.
+    ReadFromSickNode,
     /// A coordinator that hears no quorum of voters goes on, and ends the leases of the other nodes.
     CoordinateWhileIsolated,
 }

@@ -554,6 +554,13 @@ impl PartitionServer {
         }
         self.settle(cx, next, outputs);
     }
+
+    /// Makes reads prefer the replicas of other nodes for a while.
+    pub fn avoid_reading_from(&mut self, now: Time, node: NodeId) {
+        if let Some(sequencer) = self.sequencer_mut() {
+            sequencer.avoid_reading_from(now, node);
+        }
+    }
 }
 
 impl Driver for PartitionServer {

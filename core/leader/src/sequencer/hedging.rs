@@ -1,7 +1,7 @@
 //! Hedged reads: if a replica does not answer a read in time, another replica is asked too, and the first answer counts.
 //!
-//! No request is cancelled, so a read takes no longer when all replicas are slow. A replica that was overtaken is asked
-//! last for a while.
+//! No request is cancelled, so a read takes no longer when all replicas are slow. A replica that was overtaken, or
+//! whose node is sick, is asked last for a while.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::planted::LeaderBug;
 const READ_TIMEOUT: Duration = Duration::from_millis(250);
 /// A healthy replica may queue a search behind others, or build an index first.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
-/// For how long a replica that was overtaken is asked last.
+/// For how long a slow replica is asked last.
 const AVOIDANCE: Duration = Duration::from_secs(10);
 
 impl Sequencer {
@@ -43,12 +43,16 @@ impl Sequencer {
     /// Makes the replica that has answered first the only source of a read.
     pub(super) fn keep_source(&mut self, now: Time, request: u64, node: NodeId) {
         let Some(read) = self.reads.find(request) else { return };
-        for overtaken in read.sources.iter().take_while(|source| **source != node) {
-            if let Some(progress) = self.replicas.get_mut(overtaken) {
-                progress.avoided_until = Some(now + AVOIDANCE);
-            }
-        }
+        let overtaken = Vec::from_iter(read.sources.iter().copied().take_while(|it| *it != node));
         read.sources.retain(|source| *source == node);
         read.hedges_at = None;
+        overtaken.into_iter().for_each(|slow| self.avoid_reading_from(now, slow));
+    }
+
+    /// Makes reads prefer other replicas for a while.
+    pub(crate) fn avoid_reading_from(&mut self, now: Time, node: NodeId) {
+        if let Some(progress) = self.replicas.get_mut(&node) {
+            progress.avoided_until = Some(now + AVOIDANCE);
+        }
     }
 }

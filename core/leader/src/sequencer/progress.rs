@@ -121,7 +121,7 @@ pub(super) struct Progress {
     pub(super) is_over_quota: bool,
     /// It was told to keep an index, on this connection.
     pub(super) keeps_index: bool,
-    /// Until when reads prefer other replicas, because this replica was slow to answer a read.
+    /// Until when reads prefer other replicas, because this replica was slow to answer a read or is sick.
     pub(super) avoided_until: Option<Time>,
     /// What was sent and not yet acknowledged: where each part ends, and its bytes.
     unacknowledged: VecDeque<(Mark, usize)>,

@@ -27,8 +27,8 @@ pub(super) struct HealthSensors {
     disk: DiskWatchdog,
     pauses: PauseDetector,
     sampled_at: Option<Time>,
-    /// The sick nodes that were logged.
-    logged: BTreeMap<NodeId, Sickness>,
+    /// The sick nodes at the last sample.
+    sick_nodes: BTreeMap<NodeId, Sickness>,
 }
 
 impl HealthSensors {
@@ -70,7 +70,8 @@ impl Body {
         if paused < DISK_OVERDUE {
             self.health.disk.log(cx);
         }
-        self.log_sick_nodes(cx);
+        self.note_sick_nodes(cx);
+        self.avoid_sick_peers(cx.now);
         let is_unfit = self.agent.directory().must_hand_over(self.config.node)
             && self.is_dispensable(PartitionId::RECORD)
             && !self.config.planted.has(NodeBug::CoordinateWhileSick);
@@ -124,11 +125,21 @@ impl Body {
         replicas.is_some_and(|set| directory.has_quorum_without(&set, self.config.node))
     }
 
-    fn log_sick_nodes(&mut self, cx: &mut Context<'_>) {
+    /// A sick peer may answer each read slowly, but just before the read would be hedged.
+    fn avoid_sick_peers(&mut self, now: Time) {
+        if self.config.planted.has(NodeBug::ReadFromSickNode) {
+            return;
+        }
+        for node in self.health.sick_nodes.keys().filter(|node| **node != self.config.node) {
+            self.partitions.values_mut().for_each(|server| server.avoid_reading_from(now, *node));
+        }
+    }
+
+    fn note_sick_nodes(&mut self, cx: &mut Context<'_>) {
         let directory = self.agent.directory();
         let sick = directory.health().into_iter().filter_map(|it| Some((it.node, it.sickness?)));
-        let mut before = std::mem::replace(&mut self.health.logged, sick.collect());
-        for (node, sickness) in &self.health.logged {
+        let mut before = std::mem::replace(&mut self.health.sick_nodes, sick.collect());
+        for (node, sickness) in &self.health.sick_nodes {
             if before.remove(node) != Some(*sickness) {
                 let text = format!("{node} is sick: {sickness}; repair or stop that node");
                 cx.report(Level::Warning, None, text);
