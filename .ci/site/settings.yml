@@ -6,13 +6,15 @@ use_directory_urls: false
 theme:
   # Web fonts would come from another host, and so would Mermaid without the copy below.
   font: false
-  features: [content.code.copy, navigation.footer, navigation.sections, navigation.tabs]
+  features: [content.code.copy, content.tabs.link, navigation.footer, navigation.sections, navigation.tabs]
+extra_css: [style.css]
 extra_javascript: [mermaid.js]
 markdown_extensions:
   - toc: { permalink: true }
   - pymdownx.highlight
   - pymdownx.superfences:
       custom_fences: [{ name: mermaid, class: mermaid }]
+  - pymdownx.tabbed: { alternate_style: true }
 plugins:
   - search
   - mkdocstrings:

@@ -2,6 +2,7 @@
 
 The pages are written to be read in the repository, so they link to source files and use GitHub's Markdown. Each linked
 source file or folder becomes a page of its own. The navigation follows the headings and lists of docs/README.md.
+Adjacent code blocks in different languages become tabs.
 """
 
 import json
@@ -10,6 +11,7 @@ import re
 import shutil
 import subprocess
 import sys
+import textwrap
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -24,6 +26,11 @@ PYTHON_MODULES = [
     "waltz.opentelemetry",
     "waltz.prometheus",
 ]
+RUST_CRATES = ["waltz_client", "waltz_sql"]
+IMAGES = (".png", ".svg")
+LANGUAGES = ["python", "java", "rust"]
+# A code block, with the comment that may name its source. The groups are the language and the code.
+CODE_BLOCK = re.compile(rf"^(?:<!--.*-->\n)?```({'|'.join(LANGUAGES)})\n((?:(?!```).*\n)*)```\n+", re.MULTILINE)
 NOT_SEARCHED = "---\nsearch:\n  exclude: true\n---\n\n"
 
 Navigation = list[dict[str, "str | Navigation"]]
@@ -37,7 +44,18 @@ def resolve(folder: Path, link: str) -> Path:
 
 def site_path(source: Path) -> Path:
     path = source.relative_to(ROOT)
-    return path if path.suffix in (".md", ".png") else Path(f"source/{path}.md")
+    return path if path.suffix in (".md", *IMAGES) else Path(f"source/{path}.md")
+
+
+def as_tabs(adjacent_blocks: re.Match[str]) -> str:
+    """Removes the indentation of excerpts, and gives each language a tab if there are several."""
+    blocks: dict[str, str] = {}
+    for language, code in CODE_BLOCK.findall(adjacent_blocks[0]):
+        blocks[language] = f"{blocks.get(language, '')}```{language}\n{textwrap.dedent(code)}```\n\n"
+    if len(blocks) == 1:
+        return "".join(blocks.values())
+    shown = [language for language in LANGUAGES if language in blocks]
+    return "".join(f'=== "{language.title()}"\n\n{textwrap.indent(blocks[language], "    ")}' for language in shown)
 
 
 def convert(page: Path) -> tuple[str, list[Path]]:
@@ -57,7 +75,8 @@ def convert(page: Path) -> tuple[str, list[Path]]:
         prose = re.sub(r"(?<=\]\()(?!\w+://)[^)#\s]+", redirect, parts[at])
         # Python-Markdown needs four spaces for the blocks of a list item.
         parts[at] = re.sub(r"(?m)^ {2,3}(?=\S)", "    ", prose)
-    return "".join(parts).replace("```rust,ignore", "```rust"), linked
+    text = "".join(parts).replace("```rust,ignore", "```rust")
+    return re.sub(f"(?m)(?:{CODE_BLOCK.pattern})+", as_tabs, text), linked
 
 
 def source_page(source: Path) -> str:
@@ -84,7 +103,7 @@ def copy_pages(pages: Path) -> None:
             text, linked = convert(source)
             copy.write_text(text, "utf-8")
             unread += linked
-        elif source.suffix == ".png":
+        elif source.suffix in IMAGES:
             shutil.copy(source, copy)
         else:
             copy.write_text(source_page(source), "utf-8")
@@ -96,7 +115,8 @@ def write_api_pages(pages: Path) -> Navigation:
     for module in PYTHON_MODULES:
         (pages / f"api/{module}.md").write_text(f"# `{module}`\n\n::: {module}\n", "utf-8")
         python.append({module: f"api/{module}.md"})
-    return [{"Python": python}, {"Java": [{"waltz.client": "api/java/index.html"}]}]
+    rust: Navigation = [{crate: f"api/rust/{crate}/index.html"} for crate in RUST_CRATES]
+    return [{"Python": python}, {"Java": [{"waltz.client": "api/java/index.html"}]}, {"Rust": rust}]
 
 
 def read_navigation() -> Navigation:
