@@ -19,7 +19,7 @@ import waltz.client.TransactionBuilder;
 import waltz.client.WaltzClient;
 import waltz.client.WaltzClientConfig;
 
-/** An inventory. Any number of instances share its database, in any language: docs/languages.md. */
+/** An inventory. Any number of instances share its database, in any language: docs/guide.md. */
 public final class Inventory extends AbstractClientCallbacksForJDBC {
     static final String POST = "INSERT INTO stock VALUES (?, ?, ?) ON CONFLICT (warehouse, product) DO UPDATE"
         + " SET free = stock.free + EXCLUDED.free";

@@ -1,4 +1,4 @@
-"""An inventory. Any number of instances share its database, in any language: docs/languages.md."""
+"""An inventory. Any number of instances share its database, in any language: docs/guide.md."""
 
 import os
 import sys

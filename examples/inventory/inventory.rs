@@ -1,4 +1,4 @@
-//! An inventory. Any number of instances share its database, in any language: `docs/languages.md`.
+//! An inventory. Any number of instances share its database, in any language: `docs/guide.md`.
 #![expect(clippy::print_stdout, reason = "it answers each line with one")]
 
 use std::collections::BTreeMap;

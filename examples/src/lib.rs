@@ -44,6 +44,7 @@ pub async fn own_log(node: &str, name: &str) -> anyhow::Result<ClientConfig> {
 #[doc = include_str!("../../docs/guide.md")]
 #[doc = include_str!("../../docs/guide-entities.md")]
 #[doc = include_str!("../../docs/guide-applying.md")]
+#[doc = include_str!("../../docs/guide-testing.md")]
 #[doc = include_str!("../../docs/guide-advanced.md")]
 #[doc = include_str!("../../docs/guarantees.md")]
 #[doc = include_str!("../../docs/guide-workers.md")]

@@ -1,8 +1,8 @@
-//! Tests that the README shows code that compiles.
+//! Tests that the crate's README shows code that compiles.
 
 #[test]
 fn the_readme_shows_the_body_of_the_first_example_word_for_word() {
-    let readme = include_str!("../../../README.md");
+    let readme = include_str!("../../README.md");
     let example = include_str!("../../examples/first.rs");
     let (_, main) = example.split_once("async fn main()").expect("the example has a main");
     let (_, body) = main.split_once("{\n").expect("it has a body");
@@ -11,6 +11,6 @@ fn the_readme_shows_the_body_of_the_first_example_word_for_word() {
     let shown = lines.collect::<Vec<_>>().join("\n");
     assert!(
         readme.contains(&format!("```rust\n{shown}\n```")),
-        "copy the body of client/examples/first.rs into README.md:\n{shown}"
+        "copy the body of client/examples/first.rs into client/README.md:\n{shown}"
     );
 }
