@@ -91,8 +91,9 @@ impl Base {
         &mut self,
         conn: ConnectionId,
         request: ClientRequest,
+        payload: Bytes,
     ) -> Result<(), TooLong> {
-        let frame = Message::Client(request).framed(Bytes::new())?;
+        let frame = Message::Client(request).framed(payload)?;
         self.push(ClientEffect::Send { conn, frame });
         Ok(())
     }

@@ -290,7 +290,7 @@ pub enum Answer {
     Resolved(Resolution),
     /// The first page of a search.
     Found(SearchPage),
-    /// A node's encoded health report. It is empty if the node's version has none.
+    /// The attachments of a node's reply, such as its health report. Older versions send none.
     Health(Bytes),
 }
 

@@ -1,6 +1,6 @@
 //! The inputs and effects that pass between the client's state machine and its driver.
 
-use waltz_protocol::id::{CreationId, Mark, NodeId, PartitionId, TransactionId};
+use waltz_protocol::id::{ClientId, CreationId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_protocol::net::{Address, ConnectionId};
 use waltz_protocol::record::Run;
 use waltz_protocol::report::Report;
@@ -238,6 +238,10 @@ pub enum NodeQuestion {
     End(PartitionId),
     /// What the node knows about sick nodes and lagging replicas.
     Health,
+    /// Whether retention will make request names fail in this partition.
+    NamesAtRisk(PartitionId),
+    /// Whether a client of the same log is connected to the node.
+    IsConnected(ClientId),
 }
 
 /// An action that the client's state machine asks its driver to perform.

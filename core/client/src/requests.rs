@@ -11,7 +11,9 @@ use waltz_protocol::net::ConnectionId;
 use waltz_protocol::record::RecordView;
 use waltz_protocol::search::Search;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{ClientRequest, FetchRefusal, OperatorRefusal, OperatorRequest};
+use waltz_protocol::wire::{
+    ClientRequest, FetchRefusal, OperatorRefusal, OperatorRequest, attachment,
+};
 
 use super::base::Base;
 use super::call::{Answer, CallId, SearchPage, Unanswered};
@@ -167,7 +169,13 @@ impl Requests {
             }
             request.sent = Some(conn);
             self.unsent.remove(&number);
-            if let Err(error) = base.ask_long(conn, message) {
+            let payload = match &request.what {
+                What::AskNode { question: NodeQuestion::IsConnected(client), .. } => {
+                    attachment::encode(client, Some(spoken))
+                }
+                _ => Bytes::new(),
+            };
+            if let Err(error) = base.ask_long(conn, message, payload) {
                 self.end(base, number, Err(Unanswered::TooLong(error)));
             }
         }
@@ -243,10 +251,11 @@ impl Requests {
                 | (NodeQuestion::Kafka(_), Answer::Kafka(_))
                 | (NodeQuestion::End(_), Answer::End(_))
                 | (NodeQuestion::Lineages(_), Answer::Lineages(_))
+                | (NodeQuestion::NamesAtRisk(_), Answer::Health(_))
                 | (NodeQuestion::Terms, Answer::Terms(_))
                 | (NodeQuestion::Recollection, Answer::Recollection(_))
                 | (NodeQuestion::Standing, Answer::Standing(_))
-                | (NodeQuestion::Health, Answer::Health(_))
+                | (NodeQuestion::Health | NodeQuestion::IsConnected(_), Answer::Health(_))
         );
         if answers_it {
             self.end(base, number, Ok(answer));
@@ -426,13 +435,18 @@ impl What {
             Self::AskNode { question: NodeQuestion::Lineages(partition), .. } => {
                 ClientRequest::Lineages { call, partition: *partition }
             }
+            Self::AskNode { question: NodeQuestion::NamesAtRisk(partition), .. } => {
+                ClientRequest::Lineages { call, partition: Some(*partition) }
+            }
             Self::AskNode { question: NodeQuestion::Terms, .. } => ClientRequest::Terms { call },
             Self::AskNode { question: NodeQuestion::Recollection, .. } => {
                 ClientRequest::Recollect { call }
             }
-            Self::AskNode { question: NodeQuestion::Standing | NodeQuestion::Health, .. } => {
-                ClientRequest::Standing { call }
-            }
+            Self::AskNode {
+                question:
+                    NodeQuestion::Standing | NodeQuestion::Health | NodeQuestion::IsConnected(_),
+                ..
+            } => ClientRequest::Standing { call },
             Self::AskNode { question: NodeQuestion::Kafka(question), .. } => {
                 ClientRequest::Kafka { call, question: *question }
             }

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use waltz_protocol::codec::encoding::{checksum, versioned};
+use serde::Serialize;
 use waltz_protocol::id::NodeId;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{ClientRequest, Message, Version};
+use waltz_protocol::wire::{ClientRequest, Message, Version, attachment};
 
 use super::base::Base;
 use super::cluster::Cluster;
@@ -16,8 +16,6 @@ use super::links::Links;
 
 /// How long a live node must be unreachable before failed dials are reported. The cluster detects a dead node sooner.
 const GRACE: Duration = Duration::from_secs(3);
-/// The version of the format in the node's `attachment` module.
-const ATTACHMENT_FORMAT: u8 = 1;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Unreachable {
@@ -65,7 +63,8 @@ impl Unreachable {
             if base.now.since(outage.since) > GRACE {
                 probed.push(node);
                 if failures > outage.failures {
-                    report(base, links, node);
+                    // No request has the number 0, so the client ignores the reply of an older node.
+                    report(links, 0, &node, &mut base.effects);
                 }
             }
         }
@@ -73,11 +72,16 @@ impl Unreachable {
     }
 }
 
-fn report(base: &mut Base, links: &Links, node: NodeId) {
-    // No request has the number 0, so the client ignores the reply of an older node.
-    let request = Message::Client(ClientRequest::Standing { call: 0 });
-    let frame = request.with(versioned(ATTACHMENT_FORMAT, &(node, checksum(&node))).into());
+/// Sends a report to every connected node that accepts attachments.
+pub(super) fn report(
+    links: &Links,
+    call: u64,
+    value: &impl Serialize,
+    effects: &mut Vec<ClientEffect>,
+) {
+    let request = Message::Client(ClientRequest::Standing { call });
+    let frame = request.with(attachment::encode(value, Some(Version::HOLDS)));
     for conn in links.open().filter(|conn| links.version(*conn) >= Version::HOLDS) {
-        base.push(ClientEffect::Send { conn, frame: frame.clone() });
+        effects.push(ClientEffect::Send { conn, frame: frame.clone() });
     }
 }

@@ -90,4 +90,8 @@ waltz_protocol::planted_bugs! {
     RecoveryDiscardsSurvivor,
     /// A read waits for the replica that was asked first, usually the local one, however long that takes.
     ReadOnlyLocally,
+    /// Retention ignores the log's window for request names.
+    TrimNames,
+    /// A server declares request names expired before their window has passed.
+    ExpireNamesEarly,
 }

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use waltz_core::access::{Bearer, Role, TokenHash};
-use waltz_core::cluster::{ArchiveHold, ENTITY_HOLD, HoldsChange, MAX_CONSUMERS, RetentionHolds};
+use waltz_core::cluster::{
+    ArchiveHold, ENTITY_HOLD, HoldsChange, MAX_CONSUMERS, MAX_HOLDS, RetentionHolds,
+};
 use waltz_core::id::{ArchiveId, LogId, Mark, PartitionId, TransactionId};
 use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use waltz_core::node::NodeConfig;
@@ -194,6 +196,8 @@ fn applications_cannot_take_the_place_of_the_hold() {
     Mounted::new(&mut rig);
     for number in 0..MAX_CONSUMERS {
         assert_eq!(rig.operate(0, advance(&number.to_string(), 0)), Ok(()));
+    }
+    for number in 0..MAX_HOLDS {
         assert_eq!(rig.operate(0, claim(&number.to_string(), ArchiveId(8), false)), Ok(()));
     }
     assert!(rig.operate(0, advance("one more", 0)).is_err());

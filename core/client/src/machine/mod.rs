@@ -13,6 +13,7 @@ use waltz_protocol::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId,
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
+use waltz_protocol::wire::stalls::{REPORT_CALL, StallReport};
 use waltz_protocol::wire::{ClusterView, OperatorRequest, Version};
 
 use crate::base::Base;
@@ -25,7 +26,7 @@ use crate::links::Links;
 use crate::partition::{Partition, PartitionProgress, Past};
 use crate::planted::ClientMachineBug;
 use crate::requests::{MarkPurpose, Marked, Requests};
-use crate::unreachable::Unreachable;
+use crate::unreachable::{self, Unreachable};
 
 /// While a partition is not ready, another node is asked about the cluster this often.
 const SCOUT_EVERY: Duration = Duration::from_secs(1);
@@ -145,6 +146,12 @@ impl ClientMachine {
     /// The state of one of [`Self::attached_partitions`].
     pub fn progress(&self, partition: PartitionId) -> Option<PartitionProgress> {
         Some(self.partitions.get(&partition)?.progress(&self.base))
+    }
+
+    /// Tells the connected nodes which partitions the application does not apply.
+    pub fn report_stalls(&self, mut report: StallReport, effects: &mut Vec<ClientEffect>) {
+        report.truncate();
+        unreachable::report(&self.links, REPORT_CALL, &report, effects);
     }
 
     /// The transaction of a call that is committed and waits for the application to finish an earlier batch.

@@ -103,6 +103,7 @@ impl ClientMachine {
             }
             ServerReply::Lineages { call, lineages } => {
                 self.requests.on_told(base, conn, call, Answer::Lineages(lineages));
+                self.requests.on_told(base, conn, call, Answer::Health(payload));
                 self.stirred = true;
             }
             ServerReply::HotLocks { call, locks } => {

@@ -6,9 +6,9 @@ use std::sync::LazyLock;
 use serde::{Deserialize, Serialize};
 use waltz_protocol::cluster::kafka::NO_LOG;
 use waltz_protocol::cluster::{
-    ALL_LOGS, ALL_LOGS_OF_COPY, Cluster, ClusterView, DEFAULT_LOG, ENTITY_HOLD, Locality, Log,
-    LogRefusal, Logs, NodeView, Operations, PartitionMeta, PartitionView, PlacementStorage,
-    RetentionHolds, Scope, Target, Voters,
+    ALL_LOGS, ALL_LOGS_OF_COPY, Cluster, ClusterView, DEFAULT_LOG, Locality, Log, LogRefusal, Logs,
+    NodeView, Operations, PartitionMeta, PartitionView, PlacementStorage, RetentionHolds, Scope,
+    Target, Voters, lags_by_design,
 };
 use waltz_protocol::coordinator::LeaseId;
 use waltz_protocol::id::{
@@ -215,14 +215,14 @@ impl Directory {
     }
 
     /// Returns the marks that automatic trimming must not pass: those of the registered consumers, and the empty mark
-    /// if a retention hold covers the whole log or the `awaited` consumer is not registered yet. The hold of entities
-    /// is left out, because its limit depends on the node.
+    /// if a retention hold covers the whole log or the `awaited` consumer is not registered yet. The holds of entities
+    /// and of request names are left out, because the node applies them by their own rules.
     pub fn kept_for(&self, partition: PartitionId, awaited: Option<&str>) -> BTreeSet<Mark> {
         let consumers = self.consumers(partition);
         let is_registered = |name: &str| consumers.is_some_and(|all| all.applied(name).is_some());
         let keep_all = self.terms().keep_all(partition.log(), is_registered)
             || awaited.is_some_and(|name| !is_registered(name));
-        let consumed = self.consumed(partition).filter(|(name, _)| *name != ENTITY_HOLD);
+        let consumed = self.consumed(partition).filter(|(name, _)| !lags_by_design(name));
         consumed.map(|(_, mark)| mark).chain(keep_all.then_some(Mark::NONE)).collect()
     }
 

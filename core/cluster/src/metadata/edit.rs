@@ -143,6 +143,8 @@ pub enum Edit {
     ResetGroup { log: LogId, change: GroupChange },
     /// Moves a consumer in either direction, if it is still registered.
     MoveConsumer { partition: PartitionId, consumer: String, mark: Mark },
+    /// Moves a consumer, if it is still registered and at `from`.
+    SwapConsumerMark { partition: PartitionId, consumer: String, from: Mark, to: Mark },
 }
 
 /// An operator's setting of a node.
@@ -168,6 +170,7 @@ impl Edit {
             | Self::RemoveConsumer { partition, .. }
             | Self::MoveHold { partition }
             | Self::MoveConsumer { partition, .. }
+            | Self::SwapConsumerMark { partition, .. }
             | Self::SetConsumer { partition, .. } => Name::Consumers(*partition),
             Self::ConsumerLog { partition, .. } | Self::MoveHoldLog { partition } => {
                 Name::ConsumerLogs(*partition)
@@ -197,6 +200,19 @@ impl Edit {
             Self::Delete(name) | Self::Fence(name) => *name,
             Self::WhileCopying(edit) => edit.name(),
             Self::Restore(entry) => entry.name(),
+        }
+    }
+
+    /// Whether it only reports the progress of a registered consumer. Such an edit needs no room, and changes nothing
+    /// if it is refused.
+    pub(crate) fn is_progress(&self, entries: &MetadataEntries) -> bool {
+        match self {
+            Self::AdvanceConsumer { partition, consumer, .. }
+            | Self::SetConsumer { partition, consumer, .. } => {
+                entries.consumers.get(partition).is_some_and(|all| all.applied(consumer).is_some())
+            }
+            Self::ConsumerLog { .. } => true,
+            _ => false,
         }
     }
 
@@ -327,6 +343,13 @@ impl Edit {
                     && let Some(applied) = consumers.applied(consumer)
                 {
                     consumers.set(consumer, *mark, Some(applied))?;
+                }
+            }
+            Self::SwapConsumerMark { partition, consumer, from, to } => {
+                if let Some(consumers) = entries.consumers.get_mut(partition)
+                    && consumers.applied(consumer) == Some(*from)
+                {
+                    consumers.set(consumer, *to, Some(*from))?;
                 }
             }
             Self::StageLog(log) => {

@@ -152,12 +152,18 @@ impl Edits {
                 continue;
             }
             is_fenced |= matches!(waiting.edit, Edit::Fence(_));
-            let (mut next, edit) = (changed.clone(), waiting.edit.with_stored_name(entries));
-            match edit.apply(&mut next).and_then(|()| waiting.edit.check_share(&changed, entries)) {
-                Ok(()) => {
-                    changed = next;
-                    made.push(id);
-                }
+            let edit = waiting.edit.with_stored_name(entries);
+            // Hundreds of consumers report at once, and a copy of the value for each would take quadratic time.
+            let result = if edit.is_progress(&changed) {
+                edit.apply(&mut changed)
+            } else {
+                let mut next = changed.clone();
+                edit.apply(&mut next)
+                    .and_then(|()| waiting.edit.check_share(&changed, entries))
+                    .map(|()| changed = next)
+            };
+            match result {
+                Ok(()) => made.push(id),
                 Err(refusal) => refused.push((id, refusal)),
             }
         }

@@ -3,7 +3,9 @@
 //! The metadata and the queue of edits are bounded, and writers can add to both by registering consumers. These
 //! limits keep one log from using up what other logs or the nodes need. System consumers don't count against them.
 
-use waltz_protocol::cluster::{HoldsChange, OperatorRefusal, RetentionHolds, is_system_consumer};
+use waltz_protocol::cluster::{
+    HoldsChange, OperatorRefusal, RetentionHolds, has_reserved_room, is_system_consumer,
+};
 use waltz_protocol::id::{LogId, PartitionId};
 
 use super::schema::MetadataEntries;
@@ -15,6 +17,8 @@ const CONSUMER_BYTES: usize = 3 << 20;
 const ARCHIVE_BYTES: usize = 32 << 10;
 /// The most bytes that are stored with a name: its length, and a mark or an id.
 const ENTRY_BYTES: usize = 12;
+/// The most entries of removed consumers that a partition keeps. With more, its value could outgrow the coordinator's limit.
+const MOST_ORPHANS: usize = 256;
 
 impl Edit {
     /// Returns the log on whose behalf this edit waits, if a writer of that log could have asked for it.
@@ -51,6 +55,7 @@ impl Edit {
             | Self::SetConsumer { partition, consumer, .. } => {
                 let known = key.consumers.get(partition).into_iter().flat_map(|all| all.iter());
                 let share = CONSUMER_BYTES / all.partitions.len().max(1);
+                let share = if has_reserved_room(consumer) { share + share / 8 } else { share };
                 // Each name is stored twice: with its mark, and with the log that the mark refers to.
                 check(
                     consumer,
@@ -100,7 +105,7 @@ fn check<'a>(
 }
 
 impl MetadataEntries {
-    /// Drops the logs of consumers that are no longer registered in `all`, once they outnumber the registered ones.
+    /// Drops the logs of consumers that are no longer registered in `all`, once there are many of them.
     /// A client that disconnects in the middle of a removal leaves such an entry behind.
     pub(crate) fn drop_orphaned_logs(&mut self, partition: PartitionId, all: &MetadataEntries) {
         let (Some(logs), Some(consumers)) =
@@ -108,7 +113,8 @@ impl MetadataEntries {
         else {
             return;
         };
-        if logs.len() > 2 * consumers.iter().count() + 1 {
+        let registered = consumers.iter().count();
+        if logs.len() > registered + registered.min(MOST_ORPHANS) + 1 {
             logs.retain(|name, _| consumers.applied(name).is_some());
         }
     }

@@ -11,6 +11,7 @@ use waltz_protocol::log::SetChange;
 use waltz_protocol::log::lineage::{Descent, Forks};
 use waltz_protocol::wire::{PartitionStatus, ReplicaStatus};
 
+use super::name_expiry::NameHold;
 use super::retention::RetentionConfig;
 use super::server::{PartitionOutput, PartitionOutputs, PartitionServer, State};
 use crate::sequencer::{Driver, Sequencer};
@@ -38,6 +39,8 @@ pub struct Instructions {
     pub kept_for: BTreeSet<Mark>,
     /// The marks whose lag is measured: `kept_for`, and the offsets of Kafka consumer groups.
     pub measured: BTreeSet<Mark>,
+    /// The log's window for request names, which blocks trimming like `kept_for`.
+    pub names: Option<NameHold>,
     /// The log's settings, as set by operators.
     pub settings: LogSettings,
 }
@@ -78,6 +81,7 @@ impl PartitionServer {
         if let State::Serving(serving) = &mut self.state {
             lineage.into_iter().for_each(|lineage| serving.mounts.learn(lineage));
             serving.expect_consumers(&self.instructions);
+            serving.hold_names(self.instructions.names, cx.now);
             serving.retention.configure(retention, cx.now);
             serving.copying.obey(&self.instructions);
         }

@@ -16,6 +16,7 @@ mod inherited;
 pub mod instructions;
 mod measure;
 pub mod mounts;
+pub mod name_expiry;
 mod rebuild;
 mod recovery_reads;
 pub mod refuse;

@@ -119,6 +119,7 @@ impl PartitionServer {
             searches: Searches::default(),
             archive: Archive::new(),
             retention,
+            names: None,
             waiting: Waiting::default(),
             times,
             copying: Copying::new(&self.instructions, last),
@@ -129,6 +130,7 @@ impl PartitionServer {
             planted,
         };
         serving.expect_consumers(&self.instructions);
+        serving.hold_names(self.instructions.names, cx.now);
         self.state = State::Serving(Box::new(serving));
     }
 

@@ -22,6 +22,7 @@ use super::copying::Copying;
 use super::counting::Admissions;
 use super::instructions::Instructions;
 use super::mounts::{Mounts, MountsOutput, MountsOutputs};
+use super::name_expiry::NameExpiry;
 use super::retention::Retention;
 use super::searches::Searches;
 use super::server::PartitionOutputs;
@@ -40,6 +41,8 @@ pub(super) const WAITING_READ: u64 = u64::MAX;
 pub(super) const BOUNDARY_READ: u64 = u64::MAX - 1;
 /// The request number of reads for [`Backfill`].
 pub(super) const BACKFILL_READ: u64 = u64::MAX - 2;
+/// The request number of reads for [`NameExpiry`].
+pub(super) const NAMES_READ: u64 = u64::MAX - 3;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Serving {
@@ -52,6 +55,7 @@ pub(super) struct Serving {
     pub(super) searches: Searches,
     pub(super) archive: Archive,
     pub(super) retention: Retention,
+    pub(super) names: Option<Box<NameExpiry>>,
     pub(super) waiting: Waiting,
     pub(super) boundaries: Boundaries,
     pub(super) batching: Batching,
@@ -77,6 +81,7 @@ impl Serving {
             self.mounts.deadline(),
             self.batching.deadline(),
             self.retention.deadline(),
+            self.names.as_ref().and_then(|names| names.deadline()),
             self.waiting.deadline(),
             self.boundaries.deadline(),
             self.backfill.as_ref().map(|backfill| backfill.deadline(timeout)),
@@ -118,6 +123,12 @@ impl Serving {
             }
             SequencerOutput::ReadFailed { asked: RETENTION_READ, .. } => {
                 self.retention.on_age(now, None);
+            }
+            SequencerOutput::Records { asked: NAMES_READ, run, .. } => {
+                self.names.iter_mut().for_each(|names| names.on_read(now, Some(&run)));
+            }
+            SequencerOutput::ReadFailed { asked: NAMES_READ, .. } => {
+                self.names.iter_mut().for_each(|names| names.on_read(now, None));
             }
             SequencerOutput::Records { asked: WAITING_READ, run, .. } => {
                 self.waiting.on_read(now, Some(&run));
@@ -164,6 +175,7 @@ impl Serving {
         }
         self.admissions.committed(run, now, &mut self.counts);
         self.retention.committed(now, run.last(), run.bytes.len());
+        self.names.iter_mut().for_each(|names| names.committed(now, run.last()));
         self.waiting.committed(run);
         if self.planted.has(LeaderBug::IgnoreInFlightLocks) {
             for record in run.records() {

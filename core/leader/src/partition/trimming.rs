@@ -130,6 +130,7 @@ impl PartitionServer {
             serving.retention.consumed(None);
         }
         let due = serving.retention.due(cx.now, serving.locks.window_start());
+        let due = serving.keeping_names(due);
         let current = current && self.instructions.fork == serving.sequencer.set().version.fork();
         let slowest = self.instructions.kept_for.first();
         assert!(

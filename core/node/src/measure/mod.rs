@@ -16,6 +16,7 @@ use waltz_cluster::placement::MissingReplicas;
 use waltz_leader::measure::PartitionMeasurements;
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::text::lists::LogNames;
+use waltz_protocol::wire::stalls::StalledClient;
 use waltz_replica::storage::{StorageMeasurements, StoredReplica};
 
 /// A snapshot of all metrics of a node.
@@ -52,6 +53,8 @@ pub struct Measurements {
     pub storage: StorageMeasurements,
     /// Its own health, and the sick nodes of its cluster.
     pub health: HealthMeasurements,
+    /// The stalls that its clients have reported, without their errors.
+    pub stalled_clients: Vec<StalledClient>,
 }
 
 /// How many connections a node has, by what they are for.

@@ -12,7 +12,8 @@ use waltz_protocol::id::{ClientId, Member, PartitionId};
 use waltz_protocol::locks::HotLock;
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::record::{HEADER_BYTES, said_count};
-use waltz_protocol::time::WallTime;
+use waltz_protocol::time::{Time, WallTime};
+use waltz_protocol::wire::stalls::REPORT_CALL;
 use waltz_protocol::wire::{
     AppendRefusal, ClientRequest, ConsumerStatus, FetchRefusal, Lineages, Message, MountRefusal,
     NodeStatus, OperatorRefusal, OperatorRequest, PartitionStatus, ServerReply,
@@ -70,17 +71,21 @@ impl Body {
                 self.links.send(cx, conn, &Message::Server(reply));
                 return;
             }
+            ClientRequest::Standing { call: REPORT_CALL } => {
+                return self.on_stall_report(cx.now, conn, payload);
+            }
             ClientRequest::Standing { call } => {
-                if let Some(node) = attachment::decode(payload) {
+                if *call == 0
+                    && let Some(node) = attachment::decode(payload)
+                {
                     if self.agent.directory().is_up(node) {
                         self.client_reports.record(cx.now, client, node);
                     }
                     return;
                 }
                 let reply = ServerReply::Standing { call: *call, standing: self.node_info() };
-                let health = self.health_in_scope(cx.now, self.links.scope(conn));
-                let health = attachment::encode(&health, self.links.agreed(conn));
-                self.links.send_with(cx, conn, &Message::Server(reply), health);
+                let attachments = self.standing_attachments(cx.now, conn, payload);
+                self.links.send_with(cx, conn, &Message::Server(reply), attachments);
                 return;
             }
             ClientRequest::Trend { call } => {
@@ -100,7 +105,11 @@ impl Body {
             }
             ClientRequest::Lineages { call, partition } => {
                 let reply = self.lineages(*call, *partition);
-                self.links.send(cx, conn, &Message::Server(reply));
+                let warning = match partition.is_some_and(|one| self.are_names_at_risk(one)) {
+                    true => attachment::encode(&true, self.links.agreed(conn)),
+                    false => Bytes::new(),
+                };
+                self.links.send_with(cx, conn, &Message::Server(reply), warning);
                 return;
             }
             &ClientRequest::Kafka { call, question } => {
@@ -196,6 +205,20 @@ impl Body {
         let mut outputs = PartitionOutputs::new();
         refuse(conn, client, request, payload, &MountRefusal::NotOwner, &mut outputs);
         self.post(cx, outputs.letters);
+    }
+
+    /// Says whether the client that the request names is connected, or else reports the node's health.
+    fn standing_attachments(&self, now: Time, conn: ConnectionId, request: &[u8]) -> Bytes {
+        let (scope, version) = (self.links.scope(conn), self.links.agreed(conn));
+        if let Some(client) = attachment::decode::<ClientId>(request) {
+            let is_connected = self.links.clients().any(|other| {
+                self.links.client(other) == Some(client)
+                    && [Scope::All, self.links.scope(other)].contains(&scope)
+            });
+            return attachment::encode(&is_connected, version);
+        }
+        let health = attachment::encode(&self.health_in_scope(now, scope), version);
+        [health, self.stalls_attachment(now, conn)].concat().into()
     }
 
     fn status(&self, scope: Scope) -> NodeStatus {

@@ -136,6 +136,7 @@ impl Body {
             target: directory.target(partition).cloned(),
             measured: kept_for.iter().copied().chain(directory.group_marks(partition)).collect(),
             kept_for,
+            names: self.name_hold(partition),
             settings,
         };
         self.with_partition(cx, partition, |server, cx, out| {

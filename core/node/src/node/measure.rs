@@ -1,7 +1,7 @@
 //! Collects a node's metrics and its trend of the last hour, and determines whether the cluster still needs the node.
 
 use waltz_cluster::placement::MissingReplicas;
-use waltz_protocol::cluster::{ENTITY_HOLD, Scope};
+use waltz_protocol::cluster::{Scope, lags_by_design};
 use waltz_protocol::id::ReplicaSet;
 use waltz_protocol::time::{Time, WallTime};
 use waltz_protocol::wire::NodeTrend;
@@ -37,7 +37,8 @@ impl Body {
         let Some(end) = time.and_then(|time| self.trend.due(time)) else { return };
         let directory = self.agent.directory();
         let lags = self.partitions.iter().flat_map(|(partition, server)| {
-            let consumers = directory.consumed(*partition).filter(|(name, _)| *name != ENTITY_HOLD);
+            let consumers =
+                directory.consumed(*partition).filter(|(name, _)| !lags_by_design(name));
             let marks = consumers.map(|(_, mark)| mark).chain(directory.group_marks(*partition));
             marks.map(|mark| server.lag(mark, None).transactions)
         });
@@ -57,8 +58,8 @@ impl Body {
         let served = self.partitions.iter();
         let served = served.map(|(partition, server)| {
             let listed = directory.listed_consumers(*partition, self.config.archives);
-            // The hold of entities never advances, so its lag would keep an alert firing.
-            let listed = listed.iter().filter(|one| one.name != ENTITY_HOLD);
+            // The lag of the holds of entities and request names would keep an alert firing.
+            let listed = listed.iter().filter(|one| !lags_by_design(&one.name));
             server.measure(listed.map(|one| (&*one.name, one.consumed)), time)
         });
         Measurements {
@@ -77,6 +78,7 @@ impl Body {
             catching_up: self.catching_up(),
             storage: self.storage.measure(),
             health: self.measure_health(now),
+            stalled_clients: self.stalls_in_scope(now, Scope::All, false),
         }
     }
 }

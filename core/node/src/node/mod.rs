@@ -13,7 +13,6 @@
 //! components make the protocol decisions.
 
 mod access;
-pub mod attachment;
 mod client_reports;
 mod clients;
 mod clock;
@@ -36,8 +35,10 @@ mod operators;
 mod recent;
 mod recovered;
 mod replicas;
+mod request_names;
 mod returned;
 mod stall;
+mod stalled_clients;
 mod tasks;
 mod timers;
 mod upgrade;
@@ -60,6 +61,7 @@ pub use recovered::Recovered;
 use returned::Returned;
 use serde::{Deserialize, Serialize};
 use stall::StallReport;
+use stalled_clients::StalledClients;
 use tasks::Task;
 use timers::{Alarm, Timers};
 pub use upgrade::STOPS_TO_UPGRADE;
@@ -75,6 +77,7 @@ use waltz_protocol::id::{Mark, Member, NodeId, PartitionId, StorageId};
 use waltz_protocol::net::{Address, ConnectionId};
 use waltz_protocol::text::lists::LogNames;
 use waltz_protocol::time::{Random, Time};
+pub use waltz_protocol::wire::attachment;
 use waltz_protocol::wire::{ClusterView, ToReplica, Version};
 use waltz_replica::storage::Storage;
 
@@ -129,6 +132,7 @@ struct Body {
     health: HealthSensors,
     returned: Returned,
     client_reports: ClientReports,
+    stalled_clients: StalledClients,
     /// Who asks replicas here while it is not known whether the disk was set back.
     waiting: BTreeMap<(Caller, PartitionId), (ToReplica, Bytes)>,
     /// The last entry with disk generations, until it is durable.
@@ -218,6 +222,7 @@ impl Node {
             health: HealthSensors::default(),
             returned: Returned::default(),
             client_reports: ClientReports::default(),
+            stalled_clients: StalledClients::default(),
             waiting: BTreeMap::new(),
             stamped_at: None,
             timers: Timers::default(),
@@ -420,10 +425,15 @@ impl Body {
         let touched: Vec<_> = self.touched.iter().copied().collect();
         let is_current = self.agent.is_current(cx.now);
         for partition in &touched {
+            let mut expired = None;
             self.with_partition(cx, *partition, |server, cx, out| {
                 server.flush(cx, out);
                 server.trim_due(cx, is_current, out);
+                expired = server.expire_names(cx, out);
             });
+            if let Some(expired) = expired.filter(|_| is_current) {
+                self.store_expired_names(cx, *partition, expired);
+            }
         }
         self.with_quorum(cx, MetadataQuorum::flush);
         self.run_tasks(cx);

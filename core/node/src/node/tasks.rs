@@ -321,6 +321,7 @@ impl Body {
         self.storage.on_closed(Caller::Peer(conn));
         self.quorum.on_closed(Caller::Peer(conn));
         self.watchers.remove(&conn);
+        self.stalled_clients.forget(conn);
         self.unconfirmed_names.remove(&conn);
         self.forget_operator(conn);
         for server in self.partitions.values_mut() {

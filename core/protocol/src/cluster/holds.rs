@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::consumers::is_full;
-use crate::cluster::{DEFAULT_LOG, MAX_CONSUMER_NAME, MAX_CONSUMERS, OperatorRefusal, RESTORED};
+use super::consumers::in_namespace;
+use crate::cluster::{DEFAULT_LOG, MAX_CONSUMER_NAME, MAX_HOLDS, OperatorRefusal, RESTORED};
 use crate::id::{ArchiveId, Fork, Generation, LogId, PartitionId};
 use crate::locks::LockId;
 use crate::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
@@ -421,8 +421,8 @@ fn check_name<T>(
         None if consumer.is_empty() || consumer.len() > MAX_CONSUMER_NAME => {
             Err(OperatorRefusal::ConsumerName { most: MAX_CONSUMER_NAME as u32 })
         }
-        None if is_full(known.keys(), consumer) => {
-            Err(OperatorRefusal::TooManyConsumers { most: MAX_CONSUMERS as u32 })
+        None if in_namespace(known.keys(), consumer) >= MAX_HOLDS => {
+            Err(OperatorRefusal::TooManyConsumers { most: MAX_HOLDS as u32 })
         }
         None => Ok(()),
     }

@@ -15,6 +15,7 @@
 //!
 //! `versions` lists the protocol version that introduced each message, and downgrades messages for older peers.
 
+pub mod attachment;
 mod client;
 mod frame;
 mod hello;
@@ -23,6 +24,7 @@ mod preface;
 mod replica;
 mod rights;
 mod scope;
+pub mod stalls;
 mod status;
 mod token;
 mod trend;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use waltz_protocol::cluster::{MAX_CONSUMER_NAME, MAX_CONSUMERS, OperatorRefusal, is_full};
+use waltz_protocol::cluster::{MAX_CONSUMER_NAME, OperatorRefusal, consumer_limit, is_full};
 use waltz_protocol::id::{CreationId, Mark};
 
 /// The registered consumers of a partition: what each has applied, by its name.
@@ -62,7 +62,7 @@ impl Consumers {
             return Err(OperatorRefusal::ConsumerName { most: MAX_CONSUMER_NAME as u32 });
         }
         if is_full(self.0.keys(), name) {
-            return Err(OperatorRefusal::TooManyConsumers { most: MAX_CONSUMERS as u32 });
+            return Err(OperatorRefusal::TooManyConsumers { most: consumer_limit(name) as u32 });
         }
         self.0.insert(name.to_owned(), mark);
         Ok(())
@@ -93,6 +93,7 @@ pub type ConsumerLogs = BTreeMap<String, CreationId>;
 
 #[cfg(test)]
 mod tests {
+    use waltz_protocol::cluster::MAX_CONSUMERS;
     use waltz_protocol::id::TransactionId;
 
     use super::*;
@@ -137,7 +138,7 @@ mod tests {
         for number in 0..MAX_CONSUMERS {
             consumers.advance(&number.to_string(), mark(0)).expect("there is room");
         }
-        let full = OperatorRefusal::TooManyConsumers { most: 64 };
+        let full = OperatorRefusal::TooManyConsumers { most: 1024 };
         assert_eq!(consumers.advance("one more", mark(0)), Err(full));
         assert_eq!(consumers.advance("7", mark(8)), Ok(()), "registered ones still advance");
     }

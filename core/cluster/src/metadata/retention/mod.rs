@@ -2,4 +2,5 @@
 
 pub(crate) mod consumers;
 pub(crate) mod entities;
+pub(crate) mod names;
 pub(crate) mod system_consumers;
