@@ -1,0 +1,117 @@
+"""Runs one tutorial from its text, in a temporary folder outside the checkout. page.py describes the format."""
+
+import argparse
+import json
+import os
+import shlex
+import signal
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from page import Failure, steps
+from terminal import Terminal
+
+ROOT = Path(__file__).resolve().parents[2]
+RUST_PROGRAMS = {"cargo", "rustc", "rustup"}
+TUTORIAL_CRATES = {"serde", "tempfile", "tokio", "waltz_client", "waltz_sql"}
+
+
+def without(names: set[str], folder: Path, work: Path) -> Path:
+    """Returns a new folder that links to all entries of `folder` except `names`."""
+    links = Path(tempfile.mkdtemp(dir=work))
+    for entry in folder.glob("*"):
+        if entry.name not in names:
+            (links / entry.name).symlink_to(entry)
+    return links
+
+
+def path_without(programs: set[str], work: Path) -> str:
+    return os.pathsep.join(
+        str(without(programs, folder, work) if any(os.path.exists(folder / name) for name in programs) else folder)
+        for folder in map(Path, os.get_exec_path())
+    )
+
+
+def inherited_variables() -> dict[str, str]:
+    hidden = ("WALTZ_", "PYTHONPATH", "CLASSPATH", "VIRTUAL_ENV", "CARGO_TARGET_DIR", "RUST_BACKTRACE")
+    return {name: value for name, value in os.environ.items() if not name.startswith(hidden)}
+
+
+def terminal_without_rust(work: Path) -> Terminal:
+    variables = inherited_variables() | {"PATH": path_without(RUST_PROGRAMS | {"waltz"}, work)}
+    # Maven would prefer a client in its local repository to the one in the packages.
+    repository = without({"waltz"}, Path.home() / ".m2/repository", work)
+    variables["MAVEN_OPTS"] = f"{os.getenv('MAVEN_OPTS', '')} -Dmaven.repo.local={repository}"
+    # These flags save processor time in short runs.
+    variables["JAVA_TOOL_OPTIONS"] = f"{os.getenv('JAVA_TOOL_OPTIONS', '')} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
+    return Terminal(work, variables)
+
+
+def flags_for_workspace_crates() -> list[str]:
+    """Returns the flags that let rustc use the crates that `cargo test --workspace` has built."""
+    # An example gets the same features as the tests, and this one depends on all crates of the tutorial.
+    build = ["build", "--quiet", "--workspace", "--locked", "--example=conformance-sqlx", "--message-format=json"]
+    messages = subprocess.check_output([os.getenv("CARGO", "cargo"), *build], cwd=ROOT, text=True)
+    flags = [f"-Ldependency={ROOT}/target/debug/deps", "-Cdebuginfo=0"]
+    for message in map(json.loads, messages.splitlines()):
+        if message["reason"] == "compiler-artifact" and (name := message["target"]["name"]) in TUTORIAL_CRATES:
+            flags += [f"--extern={name}={file}" for file in message["filenames"]]
+    return flags
+
+
+def terminal_with_rust(work: Path, program: Path | None, uses_git: bool) -> Terminal:
+    variables = inherited_variables()
+    variables |= {"PATH": f"{work}/bin:{path_without({'waltz'}, work)}", "CARGO_INSTALL_ROOT": str(work)}
+    skipped = ""
+    if program:
+        (work / "bin").mkdir()
+        (work / "bin/waltz").symlink_to(program.resolve(strict=True))
+        skipped += "install) ;; "
+    if uses_git:
+        variables |= {"CARGO_TARGET_DIR": str(ROOT / "target/tutorial"), "CARGO_PROFILE_DEV_DEBUG": "false"}
+    else:
+        variables["CARGO_ENCODED_RUSTFLAGS"] = "\x1f".join(flags_for_workspace_crates())
+        skipped += "add) ;; "
+    return Terminal(work, variables, f'cargo() {{ case $1 in {skipped}*) command cargo "$@" ;; esac; }}')
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    languages = parser.add_subparsers(dest="language", required=True)
+    for language in ("python", "java"):
+        languages.add_parser(language).add_argument("packages", type=Path, help="made by deploy/packages/build.sh")
+    rust = languages.add_parser("rust")
+    rust.add_argument("--git", metavar="URL", help="without it, the workspace's build takes the place of `cargo add`")
+    rust.add_argument("--program", type=Path, help="a build of `waltz` that takes the place of `cargo install`")
+    arguments = parser.parse_args()
+    if arguments.language == "rust" and not (arguments.git or arguments.program):
+        rust.error("pass --git, --program or both")
+    return arguments
+
+
+def main() -> None:
+    arguments = parse_arguments()
+    # The exception stops the node and removes the folder.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    name = f"docs/tutorial-{arguments.language}.md"
+    page = (ROOT / name).read_text()
+    with tempfile.TemporaryDirectory(prefix="waltz-tutorial-") as work:
+        if arguments.language == "rust":
+            page = page.replace("--git URL", f"--git {shlex.quote(arguments.git or 'URL')}")
+            terminal = terminal_with_rust(Path(work), arguments.program, uses_git=bool(arguments.git))
+        else:
+            page = page.replace("/path/to/packages", shlex.quote(str(arguments.packages.resolve(strict=True))))
+            terminal = terminal_without_rust(Path(work))
+        try:
+            terminal.follow(list(steps(page)))
+        except Failure as failure:
+            sys.exit(f"error: {name}: {failure}")
+        finally:
+            print(terminal.transcript, flush=True)
+    print(f"{name} has passed")
+
+
+if __name__ == "__main__":
+    main()
