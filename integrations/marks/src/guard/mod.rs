@@ -8,6 +8,7 @@
 //! [`Marks::apply`](crate::Marks::apply) detects a commit that does.
 
 mod calls;
+mod effects;
 mod lexer;
 mod rules;
 #[cfg(test)]
@@ -16,6 +17,8 @@ mod writes;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use effects::{Effects, READING};
+use lexer::Lexer;
 use rules::Verdict;
 use thiserror::Error;
 use waltz_protocol::planted::Planted;
@@ -80,7 +83,7 @@ pub struct Accepted {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Refusal {
     /// The statement could end or change the database transaction, or is a write of a decision.
-    #[error("{word} is refused here, because {}", match *allowed == rules::READING {
+    #[error("{word} is refused here, because {}", match *allowed == READING {
         true => "a decision is read-only: append an event, and change the rows in `apply`",
         false => "it could end or change the database transaction that Waltz manages",
     })]
@@ -122,7 +125,9 @@ impl Guard {
     /// # Errors
     /// When any of the statements is refused. The driver then executes none of them.
     pub fn check(&self, sql: &str) -> Result<Accepted, Refusal> {
-        let statements = rules::judge(self.dialect, sql);
+        let tokens = Vec::from_iter(Lexer::new(self.dialect, sql));
+        let statements = rules::judge(self.dialect, &tokens);
+        let effects = Effects::of(self.dialect, sql, &tokens, &statements);
         let mut state = self.lock();
         let (mut savepoints, mut failure) = (state.savepoints.clone(), state.failure.as_ref());
         if let Some((_, reason)) = failure.filter(|(it, _)| self.ends_transaction(*it)) {
@@ -149,19 +154,18 @@ impl Guard {
             }
         }
         if state.phase == Some(Phase::Decision)
-            && let Some(word) = rules::writing_word(self.dialect, sql)
+            && let Some(word) = effects.writing_word
         {
-            return Err(Refusal::Statement { word: word.to_owned(), allowed: rules::READING });
+            return Err(Refusal::Statement { word: word.to_owned(), allowed: READING });
         }
         (state.failure, state.savepoints) = (failure.cloned(), savepoints);
-        state.has_changed_setting |= state.phase.is_some()
-            && statements.iter().any(|(word, _)| rules::changes_setting(self.dialect, word, sql));
-        if state.phase != Some(Phase::Decision) && rules::inserts(self.dialect, sql) {
+        state.has_changed_setting |= state.phase.is_some() && effects.changes_setting;
+        if state.phase != Some(Phase::Decision) && effects.inserts {
             state.has_inserted = true;
             state.inserts.add(sql);
         }
         state.is_used = true;
-        self.writes.iter().for_each(|writes| writes.record(self.dialect, sql));
+        self.writes.iter().for_each(|writes| writes.record(&tokens));
         state.went_on_after_failure = state.has_failed;
         state.has_called_procedure |= statements.iter().any(|(_, it)| *it == Verdict::Call);
         let is_about_savepoint =
@@ -175,7 +179,8 @@ impl Guard {
     /// # Errors
     /// When a statement in it is never allowed.
     pub fn check_prepared(&self, sql: &str) -> Result<(), Refusal> {
-        let statements = rules::judge(self.dialect, sql);
+        let tokens = Vec::from_iter(Lexer::new(self.dialect, sql));
+        let statements = rules::judge(self.dialect, &tokens);
         match statements.iter().find(|(_, verdict)| *verdict == Verdict::Refused) {
             Some((word, _)) => Err(self.refusal_of(word)),
             None => Ok(()),

@@ -3,8 +3,7 @@
 //! For the known databases, a statement has to begin with a word from a list. MySQL commits
 //! implicitly before many statements, and a list of the safe ones stays right when it gets more.
 
-use super::calls::calls_unknown_function;
-use super::lexer::{Lexer, Token};
+use super::lexer::Token;
 use crate::dialect::Dialect;
 use crate::statement::SAVEPOINT;
 
@@ -98,8 +97,7 @@ impl Dialect {
 }
 
 /// Returns the first word and the verdict of each statement in the text.
-pub(super) fn judge(dialect: Dialect, sql: &str) -> Vec<(&str, Verdict)> {
-    let tokens: Vec<_> = Lexer::new(dialect, sql).collect();
+pub(super) fn judge<'a>(dialect: Dialect, tokens: &[Token<'a>]) -> Vec<(&'a str, Verdict)> {
     let (mut verdicts, mut is_in_body) = (Vec::new(), false);
     for mut tokens in tokens.split(|token| *token == Token::Symbol(";")) {
         while let [Token::Symbol("("), rest @ ..] = tokens {
@@ -121,69 +119,6 @@ pub(super) fn judge(dialect: Dialect, sql: &str) -> Vec<(&str, Verdict)> {
         }
     }
     verdicts
-}
-
-/// The statements of a decision in a trial. Of the others, PostgreSQL's read-only mode would allow some.
-pub(super) const READING: &[&str] = &[
-    "SELECT",
-    "WITH",
-    "VALUES",
-    "TABLE",
-    "SHOW",
-    "EXPLAIN",
-    "DESCRIBE",
-    "DESC",
-    "PRAGMA",
-    "SET",
-    "RESET",
-    "DECLARE",
-    "FETCH",
-    "MOVE",
-    "CLOSE",
-    "PREPARE",
-    "EXECUTE",
-    "DEALLOCATE",
-    "SAVEPOINT",
-    "RELEASE",
-    "ROLLBACK",
-];
-
-/// Returns the first keyword by which the text could change rows or tables.
-pub(super) fn writing_word(dialect: Dialect, sql: &str) -> Option<&str> {
-    let tokens: Vec<_> = Lexer::new(dialect, sql).collect();
-    tokens.split(|token| *token == Token::Symbol(";")).find_map(|tokens| {
-        let is_reading = |at: usize| READING.iter().any(|word| starts_with(&tokens[at..], &[word]));
-        // The statement after a common table expression.
-        let follows_with = |at: &usize| {
-            tokens[at - 1] == Token::Symbol(")")
-                && starts_with(&tokens[*at..], &["INSERT|UPDATE|DELETE|REPLACE"])
-                && tokens.get(at + 1) != Some(&Token::Symbol("("))
-        };
-        let at = if is_reading(0) { (1..tokens.len()).find(follows_with)? } else { 0 };
-        match tokens.get(at) {
-            Some(Token::Word(word)) => Some(*word),
-            Some(Token::Symbol("{")) if dialect == Dialect::MySql => Some("CALL"),
-            _ => None,
-        }
-    })
-}
-
-/// Whether a statement may change a setting or a constraint's mode for the rest of the database transaction.
-pub(super) fn changes_setting(dialect: Dialect, first_word: &str, sql: &str) -> bool {
-    let is = |words: &str| starts_with(&[Token::Word(first_word)], &[words]);
-    is("SET|RESET|PRAGMA|DO|CALL|EXECUTE")
-        || mentions(sql, "set_config")
-        || is("SELECT|WITH|VALUES|DECLARE") && calls_unknown_function(dialect, sql)
-}
-
-/// Whether a statement may insert rows or draw from a sequence, other than through a trigger.
-pub(super) fn inserts(dialect: Dialect, sql: &str) -> bool {
-    ["insert", "replace", "copy", "default"].iter().any(|word| mentions(sql, word))
-        || calls_unknown_function(dialect, sql)
-}
-
-fn mentions(sql: &str, word: &str) -> bool {
-    sql.as_bytes().windows(word.len()).any(|it| it.eq_ignore_ascii_case(word.as_bytes()))
 }
 
 /// Whether the statement defines a trigger or function whose body has further semicolons.
@@ -272,7 +207,7 @@ fn is_harmless_mysql_set(tokens: &[Token<'_>]) -> bool {
 }
 
 /// Whether the tokens begin with these keywords. `A|B` stands for either word.
-fn starts_with(tokens: &[Token<'_>], words: &[&str]) -> bool {
+pub(super) fn starts_with(tokens: &[Token<'_>], words: &[&str]) -> bool {
     tokens.len() >= words.len()
         && tokens.iter().zip(words).all(|(token, words)| {
             matches!(token, Token::Word(it) if words.split('|').any(|word| it.eq_ignore_ascii_case(word)))

@@ -168,7 +168,8 @@ fn no_text_makes_the_lexer_panic() {
     for _ in 0..20_000 {
         let sql: String = (0..6).map(|_| pieces[random.bits() as usize % pieces.len()]).collect();
         for dialect in [Postgres, MySql, Sqlite, Other] {
-            statements += rules::judge(dialect, &sql).len();
+            statements +=
+                rules::judge(dialect, &Vec::from_iter(super::Lexer::new(dialect, &sql))).len();
         }
     }
     assert!(statements > 20_000);

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::lexer::{Lexer, Token};
-use crate::dialect::Dialect;
+use super::lexer::Token;
 
 const VERBS: &[&str] = &["INSERT", "UPDATE", "DELETE", "REPLACE", "MERGE", "TRUNCATE", "COPY"];
 /// The words that may stand between a verb and its table.
@@ -34,8 +33,7 @@ pub(crate) struct Target {
 pub(crate) struct Writes(Arc<Mutex<BTreeSet<Target>>>);
 
 impl Writes {
-    pub(super) fn record(&self, dialect: Dialect, sql: &str) {
-        let tokens: Vec<_> = Lexer::new(dialect, sql).collect();
+    pub(super) fn record(&self, tokens: &[Token<'_>]) {
         // This leaves out `FOR UPDATE` and `ON DUPLICATE KEY UPDATE`.
         let begins_statement =
             |at: usize| at == 0 || matches!(tokens[at - 1], Token::Symbol(";" | "(" | ")"));
