@@ -2,6 +2,8 @@ import asyncio
 import re
 import shutil
 import sqlite3
+import subprocess
+import zlib
 
 import pytest
 
@@ -43,6 +45,31 @@ def test_an_erasure_fails_in_the_first_log_of_a_store_if_that_is_a_copy_of_anoth
         copy, original = waltz.Vault(client, store), waltz.Vault(other_client, store)
         copy.encrypt("17", "a key in the default scope")
         client.append(2, secret := original.encrypt("17", "ada"))
+        with pytest.raises(ValueError, match="was not erased") as refusal:
+            copy.erase("17")
+        store.update(*re.search(r"`(log\.\w+)` to `(.*?)`", str(refusal.value)).groups())
+        copy.erase("17")
+        assert original.decrypt(secret) is None
+
+
+@pytest.mark.parametrize("case", ["compressed", "trimmed", "second log"])
+def test_an_erasure_after_the_restore_of_a_backup_misses_no_key(client, node, waltz_program, tmp_path, case):
+    def run(*arguments):
+        subprocess.run([waltz_program, *arguments, "--partition=1", f"--server={node}"], check=True)
+
+    store, file = MemoryKeyStore(), tmp_path / "backup"
+    if case == "second log":
+        waltz.Vault(client, store).replay()
+    subprocess.run([waltz_program, "admin", "log", "create", "copy", "--partitions=2", f"--server={node}"], check=True)
+    with waltz.connect(node) as old, waltz.connect(node, log="copy") as new:
+        original, copy = waltz.Vault(old, store), waltz.Vault(new, store)
+        secret = original.encrypt("17", "ada")
+        old.append(1, secret if case == "trimmed" else zlib.compress(secret.encode() * 2))
+        run("backup", "create", f"--to={file}")
+        run("backup", "restore", f"--from={file}", "--log=copy")
+        new.append(1, copy.encrypt("17", "a key in the new scope"))
+        if case == "trimmed":
+            run("admin", "partition", "trim", "--to=0", "--yes", "--log=copy")
         with pytest.raises(ValueError, match="was not erased") as refusal:
             copy.erase("17")
         store.update(*re.search(r"`(log\.\w+)` to `(.*?)`", str(refusal.value)).groups())

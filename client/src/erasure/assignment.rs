@@ -20,7 +20,7 @@ use waltz_protocol::log::lineage::Lineage;
 use super::replay::{Position, REPLAYED, erased_entries, erasures};
 use super::scope::{LogScopes, Scope, ScopeHint};
 use super::store::{BATCH, get_or_insert};
-use super::{FIRST, KeyStore, TOMBSTONE, Vault, VaultError};
+use super::{FIRST, KeyStore, TOMBSTONE, Vault, VaultError, directory};
 use crate::reading::history::HistoryOptions;
 use crate::values::error::FeedError;
 use crate::values::planted::ClientBug;
@@ -61,6 +61,7 @@ impl<S: KeyStore> Vault<S> {
                  scope is `default` or 16 lower-case hex digits"
             ))
         })?);
+        directory::add(&self.store, scopes.for_new_values()).await?;
         self.client.shared.extensions.get::<ScopeHint>().set(scopes.clone());
         Ok(scopes)
     }

@@ -6,6 +6,10 @@
 //!
 //! A backup is restored into an empty partition. Each partition is therefore searched only up to its first value of the
 //! log's own scope. The progress is stored, so that later erasures don't read the same transactions again.
+//!
+//! That search misses values that are compressed or trimmed. So if any other scope has a key of the person, the log
+//! also has to prove that it is no copy. A restore never writes a value of the new log's scope, so a partition was not
+//! restored if its first writer has written such a value.
 
 use std::collections::BTreeSet;
 
@@ -15,9 +19,10 @@ use waltz_protocol::query::Query;
 use super::cipher::scopes_in;
 use super::replay::TRUSTED;
 use super::scope::{LogScopes, Scope};
-use super::store::put_all;
-use super::{ERASED_EVENT, KeyStore, TOMBSTONE, Vault, VaultError};
+use super::store::{BATCH, put_all};
+use super::{ERASED_EVENT, KeyStore, TOMBSTONE, Vault, VaultError, directory};
 use crate::reading::history::HistoryOptions;
+use crate::values::event_kind::EventKind;
 use crate::values::transaction::Transaction;
 
 /// An operator sets this entry of a scope to [`TRUSTED`], to declare that erasures need not reach other scopes.
@@ -30,13 +35,9 @@ const STORE_PROGRESS_EVERY: u64 = 100_000;
 /// in the default scope, the search ends after so many transactions, unless it has found a copied value by then.
 const DEFAULT_SCOPE_LIMIT: u64 = 100_000;
 
-/// What the searches have found.
-#[derive(Default)]
-struct Contents {
-    /// Whether there is any transaction besides erasures. Trimmed ones count.
-    has_data: bool,
-    has_own_values: bool,
-    other_scopes: Vec<Scope>,
+fn can_have_values(transaction: &Transaction) -> bool {
+    let event = transaction.event();
+    event != Some(ERASED_EVENT) && EventKind::of(event) != EventKind::Bookkeeping
 }
 
 fn scopes_of(transaction: &Transaction) -> Vec<Scope> {
@@ -67,22 +68,75 @@ impl<S: KeyStore> Vault<S> {
         if self.store.get(&own.entry(SEARCHED)).await?.as_deref() == Some(TRUSTED) {
             return Ok(());
         }
-        let mut found = Contents::default();
+        let mut checked = scopes.all.clone();
         for partition in (0..self.client.partitions()).map(PartitionId) {
-            self.search(scopes, partition, person, &mut found).await?;
+            self.search(scopes, partition, person, &mut checked).await?;
         }
-        // The application may compress or encode its transactions, which hides the values.
-        if found.has_data
-            && !found.has_own_values
-            && found.other_scopes.is_empty()
-            && scopes.all == [own]
-            && self.store.get(&own.person_entry(person.as_bytes())).await?.is_none()
-            && self.has_key(Scope::Default, person).await?
+        // The store's first log was in use before any other log had a key.
+        if own != Scope::Default
+            && let Some(other) = self.other_scope_with_key(scopes, person).await?
+            && let Some(PartitionId(partition)) = self.partition_of_unknown_origin(own).await?
         {
-            let evidence = "this log has no key of that id, and its transactions don't show which scope they use";
-            return Err(refusal(scopes, person, Scope::Default, evidence));
+            let evidence = format!(
+                "partition {partition} of this log may have been restored from a backup of that log"
+            );
+            return Err(refusal(scopes, person, other, &evidence));
         }
         Ok(())
+    }
+
+    async fn other_scope_with_key(
+        &self,
+        scopes: &LogScopes,
+        person: &str,
+    ) -> Result<Option<Scope>, VaultError> {
+        let mut others = directory::all_scopes(&self.store).await?;
+        others.retain(|scope| !scopes.all.contains(scope));
+        for others in others.chunks(BATCH) {
+            let names = Vec::from_iter(others.iter().map(|it| it.person_entry(person.as_bytes())));
+            let found = self.store.get_entries(&names).await?;
+            let is_key = |name: &String| found.get(name).is_some_and(|value| value != TOMBSTONE);
+            if let Some(index) = names.iter().position(is_key) {
+                return Ok(Some(others[index]));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns a partition that is trimmed, or whose first writer is not known to have written a value of the `own` scope.
+    async fn partition_of_unknown_origin(
+        &self,
+        own: Scope,
+    ) -> Result<Option<PartitionId>, VaultError> {
+        let (mut first_writers, mut own_writers) = (Vec::new(), BTreeSet::new());
+        for partition in (0..self.client.partitions()).map(PartitionId) {
+            let Some(page) = self.first_data(partition).await? else { return Ok(Some(partition)) };
+            first_writers.extend(page.first().map(|first| (partition, first.req_id().client)));
+            let with_own_values = page.iter().filter(|one| scopes_of(one).contains(&own));
+            own_writers.extend(with_own_values.map(|one| one.req_id().client));
+        }
+        let unknown = first_writers.into_iter().find(|(_, writer)| !own_writers.contains(writer));
+        Ok(unknown.map(|(partition, _)| partition))
+    }
+
+    /// Returns the first page of the transactions that can have values, or `None` if the beginning is trimmed.
+    async fn first_data(
+        &self,
+        partition: PartitionId,
+    ) -> Result<Option<Vec<Transaction>>, VaultError> {
+        let (all, mut after) = (Query::new(), Mark::NONE);
+        loop {
+            let options = HistoryOptions::new().after(after).partial();
+            let mut page = self.client.retained_history(partition, &all, options).await?;
+            if page.after > after {
+                return Ok(None);
+            }
+            page.transactions.retain(can_have_values);
+            if !page.transactions.is_empty() || page.mark >= page.newest {
+                return Ok(Some(page.transactions));
+            }
+            after = page.mark;
+        }
     }
 
     async fn has_key(&self, scope: Scope, person: &str) -> Result<bool, VaultError> {
@@ -96,7 +150,7 @@ impl<S: KeyStore> Vault<S> {
         scopes: &LogScopes,
         partition: PartitionId,
         person: &str,
-        found: &mut Contents,
+        checked: &mut Vec<Scope>,
     ) -> Result<(), VaultError> {
         let (all, nothing) = (Query::new(), HistoryOptions::new().limit(0).without_archive());
         let end = self.client.retained_history(partition, &all, nothing).await?;
@@ -121,8 +175,8 @@ impl<S: KeyStore> Vault<S> {
                     break;
                 }
                 has_copies |= !scopes.all.contains(&scope);
-                if !scopes.all.contains(&scope) && !found.other_scopes.contains(&scope) {
-                    found.other_scopes.push(scope);
+                if !checked.contains(&scope) {
+                    checked.push(scope);
                     if self.has_key(scope, person).await? {
                         let evidence = format!(
                             "partition {} of this log has values of that scope",
@@ -144,8 +198,6 @@ impl<S: KeyStore> Vault<S> {
                 put_all(&self.store, &entry, &progress).await?;
             }
         }
-        found.has_data |= has_data;
-        found.has_own_values |= has_own_values;
         Ok(())
     }
 }

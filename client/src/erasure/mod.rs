@@ -17,6 +17,7 @@
 //! | `SCOPE.person.`, `SCOPE.replayed`, `SCOPE.in-use` | the same for a further scope, with 24 bytes of each hash |
 //! | `blinding` | the key of [`Vault::blind`], for all logs |
 //! | `log.` and a log's id in 16 hex digits | the log's scopes, separated by commas; new values use the first |
+//! | `scope.` and a number from 0 on | a scope other than `default` |
 //! | `owner` | the id of the store's first log, and ` adopted` if the store is older than this entry |
 //! | `searched.`, a partition's id in 16 hex digits, `.` and its number | how many of its transactions have no values of other scopes, or `own` once the search has ended |
 //! | `SCOPE.searched` | `trusted`, if an operator has declared that the scope's log is no copy of another |
@@ -24,6 +25,7 @@
 mod assignment;
 mod cipher;
 mod copies;
+mod directory;
 mod replay;
 mod scope;
 #[doc(hidden)]
@@ -54,7 +56,7 @@ pub const ERASED_EVENT: &str = "waltz-erased";
 /// The partition whose erasures are replayed.
 const FIRST: PartitionId = PartitionId(0);
 /// The consumer that keeps them from being trimmed.
-pub(crate) const CONSUMER: &str = "erasures";
+pub(crate) const CONSUMER: &str = waltz_protocol::cluster::ERASURE_CONSUMER;
 const TOMBSTONE: &str = "erased";
 const BLINDING: &str = "blinding";
 const LONGEST_ID: usize = 256;
