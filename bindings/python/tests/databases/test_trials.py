@@ -132,22 +132,51 @@ def test_a_setting_that_a_function_makes_ends_with_its_decision(layer, store):
     assert store.execute("SELECT n FROM numbers") == [(1,)]
 
 
-@on([("dbapi", "postgres")])
-def test_no_decision_sees_an_uncommitted_key_that_a_trigger_has_drawn(layer, store):
-    store.execute(
-        "CREATE TABLE audit (id serial, transaction bigint DEFAULT txid_current())",
+AUDIT = {
+    "postgres": [
+        "CREATE TABLE audit (id serial)",
         "CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS"
         " $$BEGIN INSERT INTO audit DEFAULT VALUES; RETURN NULL; END$$",
         "CREATE TRIGGER note AFTER UPDATE ON numbers EXECUTE FUNCTION note()",
-    )
+    ],
+    "mariadb": [
+        "CREATE TABLE audit (id serial)",
+        "CREATE TRIGGER note AFTER UPDATE ON numbers FOR EACH ROW INSERT INTO audit VALUES ()",
+    ],
+    "sqlite": [
+        "CREATE TABLE audit (id INTEGER PRIMARY KEY)",
+        "CREATE TRIGGER note AFTER UPDATE ON numbers BEGIN INSERT INTO audit VALUES (NULL); END",
+    ],
+}
+
+
+def shares_trials(layer, store, update="UPDATE numbers SET n = n + 1"):
+    """Whether any of eight concurrent decisions sees an uncommitted update."""
+    store.execute("DELETE FROM numbers", "INSERT INTO numbers VALUES (0)")
 
     async def decide(decision):
         async with layer.snapshot(decision) as query:
-            [(uncommitted,)] = await query("SELECT count(*) FROM audit WHERE transaction = txid_current()")
-        decision.append("UPDATE numbers SET n = n", event="sql")
-        return uncommitted
+            rows = await query("SELECT n FROM numbers")
+        decision.append(update, event="sql")
+        return rows != store.execute("SELECT n FROM numbers")
 
-    assert outcomes(layer, [decide] * 8) == [0] * 8
+    results = outcomes(layer, [decide] * 8)
+    assert set(results) <= {True, False}, results
+    return any(results)
+
+
+@on([("dbapi", kind) for kind in AUDIT])
+def test_no_decision_sees_an_uncommitted_key_that_a_trigger_has_drawn(layer, store, until):
+    until(lambda: shares_trials(layer, store))
+    store.execute(*AUDIT[store.kind])
+    assert not shares_trials(layer, store)
+
+
+@on([("dbapi", "mariadb")])
+def test_no_decision_sees_an_uncommitted_key_that_a_stored_function_has_drawn(layer, store):
+    body = "BEGIN INSERT INTO audit VALUES (); RETURN LAST_INSERT_ID(); END"
+    store.execute(AUDIT["mariadb"][0], f"CREATE FUNCTION draw() RETURNS INT DETERMINISTIC {body}")
+    assert not shares_trials(layer, store, "UPDATE numbers SET n = draw()")
 
 
 @on([*POSTGRES, ("dbapi", "mariadb"), *SQLITE])

@@ -37,7 +37,17 @@ const CHECK_DEFERRED: &str = "SET CONSTRAINTS ALL IMMEDIATE";
 /// Returns null without triggers, and otherwise whether one is deferred.
 const POSTGRES_TRIGGERS: &str =
     "SELECT bool_or(tginitdeferred)::int::text FROM pg_trigger WHERE NOT tgisinternal";
-const SQLITE_TRIGGERS: &str = "SELECT '0' FROM sqlite_master WHERE type = 'trigger' LIMIT 1";
+const SQLITE_TRIGGERS: &str = "SELECT '0' FROM sqlite_master WHERE type = 'trigger' \
+    UNION SELECT '0' FROM sqlite_temp_master WHERE type = 'trigger'";
+/// MySQL restores `LAST_INSERT_ID()` after a trigger or a stored function. It also hides triggers from a user without
+/// the privilege `TRIGGER`, who therefore has to assume that there are some.
+const MYSQL_TRIGGERS: &str = "SELECT '1' FROM DUAL \
+    WHERE EXISTS (SELECT 1 FROM information_schema.triggers WHERE event_object_schema = DATABASE()) \
+    OR EXISTS (SELECT 1 FROM information_schema.routines WHERE routine_schema = DATABASE() AND routine_type = 'FUNCTION') \
+    OR NOT EXISTS (SELECT 1 FROM information_schema.user_privileges \
+        WHERE privilege_type = 'TRIGGER' AND REPLACE(grantee, '''', '') = CURRENT_USER()) \
+    AND NOT EXISTS (SELECT 1 FROM information_schema.schema_privileges \
+        WHERE privilege_type = 'TRIGGER' AND REPLACE(grantee, '''', '') = CURRENT_USER() AND DATABASE() LIKE table_schema)";
 const POSTGRES_USED_SEQUENCE: &str = "SELECT 1 FROM pg_lock_status() \
     WHERE pid = pg_backend_pid() AND (SELECT true FROM pg_sequence WHERE seqrelid = relation) LIMIT 1";
 /// SQLite tells only a commit whether deferred foreign keys hold, so this lists the rows that violate them.
@@ -281,11 +291,12 @@ impl<E> Session<E> {
         let triggers = match self.options().dialect {
             Dialect::Postgres => Some(POSTGRES_TRIGGERS),
             Dialect::Sqlite => Some(SQLITE_TRIGGERS),
-            _ => None,
+            Dialect::MySql => Some(MYSQL_TRIGGERS),
+            Dialect::Other => None,
         };
         if let Some(sql) = triggers.filter(|_| trial.decisions == 1) {
             match self.query(TRY, sql).await?.number(0) {
-                // The next decision would not see what a deferred trigger writes.
+                // The next decision would not see what a deferred trigger writes, or would see a key that MySQL does not report.
                 Some(1) => return Ok(false),
                 found => trial.has_triggers = found.is_some(),
             }

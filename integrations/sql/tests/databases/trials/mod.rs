@@ -1,5 +1,6 @@
 //! Tests decisions that are tried before they are appended.
 
+mod catching_up;
 mod partitions;
 
 use std::sync::{Arc, Mutex};
