@@ -3,7 +3,7 @@
 import contextlib
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Literal
 
 from ._lease import Lease
 from ._marks import _A_CENTURY, Marks
@@ -52,12 +52,17 @@ class Comparison:
 
 
 def compare(
-    original: Marks[Any], copy: Marks[Any], tables: Iterable[str], ignore: Iterable[str], timeout: float | None = None
+    original: Marks[Any],
+    copy: Marks[Any],
+    tables: Iterable[str],
+    ignore: Iterable[str],
+    timeout: float | None = None,
+    rehearsal: Literal["before", "after"] | None = None,
 ) -> Comparison:
     """Compares at equal marks, which may take `timeout` seconds to reach. Without a timeout, the marks are ignored."""
     scope = [[names] if isinstance(names, str) else list(names) for names in (tables, ignore)]
     limit = None if timeout is None else micros(min(timeout, _A_CENTURY))
-    native = copy._machine.get().ask("compare", original._machine.get(), *scope, limit)
+    native = copy._machine.get().ask("compare", original._machine.get(), *scope, limit, rehearsal)
     leases: dict[int, Lease] = {}
     snapshots = contextlib.ExitStack(), contextlib.ExitStack()
     with snapshots[0], snapshots[1], contextlib.ExitStack() as at_end:

@@ -1,14 +1,13 @@
 """Rehearses an import in an empty database, and compares the result with the original."""
 
 from collections.abc import AsyncIterable, Collection, Iterable
-from typing import Any
+from typing import Any, Literal
 
 from ._async import connect_async
 from ._callbacks import Callbacks
 from ._client import connect
 from ._comparison import Comparison, compare
 from ._connection import Server
-from ._errors import Refused
 from ._imports import OnProgress, Row, import_options, run_import, run_import_async
 from ._rebuild import _databases
 
@@ -33,11 +32,11 @@ def rehearse_import(
     Empty or drop the copy afterwards. `Client.import_rows`, `Rebuild.compare` and `connect` describe the arguments.
     """
     databases = _Databases(original, copy, tables, ignore)
-    databases.require_distinct()
+    databases.check("before")
     settings["partitions"] = []
     with connect(server, callbacks=copy, **settings) as client:
         run_import(client._native, import_options(id, jobs, None, strict), rows, progress, "rehearse_import")
-    return databases.require_equal()
+    return databases.check("after")
 
 
 async def rehearse_import_async(
@@ -56,13 +55,13 @@ async def rehearse_import_async(
 ) -> Comparison:
     """Like `rehearse_import`, for databases that run in this event loop."""
     databases, options = _Databases(original, copy, tables, ignore), import_options(id, jobs, None, strict)
-    await databases.copy._drive(databases.require_distinct)
+    results: list[Comparison] = []
+    await databases.copy._drive(lambda: results.append(databases.check("before")))
     settings["partitions"] = []
     async with await connect_async(server, callbacks=copy, **settings) as client:
         await run_import_async(client._calls, client._native, options, rows, progress, "rehearse_import")
-    results: list[Comparison] = []
-    await databases.copy._drive(lambda: results.append(databases.require_equal()))
-    return results[0]
+    await databases.copy._drive(lambda: results.append(databases.check("after")))
+    return results[-1]
 
 
 class _Databases:
@@ -70,15 +69,5 @@ class _Databases:
         self._original, self.copy = _databases(original, copy)
         self._scope = tables, ignore
 
-    def require_distinct(self) -> None:
-        """The original's marks may be unused too, so they don't keep it from being taken for the copy."""
-        if (before := self._compare()).equal and before.rows:
-            raise Refused("the copy has the original's rows already; each rehearsal needs empty tables")
-
-    def require_equal(self) -> Comparison:
-        if not (comparison := self._compare()).equal:
-            raise Refused(f"a rebuild would differ from the original. Nothing was appended. {comparison}")
-        return comparison
-
-    def _compare(self) -> Comparison:
-        return compare(self._original._marks, self.copy._marks, *self._scope)
+    def check(self, stage: Literal["before", "after"]) -> Comparison:
+        return compare(self._original._marks, self.copy._marks, *self._scope, rehearsal=stage)

@@ -200,5 +200,5 @@ pub use options::SqlOptions;
 pub use query::ReadQuery;
 pub use reader::Reader;
 pub use sqlx;
-pub use waltz_marks::rows::{Cause, Comparison, Difference, RowsError, Scope};
+pub use waltz_marks::rows::{Cause, Comparison, Difference, RehearsalError, RowsError, Scope};
 pub use waltz_marks::{TableName, TableNameError};

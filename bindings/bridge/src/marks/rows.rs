@@ -8,7 +8,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use waltz_core::time::Time;
-use waltz_marks::rows::{Comparison, Difference, ReadStep, Reading, RowsError, Scope};
+use waltz_marks::rows::{
+    Comparison, Difference, ReadStep, Reading, RehearsalError, RowsError, Scope,
+};
 use waltz_marks::{Cell, Marks};
 
 use crate::engine::locked;
@@ -17,20 +19,30 @@ use crate::value::call::Call;
 use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
 
-/// Takes the original's marks table, the tables, what to ignore, and a timeout unless the marks don't matter.
+type Check = fn(&Comparison) -> Result<(), RehearsalError>;
+
+/// Takes the original's marks table, the tables, what to ignore, a timeout unless the marks don't matter, and for a
+/// rehearsal `before` or `after`.
 pub(super) fn compare(copy: &Marks, mut given: Arguments) -> Result<Call, Fault> {
     let original = given.object::<Table>("a marks table")?.marks();
     let scope = Scope::default()
         .tables(given.each("`tables`", |it| it.text("a table"))?)
         .ignore(given.each("`ignore`", |it| it.text("a table or a column"))?);
     let timeout = given.optional(|it| it.duration("a timeout"))?;
+    let check: Check = match given.optional(|it| it.text("the stage of a rehearsal"))?.as_deref() {
+        None => |_| Ok(()),
+        Some("before") => Comparison::before_rehearsal,
+        Some("after") => Comparison::after_rehearsal,
+        Some(other) => return Err(Fault::unknown(other)),
+    };
     let reading = Mutex::new(Some(copy.compare(&original, scope, timeout)));
-    Ok(Call::answer(Arc::new(Comparing { reading, began: Instant::now() })))
+    Ok(Call::answer(Arc::new(Comparing { reading, check, began: Instant::now() })))
 }
 
 struct Comparing {
     /// `None` once it has ended.
     reading: Mutex<Option<Reading<Comparison>>>,
+    check: Check,
     began: Instant,
 }
 
@@ -44,7 +56,11 @@ impl Comparing {
             ReadStep::Query(side, query) => list!["query", side as u32, query.sql],
             ReadStep::Close(side) => list!["close", side as u32],
             ReadStep::Sleep(pause) => list!["sleep", pause.as_micros() as u64],
-            ReadStep::End(result) => return Ok(list!["done", result?]),
+            ReadStep::End(result) => {
+                let comparison = result?;
+                (self.check)(&comparison).map_err(Fault::refused)?;
+                return Ok(list!["done", comparison]);
+            }
         };
         *slot = Some(reading);
         Ok(step)

@@ -6,7 +6,7 @@ use tokio::task::JoinError;
 use waltz_client::classify::{Classify, ErrorKind as Kind};
 use waltz_client::erasure::VaultError;
 use waltz_client::import::ImportError;
-use waltz_client::workers::WorkerError;
+use waltz_client::workers::{FinalFailure, WorkerError};
 use waltz_client::{
     AppendError, ClientError, ClientId, ClusterKey, Conflict, ConnectError, EntityError, FeedError,
     FetchError, Generation, InDoubt, Mark, OnceError, OperateError, PartitionId, RebuildError,
@@ -39,6 +39,10 @@ impl Fault {
 
     pub(crate) fn failed(message: impl ToString) -> Self {
         Self::new(Kind::Failed, message)
+    }
+
+    pub(crate) fn refused(message: impl ToString) -> Self {
+        Self::new(Kind::Refused, message)
     }
 
     pub(crate) fn timed_out(message: String) -> Self {
@@ -140,7 +144,8 @@ from_classified!(
 impl From<SubmitError> for Fault {
     fn from(error: SubmitError) -> Self {
         if let SubmitError::Context(cause) = &error
-            && let Some(fault) = cause.downcast_ref::<Self>()
+            && let wrapped = cause.source().filter(|_| cause.is::<FinalFailure>())
+            && let Some(fault) = wrapped.unwrap_or(&**cause).downcast_ref::<Self>()
         {
             return fault.clone();
         }

@@ -22,6 +22,7 @@ mod equal_marks;
 pub(crate) mod gate;
 mod pairing;
 mod reading;
+mod rehearsal;
 mod scan;
 mod scope;
 mod source;
@@ -31,6 +32,7 @@ pub use catalog::{Column, Table};
 pub use comparison::{Comparison, Contents};
 pub use difference::{Cause, Difference};
 pub use reading::Reading;
+pub use rehearsal::RehearsalError;
 pub use scope::Scope;
 pub use source::{Query, QueryPurpose, ReadStep, RowsError, Side};
 

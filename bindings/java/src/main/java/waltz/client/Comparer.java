@@ -9,7 +9,8 @@ final class Comparer {
     private Comparer() {
     }
 
-    static Comparison compare(MarksTable original, MarksTable copy, CompareOptions options, boolean atEqualMarks)
+    /** {@code rehearsal} is "before" or "after" for a rehearsal's checks, or null to compare at equal marks. */
+    static Comparison compare(MarksTable original, MarksTable copy, CompareOptions options, String rehearsal)
         throws SQLException {
         try (MarksOperation first = new MarksOperation(original, "snapshot");
             MarksOperation second = new MarksOperation(copy, "snapshot")) {
@@ -20,7 +21,7 @@ final class Comparer {
                 snapshot.close();
             }
             Handle comparison = (Handle) copy.machine().ask("compare", original.machine(), options.tables,
-                options.ignored, atEqualMarks ? options.timeout : null);
+                options.ignored, rehearsal == null ? options.timeout : null, rehearsal);
             try {
                 return performSteps(comparison, snapshots);
             } finally {

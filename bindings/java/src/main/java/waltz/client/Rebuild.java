@@ -69,7 +69,7 @@ public final class Rebuild implements AutoCloseable {
         if (!(copy instanceof AbstractClientCallbacksForJDBC database)) {
             throw new IllegalStateException("only a rebuild with AbstractClientCallbacksForJDBC has tables to compare");
         }
-        return Comparer.compare(serving.marksTable(), database.marksTable(), options, true);
+        return Comparer.compare(serving.marksTable(), database.marksTable(), options, null);
     }
 
     /** The consumer that holds back retention. Pass it to {@link WaltzClient#removeConsumer} after the last run. */

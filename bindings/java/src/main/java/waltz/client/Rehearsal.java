@@ -20,11 +20,7 @@ public final class Rehearsal {
     public static Comparison run(ImportOptions options, Iterator<ImportRow> rows,
         AbstractClientCallbacksForJDBC original, AbstractClientCallbacksForJDBC copy, CompareOptions tables,
         WaltzClientConfig config) throws SQLException {
-        // The original's marks may be unused too, so they don't keep it from being taken for the copy.
-        Comparison before = Comparer.compare(original.marksTable(), copy.marksTable(), tables, false);
-        if (before.isEqual() && before.rows() > 0) {
-            throw new RefusedException("the copy has the original's rows already; each rehearsal needs empty tables");
-        }
+        Comparer.compare(original.marksTable(), copy.marksTable(), tables, "before");
         AtomicReference<Handle> connection = new AtomicReference<>();
         try (WaltzClient client = new WaltzClient(copy, config.withoutPartitions(), opened -> {
             opened.ask("connect");
@@ -32,10 +28,6 @@ public final class Rehearsal {
         })) {
             Importer.run(connection.get(), "rehearse_import", options, rows, client::checkWaitForAllPartitions);
         }
-        Comparison after = Comparer.compare(original.marksTable(), copy.marksTable(), tables, false);
-        if (!after.isEqual()) {
-            throw new RefusedException("a rebuild would differ from the original. Nothing was appended. " + after);
-        }
-        return after;
+        return Comparer.compare(original.marksTable(), copy.marksTable(), tables, "after");
     }
 }
