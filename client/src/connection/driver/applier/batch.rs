@@ -1,0 +1,187 @@
+//! Passes a batch to the callbacks, and publishes the result to callers, watches and metrics.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
+use std::time::Duration;
+
+use waltz_core_client::{Attachment, NotApplied};
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::record::Run;
+use waltz_protocol::time::Time;
+use waltz_runtime::Timer;
+
+use super::Applier;
+use super::committed::{Committed, poll_deadlines, report_overdue};
+use crate::connection::driver::Event;
+use crate::connection::dynamic::Fed;
+use crate::connection::mark_checks::Access;
+use crate::connection::shared::Shared;
+use crate::connection::telemetry::Count;
+use crate::values::stall::not_applied;
+
+/// A batch that takes this long is logged, and again whenever its time has doubled.
+const SLOW_BATCH: Duration = Duration::from_secs(10);
+
+impl<T: Timer> Applier<T> {
+    pub(super) async fn apply(&mut self, attachment: Attachment, runs: &[Run]) {
+        let (Some(first), Some(last)) = (runs.first(), runs.last()) else { return };
+        // The database has what a trial has committed or seen. The machine passes the rest of the batch again.
+        let stored =
+            self.trials.as_ref().map(|queue| queue.stored()).filter(|it| it.includes(first.first));
+        let (first, last) =
+            (first.first, stored.map_or(last.last(), |stored| stored.min(last.last())));
+        for committed in self.committed.iter_mut().take_while(|one| last.includes(one.id)) {
+            committed.complete();
+        }
+        let began = self.timer.now();
+        let stamp = self.shared.mark_checks.begin(self.partition, Access::Apply);
+        let mut warn_at = self.logs_slow_batches.then(|| began + SLOW_BATCH);
+        let fed = Fed { partition: self.partition, runs, loader: self.loader.as_ref() };
+        let (applied, result) = if stored.is_some() {
+            (0, Ok(()))
+        } else {
+            self.trials.iter().for_each(|queue| queue.caught_up());
+            let mut applying = pin!(self.callbacks.apply(fed, &mut self.batch));
+            poll_fn(|cx| {
+                let applied = applying.as_mut().poll(cx);
+                while applied.is_pending()
+                    && let Poll::Ready(now) =
+                        poll_deadlines(&self.committed, warn_at, &mut self.timer, cx)
+                {
+                    report_overdue(&mut self.committed, &self.shared, now);
+                    if warn_at.is_some_and(|due| due <= now) {
+                        warn_of_slow_batch(&self.shared, self.partition, first, now - began);
+                        warn_at = Some(now + (now - began));
+                    }
+                }
+                applied
+            })
+            .await
+        };
+        let ended = self.timer.now();
+        let applied = match result {
+            Ok(()) => (last.count() - first.0) as usize,
+            Err(_) => applied.min(self.batch.len() - 1),
+        };
+        let mark = Mark::before(TransactionId(first.0 + applied as u64));
+        let runs: Vec<_> = runs.iter().filter_map(|run| run.slice(first, mark)).collect();
+        self.shared.watches.applied(self.partition, &runs, self.loader.is_none());
+        self.shared.marks.store(self.partition, mark);
+        let failure = result.as_ref().err().map(not_applied);
+        match failure {
+            Some(NotApplied::WentBack(_)) => self.went_back(),
+            Some(NotApplied::Failed(_)) if !self.stands_still => {
+                self.shared.mark_checks.check_all()
+            }
+            _ => {}
+        }
+        self.shared
+            .mark_checks
+            .end(self.partition, (failure.is_none() && stored.is_none()).then_some(stamp));
+        #[cfg(feature = "workers")]
+        self.shared.taps.applied(
+            self.partition,
+            mark,
+            if self.loader.is_none() { &runs } else { &[] },
+        );
+        self.telemetry.high_water_mark.set(mark.count() as f64);
+        self.count(&runs, matches!(failure, Some(NotApplied::Failed(_))));
+        self.stand_still(mark, failure.as_ref());
+        if stored.is_none() {
+            self.shared.telemetry.applies.record(ended - began);
+        }
+        self.settle(ended, mark, last);
+        if let (Err(error), Some(NotApplied::Failed(_))) = (&result, &failure) {
+            let (partition, failed) = (self.partition, &self.batch[applied]);
+            self.callbacks.uncaught_exception(failed, error);
+            let id = failed.id();
+            let telemetry = &self.shared.telemetry;
+            telemetry
+                .say(|| format!("partition {partition}: transaction {id} fails to apply: {error}"));
+        }
+        self.batch.clear();
+        self.shared.lock_names.examine(&runs);
+        self.finish_batch(attachment, mark, failure);
+    }
+
+    /// Advances the high-water mark over transactions that the callbacks would ignore.
+    pub(super) fn skip(&mut self, attachment: Attachment, mark: Mark) {
+        self.committed.iter_mut().for_each(Committed::complete);
+        let before = self.shared.watches.skipped(self.partition, mark);
+        self.shared.marks.store(self.partition, mark);
+        self.telemetry.high_water_mark.set(mark.count() as f64);
+        self.shared
+            .telemetry
+            .add(Count::AppliedTransactions, mark.count().saturating_sub(before.count()));
+        #[cfg(feature = "workers")]
+        self.shared.taps.applied(self.partition, mark, &[]);
+        self.settle(self.timer.now(), mark, mark);
+        self.finish_batch(attachment, mark, None);
+    }
+
+    fn finish_batch(&mut self, attachment: Attachment, mark: Mark, failure: Option<NotApplied>) {
+        for warning in self.shared.lock_names.take_warnings() {
+            tracing::warn!("{warning}");
+            self.shared.telemetry.say(|| warning);
+        }
+        let is_observing = failure.is_none() && self.callbacks.is_observing(self.partition);
+        self.tell(Event::Applied { attachment, mark, failure, is_observing });
+        // Notify callers only after the mark has moved. Otherwise their next context would execute at the old mark, and
+        // have to execute again.
+        while let Some(mut committed) = self.committed.pop_front_if(|one| mark.includes(one.id)) {
+            committed.tell();
+        }
+    }
+
+    /// Updates health checks and metrics: the partition is stalled after `mark` if there is a `failure`.
+    pub(super) fn stand_still(&mut self, mark: Mark, failure: Option<&NotApplied>) {
+        if failure.is_none() && !self.stands_still {
+            return;
+        }
+        let left = matches!(failure, Some(NotApplied::LeftToNewer(_)));
+        self.telemetry.left_to_newer.set(f64::from(u8::from(left)));
+        self.stands_still = failure.is_some();
+        self.shared.standstills.set(self.partition, failure.map(|why| (mark.next(), why.clone())));
+    }
+
+    /// Updates the metrics with the batch's result.
+    fn count(&self, applied: &[Run], failed: bool) {
+        let telemetry = &self.shared.telemetry;
+        let bytes: usize = applied.iter().map(Run::plain_bytes).sum();
+        let count = applied.iter().map(|run| u64::from(run.count)).sum();
+        telemetry.add(Count::AppliedTransactions, count);
+        telemetry.add(Count::AppliedBytes, bytes as u64);
+        telemetry.add(Count::ApplyFailures, failed.into());
+        self.telemetry.apply_failures.increment(failed.into());
+    }
+
+    /// Finishes the calls up to `applied`, except for notifying their callers. Calls up to `given` that failed to apply
+    /// are still reported as committed; only their `on_application` has to wait.
+    fn settle(&mut self, now: Time, applied: Mark, given: Mark) {
+        let shared = &*self.shared;
+        let given = self.committed.iter_mut().take_while(|one| given.includes(one.id));
+        let freed = given.filter_map(|committed| {
+            if applied.includes(committed.id) {
+                return committed.applied(shared, now);
+            }
+            committed.report(shared, now);
+            None
+        });
+        shared.permits.free(freed.sum());
+    }
+}
+
+fn warn_of_slow_batch(
+    shared: &Shared,
+    partition: PartitionId,
+    first: TransactionId,
+    took: Duration,
+) {
+    let text = format!(
+        "the batch from transaction {first} on is still being applied after {} s; check whether it waits for a lock or a connection",
+        took.as_secs()
+    );
+    tracing::warn!(%partition, "{text}");
+    shared.telemetry.say(|| format!("partition {partition}: {text}"));
+}
