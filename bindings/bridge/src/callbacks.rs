@@ -76,16 +76,19 @@ impl ClientCallbacks for Callbacks {
     }
 
     fn imports_to_skip(&self) -> Vec<String> {
-        self.table.as_ref().map(|table| table.imports_to_skip()).unwrap_or_default()
+        self.table.as_ref().map(|table| table.marks().imports_to_skip()).unwrap_or_default()
     }
 
     async fn settle_import(&self, id: &str, step: ImportStep) -> Result<bool, CallbackError> {
-        let step = match step {
-            ImportStep::Starting => "starting",
-            ImportStep::FoundInLog => "found_in_log",
-            ImportStep::Importing => "importing",
+        let request = match step {
+            ImportStep::Starting => list!["starting", id],
+            ImportStep::Searched(rows) => {
+                let rows = rows.into_iter().map(|(partition, first)| list![partition, first.0]);
+                list!["searched", id, Value::from_iter(rows)]
+            }
+            ImportStep::Importing => list!["importing", id],
         };
-        Ok(self.fact(list![step, id]).await? != StoredFact::Value(0))
+        Ok(self.fact(request).await? != StoredFact::Value(0))
     }
 
     async fn follow(&self, partition: PartitionId, log: CreationId) -> Result<(), CallbackError> {

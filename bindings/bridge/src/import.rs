@@ -43,7 +43,7 @@ impl<T> Drop for Task<T> {
 }
 
 /// Takes the id, whether the rows are jobs, `since` as pairs of a partition and a mark, and `strict`.
-pub(crate) fn take_options(mut given: Arguments) -> Result<ImportOptions, Fault> {
+fn take_options(mut given: Arguments) -> Result<ImportOptions, Fault> {
     let mut options =
         ImportOptions::new(given.text("the id of an import")?).jobs(given.flag("jobs")?);
     for (partition, mark) in given.each("`since`", |it| {
@@ -80,6 +80,10 @@ impl Importing {
             .map_err(|fault| ImportError::BadRow { number, key, reason: fault.to_string() }.into())
     }
 
+    fn take_rows(&self, mut given: Arguments) -> Result<Vec<ImportRow>, Fault> {
+        std::iter::from_fn(|| given.optional(|it| self.take_row(it)).transpose()).collect()
+    }
+
     async fn add(&self, rows: Vec<ImportRow>) -> Result<Value, Fault> {
         let mut batch = self.batch.lock().await;
         let mut import = batch.take().ok_or_else(has_ended)?.result().await?;
@@ -89,6 +93,15 @@ impl Importing {
             Ok(import)
         })));
         Ok(value_of(progress))
+    }
+
+    async fn announce(&self, rows: Vec<ImportRow>) -> Result<Value, Fault> {
+        let mut batch = self.batch.lock().await;
+        let mut import = batch.take().ok_or_else(has_ended)?.result().await?;
+        let announcing = async move { Ok((import.announce(rows).await?, import)) };
+        let (is_done, import) = Task(self.runtime.spawn(announcing)).result().await?;
+        *batch = Some(Task(self.runtime.spawn(async move { Ok(import) })));
+        Ok(is_done.into())
     }
 
     async fn finish(&self) -> Result<Value, Fault> {
@@ -123,14 +136,15 @@ fn value_of(progress: ImportProgress) -> Value {
 
 impl Target for Importing {
     /// `convert` ignores its arguments. With it, a binding finds the row that it can't convert to values.
-    fn call(self: Arc<Self>, name: &str, mut given: Arguments) -> Result<Call, Fault> {
+    fn call(self: Arc<Self>, name: &str, given: Arguments) -> Result<Call, Fault> {
         Ok(match name {
             "add" => {
-                let mut rows = Vec::new();
-                while let Some(row) = given.optional(|it| self.take_row(it))? {
-                    rows.push(row);
-                }
+                let rows = self.take_rows(given)?;
                 Call::polled(async move { self.add(rows).await })
+            }
+            "announce" => {
+                let rows = self.take_rows(given)?;
+                Call::polled(async move { self.announce(rows).await })
             }
             "finish" => Call::polled(async move { self.finish().await }),
             "convert" => Call::answer(()),

@@ -23,7 +23,7 @@ use waltz_core::time::Time;
 use waltz_marks::check::Observer;
 use waltz_marks::{
     Applied, Backend, Cell, Failure, FailureKind, Guard, Loaded, Marks, Mode, Next, Operation,
-    Options, Position, Refusal, Reply, Rows, Selection, Skipped, Step, TableName,
+    Options, Position, Refusal, Reply, Rows, Selection, SkipError, Skipped, Step, TableName,
     continuing_groups,
 };
 
@@ -135,15 +135,16 @@ impl Table {
             Selection::without(skipped).beginning_with_imported(imported)
         };
         let marks = self.marks();
-        let operation = marks.apply_selected(partition, first, count, ids, select);
-        Ok(start_with(&marks, operation.map(count_of), selected))
+        let operation = marks.select_and_apply(partition, first, count, ids, select);
+        let operation = operation.map(|result| match result {
+            Ok(applied) => ended(count_of(applied)),
+            Err(SkipError::Marks(error)) => failed(&error),
+            Err(unconfirmed) => list!["failed", "marks", unconfirmed.to_string(), Value::Nothing],
+        });
+        Ok(start_with(&marks, operation, selected))
     }
 
-    pub(crate) fn imports_to_skip(&self) -> Vec<String> {
-        self.skip.imports.iter().cloned().collect()
-    }
-
-    /// Takes the key of a fact and its new value, or the name of an `ImportStep` and the import's id.
+    /// Takes the key of a fact and its new value, or the name of an `ImportStep`, the import's id and the step's rows.
     fn fact(&self, mut request: Arguments) -> Result<Call, Fault> {
         let (marks, key) = (&self.marks(), request.text("a fact")?);
         if let Some(fact) = DatabaseFact::from_key(&key) {
@@ -153,7 +154,13 @@ impl Table {
         let id = request.text("the id of an import")?;
         let operation = match key.as_str() {
             "starting" => marks.may_start(id),
-            "found_in_log" => marks.import_found(id),
+            "searched" => {
+                let rows = request.each("the first rows", |it| {
+                    let mut row = it.pair("a row")?;
+                    Ok((row.partition()?, TransactionId(row.number("an id")?)))
+                })?;
+                marks.import_searched(id, rows).map(|result| result.map(|()| true))
+            }
             "importing" => marks.importing(id).map(|result| result.map(|()| true)),
             _ => return Err(Fault::unknown(&key)),
         };
@@ -227,18 +234,21 @@ fn start<T: Into<Value> + 'static>(
     marks: &Marks,
     operation: Operation<Result<T, Error>, i64>,
 ) -> Call {
-    start_with(marks, operation, Arc::default())
+    start_with(marks, operation.map(ended), Arc::default())
 }
 
-fn start_with<T: Into<Value> + 'static>(
-    marks: &Marks,
-    operation: Operation<Result<T, Error>, i64>,
-    selected: Arc<OnceLock<Selected>>,
-) -> Call {
-    let operation = operation.map(|result| match result {
+fn ended<T: Into<Value>>(result: Result<T, Error>) -> Value {
+    match result {
         Ok(result) => list!["done", result.into()],
         Err(error) => failed(&error),
-    });
+    }
+}
+
+fn start_with(
+    marks: &Marks,
+    operation: Operation<Value, i64>,
+    selected: Arc<OnceLock<Selected>>,
+) -> Call {
     let (guard, backend) = (operation.guard().clone(), operation.backend().clone());
     Call::answer(Arc::new(Running {
         session: Session { marks: marks.clone(), guard, backend },

@@ -93,8 +93,6 @@ def test_asyncio_takes_both_kinds_of_iterables(cluster, client):
         ({"locks": waltz.Lock("customer", 1)}, "locks come in a list"),
         ({"labels": {"count": 1}}, "a label has to be a string"),
         ({"time": date(2020, 1, 1)}, "has to be a datetime"),
-        ({"time": datetime(2020, 1, 1)}, "this machine's time zone"),
-        ({"data": array.array("i", [1])}, "this machine's byte order"),
     ],
 )
 def test_a_bad_row_is_named(client, fields, reason):
@@ -103,11 +101,16 @@ def test_a_bad_row_is_named(client, fields, reason):
         client.import_rows("numbers", [*rows([0, 1]), bad, *rows([2])])
 
 
-def test_an_import_that_began_with_local_times_goes_on_with_a_warning(client, until, caplog):
-    source = [waltz.Row(key, "", partition=0, time=datetime(2020, 1, 1)) for key in range(2)]
-    client.import_rows("local", source[:1], strict=False)
-    assert client.import_rows("local", source) == (2, 1, 2)
-    until(lambda: "row 2 is imported although its time has no" in caplog.text)
+@pytest.mark.parametrize(
+    ("fields", "reason"),
+    [
+        ({"time": datetime(2020, 1, 1)}, "this machine's time zone"),
+        ({"data": array.array("i", [1])}, "this machine's byte order"),
+    ],
+)
+def test_a_row_that_depends_on_the_machine_is_imported_with_a_warning(client, until, caplog, fields, reason):
+    assert client.import_rows("local", [waltz.Row(**{"key": 1, "data": "", "partition": 0, **fields})]) == (1, 1, 1)
+    until(lambda: re.search(f"row 1 is imported although .*{reason}", caplog.text))
 
 
 def test_a_row_with_a_stored_key_is_an_error_or_a_warning_if_it_differs(client, until, caplog):
@@ -133,6 +136,9 @@ def test_a_row_that_its_entity_would_never_read_is_refused(client):
         with pytest.raises(ValueError, match='the counter entity "7" would never read it'):
             client.import_rows("counters", [dataclasses.replace(row, **mistake)])
     client.import_rows("counters", [row])
+    client.import_rows("table", [dataclasses.replace(row, event="counted", locks=[waltz.Lock("counter", 7)])])
+    client.import_rows("begun", [dataclasses.replace(row, locks=[])], strict=False)
+    assert client.import_rows("begun", [dataclasses.replace(row, key=key, locks=[]) for key in (7, 8)]) == (2, 1, 2)
     assert counters.read("7").total == 6
 
 

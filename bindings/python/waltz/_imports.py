@@ -56,13 +56,23 @@ def import_options(id: str, jobs: bool, since: Mapping[int, int] | None, strict:
 
 
 def run_import(
-    client: Object, options: tuple[object, ...], rows: Iterable[Row], progress: OnProgress, call: str = "import"
+    client: Object,
+    options: tuple[object, ...],
+    rows: Iterable[Row],
+    progress: OnProgress,
+    call: str = "import",
+    serving: Object | None = None,
 ) -> ImportProgress:
+    """The database of the `serving` client checks and records the import, as if that client ran it."""
     batch = _Batch(progress)
     native = client.ask(call, *options)
+    announcer = None if serving is None else serving.ask("import", *options)
 
     def send() -> None:
+        nonlocal announcer
         with batch.take(native) as fields:
+            if announcer is not None and announcer.ask("announce", *fields):
+                announcer = None
             reply = native.ask("add", *fields)
         batch.report(reply)
 

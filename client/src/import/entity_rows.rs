@@ -6,7 +6,7 @@ use waltz_protocol::id::PartitionId;
 use waltz_protocol::locks::LockId;
 use waltz_protocol::query::Query;
 
-use super::format::Prepared;
+use super::format::{Doubt, Prepared};
 use crate::connection::client::Client;
 use crate::entities::format::{CHANGES, LAYOUT, Layout, may_change};
 use crate::reading::history::HistoryOptions;
@@ -40,7 +40,7 @@ impl EntityKinds {
 
     /// Explains why the row's entity would not find it. Locks are hashes, so the entity's key is taken from the label
     /// `key.0`, or else from the row's own key.
-    pub(super) fn doubt(&self, row: &Prepared) -> Option<String> {
+    pub(super) fn doubt(&self, row: &Prepared) -> Option<Doubt> {
         let draft = &row.request.draft;
         let (event, labelled) = (draft.labels.event(), draft.labels.get("key.0"));
         let key = labelled.unwrap_or(&row.key);
@@ -58,7 +58,9 @@ impl EntityKinds {
             } else {
                 return None;
             };
-            Some(format!("the {kind} entity {key:?} would never read it, because {reason}"))
+            let reason = format!("the {kind} entity {key:?} would never read it, because {reason}");
+            // A row that is meant only for a database may use the same name for its lock.
+            Some(Doubt { reason, may_be_intended: event != Some(kind) && labelled.is_none() })
         })
     }
 }

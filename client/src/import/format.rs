@@ -35,8 +35,15 @@ pub(super) struct Prepared {
     pub(super) request: AppendRequest,
     /// The size of its record.
     pub(super) bytes: usize,
-    /// Why the row is probably a mistake, if it is.
-    pub(super) doubt: Option<String>,
+    pub(super) doubt: Option<Doubt>,
+}
+
+/// Why a row is probably a mistake.
+#[derive(Debug, Clone)]
+pub(super) struct Doubt {
+    pub(super) reason: String,
+    /// Whether a correct program can have such a row. Only a rehearsal then refuses it.
+    pub(super) may_be_intended: bool,
 }
 
 /// What rows with the same key are compared by. The data itself may differ, because encryption is randomized.
@@ -127,7 +134,7 @@ impl Format {
         if let Err(reason) = check(&request) {
             return Err(ImportError::BadRow { number, key, reason });
         }
-        let lock = PartitionLocalLock::keyed("waltz-import-row", [&*self.id, &*key].join("/"));
+        let lock = row_lock(&self.id, &key);
         let mut request = AppendRequest { draft: request.draft, ..AppendRequest::default() }
             .lock(self.lock_kind, self.lock)
             .append_lock(lock)
@@ -173,6 +180,11 @@ impl Format {
             "import {id:?} was begun {way} the option `jobs`; continue it in the same way"
         )))
     }
+}
+
+/// The lock by which a row of an import is found.
+pub(super) fn row_lock(import: &str, key: &str) -> PartitionLocalLock {
+    PartitionLocalLock::keyed("waltz-import-row", [import, key].join("/"))
 }
 
 /// Explains why a request can't be a row.

@@ -34,7 +34,7 @@ use std::time::{Duration, SystemTime};
 
 use entity_rows::EntityKinds;
 pub use error::ImportError;
-use format::{Outline, Prepared};
+use format::{Doubt, Outline, Prepared};
 use futures_util::future::join_all;
 use rehearsal::Rehearsal;
 use stored::StoredRows;
@@ -93,8 +93,9 @@ impl ImportOptions {
         Self { makes_jobs, ..self }
     }
 
-    /// Whether likely mistakes are refused, as they are by default: a row that its entity would never read, or a new
-    /// import while the client's database is set to skip only other imports.
+    /// Whether mistakes are refused, as they are by default: an entity's event that the entity would never read, or an
+    /// id that seems to be a misspelling of an import that the client's database skips. A rehearsal also refuses the
+    /// rows for which an import logs a warning.
     #[must_use]
     pub fn strict(self, is_strict: bool) -> Self {
         Self { is_strict, ..self }
@@ -123,7 +124,7 @@ pub struct ImportRow {
     partition: PartitionId,
     request: AppendRequest,
     time: Option<SystemTime>,
-    doubt: Option<String>,
+    doubt: Option<Doubt>,
 }
 
 impl ImportRow {
@@ -146,7 +147,7 @@ impl ImportRow {
     #[doc(hidden)]
     #[must_use]
     pub fn doubtful(self, reason: String) -> Self {
-        Self { doubt: Some(reason), ..self }
+        Self { doubt: Some(Doubt { reason, may_be_intended: true }), ..self }
     }
 }
 
@@ -173,6 +174,8 @@ pub struct Import {
     /// Whether doubtful rows are imported: the option allows it, or an earlier run has imported such a row.
     accepts_doubts: bool,
     has_warned_of_doubt: bool,
+    /// Whether the client's database has checked the import.
+    is_announced: bool,
     /// How many rows were left out for a row with the same key and other contents.
     changed: u64,
     /// The size of a group. It shrinks if a server refuses one.
@@ -211,6 +214,7 @@ impl Client {
             rehearsal: None,
             accepts_doubts: !options.is_strict,
             has_warned_of_doubt: false,
+            is_announced: false,
             changed: 0,
             group_bytes: options.group_bytes,
             read: 0,
@@ -260,9 +264,7 @@ impl Import {
                 self.read = read;
                 return Ok(self.progress());
             }
-            if self.read == 0 && self.rehearsal.is_none() {
-                self.stored.client.announce_import(&self.options).await?;
-            }
+            self.announce_batch(&batch, read).await?;
             self.import_batch(batch).await?;
             self.read = read;
         }
@@ -319,7 +321,7 @@ impl Import {
                 row.check_repeat(earlier)?;
                 continue;
             }
-            row.doubt = row.doubt.take().or_else(|| self.entity_kinds.doubt(&row));
+            row.doubt = self.entity_kinds.doubt(&row).or(row.doubt.take());
             outlines.insert(row.key.clone(), row.outline());
             bytes += row.bytes;
             batch.entry(row.partition).or_default().push(row);
@@ -365,7 +367,7 @@ impl Import {
                     continue;
                 };
                 self.changed += u64::from(row.check_repeat(&stored)?);
-                self.accepts_doubts |= row.doubt.is_some();
+                self.accepts_doubts |= row.doubt.is_some_and(|doubt| self.is_grave(&doubt));
             }
         }
         batch.retain(|_, rows| !rows.is_empty());
@@ -394,17 +396,22 @@ impl Import {
         Ok(found)
     }
 
+    fn is_grave(&self, doubt: &Doubt) -> bool {
+        !doubt.may_be_intended || self.rehearsal.is_some()
+    }
+
     fn check_doubts(&mut self, batch: &Batch) -> Result<(), ImportError> {
         let doubtful = batch.values().flatten().filter_map(|row| Some((row, row.doubt.as_ref()?)));
-        let Some((row, doubt)) = doubtful.min_by_key(|(row, _)| row.number) else { return Ok(()) };
-        if !self.accepts_doubts {
-            return Err(row.refused(format!("{doubt}. To import it as it is, {NOT_STRICT}")));
+        let worst = doubtful.min_by_key(|(row, doubt)| (!self.is_grave(doubt), row.number));
+        let Some((row, doubt @ Doubt { reason, .. })) = worst else { return Ok(()) };
+        if self.is_grave(doubt) && !self.accepts_doubts {
+            return Err(row.refused(format!("{reason}. To import it as it is, {NOT_STRICT}")));
         }
         if !std::mem::replace(&mut self.has_warned_of_doubt, true) {
             let import = &self.options.id;
             tracing::warn!(
                 import,
-                "row {} is imported although {doubt}; later rows are not reported",
+                "row {} is imported although {reason}; later rows are not reported",
                 row.number
             );
         }

@@ -1,5 +1,6 @@
-//! Finds out whether an import has begun.
+//! Finds out where an import begins.
 
+use waltz_protocol::id::{PartitionId, TransactionId};
 use waltz_protocol::locks::PartitionLocalLock;
 use waltz_protocol::query::Query;
 
@@ -9,15 +10,17 @@ use crate::values::error::FeedError;
 use crate::values::import_labels::IMPORT_LABEL;
 
 impl Client {
-    /// Whether any partition, or its archive, has a row of this import.
-    pub(crate) async fn has_imported_rows(&self, id: &str) -> Result<bool, FeedError> {
+    /// Returns the first row of an import in each partition that has any, including archived rows.
+    pub(crate) async fn first_imported_rows(
+        &self,
+        id: &str,
+    ) -> Result<Vec<(PartitionId, TransactionId)>, FeedError> {
         let query = Query::new().lock(PartitionLocalLock::keyed(IMPORT_LABEL, id));
+        let mut rows = Vec::new();
         for partition in self.all_partitions().await.map_err(FeedError::of_request)? {
-            let first = self.retained_history(partition, &query, HistoryOptions::new().limit(1));
-            if !first.await?.transactions.is_empty() {
-                return Ok(true);
-            }
+            let found = self.retained_history(partition, &query, HistoryOptions::new().limit(1));
+            rows.extend(found.await?.transactions.first().map(|row| (partition, row.id())));
         }
-        Ok(false)
+        Ok(rows)
     }
 }

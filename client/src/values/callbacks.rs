@@ -3,19 +3,19 @@
 use std::future::Future;
 
 use waltz_core_client::{DatabaseFact, FeedStart, LogFork, Start, StoredFact};
-use waltz_protocol::id::{CreationId, Mark, PartitionId};
+use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 
 use crate::values::error::{CallbackError, FeedError};
 use crate::values::transaction::Transaction;
 use crate::values::trial::{Trial, TrialSettings};
 
 /// What a client asks a database integration about an import that its settings name. `waltz-marks` has the rules.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ImportStep {
     /// A feed is about to start. The answer is `false` if the database has to know whether the log has the import.
     Starting,
-    /// The log has rows of the import. The answer is `false` if the database can't tell whether it has them too.
-    FoundInLog,
+    /// The log was searched. This lists the import's first row in each partition that has any. The answer is always `true`.
+    Searched(Vec<(PartitionId, TransactionId)>),
     /// The client is about to import the database's rows. The answer is always `true`.
     Importing,
 }

@@ -27,6 +27,8 @@ pub(crate) struct Known {
     pub(crate) observed: BTreeSet<PartitionId>,
     /// Whether a rebuild has found or recorded its name in the table through this instance.
     pub(crate) is_rebuild: bool,
+    /// The imports to skip that had not begun when the feeds started, until their first rows arrive.
+    pub(crate) awaited_imports: BTreeSet<String>,
     pub(crate) collisions: Collisions,
     pub(crate) checked_inserts: Inserts,
     pub(crate) reported_sequences: BTreeSet<String>,
@@ -78,6 +80,7 @@ impl Instance {
             batch_limits: BTreeMap::new(),
             observed: BTreeSet::new(),
             is_rebuild: false,
+            awaited_imports: BTreeSet::new(),
             collisions: Collisions::default(),
             checked_inserts: Inserts::default(),
             reported_sequences: BTreeSet::new(),

@@ -99,6 +99,7 @@ pub use marks::Marks;
 pub use operation::{Cell, Loaded, Next, Operation, Reply, Rows, Step};
 pub use options::Options;
 pub use session::apply::Applied;
+pub use session::imports::SkipError;
 pub use session::position::Position;
 pub use session::watch::WATCH_AFTER;
 pub use skipped::{Selection, Skipped, continuing_groups};

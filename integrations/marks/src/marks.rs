@@ -17,6 +17,7 @@ use crate::options::Options;
 use crate::rows::{Comparison, Reading, Scope};
 use crate::session::Session;
 use crate::session::apply::Applied;
+use crate::session::imports::{CONFIRMED, SkipError};
 use crate::session::position::Position;
 use crate::skipped::{Selection, Skipped};
 use crate::trial::TrialOperation;
@@ -62,6 +63,14 @@ impl Marks {
     pub fn skipping_imports(mut self, ids: BTreeSet<String>) -> Self {
         self.instance.imports_to_skip = ids.into();
         self
+    }
+
+    /// The ids of the imports that [`Self::skipping_imports`] has named.
+    pub fn imports_to_skip(&self) -> Vec<String> {
+        let settings = self.instance.imports_to_skip.iter();
+        settings
+            .map(|setting| setting.strip_suffix(CONFIRMED).unwrap_or(setting).to_owned())
+            .collect()
     }
 
     /// Whether another instance has applied the partition's latest batch.
@@ -158,12 +167,15 @@ impl Marks {
         self.start(move |mut session| async move { session.may_start(&import).await })
     }
 
-    /// Decides about an import that this search has found. Returns `false` if the tables don't show whether to skip it.
-    pub fn import_found<E: Send + 'static>(
+    /// Takes the result of that search: the import's first row in each partition that has any.
+    pub fn import_searched<E: Send + 'static>(
         &self,
         import: String,
-    ) -> Operation<Result<bool, Error<E>>, E> {
-        self.start(move |mut session| async move { session.import_found(&import).await })
+        first_rows: Vec<(PartitionId, TransactionId)>,
+    ) -> Operation<Result<(), Error<E>>, E> {
+        self.start(
+            move |mut session| async move { session.import_searched(&import, &first_rows).await },
+        )
     }
 
     /// Records that the database is the source of an import that the settings name, unless its tables are empty.
@@ -174,11 +186,11 @@ impl Marks {
         self.start(move |mut session| async move { session.importing(&import).await })
     }
 
-    /// Selects the imports that the database skips, among those that have rows in a batch.
+    /// Selects the imports that the database skips, among the imports that have rows in a batch.
     pub fn skipped_imports<E: Send + 'static>(
         &self,
         imports: BTreeSet<String>,
-    ) -> Operation<Result<BTreeSet<String>, Error<E>>, E> {
+    ) -> Operation<Result<BTreeSet<String>, SkipError<E>>, E> {
         self.start(move |mut session| async move { session.skipped_imports(imports).await })
     }
 
@@ -205,26 +217,34 @@ impl Marks {
         count: NonZeroUsize,
         skipped: Vec<Skipped>,
     ) -> Operation<Applied<E>, E> {
-        let selection = Selection::without(skipped);
-        self.apply_selected(partition, first, count, BTreeSet::new(), |_| selection)
+        self.apply_selected(partition, first, count, Selection::without(skipped))
     }
 
-    /// Runs [`Self::skipped_imports`], passes the result to `select`, and goes on like [`Self::apply_except`].
+    /// Like [`Self::apply_except`], for a batch that may have imported rows.
     pub fn apply_selected<E: Send + 'static>(
+        &self,
+        partition: PartitionId,
+        first: TransactionId,
+        count: NonZeroUsize,
+        selection: Selection,
+    ) -> Operation<Applied<E>, E> {
+        self.start(move |mut session| async move {
+            session.apply(partition, first, count, &selection).await
+        })
+    }
+
+    /// Runs [`Self::skipped_imports`], passes the result to `select`, and goes on like [`Self::apply_selected`].
+    pub fn select_and_apply<E: Send + 'static>(
         &self,
         partition: PartitionId,
         first: TransactionId,
         count: NonZeroUsize,
         imports: BTreeSet<String>,
         select: impl FnOnce(BTreeSet<String>) -> Selection + Send + 'static,
-    ) -> Operation<Applied<E>, E> {
+    ) -> Operation<Result<Applied<E>, SkipError<E>>, E> {
         self.start(move |mut session| async move {
-            let selection = match session.skipped_imports(imports).await {
-                Ok(skipped) => select(skipped),
-                Err(error) => return Applied { count: 0, error: Some(error) },
-            };
-            session.observe_fixtures().await;
-            session.apply(partition, first, count, &selection).await
+            let selection = select(session.skipped_imports(imports).await?);
+            Ok(session.apply(partition, first, count, &selection).await)
         })
     }
 

@@ -44,4 +44,6 @@ waltz_protocol::planted_bugs! {
     CompareCopyBehind,
     /// A comparison counts although a migration has rewritten a table since its snapshot.
     CompareRewrittenTable,
+    /// A database with rows skips every import that its settings name, even if it is an older backup.
+    SkipImportWithoutEvidence,
 }

@@ -1,6 +1,5 @@
 //! `SqlCallbacks`, which implements the client's callbacks on a SQL database.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -16,7 +15,8 @@ use waltz_client::{
     PartitionId, SkipRule, StoredFact, Transaction,
 };
 use waltz_marks::{
-    Applied, Dialect, Marks, Operation, Options, Position, Selection, Skipped, continuing_groups,
+    Applied, Dialect, Marks, Operation, Options, Position, Selection, SkipError, Skipped,
+    continuing_groups,
 };
 
 use crate::apply::SqlApply;
@@ -165,14 +165,16 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
     }
 
     fn imports_to_skip(&self) -> Vec<String> {
-        self.shared.options.skip.imports.iter().cloned().collect()
+        self.shared.marks.imports_to_skip()
     }
 
     async fn settle_import(&self, id: &str, step: ImportStep) -> Result<bool, CallbackError> {
         let (marks, id) = (&self.shared.marks, id.to_owned());
         let operation = match step {
             ImportStep::Starting => marks.may_start(id),
-            ImportStep::FoundInLog => marks.import_found(id),
+            ImportStep::Searched(rows) => {
+                marks.import_searched(id, rows).map(|result| result.map(|()| true))
+            }
             ImportStep::Importing => marks.importing(id).map(|result| result.map(|()| true)),
         };
         self.run(operation).await.map_err(callback_error)
@@ -198,7 +200,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
         let imports = batch.iter().filter_map(Transaction::import_id).map(str::to_owned).collect();
         let skip = match self.run(self.shared.marks.skipped_imports(imports)).await {
             Ok(imports) => SkipRule { records: self.shared.options.skip.records, imports },
-            Err(error) => return (0, Err(callback_error(error))),
+            Err(SkipError::Marks(error)) => return (0, Err(callback_error(error))),
+            Err(unconfirmed) => return (0, Err(unconfirmed.to_string().into())),
         };
         let mut applied = 0;
         while let Some(left) = NonZeroUsize::new(batch.len() - applied) {
@@ -223,10 +226,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
             let (partition, first) = (rest[0].partition(), rest[0].id());
             let imported = rest.iter().take_while(|one| one.import_id().is_some()).count();
             let selection = Selection::without(skipped).beginning_with_imported(imported);
-            let operation =
-                self.shared
-                    .marks
-                    .apply_selected(partition, first, left, BTreeSet::new(), |_| selection);
+            let operation = self.shared.marks.apply_selected(partition, first, left, selection);
             let Applied { count, error } =
                 Driver::new(&self.shared, operation, &selected).run().await;
             applied += count;

@@ -93,7 +93,7 @@ async fn only_the_named_import_is_skipped_and_live_transactions_in_between_are_a
     let (batch, pool): (Vec<_>, _) = (batch.collect(), memory().await);
     sqlx::query("CREATE TABLE stored (id, how)").execute(&pool).await.unwrap();
     sqlx::query("INSERT INTO stored VALUES (-1, 0)").execute(&pool).await.unwrap();
-    let options = SqlOptions::default().skip_import("old").skip(SkipRecords::Nothing);
+    let options = SqlOptions::default().skip_import("old:confirmed").skip(SkipRecords::Nothing);
     let callbacks = SqlCallbacks::with_options(pool.clone(), AtOnce { answer: Ok(false) }, options);
     callbacks.migrate().await.unwrap();
     callbacks.apply_batch(&batch).await.1.unwrap();

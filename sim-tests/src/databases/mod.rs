@@ -15,6 +15,7 @@
 //! `trials/` runs another application on the same database and driver, and `rebuilds.rs` adds a second database.
 
 mod database;
+mod imports;
 mod rebuilds;
 mod service;
 mod trials;

@@ -11,6 +11,8 @@
 //! - a comparison succeeds, and names the cell that was edited by hand;
 //! - a restarted rebuild holds back retention for everything that its copy lacks;
 //! - a rebuild refuses the marks of the serving database.
+//!
+//! A run without faults of nodes ends with the checks of [`imports`].
 
 use std::time::Duration;
 
@@ -24,7 +26,7 @@ use waltz_core::time::Random;
 use waltz_marks::Dialect;
 use waltz_runtime_sim::{Crash, SimHost};
 
-use super::{Database, PARTITIONS, PAUSE, Service, start};
+use super::{Database, PARTITIONS, PAUSE, Service, imports, start};
 use crate::plan::{FaultKind, Plan};
 use crate::workloads::{Stage, TIMEOUT, late_host, service_host};
 
@@ -85,7 +87,12 @@ pub(super) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     copy.calm();
     // A cluster that does not recover is reported by the caller.
     let _ = stage.whole.clone().wait_for(Option::is_some).await;
-    let audit = stage.world.start(&late_host(), move |host| deployment.audit(host));
+    let is_cluster_healthy = stage.plan.faults.is_empty();
+    let audit = stage.world.start(&late_host(), move |host| async move {
+        let config = deployment.config.clone();
+        deployment.audit(host.clone()).await?;
+        if is_cluster_healthy { imports::check(&host, config).await } else { Ok(()) }
+    });
     let failure = match timeout(2 * TIMEOUT, audit).await {
         Ok(ended) => {
             ended.expect("nobody kills it").err().map(|error| format!("rebuild: {error:#}"))

@@ -10,8 +10,8 @@ use madsim::time::{Instant, sleep};
 use waltz_client::errors::{NotYetKnown, StaleSnapshot};
 use waltz_client::trial::{Trial, TrialRequest, TrialSettings};
 use waltz_client::{
-    CallbackError, ClientCallbacks, CreationId, DatabaseWentBack, FeedStart, LockKind, LogFork,
-    Mark, PartitionId, Planted, SkipRecords, SkipRule, Transaction, TransactionBuilder,
+    CallbackError, ClientCallbacks, CreationId, DatabaseWentBack, FeedStart, ImportStep, LockKind,
+    LogFork, Mark, PartitionId, Planted, SkipRecords, SkipRule, Transaction, TransactionBuilder,
     TransactionContext, TransactionId,
 };
 use waltz_core::time::Time;
@@ -68,6 +68,10 @@ impl Service {
             _ => marks,
         };
         Self { database, instance, marks, application }
+    }
+
+    pub(super) fn skipping_import(self, setting: &str) -> Self {
+        Self { marks: self.marks.skipping_imports([setting.to_owned()].into()), ..self }
     }
 
     fn skip_rule(&self) -> SkipRule {
@@ -318,6 +322,22 @@ impl ClientCallbacks for Service {
         }
     }
 
+    fn imports_to_skip(&self) -> Vec<String> {
+        self.marks.imports_to_skip()
+    }
+
+    async fn settle_import(&self, id: &str, step: ImportStep) -> Result<bool, CallbackError> {
+        let (marks, id) = (&self.marks, id.to_owned());
+        let operation = match step {
+            ImportStep::Starting => marks.may_start(id),
+            ImportStep::Searched(rows) => {
+                marks.import_searched(id, rows).map(|result| result.map(|()| true))
+            }
+            ImportStep::Importing => marks.importing(id).map(|result| result.map(|()| true)),
+        };
+        self.drive(operation, &[]).await.0.map_err(callback_error)
+    }
+
     fn is_observing(&self, partition: PartitionId) -> bool {
         self.marks.is_observing(partition)
     }
@@ -353,6 +373,11 @@ impl ClientCallbacks for Service {
     }
 
     async fn apply_batch(&self, batch: &[Transaction]) -> (usize, Result<(), CallbackError>) {
+        // The simulated table lists every transaction that the mark has passed, so skipped imports get rows too.
+        let imports = batch.iter().filter_map(Transaction::import_id).map(str::to_owned).collect();
+        if let (Err(error), _) = self.drive(self.marks.skipped_imports(imports), &[]).await {
+            return (0, Err(error.into()));
+        }
         let mut applied = 0;
         while let Some(left) = NonZeroUsize::new(batch.len() - applied) {
             let left =

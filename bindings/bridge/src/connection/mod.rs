@@ -33,6 +33,7 @@ pub(crate) struct Connection {
     config: ClientConfig,
     cluster: Option<Arc<Cluster>>,
     has_callbacks: bool,
+    service: Option<String>,
     client: OnceLock<Client>,
     closing: Signal,
     /// Queues callback tasks. The client's thread owns the strong sender, so the queue closes when that thread ends.
@@ -50,7 +51,9 @@ impl Connection {
         mut arguments: Arguments,
         cluster: Option<Arc<Cluster>>,
     ) -> Result<Call, Fault> {
-        let settings = arguments.pairs("a setting")?;
+        let mut settings = arguments.pairs("a setting")?;
+        let service = settings.extract_if(.., |(key, _)| key == "service").last();
+        let service = service.map(|(_, name)| name);
         let (tokens, settings): (Vec<_>, Vec<_>) =
             settings.into_iter().partition(|(key, _)| key == "token");
         let variables = std::env::vars_os().filter(|_| cluster.is_none());
@@ -72,6 +75,7 @@ impl Connection {
             config,
             cluster,
             has_callbacks,
+            service,
             client,
             closing,
             telling,
@@ -116,6 +120,9 @@ impl Connection {
     }
 
     fn connected(&self, client: Client) -> Result<(), Fault> {
+        if let Some(name) = &self.service {
+            client.set_service_name(name);
+        }
         self.client.set(client).map_err(|_| Fault::invalid("the client is connected already"))
     }
 
@@ -189,6 +196,10 @@ impl Connection {
         let request_timeout = self.config.request_timeout;
         Ok(match name {
             "flush" => client.flush().await?.into(),
+            "find_request" => {
+                let (name, partition) = (take_request_name(&mut given)?, given.partition()?);
+                client.find_request(partition, name).await?.into()
+            }
             "wait_until_applied" => {
                 let (partition, mark) = (given.partition()?, given.mark()?);
                 let timeout =
@@ -202,17 +213,15 @@ impl Connection {
                 crate::workers::open(client, self.jobs.clone(), self.closing.listener(), given)
                     .await?
             }
+            "schedule" => crate::schedules::start(client, given)?,
             "import" => crate::import::open(client, None, given).await?,
             "rehearse_import" => {
                 let copy = Callbacks::new(self.asking()?, None);
                 crate::import::open(client, Some(copy), given).await?
             }
-            "announce_import" => {
-                client.announce_import(&crate::import::take_options(given)?).await?.into()
-            }
             "wait_for_jobs" => {
                 let timeout = given.optional(|it| it.duration("a timeout"))?;
-                client.wait_for_jobs(timeout.unwrap_or(request_timeout)).await?.into()
+                crate::workers::wait(&client, timeout.unwrap_or(request_timeout), given).await?
             }
             "end_of" => client.end_of(given.partition()?).await?.into(),
             "fetch" => {

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+from datetime import datetime
 
 import pytest
 from sqlalchemy import text
@@ -68,10 +69,14 @@ def test_an_empty_database_applies_an_import_that_it_is_set_to_skip(client, stor
 
 
 @pytest.mark.parametrize("trials", [None, "shop"])
-def test_an_existing_database_adopts_its_setting_and_keeps_the_record(client, sqlite, catch_up, trials):
-    catch_up(create_tables(sqlite, PEOPLE))
-    client.import_rows("people", rows(PEOPLE[:2]))
-    catch_up(sqlite, skip_imports="people", trials=trials)
+def test_an_existing_database_adopts_its_setting_and_keeps_the_record(
+    cluster, client, sqlite, database, catch_up, trials
+):
+    callbacks = database(create_tables(sqlite, PEOPLE), skip_imports="people", trials=trials)
+    with waltz.connect(cluster, callbacks=callbacks) as service:
+        service.flush()
+        client.import_rows("people", rows(PEOPLE[:2]))
+        service.flush()
     # Later versions have to find this row.
     assert sqlite.execute("SELECT * FROM waltz_marks WHERE partition_id > 3") == [(1836179276, 1, None)]
     client.import_rows("people", rows())
@@ -81,15 +86,63 @@ def test_an_existing_database_adopts_its_setting_and_keeps_the_record(client, sq
     assert catch_up(sqlite, skip_imports="people", trials=trials) == PEOPLE
 
 
-def test_a_new_database_with_seed_rows_does_not_start_with_the_setting(
-    cluster, client, sqlite, database, catch_up, until, caplog
-):
-    create_tables(sqlite).execute("INSERT INTO towns VALUES ('Oslo')")
+def test_a_database_adopts_its_setting_if_0_1_3_has_skipped_a_part_of_the_import(client, store, catch_up):
+    catch_up(create_tables(store, PEOPLE))
+    client.import_rows("people", rows(partitions=2))
+    store.execute("UPDATE waltz_marks SET next_id = 1 WHERE partition_id = 1")
+    assert catch_up(store, skip_imports="people") == PEOPLE
+
+
+class Wrapper(waltz.Callbacks):
+    def __init__(self, inner):
+        self.inner = inner
+
+    def position(self, partition):
+        return self.inner.position(partition)
+
+    def apply_some(self, ready):
+        return self.inner.apply_some(ready)
+
+
+@pytest.fixture
+def stalls(until, caplog, sqlite):
+    def check():
+        passed = "SELECT 1 FROM waltz_marks WHERE partition_id = 0 AND next_id = 4"
+        until(lambda: 'once with "people:confirmed"' in caplog.text or sqlite.execute(passed))
+        return not sqlite.execute(passed)
+
+    return check
+
+
+@pytest.mark.parametrize("case", ["seeded", "imported again", "old backup", "half applied", "wrapped"])
+def test_a_database_that_lacks_an_import_does_not_skip_it(cluster, client, sqlite, database, catch_up, stalls, case):
+    seed = (0, None, "Oslo")
+    create_tables(sqlite, [seed]).execute("INSERT INTO towns VALUES ('Oslo')")
+    callbacks = database(sqlite, skip_imports="people")
+    callbacks.position(0)
+    if case == "old backup":
+        catch_up(sqlite, skip_imports="people")
+    if case == "half applied":
+        client.import_rows("people", rows(PEOPLE[:2]))
+        catch_up(sqlite)
     client.import_rows("people", rows())
-    with waltz.connect(cluster, callbacks=database(sqlite, skip_imports="people")) as service:
-        service.import_rows("people", [])
-        until(lambda: 'skip the import "people", but may lack its rows' in caplog.text)
-    assert catch_up(sqlite) == PEOPLE
+    with waltz.connect(cluster, callbacks=Wrapper(callbacks) if case == "wrapped" else callbacks) as service:
+        if case == "imported again":
+            service.import_rows("people", rows(PEOPLE[:1]))
+        assert stalls()
+    assert catch_up(sqlite) == [seed, *PEOPLE]
+
+
+def test_an_old_backup_that_is_restored_under_a_running_instance_does_not_skip(
+    cluster, client, sqlite, database, stalls
+):
+    with waltz.connect(cluster, callbacks=database(create_tables(sqlite, PEOPLE), skip_imports="people")) as service:
+        service.flush()
+        client.import_rows("people", rows(PEOPLE[:3]))
+        service.flush()
+        sqlite.execute("DELETE FROM people WHERE id > 1", "UPDATE waltz_marks SET next_id = 0")
+        client.import_rows("people", rows())
+        assert stalls()
 
 
 def test_the_source_of_an_import_records_it_although_it_has_never_followed_the_log(cluster, client, sqlite, database):
@@ -108,6 +161,16 @@ def test_a_misspelt_id_is_refused_before_anything_is_appended(cluster, sqlite, d
         assert logged(service) == 0
         service.import_rows("newcomers", rows(PEOPLE[:2]), strict=False)
         service.import_rows("newcomers", rows())
+    assert people(sqlite) == PEOPLE
+
+
+def test_a_database_that_has_skipped_one_import_applies_another_with_other_rows(cluster, sqlite, database):
+    callbacks = database(create_tables(sqlite, PEOPLE[:2]), skip_imports="people")
+    with waltz.connect(cluster, callbacks=callbacks) as service:
+        service.import_rows("people", rows(PEOPLE[:2]))
+        service.import_rows("newcomers", rows(PEOPLE[2:]))
+        with pytest.raises(ValueError, match='"people" has the row with the key "1" already'):
+            service.import_rows("peple", rows())
     assert people(sqlite) == PEOPLE
 
 
@@ -157,6 +220,8 @@ def test_a_rehearsal_finds_mistakes_and_appends_nothing(client, rehearse):
         rehearse(rows(PEOPLE[::-1]))
     with pytest.raises(waltz.Refused, match=r"(?s)people.*town"):
         rehearse(rows([(id, sponsor, None) for id, sponsor, _ in PEOPLE]))
+    with pytest.raises(ValueError, match="this machine's time zone"):
+        rehearse([waltz.Row(1, "", partition=0, time=datetime(2020, 1, 1))])
     assert rehearse(rows(partitions=2)).rows == 4
     assert logged(client) == 0
 

@@ -105,7 +105,7 @@ def test_the_mark_advances_over_skipped_records(cluster, client, sqlite, service
         assert sqlite.execute("SELECT next_id FROM waltz_marks WHERE partition_id = 0") == [(len(EVENTS),)]
 
 
-@pytest.mark.parametrize("skip_imports", ["old", ["unused", "old"]])
+@pytest.mark.parametrize("skip_imports", ["old:confirmed", ["unused", "old:confirmed"]])
 def test_only_the_named_import_is_skipped(cluster, client, sqlite, service, skip_imports):
     client.import_rows("old", [waltz.Row(key, "", partition=0) for key in range(2)])
     client.append(0, "live")

@@ -94,7 +94,11 @@ impl<'a, E> Sandbox<'a, E> {
         };
         // The rows of a skipped import are among the fixtures.
         let imports = log.iter().filter_map(|record| record.import.clone()).collect();
-        let skipped = self.session.skipped_imports(imports).await.map_err(Setback::Final)?;
+        let skipped = self
+            .session
+            .skipped_imports(imports)
+            .await
+            .map_err(|error| Stop::Unable(error.to_string()))?;
         for record in &mut log {
             record.is_skipped |= record.import.as_ref().is_some_and(|id| skipped.contains(id));
         }

@@ -75,6 +75,7 @@ impl<E> Session<E> {
         count: NonZeroUsize,
         selection: &Selection,
     ) -> Applied<E> {
+        self.observe_fixtures().await;
         if let Some(count) = self.observe(partition, first, count).await {
             return Applied { count, error: None };
         }

@@ -4,7 +4,7 @@ pub(crate) mod apply;
 pub(crate) mod claim;
 mod facts;
 mod fixtures;
-mod imports;
+pub(crate) mod imports;
 pub(crate) mod migrate;
 pub(crate) mod observe;
 pub(crate) mod position;

@@ -50,6 +50,7 @@ async fn a_rehearsal_and_an_empty_database_get_the_rows_that_the_original_skips(
     let mut misspelt = client.import(ImportOptions::new("peple")).await.unwrap();
     assert!(matches!(misspelt.add(rows.clone()).await, Err(ImportError::Invalid(_))));
 
+    rehearsed.compare_now(&original, Scope::default()).await.unwrap().before_rehearsal().unwrap();
     let options = ImportOptions::new("people");
     let mut rehearsal = client.rehearse_import(options.clone(), rehearsed.clone()).await.unwrap();
     rehearsal.add(rows.clone()).await.unwrap();
@@ -61,5 +62,6 @@ async fn a_rehearsal_and_an_empty_database_get_the_rows_that_the_original_skips(
     for copy in [rehearsed, replacement] {
         let comparison = copy.compare_now(&original, Scope::default()).await.unwrap();
         assert!(comparison.is_equal() && comparison.rows == 4, "{comparison}");
+        assert!(comparison.after_rehearsal().is_ok() && comparison.before_rehearsal().is_err());
     }
 }

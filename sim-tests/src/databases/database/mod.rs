@@ -26,6 +26,8 @@ use waltz_core::time::Random;
 use waltz_marks::{Dialect, Failure, FailureKind, Mode};
 
 const ROUND_TRIP: Duration = Duration::from_millis(1);
+/// The rows of the marks table from here on belong to no partition.
+const FIRST_IMPORT_ROW: u32 = 1 << 30;
 
 /// A partition's row in the marks table, and the application's rows.
 #[derive(Debug, Clone, Default)]
@@ -386,6 +388,7 @@ impl State {
             return Ok(());
         };
         match changed.next_id.unwrap_or(0) {
+            _ if partition.0 >= FIRST_IMPORT_ROW => {}
             ..0 if self.tampered.contains(&partition) => {}
             ..0 => self.report(format!("{partition} is stopped, and the application is correct")),
             next if let Some(commits) = &mut self.commits => {

@@ -12,7 +12,8 @@ from django.utils.module_loading import import_string
 
 from ...._client import connect
 from ...._errors import WaltzError
-from ...._imports import ImportProgress, OnProgress, Row, import_options
+from ...._imports import ImportProgress, OnProgress, Row, import_options, run_import
+from ...._native import Object
 from ...._rehearsal import rehearse_import
 from ... import _service
 from ..._copy import copy_database, without_serving_client
@@ -39,7 +40,7 @@ class Command(BaseCommand):
             "--no-strict",
             dest="strict",
             action="store_false",
-            help='accept likely mistakes, such as an id that WALTZ["SKIP_IMPORTS"] lacks or a time without a zone',
+            help='accept likely mistakes, such as an id that WALTZ["SKIP_IMPORTS"] lacks',
         )
         parser.add_argument(
             "--rehearse",
@@ -75,9 +76,9 @@ class Command(BaseCommand):
                     at_end.callback(_service.close)
                 # A client with callbacks would import only as fast as it applies.
                 client = at_end.enter_context(connect(**_service.process.arguments()))
-                rows = _announced(source(), import_options(**choices))
+                serving = at_end.enter_context(_serving_client()) if database_arguments().get("skip_imports") else None
                 show = self._progress_lines(lambda progress: _describe(progress, began))
-                total = client.import_rows(rows=rows, progress=show, **choices)
+                total = run_import(client._native, import_options(**choices), source(), show, serving=serving)
         except KeyboardInterrupt:
             raise CommandError("interrupted; run the same command again to continue") from None
         self.stdout.write(f"Finished: {_describe(total, began)}")
@@ -107,17 +108,15 @@ class Command(BaseCommand):
         return show
 
 
-def _announced(rows: Iterable[Row], options: tuple[object, ...]) -> Iterator[Row]:
-    """Once the source has a row, lets the serving database check and record the import, as its own client would."""
-    for index, row in enumerate(rows):
-        if index == 0 and database_arguments().get("skip_imports"):
-            unmounted: dict[str, Any] = {**_service.process.arguments(), "partitions": []}
-            with (
-                contextlib.closing(configured_database(Database)) as database,
-                connect(callbacks=database, **unmounted) as client,
-            ):
-                client._native.ask("announce_import", *options)
-        yield row
+@contextlib.contextmanager
+def _serving_client() -> Iterator[Object]:
+    """Opens a client that has the serving database, and applies nothing to it."""
+    unmounted: dict[str, Any] = {**_service.process.arguments(), "partitions": []}
+    with (
+        contextlib.closing(configured_database(Database)) as database,
+        connect(callbacks=database, **unmounted) as client,
+    ):
+        yield client._native
 
 
 def _describe(progress: ImportProgress, began: float) -> str:

@@ -36,8 +36,8 @@ public final class ImportOptions {
     }
 
     /**
-     * Sets whether likely mistakes are refused, as they are by default: a row that its entity would never read, or a
-     * new import while the client's database is set to skip only other imports.
+     * Sets whether mistakes are refused, as they are by default: an entity's event that the entity would never read,
+     * or an id that seems to be a misspelling of an import that the client's database skips.
      */
     public ImportOptions strict(boolean isStrict) {
         strict = isStrict;

@@ -98,7 +98,7 @@ class DatabaseWithWorkersTest extends OnCluster {
         client.importRows(new ImportOptions("other"), List.of(new ImportRow("a", 0, event("ordered"))).iterator());
         client.importRows(new ImportOptions("old"), List.of(new ImportRow("b", 0, event("ordered"))).iterator());
         commit("INSERT INTO applied VALUES (-1)");
-        Ids callbacks = new Ids(new JdbcOptions().skipImports("old"));
+        Ids callbacks = new Ids(new JdbcOptions().skipImports("old:confirmed"));
         try (WaltzClient service = new WaltzClient(callbacks, cluster.config())) {
             until(() -> callbacks.getClientHighWaterMark(0) == 3);
             assertEquals(List.of(-1L, 1L, 2L), numbers(APPLIED));

@@ -54,8 +54,9 @@ class ImportTest {
         for (String id : List.of("old", "new", "older")) {
             importer.importRows(new ImportOptions(id), oneRow(id).iterator());
         }
+        String setting = "--waltz.database.skip-imports=old:confirmed,older:confirmed";
         for (DataSource database : List.of(database("old", "older"), database())) {
-            try (ConfigurableApplicationContext context = run(database, "--waltz.database.skip-imports=old,older")) {
+            try (ConfigurableApplicationContext context = run(database, setting)) {
                 WaltzClient client = context.getBean(WaltzTemplate.class).client();
                 client.flushTransactions();
                 assertEquals(List.of("new", "old", "older"), notes(database));
