@@ -1,4 +1,5 @@
-//! Collects what the nodes know about sick nodes and lagging replicas, for `status`, `verify`, drains and the console.
+//! Collects what the nodes know about sick nodes, lagging replicas and stalled services, for `status`, `verify`, drains
+//! and the console.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,6 +10,9 @@ use waltz_client::{Client, ClientError, NodeId, PartitionId};
 use waltz_core::cluster::Sickness;
 use waltz_core::diagnostics::measure::HealthMeasurements;
 use waltz_core::node::attachment;
+use waltz_core::wire::stalls::StalledClient;
+
+use crate::stalls::{self, StalledService};
 
 /// A shorter lag is normal, and is not listed.
 const NOTABLE_LAG: Duration = Duration::from_secs(1);
@@ -70,6 +74,7 @@ pub struct ClusterHealth {
     pub conditions: BTreeMap<NodeId, Condition>,
     /// For each replica with a notable lag, the age of the oldest committed transaction that it lacks.
     pub lags: BTreeMap<(PartitionId, NodeId), Duration>,
+    pub stalled_services: Vec<StalledService>,
 }
 
 impl ClusterHealth {
@@ -83,11 +88,14 @@ impl ClusterHealth {
         let live: Vec<_> = view.nodes.iter().filter(|one| one.live).map(|one| one.node).collect();
         view.nodes.retain(|one| survey.standings.contains_key(&one.node));
         let ask = |client: Client, node| async move { client.encoded_health(node).await };
-        let mut reports = BTreeMap::new();
+        let (mut reports, mut stalled) = (BTreeMap::new(), Vec::new());
         for (node, answer) in ask_all(client, &view, ask).await? {
             let Some(bytes) = answer.ok().filter(|bytes| !bytes.is_empty()) else { continue };
-            match attachment::decode(&bytes) {
-                Some(report) => _ = reports.insert(node, report),
+            match decode(&bytes) {
+                Some((report, clients)) => {
+                    reports.insert(node, report);
+                    stalled.extend(clients);
+                }
                 None => tracing::warn!(
                     "can't read the health report of node {}; use the program of its release",
                     node.0
@@ -107,6 +115,7 @@ impl ClusterHealth {
         let lags = lags.filter(|(.., lag)| *lag >= NOTABLE_LAG);
         Ok(Self {
             conditions: conditions.collect(),
+            stalled_services: stalls::merge(&stalled, &survey.names),
             lags: lags.map(|&(partition, node, lag)| ((partition, node), lag)).collect(),
         })
     }
@@ -136,8 +145,14 @@ impl ClusterHealth {
         HealthLines {
             sick_nodes: self.conditions.iter().map(sick).collect(),
             lagging_replicas: self.lags.keys().filter_map(lagging).collect(),
+            stalled_services: self.stalled_services.clone(),
         }
     }
+}
+
+fn decode(attachments: &[u8]) -> Option<(HealthMeasurements, Vec<StalledClient>)> {
+    let (health, rest) = attachment::split(attachments)?;
+    Some((health, if rest.is_empty() { Vec::new() } else { attachment::decode(rest)? }))
 }
 
 fn condition(
@@ -163,6 +178,8 @@ pub struct HealthLines {
     pub sick_nodes: Vec<SickNodeLine>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lagging_replicas: Vec<LaggingReplicaLine>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stalled_services: Vec<StalledService>,
 }
 
 #[derive(Debug, Serialize)]

@@ -14,6 +14,8 @@ pub mod node;
 pub mod operate;
 #[doc(hidden)]
 pub mod planted;
+pub mod stalls;
 pub mod status;
+pub mod timeline;
 pub mod values;
 pub mod workers;

@@ -12,12 +12,14 @@ pub mod backup;
 pub mod consumer;
 pub mod disk;
 pub mod feed;
+pub mod history;
 mod log;
 pub mod progress;
 #[cfg(feature = "replay")]
 pub mod replay;
 pub mod restore;
 mod row;
+pub mod schedule;
 pub mod signals;
 pub mod status;
 pub mod token;

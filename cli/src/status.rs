@@ -1,4 +1,4 @@
-//! `waltz status`: prints the cluster's nodes, partitions, replicas and consumers.
+//! `waltz status`: prints the cluster's nodes, partitions, replicas, consumers and stalled services.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,8 @@ use waltz_admin::status::{
 use waltz_client::tools::survey::Survey;
 use waltz_client::{NoDatabase, PartitionId};
 use waltz_core::id::SetVersion;
-use waltz_core::text::lists::LogNames;
+use waltz_core::text::escape::Quoted;
+use waltz_core::text::lists::{LogNames, listed};
 
 /// What nobody has said.
 const UNKNOWN: &str = "unknown";
@@ -106,7 +107,14 @@ fn print_health(health: &HealthLines, output: &mut Output) -> std::io::Result<()
         nodes.row([line.node.to_string(), line.reason.to_owned(), line.description.clone()]);
     }
     let mut tables = [lags, nodes].into_iter().filter(|table| !table.is_empty());
-    tables.try_for_each(|table| output.paragraph(table))
+    tables.try_for_each(|table| output.paragraph(table))?;
+    for stall in &health.stalled_services {
+        let instances = listed(stall.instances.iter().map(|name| Quoted(name)));
+        output.paragraph(&stall.description)?;
+        output.line(format_args!("  for {} s, in {instances}", stall.seconds))?;
+        output.line(format_args!("  error: {}", stall.error_text()))?;
+    }
+    Ok(())
 }
 
 /// The partitions, a row each.

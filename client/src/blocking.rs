@@ -262,6 +262,11 @@ impl Client {
         self.client.health()
     }
 
+    /// Like [`Client::set_service_name`](crate::Client::set_service_name).
+    pub fn set_service_name(&self, name: impl Into<String>) {
+        self.client.set_service_name(name);
+    }
+
     /// Like [`Client::standstills`](crate::Client::standstills).
     pub fn standstills(&self) -> BTreeMap<PartitionId, String> {
         self.client.standstills()

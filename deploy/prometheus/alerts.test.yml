@@ -247,3 +247,21 @@ tests:
           - { labels: '{alertname="WaltzClientsBlocked", node="2", reason="clients"}', value: 1 }
           - { labels: '{alertname="WaltzDiskHangs", node="2"}', value: 1 }
           - { labels: '{alertname="WaltzReplicaBehind", node="2"}', value: 1 }
+
+  - name: a stall that two nodes know fires one alert, and timers fire theirs without a client's metrics
+    interval: 15s
+    input_series:
+      - { series: 'waltz_node_info{job="waltz", instance="a:1", node="1", cluster="a"}', values: "1x80" }
+      - { series: 'waltz_node_info{job="waltz", instance="a:2", node="2", cluster="a"}', values: "1x80" }
+      - { series: 'waltz_service_stalled_seconds{job="waltz", instance="a:1", name="0", application="billing", transaction="17", cause="failing"}', values: "2+15x80" }
+      - { series: 'waltz_service_stalled_seconds{job="waltz", instance="a:2", name="0", application="billing", transaction="17", cause="failing"}', values: "2+15x80" }
+      - { series: 'waltz_worker_overdue_seconds{job="waltz", instance="a:1", name="0", worker="expire"}', values: "0+15x80" }
+      - { series: 'waltz_worker_overdue_seconds{job="waltz", instance="a:1", name="0", worker="busy"}', values: "3x80" }
+      - { series: 'waltz_worker_unreadable{job="waltz", instance="a:2", name="1", worker="expire"}', values: "1x80" }
+    promql_expr_test:
+      - expr: count by (alertname, application, transaction, worker) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples:
+          - { labels: '{alertname="WaltzServiceStalled", application="billing", transaction="17"}', value: 1 }
+          - { labels: '{alertname="WaltzTimersOverdue", worker="expire"}', value: 1 }
+          - { labels: '{alertname="WaltzTimersUnchecked"}', value: 1 }

@@ -138,6 +138,27 @@ groups:
         annotations:
           summary: "The oldest job of {{ $labels.consumer }} in cluster {{ $labels.cluster }} has waited for over 15 minutes"
           action: "`waltz worker list` shows the backlog, and `waltz worker jobs NAME` each job's state and error. Start the worker, or retry or discard its parked jobs."
+      - alert: WaltzServiceStalled
+        expr: max by (cluster, application, name, transaction, cause) (waltz_service_stalled_seconds * on (job, instance, shard) group_left (cluster) waltz_node_info)
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "Service {{ $labels.application }} is stalled at transaction {{ $labels.transaction }} of partition {{ $labels.name }} in cluster {{ $labels.cluster }}: {{ $labels.cause }}"
+          action: "`waltz status` and the console show the error to the role admin. See docs/troubleshooting.md#stalled-services."
+      - alert: WaltzTimersOverdue
+        expr: max by (cluster, worker) (waltz_worker_overdue_seconds * on (job, instance, shard) group_left (cluster) waltz_node_info) > 60
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "A timer of worker {{ $labels.worker }} in cluster {{ $labels.cluster }} is overdue by {{ $value | humanizeDuration }}"
+          action: "`waltz worker list` shows whether a process runs the worker. Start one, or see what holds the timer up with `waltz worker jobs NAME`."
+      - alert: WaltzTimersUnchecked
+        expr: count by (job, instance) (waltz_worker_unreadable)
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} can't read some workers, so their overdue timers fire no alert"
+          action: "The node's log says why. If access is denied, name the node's certificate in access.nodes."
       - alert: WaltzArchiveFails
         expr: sum by (job, instance) (increase(waltz_archive_failed_writes_total[3m])) > 0
         for: 5m

@@ -1,4 +1,4 @@
-//! Checks that the live nodes do their work.
+//! Checks that the live nodes and the services do their work.
 
 use waltz_client::tools::survey::Survey;
 
@@ -24,4 +24,13 @@ pub fn nodes_are_healthy(survey: &Survey, health: &ClusterHealth) -> Check {
         }
     }
     check
+}
+
+/// Warns of stalled services, if there are any. A stall fails no check, because any reader can report one.
+pub fn services_apply(health: &ClusterHealth) -> Option<Check> {
+    let mut check = Check::new("services apply the log");
+    for stall in &health.stalled_services {
+        check.warn(format!("{} ({})", stall.description, stall.error_text()));
+    }
+    (!check.found.is_empty()).then_some(check)
 }

@@ -14,7 +14,7 @@ mod replicas;
 use std::time::Duration;
 
 pub use archives::{archive_is_own, archives_keep_up};
-pub use health::nodes_are_healthy;
+pub use health::{nodes_are_healthy, services_apply};
 pub use records::Inspections;
 use serde::Serialize;
 use waltz_archive::Archive;
@@ -94,7 +94,9 @@ pub async fn verify(
     let survey = Survey::take(client).await?;
     let inspections = inspect_all(client, &survey.view).await?;
     let mut checks = check(&survey, &inspections, tolerances.max_lag);
-    checks.push(nodes_are_healthy(&survey, &ClusterHealth::gather(client, &survey).await?));
+    let health = ClusterHealth::gather(client, &survey).await?;
+    checks.push(nodes_are_healthy(&survey, &health));
+    checks.extend(services_apply(&health));
     // A cluster that is not formed yet has no metadata to read, and has failed a check above.
     if survey.view.partitions.is_empty() {
         return Ok(checks);

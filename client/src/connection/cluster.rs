@@ -111,6 +111,39 @@ impl Client {
         }
     }
 
+    /// Returns those of the given clients that are connected to a partition's server. `None` if the partition has no
+    /// server, or the server's version can't tell.
+    #[cfg(feature = "workers")]
+    pub(crate) async fn mounted_clients(
+        &self,
+        partition: PartitionId,
+        among: Vec<waltz_protocol::id::ClientId>,
+    ) -> Result<Option<Vec<waltz_protocol::id::ClientId>>, ClientError> {
+        let view = self.formed_cluster().await?;
+        let server =
+            view.partitions.iter().find(|one| one.partition == partition).and_then(|one| one.owner);
+        if server.is_none() {
+            return Ok(None);
+        }
+        let asked = among.iter().map(|id| self.ask_node(server, NodeQuestion::IsConnected(*id)));
+        let answers = futures_util::future::join_all(asked).await;
+        let mut connected = Vec::new();
+        for (client, answer) in among.into_iter().zip(answers) {
+            let reply = match answer {
+                Ok(Answer::Health(reply)) => reply,
+                Ok(other) => unreachable!("expected an attachment, got {other:?}"),
+                Err(Unanswered::TooOld { .. }) => return Ok(None),
+                Err(error) => return Err(error.into()),
+            };
+            match waltz_protocol::wire::attachment::decode(&reply) {
+                Some(true) => connected.push(client),
+                Some(false) => {}
+                None => return Ok(None),
+            }
+        }
+        Ok(Some(connected))
+    }
+
     pub(crate) async fn ask_node(
         &self,
         node: Option<NodeId>,

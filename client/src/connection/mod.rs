@@ -8,13 +8,13 @@ pub(crate) mod client;
 mod cluster;
 pub(crate) mod driver;
 pub(crate) mod dynamic;
-#[cfg(any(feature = "workers", feature = "erasure"))]
 pub(crate) mod extensions;
 pub(crate) mod health;
 pub(crate) mod interrupt;
 pub(crate) mod lock_names;
 pub(crate) mod mark_checks;
 pub(crate) mod notices;
+mod service_name;
 pub(crate) mod shared;
 pub(crate) mod skipped_imports;
 #[cfg(feature = "workers")]

@@ -33,6 +33,8 @@ pub(crate) struct Shared {
     pub(crate) marks: HighWaterMarks,
     /// The stalled partitions, with the reason for each.
     pub(crate) standstills: Stalls,
+    /// The name that the application has chosen for its stall reports.
+    pub(crate) service_name: watch::Sender<Option<String>>,
     pub(crate) lock_names: LockNames,
     pub(crate) mark_checks: MarkChecks,
     /// Wakes tasks that wait for a transaction to be applied.
@@ -42,7 +44,6 @@ pub(crate) struct Shared {
     pub(crate) watches: Arc<Watches>,
     #[cfg(feature = "workers")]
     pub(crate) taps: crate::connection::taps::Taps,
-    #[cfg(any(feature = "workers", feature = "erasure"))]
     pub(crate) extensions: crate::connection::extensions::Extensions,
     pub(crate) kept_decisions: crate::connection::dynamic::kept::KeptDecisions,
     /// Why the client has ended, once it has.
@@ -66,6 +67,7 @@ impl Shared {
             has_trials: AtomicBool::new(false),
             marks: HighWaterMarks::default(),
             standstills: Stalls::default(),
+            service_name: watch::Sender::new(None),
             lock_names: LockNames::default(),
             mark_checks: MarkChecks::default(),
             progress: ProgressSignals::default(),
@@ -73,7 +75,6 @@ impl Shared {
             watches: Arc::default(),
             #[cfg(feature = "workers")]
             taps: Default::default(),
-            #[cfg(any(feature = "workers", feature = "erasure"))]
             extensions: Default::default(),
             kept_decisions: Default::default(),
             end: watch::Sender::new(None),

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use thiserror::Error;
 use waltz_core_client::NotApplied;
-use waltz_protocol::id::PartitionId;
+use waltz_protocol::id::{PartitionId, TransactionId};
 
 use crate::values::error::CallbackError;
 
@@ -107,14 +107,14 @@ pub(crate) fn not_applied(error: &CallbackError) -> NotApplied {
 
 /// The partitions whose next transaction is not applied, and why.
 #[derive(Debug, Default)]
-pub(crate) struct Stalls(Mutex<BTreeMap<PartitionId, String>>);
+pub(crate) struct Stalls(Mutex<BTreeMap<PartitionId, (TransactionId, NotApplied)>>);
 
 impl Stalls {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, String>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, (TransactionId, NotApplied)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn set(&self, partition: PartitionId, why: Option<String>) {
+    pub(crate) fn set(&self, partition: PartitionId, why: Option<(TransactionId, NotApplied)>) {
         match why {
             Some(why) => self.lock().insert(partition, why),
             None => self.lock().remove(&partition),
@@ -122,10 +122,14 @@ impl Stalls {
     }
 
     pub(crate) fn of(&self, partition: PartitionId) -> Option<String> {
+        self.failure(partition).map(|(id, why)| why.said_of(id))
+    }
+
+    pub(crate) fn failure(&self, partition: PartitionId) -> Option<(TransactionId, NotApplied)> {
         self.lock().get(&partition).cloned()
     }
 
     pub(crate) fn all(&self) -> BTreeMap<PartitionId, String> {
-        self.lock().clone()
+        self.lock().iter().map(|(partition, (id, why))| (*partition, why.said_of(*id))).collect()
     }
 }

@@ -24,4 +24,5 @@ mod other_clusters;
 mod recordings;
 mod rig;
 mod roles;
+mod stalls;
 mod takeover;

@@ -52,6 +52,7 @@ mod metadata_copy;
 mod metadata_quorum;
 mod missing_nodes;
 mod old_data;
+mod on_call;
 mod other_clusters;
 mod other_log;
 mod overload;

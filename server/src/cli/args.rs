@@ -44,6 +44,8 @@ pub enum Command {
     Append(append::AppendArgs),
     /// Read a partition's log
     Feed(feed::FeedArgs),
+    /// Show what happened to one key: its events, timers, messages and job attempts
+    History(waltz_cli::history::HistoryArgs),
     /// Show partitions, their servers and their replicas
     Status(status::StatusArgs),
     /// Operate a cluster: its nodes, logs, partitions and replicas
@@ -55,6 +57,9 @@ pub enum Command {
     /// Show workers and their jobs; park, retry or discard jobs
     #[command(subcommand)]
     Worker(waltz_cli::worker::WorkerCommand),
+    /// Show schedules; pause, resume, trigger or remove them
+    #[command(subcommand)]
+    Schedule(waltz_cli::schedule::ScheduleCommand),
     /// Back up the cluster to a folder, or one partition to a file
     #[command(subcommand)]
     Backup(backup::BackupCommand),

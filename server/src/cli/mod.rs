@@ -41,10 +41,12 @@ pub fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Config(command) => config::run(command),
         Command::Append(args) => beside_its_client(append::run(args)),
         Command::Feed(args) => beside_its_client(feed::run(args)),
+        Command::History(args) => beside_its_client(waltz_cli::history::run(args)),
         Command::Status(args) => beside_its_client(status::run(args)),
         Command::Admin(command) => beside_its_client(admin::run(command)),
         Command::Consumer(command) => beside_its_client(consumer::run(command)),
         Command::Worker(command) => beside_its_client(waltz_cli::worker::run(command)),
+        Command::Schedule(command) => beside_its_client(waltz_cli::schedule::run(command)),
         Command::Backup(command) => on_this_thread(backup::run(command)),
         Command::Restore(args) if args.follow => {
             beside_its_client(until_stopped(restore::run(args)))

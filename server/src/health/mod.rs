@@ -14,6 +14,7 @@
 
 mod port;
 mod routes;
+mod timers;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -21,7 +22,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use port::{ObserverPort, Watcher, observer};
+use timers::TimerChecks;
 use waltz_archive::ArchiveStatistics;
+use waltz_client::ClientConfig;
 use waltz_runtime_tokio::JournalStatistics;
 use waltz_runtime_tokio::tls::{Tls, Validity};
 
@@ -43,6 +46,7 @@ struct Told {
     /// The first one first.
     shards: Vec<Watched>,
     certificates: Vec<Tls>,
+    timers: TimerChecks,
 }
 
 impl Told {
@@ -79,7 +83,8 @@ impl HealthListener {
         self.0.address()
     }
 
-    /// Answers from now on, as long as the process lives, so many connections at once.
+    /// Answers from now on, as long as the process lives, so many connections at once. `reader` configures the
+    /// client that checks for overdue timers.
     ///
     /// # Errors
     /// When the operating system has no thread, or nothing that a runtime needs, to give.
@@ -89,8 +94,10 @@ impl HealthListener {
         connections: u32,
         shards: Vec<Watched>,
         certificates: Vec<Tls>,
+        reader: ClientConfig,
     ) -> anyhow::Result<()> {
-        let told = Told { cluster: settings.cluster.name.clone(), shards, certificates };
+        let timers = TimerChecks::new(reader);
+        let told = Told { cluster: settings.cluster.name.clone(), shards, certificates, timers };
         self.0.serve("health", move |listener| async move {
             routes::serve(HttpListener::open(listener, connections, SILENCE, None)?, told).await
         })

@@ -78,6 +78,7 @@ async fn counts(State(told): State<Arc<Told>>, RawQuery(query): RawQuery) -> imp
         false => Partitions::Each,
     };
     let measured = measure(&told).await;
+    let timers = told.timers.poll(measured.iter().filter_map(|(_, said)| said.as_ref().ok()));
     let snapshots = measured.iter().map(|(shard, said)| Snapshot {
         shard: shard.shard,
         node: shard.node,
@@ -86,6 +87,7 @@ async fn counts(State(told): State<Arc<Told>>, RawQuery(query): RawQuery) -> imp
         measurements: said.as_ref().ok(),
         journal: &shard.journal,
         archive: shard.archive.as_deref(),
+        timers: Some(&timers),
     });
     let text = metrics::encode(&snapshots.collect::<Vec<_>>(), partitions, told.certificate());
     ([(CONTENT_TYPE, metrics::CONTENT_TYPE)], text)

@@ -21,6 +21,7 @@ use waltz_core::text::secret::Secret;
 use super::ends::SharedEnds;
 use super::overview::Newest;
 use super::refusal::Refusal;
+use super::request_names::RecentKeys;
 use super::writer_check::WriterCheck;
 
 /// How long a client stays whose token nobody uses.
@@ -147,6 +148,8 @@ pub(super) struct Caller {
     pub(super) client: Client,
     /// What was told of the whole cluster last.
     pub(super) overview: Newest,
+    /// A timeline scans the log, so each caller builds one at a time.
+    pub(super) timeline_turn: tokio::sync::Mutex<()>,
     /// The configuration of `client`, with the caller's token.
     pub(super) config: ClientConfig,
     writer_check: WriterCheck,
@@ -156,6 +159,7 @@ pub(super) struct Caller {
     pub(super) had_others: bool,
     /// The largest record that this node takes, in bytes.
     pub(super) record_limit: u32,
+    pub(super) recent_keys: RecentKeys,
     logs: Arc<Logs>,
     ends: SharedEnds,
     choosing: tokio::sync::Mutex<()>,
@@ -176,11 +180,13 @@ impl Caller {
         Ok(Arc::new(Self {
             client,
             overview: Newest::default(),
+            timeline_turn: tokio::sync::Mutex::default(),
             config,
             writer_check: WriterCheck::default(),
             name: name.to_owned(),
             had_others,
             record_limit,
+            recent_keys: RecentKeys::default(),
             logs,
             ends: SharedEnds::default(),
             choosing: Default::default(),

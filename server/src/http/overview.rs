@@ -10,10 +10,11 @@ use bytes::Bytes;
 use serde::Serialize;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use waltz_admin::checks::{Check, Outcome, check, nodes_are_healthy};
+use waltz_admin::checks::{Check, Outcome, check, nodes_are_healthy, services_apply};
 use waltz_admin::command::output::push_json_line;
 use waltz_admin::health::ClusterHealth;
 use waltz_admin::logs::{LogLine, cluster_of, list};
+use waltz_admin::stalls::StalledService;
 use waltz_admin::status::{
     ClusterStatus, ConsumerLine, PartitionLine, ReplicaLine, date_consumers,
 };
@@ -38,6 +39,8 @@ pub(super) type Newest = Mutex<Option<(Instant, Bytes)>>;
 struct Overview<'a> {
     /// The checks that found something, those that fail first.
     wrong: Vec<Wrong>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    stalled_services: Vec<StalledService>,
     nodes: Vec<Node<'a>>,
     logs: Vec<LogLine<'a>>,
     /// The partitions of all logs, by log and number.
@@ -152,6 +155,7 @@ async fn gather(caller: &Caller) -> anyhow::Result<Bytes> {
         logs: logs.iter().map(|(id, log)| LogLine::of(*id, log)).collect(),
         partitions: partitions(&status.partitions, &logs, &health),
         wrong: wrong(&survey, &health, inspection.clone()),
+        stalled_services: stalled_services(&health, &logs),
     };
     let mut json = Vec::new();
     push_json_line(&mut json, &overview)?;
@@ -162,6 +166,7 @@ async fn gather(caller: &Caller) -> anyhow::Result<Bytes> {
 fn wrong(survey: &Survey, health: &ClusterHealth, inspection: NodeInspection) -> Vec<Wrong> {
     let inspections = BTreeMap::from([(inspection.node, Ok(inspection))]);
     let mut checks = vec![nodes_are_healthy(survey, health)];
+    checks.extend(services_apply(health));
     checks.extend(check(survey, &inspections, MOST_LAG));
     checks.retain(|check| check.outcome != Outcome::Pass);
     checks.sort_by_key(|check| std::cmp::Reverse(check.outcome));
@@ -171,6 +176,16 @@ fn wrong(survey: &Survey, health: &ClusterHealth, inspection: NodeInspection) ->
         Wrong { check: name, outcome, found, count }
     };
     checks.into_iter().map(wrong).collect()
+}
+
+fn stalled_services(health: &ClusterHealth, logs: &[(LogId, Log)]) -> Vec<StalledService> {
+    let within_log = |mut stall: StalledService| {
+        let partition = PartitionId(stall.partition);
+        let (_, log) = logs.iter().find(|(id, _)| *id == partition.log())?;
+        (stall.log, stall.partition) = (Some(log.name.clone()), partition.within_log().0);
+        Some(stall)
+    };
+    health.stalled_services.iter().cloned().filter_map(within_log).collect()
 }
 
 impl<'a> Node<'a> {

@@ -33,7 +33,8 @@ use super::query::Query;
 use super::refusal::Refusal;
 use super::workers::Workers;
 use super::{
-    attempt, console, consumers, hot_locks, many, overview, reading, search, trend, workers,
+    attempt, console, consumers, hot_locks, many, overview, reading, request_names, search,
+    timeline, trend, workers,
 };
 
 /// The description of this interface for programs; tests compare the two.
@@ -117,10 +118,12 @@ fn routes() -> Vec<(String, MethodRouter<Arc<Front>>)> {
     let of_a_log = |begin: &str| {
         [
             ("/status", get(tell_status)),
+            ("/history", get(tell_history)),
             ("/feed", get(feed_several)),
             ("/transactions", post(append_many)),
             ("/partitions/{partition}/feed", get(feed_one)),
             ("/partitions/{partition}/transactions", get(read_page).post(append)),
+            ("/partitions/{partition}/requests", get(find_request)),
             ("/partitions/{partition}/search", get(search_backwards)),
             ("/partitions/{partition}/transactions/{id}", get(read_one)),
             ("/partitions/{partition}/transactions/{id}/data", get(read_data)),
@@ -204,6 +207,10 @@ async fn tell_status(State(front): Shared, place: Place, request: Request) -> An
     Ok(json(&StatusReport::gather(&caller.client, &survey).await?))
 }
 
+async fn tell_history(State(front): Shared, place: Place, request: Parts) -> Answer {
+    timeline::tell(&*front.caller(&request, place.log()?).await?, &request).await
+}
+
 async fn tell_cluster(State(front): Shared, request: Request) -> Answer {
     let (request, _) = request.into_parts();
     Query::of(&request.uri).end()?;
@@ -260,6 +267,11 @@ async fn read_page(State(front): Shared, place: Place, request: Request) -> Answ
     let (request, _) = request.into_parts();
     let caller = front.caller(&request, place.log()?).await?;
     reading::page(&caller, place.partition()?, &request).await
+}
+
+async fn find_request(State(front): Shared, place: Place, request: Parts) -> Answer {
+    let caller = front.caller(&request, place.log()?).await?;
+    request_names::look_up(&caller, place.partition()?, &request).await
 }
 
 async fn search_backwards(State(front): Shared, place: Place, request: Request) -> Answer {

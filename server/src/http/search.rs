@@ -74,6 +74,7 @@ pub(super) async fn backwards(
     let limit = query.one("limit", read_limit)?.unwrap_or(USUAL);
     let form = query.one("data", Form::read)?.unwrap_or_default();
     let is_named = query.one("marks", read_marks)?.unwrap_or_default();
+    let hides_bookkeeping = query.one("bookkeeping", read_hiding)?.unwrap_or_default();
     query.end()?;
     let log = caller.log_of(partition).await?;
     let mut history = PartitionReader::new(caller, partition, log, is_named);
@@ -84,7 +85,8 @@ pub(super) async fn backwards(
         Some(Upto::Time(time)) => caller.client.mark_before(partition, time).await?,
     };
     let until = Instant::now() + TIME_LIMIT;
-    let mut search = search(&caller.client, partition, (upto, limit), wanted, text);
+    let mut search =
+        search(&caller.client, partition, (upto, limit), wanted, text, hides_bookkeeping);
     let mut ids = Vec::new();
     let stalled = |_| Refusal::later("the partition could not be read in time; try again");
     while Instant::now() < until
@@ -121,12 +123,15 @@ fn search(
     (upto, limit): (Mark, usize),
     filter: Filter,
     text: Option<String>,
+    hides_bookkeeping: bool,
 ) -> BackwardSearch<'_> {
     let (query, with_readers, needs_data) =
         (filter.index_query(), filter.with_readers(), text.is_some());
     let passes = move |one: &Transaction| {
         let contains = |text| String::from_utf8_lossy(one.view().data()).contains(text);
-        filter.has(one) && text.as_deref().is_none_or(contains)
+        !(hides_bookkeeping && one.is_bookkeeping())
+            && filter.has(one)
+            && text.as_deref().is_none_or(contains)
     };
     let mut search = BackwardSearch::new(client, partition, upto, limit, passes);
     if let Some(query) = query {
@@ -144,6 +149,14 @@ fn read_upto(text: &str) -> Result<Upto, String> {
         .map(Upto::Mark)
         .or_else(|_| time())
         .map_err(|_| format!("write a transaction's id, {TIME_FORMS}; in a URL, write + as %2B"))
+}
+
+fn read_hiding(text: &str) -> Result<bool, &'static str> {
+    match text {
+        "show" => Ok(false),
+        "hide" => Ok(true),
+        _ => Err("write show or hide"),
+    }
 }
 
 fn read_limit(text: &str) -> Result<usize, String> {

@@ -7,6 +7,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use humantime::format_rfc3339_micros;
 use serde::Serialize;
+use waltz_admin::timeline::describe_bookkeeping;
 use waltz_client::{Batch, FetchError, LockId, LockKind, PartitionLocalLock, Transaction};
 
 /// How data is shown.
@@ -125,6 +126,9 @@ pub(super) struct Whole<'a> {
     /// The last transaction that was known when this one was computed.
     at: Option<u64>,
     locks: Vec<ShownLock>,
+    /// A worker's binary record in words.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bookkeeping: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -164,6 +168,9 @@ impl<'a> Whole<'a> {
             shown: Shown::new(transaction, data, form),
             at: transaction.computed_at().id().map(|id| id.0),
             locks: transaction.view().exact_locks().map(lock).collect(),
+            bookkeeping: (form == Form::Readable)
+                .then(|| describe_bookkeeping(transaction))
+                .flatten(),
         }
     }
 }

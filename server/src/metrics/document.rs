@@ -41,6 +41,7 @@ fn snapshot(journal: &JournalStatistics) -> Snapshot<'_> {
         measurements: None,
         journal,
         archive: None,
+        timers: None,
     }
 }
 

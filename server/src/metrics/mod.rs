@@ -1,8 +1,8 @@
 //! Exports a node's metrics for Prometheus.
 //!
 //! This module counts nothing: each scrape collects current values from the node, the journal thread and the operating
-//! system. Labels identify partitions, replicas, consumers and reasons, but never clients, so cardinality is bounded by
-//! what operators have set up. Series of additional shards have the label `shard`.
+//! system. Labels identify partitions, replicas, consumers and reasons, so cardinality is bounded by what operators
+//! have set up, and by the limit on stall reports. Series of additional shards have the label `shard`.
 
 mod archive;
 #[cfg(test)]
@@ -13,6 +13,7 @@ mod metric;
 mod node;
 mod partition;
 mod process;
+mod services;
 mod storage;
 
 use std::path::Path;
@@ -20,6 +21,7 @@ use std::path::Path;
 use metric::{Collected, Metric};
 use prometheus_client::encoding::text;
 use prometheus_client::registry::Registry;
+pub use services::TimerDelays;
 use waltz_archive::ArchiveStatistics;
 use waltz_core::diagnostics::measure::Measurements;
 use waltz_runtime_tokio::JournalStatistics;
@@ -45,12 +47,15 @@ pub struct Snapshot<'a> {
     pub journal: &'a JournalStatistics,
     /// What its reads of the archive come to, if it has one.
     pub archive: Option<&'a ArchiveStatistics>,
+    /// The result of the process's last check for overdue timers.
+    pub timers: Option<&'a TimerDelays>,
 }
 
 impl Snapshot<'_> {
     fn metrics(&self) -> Vec<Metric> {
         let mut metrics = node::metrics(self);
         metrics.extend(health::metrics(self.measurements));
+        metrics.extend(services::metrics(self.measurements, self.timers));
         metrics.extend(partition::metrics(self.measurements));
         metrics.extend(storage::metrics(self));
         metrics.extend(archive::metrics(self));

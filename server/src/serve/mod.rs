@@ -151,6 +151,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
             shares.health,
             watched.into_iter().flatten().collect(),
             certificates.clone(),
+            security::own_reader(&settings, listen)?,
         )?;
     }
     if let Some(endpoint) = http {

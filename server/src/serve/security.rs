@@ -2,16 +2,24 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use anyhow::{Context, anyhow};
+use waltz_client::{ClientConfig, Limits};
 use waltz_core::access::{AccessConfig, Bearer, LogPattern, Role, TokenHash};
 use waltz_core::io::tls::TlsFiles;
 use waltz_core::text;
 use waltz_runtime_tokio::Tls;
+use waltz_runtime_tokio::runtime::random;
 use waltz_runtime_tokio::tls::ClientCertificates;
 
 use super::node::Conflict;
 use crate::config::{AccessSettings, Settings, TlsSettings};
+use crate::own_client;
+
+/// A reader's token that only this process accepts, for a node that has no name in the rules.
+static OWN_TOKEN: LazyLock<String> =
+    LazyLock::new(|| (0..4).map(|_| format!("{:016x}", random())).collect());
 
 /// What secures connections; none: nothing does.
 ///
@@ -86,16 +94,17 @@ pub(super) fn has_rules(access: &AccessSettings) -> bool {
 }
 
 /// The rules. Where nodes write the archive, they are operators as well: they read all logs, and advance a consumer.
-/// Where they expire Kafka offsets, they are readers.
+/// Where they expire Kafka offsets or export metrics about timers, they are readers.
 ///
 /// # Errors
 /// When the file of tokens can't be read, or a line of it is none.
 pub(super) fn access(settings: &Settings) -> anyhow::Result<AccessConfig> {
     let archivers = settings.archive.keep.map(|_| (&settings.access.nodes.0[..], Role::Admin));
-    let expiry =
-        settings.kafka.offsets_retention.map(|_| (&settings.access.nodes.0[..], Role::Reader));
+    let reads = settings.kafka.offsets_retention.is_some() || settings.health.listen.is_some();
+    let readers = reads.then(|| (&settings.access.nodes.0[..], Role::Reader));
+    let own_token = own_token(settings);
     let (settings, mut access) = (&settings.access, AccessConfig::default());
-    for (names, role) in names(settings).chain(archivers).chain(expiry) {
+    for (names, role) in names(settings).chain(archivers).chain(readers) {
         for name in names {
             access.allow(Bearer::Name(name.clone()), role);
         }
@@ -120,7 +129,29 @@ pub(super) fn access(settings: &Settings) -> anyhow::Result<AccessConfig> {
             access.require_tokens();
         }
     }
+    if let Some(token) = own_token {
+        access.allow(Bearer::Token(TokenHash::of(token)), Role::Reader);
+    }
     Ok(access)
+}
+
+fn own_token(settings: &Settings) -> Option<&'static str> {
+    let Settings { access, health, .. } = settings;
+    let is_needed = health.listen.is_some() && access.tokens.is_some() && access.nodes.0.is_empty();
+    is_needed.then(|| OWN_TOKEN.as_str())
+}
+
+/// Configures the client with which the health endpoint reads the partitions that this process serves.
+///
+/// # Errors
+/// When only some of the TLS files are named.
+pub(super) fn own_reader(
+    settings: &Settings,
+    listen: SocketAddr,
+) -> Result<ClientConfig, Conflict> {
+    let config = own_client::config(settings, listen).limits(Limits::WIDEST);
+    let config = tls_files(&settings.tls)?.into_iter().fold(config, ClientConfig::tls);
+    Ok(own_token(settings).into_iter().fold(config, ClientConfig::token))
 }
 
 /// The files by which the node proves itself, and checks others.

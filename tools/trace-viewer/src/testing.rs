@@ -133,6 +133,7 @@ fn measured(last: u64, serves: Option<u64>) -> Measurements {
         recent_bytes: 0,
         replicas: vec![replica],
         catching_up: Vec::new(),
+        stalled_clients: Vec::new(),
         health: Default::default(),
         storage: StorageMeasurements::default(),
     }

@@ -15,6 +15,7 @@ mod order;
 mod seeker;
 mod slots;
 mod stale;
+mod stall_reports;
 mod trials;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +31,7 @@ use context_slot::ContextSlot;
 use execution::{Due, Executed};
 use order::SubmitOrder;
 use slots::Slots;
+use stall_reports::StallReporter;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
 use trials::{Appending, Trials};
@@ -113,6 +115,7 @@ pub(crate) fn start<R: Runtime>(
         trials,
         apply_deadlines: BTreeSet::new(),
         overdue: 0,
+        stalls: StallReporter::default(),
         tally: Tally::default(),
         #[cfg(feature = "workers")]
         holds: Default::default(),
@@ -178,6 +181,7 @@ struct Driver<R: Runtime> {
     apply_deadlines: BTreeSet<(Time, CallId)>,
     /// How many contexts still execute although their callers were told that the deadline has passed.
     overdue: usize,
+    stalls: StallReporter,
     /// What the turn adds to the counters.
     tally: Tally,
     #[cfg(feature = "workers")]
@@ -236,7 +240,13 @@ impl<R: Runtime> Driver<R> {
         let mut effects = Vec::new();
         loop {
             poll_fn(|cx| self.poll_turn(cx, &mut turn)).await;
-            self.step(&mut machine.lock(), &mut turn, &mut effects);
+            let now = self.timer.now();
+            self.step(&mut machine.lock(), now, &mut turn, &mut effects);
+            if self.has_application()
+                && let Some(report) = self.stalls.check(now, &self.shared)
+            {
+                machine.lock().report_stalls(report, &mut effects);
+            }
             self.perform(&mut effects);
             self.net.flush();
             self.shared.telemetry.tell(&mut self.tally);
@@ -280,10 +290,10 @@ impl<R: Runtime> Driver<R> {
     fn step(
         &mut self,
         machine: &mut ClientMachine,
+        now: Time,
         turn: &mut Turn,
         effects: &mut Vec<ClientEffect>,
     ) {
-        let now = self.timer.now();
         for event in turn.net.drain(..) {
             let input = match event {
                 NetEvent::Opened { conn, .. } => {
@@ -302,6 +312,7 @@ impl<R: Runtime> Driver<R> {
         for event in turn.events.drain(..) {
             match event {
                 Event::Began { attachment, start } => {
+                    self.stalls.on_feed_start(attachment.partition, start.as_ref().err());
                     machine.step(now, ClientInput::Began { attachment, start }, effects);
                 }
                 Event::Followed { attachment, result } => {

@@ -107,6 +107,15 @@ impl Browser {
         self.call("Emulation.setDeviceMetricsOverride", screen);
     }
 
+    /// Saves a picture of the page in the directory `WALTZ_TEST_SCREENSHOTS`, if that variable is set.
+    pub(crate) fn screenshot(&mut self, name: &str) {
+        let Ok(directory) = std::env::var("WALTZ_TEST_SCREENSHOTS") else { return };
+        let base64 = self.call("Page.captureScreenshot", json!({}))["data"].take();
+        let bytes = self.eval(&format!("Array.from(atob({base64}), (byte) => byte.charCodeAt(0))"));
+        let bytes: Vec<u8> = serde_json::from_value(bytes).expect("the browser returns bytes");
+        std::fs::write(format!("{directory}/{name}.png"), bytes).expect("the directory exists");
+    }
+
     /// Opens an address.
     pub(crate) fn open(&mut self, address: &str) {
         self.call("Page.navigate", json!({"url": address}));

@@ -1,6 +1,7 @@
 //! Tests the console in a real browser, on a cluster of real processes.
 
 mod browser;
+mod on_call;
 mod proxy;
 
 use std::time::Duration;
@@ -164,6 +165,7 @@ fn all_partitions_are_searched_and_the_last_hour_is_plotted_also_on_a_phone() {
     for (view, shown) in [
         ("transactions?id=1&of=1", "ticket 4."),
         ("partitions?log=default&partition=1", "Move a replica"),
+        ("history?subject=seat=1", "ticket 11."),
         ("consumers", "No consumer"),
         ("conflicts", "No lock has refused"),
         ("cluster", "Appends a second"),

@@ -20,7 +20,7 @@ macro_rules! part {
     };
 }
 
-const FILES: [(&str, &str); 19] = [
+const FILES: [(&str, &str); 21] = [
     ("/", include_str!("page/page.html")),
     part!("style.css"),
     part!("main.js"),
@@ -31,11 +31,13 @@ const FILES: [(&str, &str); 19] = [
     part!("conflicts-view.js"),
     part!("consumers-view.js"),
     part!("dom.js"),
+    part!("history-view.js"),
     part!("operate.js"),
     part!("partition-map.js"),
     part!("partitions-view.js"),
     part!("plots.js"),
     part!("search.js"),
+    part!("service-problems.js"),
     part!("table.js"),
     part!("transactions-view.js"),
     part!("words.js"),

@@ -39,3 +39,9 @@ export async function ask(path, value) {
 
 /** Where the routes of a log's partition begin. A log's name is one part of the path, whatever is in it. */
 export const placeOf = (log, partition) => `/v1/logs/${encodeURIComponent(log)}/partitions/${partition}`;
+
+const workersOf = (log) => `/v1/logs/${encodeURIComponent(log)}/workers`;
+export const pathOf = (log, worker) => `${workersOf(log)}/${encodeURIComponent(worker)}`;
+
+/** Lists the workers of a log, each with the log's name. */
+export const readWorkers = async (log) => (await ask(workersOf(log))).workers.map((worker) => ({ ...worker, log }));

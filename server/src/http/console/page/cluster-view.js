@@ -4,7 +4,11 @@ import { button, make, renew } from './dom.js';
 import { operate } from './operate.js';
 import { PartitionMap } from './partition-map.js';
 import { Plots } from './plots.js';
+import { WorkerProblems, problemItem, stallProblem } from './service-problems.js';
 import { clock, count, number } from './words.js';
+
+/** The findings of this check are shown from `cluster.stalls`, with links. */
+const STALL_CHECK = 'services apply the log';
 
 export class ClusterView {
   name = 'cluster';
@@ -15,6 +19,7 @@ export class ClusterView {
   #plots = new Plots();
   #nodes = make('tbody', '');
   #sum = make('p', 'quiet');
+  #workers = new WorkerProblems();
   #told = '';
 
   constructor() {
@@ -36,16 +41,17 @@ export class ClusterView {
     this.#plots.update(cluster.trend);
     const open = cluster.partitions.filter((partition) => partition.open).length;
     this.#sum.textContent = isKnown ? `${number(open)} of ${count(cluster.partitions.length, 'partition')} in ${count(cluster.logs.length, 'log')} take appends` : 'The node is being asked …';
+    const problems = [...cluster.stalls.map(stallProblem), ...this.#workers.poll(cluster.workerLogs)];
     // What is the same stays as it is: somebody may be reading or about to click.
-    const told = JSON.stringify([cluster.wrong, cluster.nodes, cluster.events, cluster.partitions.map((partition) => [partition.owner, partition.replicas.map((replica) => [replica.node, replica.state])])]);
+    const told = JSON.stringify([cluster.wrong, problems, cluster.nodes, cluster.events, cluster.partitions.map((partition) => [partition.owner, partition.replicas.map((replica) => [replica.node, replica.state])])]);
     if (told === this.#told || !isKnown) return;
     this.#told = told;
-    this.#showWrong(cluster.wrong);
+    this.#showWrong(cluster.wrong.filter(({ check }) => check !== STALL_CHECK), problems);
     this.#showEvents(cluster.events);
     renew(this.#nodes, ...zoned(cluster.nodes).map((node) => nodeRow(node, cluster)));
   }
 
-  #showWrong(wrong) {
+  #showWrong(wrong, problems) {
     const items = wrong.map(({ check, outcome, found, count: all }) => {
       const kind = outcome === 'fail' ? 'wrong' : 'late';
       const item = make('li', kind, found[0]);
@@ -57,6 +63,7 @@ export class ClusterView {
       item.append(rest);
       return item;
     });
+    items.push(...problems.map(problemItem));
     if (!items.length) items.push(make('li', 'well', 'Nothing is wrong.'));
     this.#wrong.replaceChildren(...items);
   }

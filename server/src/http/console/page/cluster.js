@@ -31,6 +31,7 @@ export class Cluster {
   nodes = [];
   logs = [];
   wrong = [];
+  stalls = [];
   /** A row for each partition of each log. */
   partitions = [];
   /** A row for each consumer of each partition. */
@@ -47,6 +48,7 @@ export class Cluster {
   /** Takes in what the node tells at a moment. */
   update(told, now) {
     this.wrong = told.wrong;
+    this.stalls = told.stalled_services ?? [];
     this.nodes = told.nodes;
     this.logs = told.logs;
     const then = this.#remember(told.partitions, now);
@@ -65,6 +67,11 @@ export class Cluster {
       (partition.consumers ?? []).map((consumer) => ({ ...consumer, log: partition.log, partition: partition.partition, key: `${partition.key}/${consumer.name}` })));
     this.events = changes(this.#before, this, this.events, now);
     this.#before = { now, nodes: this.nodes, partitions: new Map(this.partitions.map((partition) => [partition.key, partition])) };
+  }
+
+  /** The names of the logs that have workers. */
+  get workerLogs() {
+    return new Set(this.consumers.filter(({ name }) => /^worker(-state)?\./.test(name)).map(({ log }) => log));
   }
 
   /** Whether something changes so fast that it is worth looking more often. */

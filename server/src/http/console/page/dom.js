@@ -28,6 +28,11 @@ export function button(text, act, title = '') {
   return element;
 }
 
+/** A link to a view of this page. */
+export function linkTo(view, parameters, text) {
+  return Object.assign(make('a', '', text), { href: `#${view}?${new URLSearchParams(parameters)}` });
+}
+
 /** A field with its name before it. */
 export function labelled(text, field) {
   return make('label', '', `${text} `, field);

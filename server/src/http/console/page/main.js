@@ -6,6 +6,7 @@ import { at, escaped, make } from './dom.js';
 import { ClusterView } from './cluster-view.js';
 import { ConflictsView } from './conflicts-view.js';
 import { ConsumersView } from './consumers-view.js';
+import { HistoryView } from './history-view.js';
 import { PartitionsView } from './partitions-view.js';
 import { TransactionsView } from './transactions-view.js';
 import { rate } from './words.js';
@@ -22,7 +23,7 @@ const TREND = 5000;
 const MOST_LINKS = 3;
 
 const cluster = new Cluster();
-const views = [new ClusterView(), new PartitionsView(), new ConsumersView(), new ConflictsView(), new TransactionsView(), new WorkersView()];
+const views = [new ClusterView(), new PartitionsView(), new ConsumersView(), new ConflictsView(), new TransactionsView(), new WorkersView(), new HistoryView()];
 let shown;
 let nextLook;
 let lookedBack = 0;

@@ -1,7 +1,7 @@
 // A browser of a log's transactions, of one partition or all: the newest first, those up to an id or a time, those
 // with a lock, an event, a label, a text or a header, and one of them with its locks and data.
 import { ask, placeOf } from './api.js';
-import { button, choose, escaped, labelled, make, select } from './dom.js';
+import { button, choose, escaped, labelled, linkTo, make, select } from './dom.js';
 import { Search } from './search.js';
 import { Table } from './table.js';
 import { count, moment, number } from './words.js';
@@ -36,6 +36,7 @@ export class TransactionsView {
     text: field('any', 'Only with this text in the data', 12),
     header: field('any', 'Only with this header', 5),
   };
+  #bookkeeping = select([['', 'hidden'], ['show', 'shown']]);
   #state = make('output', 'quiet');
   #more = button('Look further back', () => this.#advance());
   #details = make('aside', 'details');
@@ -50,7 +51,7 @@ export class TransactionsView {
     this.find = this.#filter.lock;
     this.table = new Table('Transactions', COLUMNS, (row) => this.#go({ id: row.id, of: row.partition }));
     const form = make('form', 'tools', labelled('Log', this.#log), labelled('partition', this.#partition), labelled('up to', this.#upto),
-      ...Object.entries(this.#filter).map(([name, input]) => labelled(name, input)), make('button', '', 'Search'), this.#state);
+      ...Object.entries(this.#filter).map(([name, input]) => labelled(name, input)), labelled('bookkeeping', this.#bookkeeping), make('button', '', 'Search'), this.#state);
     form.addEventListener('submit', (event) => {
       event.preventDefault();
       this.#go({});
@@ -60,6 +61,8 @@ export class TransactionsView {
       this.#partition.value = '';
       this.#go({});
     });
+    this.#bookkeeping.title = 'The records in which workers keep their progress';
+    this.#bookkeeping.addEventListener('input', () => this.#go({}));
     this.#more.hidden = this.#details.hidden = true;
     this.#details.tabIndex = -1;
     this.#details.setAttribute('aria-label', 'The chosen transaction');
@@ -77,7 +80,7 @@ export class TransactionsView {
     const { log = 'default', partition = '' } = wanted;
     this.#wanted = { log, partition };
     this.#choices();
-    for (const [name, input] of Object.entries({ upto: this.#upto, ...this.#filter })) input.value = wanted[name] ?? '';
+    for (const [name, input] of Object.entries({ upto: this.#upto, bookkeeping: this.#bookkeeping, ...this.#filter })) input.value = wanted[name] ?? '';
     const search = JSON.stringify(this.#fields());
     // Who opens or closes a transaction keeps what was found.
     if (search !== this.#searched || (id === undefined && this.#details.hidden)) this.#begin();
@@ -105,7 +108,7 @@ export class TransactionsView {
 
   /** Pairs of a name and what is typed there, where something is. */
   #fields() {
-    const inputs = { log: this.#log, partition: this.#partition, upto: this.#upto, ...this.#filter };
+    const inputs = { log: this.#log, partition: this.#partition, upto: this.#upto, bookkeeping: this.#bookkeeping, ...this.#filter };
     return Object.entries(inputs).map(([name, input]) => [name, input.value.trim()]).filter(([, value]) => value !== '');
   }
 
@@ -119,6 +122,8 @@ export class TransactionsView {
 
   #begin() {
     const { log, partition, upto, ...filter } = Object.fromEntries(this.#fields());
+    // A search for the event `waltz-jobs` asks for bookkeeping too.
+    filter.bookkeeping ??= filter.event ? 'show' : 'hide';
     const all = (this.#cluster?.partitions ?? []).filter((one) => one.log === log);
     this.#isOwed = partition === undefined && !all.length;
     if (this.#isOwed) return;
@@ -159,6 +164,7 @@ export class TransactionsView {
     });
     const labels = Object.entries(told.labels ?? {});
     this.#details.replaceChildren(title,
+      make('p', '', linkTo('history', { log, subject: `${partition}/${id}` }, 'Show its history')),
       definitions([
         ['time in UTC', told.time ? moment(told.time) : 'unknown'],
         ['header', `${told.header}`],
@@ -198,12 +204,13 @@ function field(placeholder, title, size) {
 
 /** The beginning of the data in one line. */
 function preview(row) {
-  const text = row.data ?? row.records?.map((record) => record.data ?? record.data_base64).join(' | ') ?? row.data_base64 ?? '';
+  const text = row.bookkeeping ?? row.data ?? row.records?.map((record) => record.data ?? record.data_base64).join(' | ') ?? row.data_base64 ?? '';
   return text.slice(0, PREVIEW).replaceAll(/\s+/g, ' ');
 }
 
 /** All of it: JSON is laid out, other texts stay as they are. */
 function dataOf(told) {
+  if (told.bookkeeping) return [make('p', '', told.bookkeeping)];
   if (told.records) {
     return told.records.flatMap((record, at) => [make('h4', '', `record ${at + 1}, header ${record.header}`), ...dataOf(record)]);
   }

@@ -1,7 +1,7 @@
 // The workers of all logs and their unfinished jobs, which an operator can park, retry or discard.
 
-import { ask } from './api.js';
-import { button, escaped, labelled, make, select } from './dom.js';
+import { ask, pathOf, readWorkers } from './api.js';
+import { button, escaped, labelled, linkTo, make, select } from './dom.js';
 import { Table } from './table.js';
 import { count, moment, number, span } from './words.js';
 
@@ -34,14 +34,12 @@ const COLUMNS = [
   { name: 'error', width: 'minmax(10em, 4fr)', value: (row) => row.error ?? '' },
 ];
 
-const workersOf = (log) => `/v1/logs/${encodeURIComponent(log)}/workers`;
-const pathOf = (log, worker) => `${workersOf(log)}/${encodeURIComponent(worker)}`;
-
 function summary(worker) {
   const backlog = `${worker.has_more ? 'over ' : ''}${count(worker.backlog, 'unfinished job')}`;
   const age = worker.backlog ? ` (the oldest for ${span(worker.age_seconds)})` : '';
   const parts = [
     `${backlog}${age}, ${number(worker.parked)} parked, ${count(worker.timers, 'timer')}`,
+    worker.has_started && !worker.processes && 'no process runs it',
     !worker.has_started && 'it has never started',
     worker.needs_upgrade && 'it needs `waltz worker upgrade`',
     worker.without_key && `${count(worker.without_key, 'job')} without the key ${worker.key}`,
@@ -78,14 +76,13 @@ export class WorkersView {
   }
 
   async update(cluster) {
-    const logs = new Set(cluster.consumers.filter(({ name }) => /^worker(-state)?\./.test(name)).map(({ log }) => log));
+    const logs = cluster.workerLogs;
     if (this.#isReading || Date.now() < this.#nextRead) return;
     // A change during the read resets this, and so causes another read.
     this.#nextRead = Infinity;
     this.#isReading = true;
     try {
-      const read = async (log) => (await ask(workersOf(log))).workers.map((worker) => ({ ...worker, log }));
-      const listed = (await Promise.all([...logs].map(read))).flat();
+      const listed = (await Promise.all([...logs].map(readWorkers))).flat();
       const workers = await Promise.all(listed.map((worker) => withJobs(worker, this.#state.value)));
       this.#summary.replaceChildren(...(workers.length ? workers.map(summary) : ['No log has a worker.']));
       this.table.set(workers.flatMap(({ name, log, page }) =>
@@ -113,10 +110,12 @@ export class WorkersView {
     // Timers and messages can be parked only once they have become jobs.
     const park = ['undelivered', 'scheduled'].includes(row.state) ? undefined : button('Park', act('park'));
     const title = `Job ${row.job} of ${row.worker}`;
+    const history = linkTo('history', { log: row.log, subject: row.job }, 'History of this job');
+    history.addEventListener('click', () => dialog.close());
     const dialog = make('dialog', 'operate',
       make('h2', '', title),
       row.error ? make('pre', 'said', row.error) : undefined,
-      make('p', '', STATES.get(row.state)),
+      make('p', '', STATES.get(row.state), ' ', history),
       failure,
       make('p', 'choices', button('Cancel', () => dialog.close()), discard, row.state === 'parked' ? button('Retry', act('retry')) : park));
     dialog.setAttribute('aria-label', title);

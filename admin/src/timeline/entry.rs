@@ -1,0 +1,127 @@
+//! The entries of a timeline, and their wording.
+
+use std::time::{Duration, SystemTime};
+
+use humantime::{format_rfc3339_micros, format_rfc3339_seconds};
+use serde::Serialize;
+use waltz_client::Transaction;
+use waltz_client::workers::{Bookkeeping, BookkeepingEntry};
+use waltz_core::text::duration::format_duration;
+use waltz_core::text::escape::Quoted;
+
+use super::envelope::{Envelope, Purpose};
+use crate::workers::JobId;
+
+/// An entry shows this many bytes of a transaction's data.
+const PREVIEW_BYTES: usize = 200;
+
+/// One step of a timeline.
+#[derive(Debug, Serialize)]
+#[non_exhaustive]
+pub struct Entry {
+    /// The commit time in RFC 3339, if the transaction has one.
+    pub time: Option<String>,
+    pub partition: u32,
+    pub id: u64,
+    /// `event`, `timer`, `message`, `job` or `failure`.
+    pub kind: &'static str,
+    /// A sentence for people.
+    pub text: String,
+    /// The error of a failure, or else the beginning of the data.
+    pub detail: String,
+}
+
+impl Entry {
+    fn new(transaction: &Transaction, kind: &'static str, text: String, detail: String) -> Self {
+        let time = transaction.time().map(|time| format_rfc3339_micros(time).to_string());
+        Self {
+            time,
+            partition: transaction.partition().0,
+            id: transaction.id().0,
+            kind,
+            text,
+            detail,
+        }
+    }
+
+    pub(super) fn of_transaction(transaction: &Transaction, envelope: Option<&Envelope>) -> Self {
+        let (kind, text) = match (envelope, transaction.event()) {
+            (Some(envelope), _) => describe_envelope(envelope),
+            (None, Some(event)) => ("event", format!("event {}", Quoted(event))),
+            (None, None) => ("event", format!("transaction with header {}", transaction.header())),
+        };
+        let detail = describe_bookkeeping(transaction).unwrap_or_else(|| preview(transaction));
+        Self::new(transaction, kind, text, detail)
+    }
+
+    /// Describes one of the entries of a `waltz-jobs` record. `attempt` counts from 1.
+    pub(super) fn of_job(
+        record: &Transaction,
+        decoded: &Bookkeeping,
+        step: &BookkeepingEntry,
+        job: JobId,
+        attempt: Option<u32>,
+    ) -> Self {
+        let attempt = attempt.map_or("an attempt".to_owned(), |number| format!("attempt {number}"));
+        let text = match step {
+            BookkeepingEntry::Failed { .. } if decoded.process.is_none() => {
+                format!("an operator parked job {job}")
+            }
+            BookkeepingEntry::Failed { retry_after: Some(wait), .. } => {
+                let wait = format_duration(Duration::new(
+                    wait.as_secs(),
+                    wait.subsec_millis() * 1_000_000,
+                ));
+                format!("{attempt} at job {job} failed, with a retry after {wait}")
+            }
+            BookkeepingEntry::Failed { .. } => {
+                format!("{attempt} at job {job} failed, and the job was parked")
+            }
+            BookkeepingEntry::Done { .. } => format!("{attempt} at job {job} succeeded"),
+            other => other.to_string(),
+        };
+        let (kind, detail) = match step {
+            BookkeepingEntry::Failed { error, .. } => ("failure", error.clone()),
+            _ => ("job", String::new()),
+        };
+        Self::new(record, kind, format!("worker {}: {text}", Quoted(&decoded.worker)), detail)
+    }
+}
+
+/// Puts a worker's binary record into words. `None` for any other transaction.
+pub fn describe_bookkeeping(transaction: &Transaction) -> Option<String> {
+    transaction.is_bookkeeping().then(|| match Bookkeeping::decode(transaction) {
+        Ok(Some(decoded)) => format!("worker {}: {decoded}", Quoted(&decoded.worker)),
+        Ok(None) => "a part of a worker's checkpoint".to_owned(),
+        Err(error) => error.to_string(),
+    })
+}
+
+fn describe_envelope(envelope: &Envelope) -> (&'static str, String) {
+    let name = format!("{} for worker {}", Quoted(&envelope.key), Quoted(&envelope.worker));
+    match envelope.purpose {
+        Purpose::Timer(deadline) => {
+            ("timer", format!("timer {name} was set to {}", time_text(deadline)))
+        }
+        Purpose::Cancellation => ("timer", format!("timer {name} was cancelled")),
+        Purpose::Message(to) => {
+            ("message", format!("message {name} was sent to partition {}", to.0))
+        }
+        Purpose::Delivery(from) => ("message", format!("message {name} arrived from {from}")),
+    }
+}
+
+/// RFC 3339 ends with the year 9999, and a timer's label may name any time.
+fn time_text(time: SystemTime) -> String {
+    let last = SystemTime::UNIX_EPOCH + Duration::from_secs(253_402_300_799);
+    format_rfc3339_seconds(time.min(last)).to_string()
+}
+
+fn preview(transaction: &Transaction) -> String {
+    let data = transaction.loaded_bytes().unwrap_or_default();
+    match std::str::from_utf8(data) {
+        Ok(text) if text.len() <= PREVIEW_BYTES => text.to_owned(),
+        Ok(text) => format!("{}…", &text[..text.floor_char_boundary(PREVIEW_BYTES)]),
+        Err(_) => format!("{} bytes of binary data", data.len()),
+    }
+}

@@ -1,0 +1,166 @@
+//! Adds a transaction to a timeline, and follows its links to other transactions.
+
+use std::time::Duration;
+
+use waltz_client::workers::{Bookkeeping, BookkeepingEntry};
+use waltz_client::{HistoryOptions, Mark, PartitionId, Transaction, TransactionId};
+
+use super::attempts::Job;
+use super::envelope::{Envelope, Purpose};
+use super::{Entry, Search, Subject};
+use crate::workers::JobId;
+
+/// A larger atomic group is probably a batch of unrelated transactions.
+const LARGEST_GROUP: u64 = 16;
+/// A delivery may have an earlier commit time than its message, if their servers' clocks differ.
+const CLOCK_SKEW: Duration = Duration::from_secs(5);
+const MOST_RELATED: usize = 20;
+
+impl Search<'_> {
+    pub(super) async fn visit(&mut self, id: JobId, is_by_group: bool) -> anyhow::Result<()> {
+        let Some(transaction) = self.reader.fetch(id).await? else { return Ok(()) };
+        if is_by_group && matches!(self.subject, Subject::Key(key) if key.excludes(&transaction)) {
+            return Ok(());
+        }
+        let envelope = Envelope::of(&transaction, &self.workers);
+        let mut entry = Entry::of_transaction(&transaction, envelope.as_ref());
+        if is_by_group && envelope.is_none() {
+            entry.text.push_str(", in the same atomic group");
+        }
+        self.timeline.entries.push(entry);
+        transaction.tags().for_each(|tag| self.relate(tag.to_owned()));
+        if !is_by_group {
+            self.follow_group(&transaction).await?;
+        }
+        let job = match envelope {
+            Some(envelope) => self.follow_envelope(&transaction, &envelope).await?,
+            None => self.job_of_event(&transaction).await,
+        };
+        self.jobs.entry(id.0).or_default().insert(id.1, job);
+        Ok(())
+    }
+
+    fn relate(&mut self, subject: String) {
+        if self.timeline.related.len() < MOST_RELATED {
+            self.timeline.related.insert(subject);
+        }
+    }
+
+    /// Enqueues the other members of a transaction's atomic group, and the job whose result they are.
+    pub(super) async fn follow_group(&mut self, member: &Transaction) -> anyhow::Result<()> {
+        let (partition, Some(group)) = (member.partition(), member.group()) else { return Ok(()) };
+        let (head, last) = (JobId(partition, *group.start()), group.end().0);
+        let record = self.reader.fetch(head).await?;
+        let progress = record.and_then(|record| Bookkeeping::decode(&record).ok()?);
+        let steps = progress.iter().flat_map(|progress| &progress.entries);
+        let done: Vec<_> = steps
+            .filter(|step| matches!(step, BookkeepingEntry::Done { .. }))
+            .filter_map(BookkeepingEntry::job)
+            .collect();
+        // The log does not record which job of a batch has appended which result.
+        if done.len() > 1 || last - head.1.0 >= LARGEST_GROUP {
+            self.note(format!("transactions {head} to {last} were committed as a batch, and are shown only if they name the subject"));
+            return Ok(());
+        }
+        done.into_iter().for_each(|job| self.enqueue(JobId(partition, job), false));
+        for id in head.1.0 + u64::from(progress.is_some())..=last {
+            self.enqueue(JobId(partition, TransactionId(id)), true);
+        }
+        Ok(())
+    }
+
+    async fn follow_envelope(
+        &mut self,
+        transaction: &Transaction,
+        envelope: &Envelope,
+    ) -> anyhow::Result<Job> {
+        let (partition, mut job) = (transaction.partition(), Job::default());
+        let is_job = match envelope.purpose {
+            Purpose::Timer(deadline) => {
+                let (after, options) = (Mark::at(transaction.id()), HistoryOptions::new().limit(1));
+                let next =
+                    self.reader.read(partition, &envelope.timer_query(), after, options).await?;
+                let replacement = next.transactions.first().filter(|next| !next.is_bookkeeping());
+                job.replaced_by = replacement.map(Transaction::id);
+                if let Some(next) = job.replaced_by {
+                    self.enqueue(JobId(partition, next), false);
+                }
+                job.due_after =
+                    Some(self.reader.client.mark_before(partition, deadline).await?.max(after));
+                replacement.is_none()
+            }
+            Purpose::Cancellation => false,
+            Purpose::Message(to) => !self.find_delivery(transaction, envelope, to).await?,
+            Purpose::Delivery(message) => {
+                self.enqueue(message, false);
+                true
+            }
+        };
+        job.awaited.extend(is_job.then(|| envelope.worker.clone()));
+        Ok(job)
+    }
+
+    /// Enqueues the delivery of a message, and returns whether there is one.
+    async fn find_delivery(
+        &mut self,
+        message: &Transaction,
+        envelope: &Envelope,
+        to: PartitionId,
+    ) -> anyhow::Result<bool> {
+        let Some(sent) = message.time().filter(|_| to.0 < self.reader.client.partitions()) else {
+            return Ok(false);
+        };
+        let id = JobId(message.partition(), message.id());
+        let (query, origin) = (envelope.delivery_query(), format!("{id}/"));
+        let (mut after, mut count) =
+            (self.reader.client.mark_before(to, sent - CLOCK_SKEW).await?, 0);
+        while count <= self.limits.scan {
+            let page = self.reader.read(to, &query, after, HistoryOptions::new().partial()).await?;
+            let mut deliveries = page.transactions.iter();
+            if let Some(delivery) = deliveries
+                .find(|one| one.label("from").is_some_and(|from| from.starts_with(&origin)))
+            {
+                self.enqueue(JobId(to, delivery.id()), false);
+                return Ok(true);
+            }
+            if page.mark >= page.newest {
+                break;
+            }
+            (after, count) = (page.mark, count + page.transactions.len() as u64);
+        }
+        self.note(format!("no delivery of message {id} was found"));
+        Ok(false)
+    }
+
+    /// Finds the workers whose current definitions have a transaction's event.
+    async fn job_of_event(&mut self, transaction: &Transaction) -> Job {
+        let (partition, mut job) = (transaction.partition(), Job::default());
+        let Some(event) = transaction.event() else { return job };
+        if !self.definitions.contains_key(&partition) {
+            self.load_definitions(partition).await;
+        }
+        let mut keys = Vec::new();
+        for (worker, status) in &self.definitions[&partition] {
+            if status.events.iter().any(|own| own == event) {
+                job.awaited.insert(worker.clone());
+                let key = status.key_of(transaction).filter(|key| !key.is_empty());
+                keys.extend(
+                    status.key.as_ref().zip(key).map(|(name, key)| format!("{name}={key}")),
+                );
+            }
+        }
+        keys.into_iter().for_each(|key| self.relate(key));
+        job
+    }
+
+    async fn load_definitions(&mut self, partition: PartitionId) {
+        let mut definitions = Vec::new();
+        for worker in self.workers.clone() {
+            match self.reader.client.worker_status_in(&worker, partition).await {
+                Ok(status) => definitions.push((worker, status)),
+                Err(error) => self.note(format!("worker {worker} can't be read: {error}")),
+            }
+        }
+        self.definitions.insert(partition, definitions);
+    }
+}

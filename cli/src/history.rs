@@ -1,0 +1,86 @@
+//! `waltz history`: prints the events, timers, messages and job attempts of one key or transaction.
+
+use clap::Args;
+use waltz_admin::command::connect::{ServerArgs, connect};
+use waltz_admin::command::exit::Exit;
+use waltz_admin::command::output::{Output, Table};
+use waltz_admin::timeline::{
+    DEFAULT_SCAN, DEFAULT_TRANSACTIONS, Entry, Limits, Subject, Timeline, UnfinishedJob, timeline,
+};
+use waltz_client::{NoDatabase, PartitionId};
+use waltz_core::text::escape::Quoted;
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  waltz history order=17
+  waltz history 0/4711 --log orders")]
+pub struct HistoryArgs {
+    /// A lock, tag, label or JSON field as NAME=KEY, or a transaction or job as PARTITION/ID
+    subject: Subject,
+
+    /// Search only this partition for the key
+    #[arg(long, value_name = "N")]
+    partition: Option<u32>,
+
+    /// How many transactions to read in each search for labels, JSON fields, deliveries or attempts
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_SCAN)]
+    scan: u64,
+
+    /// How many of the key's newest transactions to show
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_TRANSACTIONS)]
+    limit: usize,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+pub async fn run(args: HistoryArgs) -> anyhow::Result<Exit> {
+    let client = connect(args.server.of_one_log().looking(), NoDatabase::newest()).await?;
+    let limits = Limits {
+        partition: args.partition.map(PartitionId),
+        scan: args.scan,
+        transactions: args.limit,
+    };
+    let found = timeline(&client, &args.subject, limits).await?;
+    client.close().await;
+    let mut output = Output::new();
+    match args.server.json {
+        true => output.json(&found)?,
+        false => print(found, &mut output)?,
+    }
+    output.flush()?;
+    Ok(Exit::Success)
+}
+
+fn print(timeline: Timeline, output: &mut Output) -> std::io::Result<()> {
+    let mut entries = Table::new("time, transaction, what happened");
+    for Entry { time, partition, id, text, detail, .. } in timeline.entries {
+        let text = if detail.is_empty() { text } else { format!("{text}: {detail}") };
+        entries.row([time.unwrap_or_else(|| "unknown".into()), format!("{partition}/{id}"), text]);
+    }
+    match entries.is_empty() {
+        true => output.line("no transaction was found")?,
+        false => output.line(entries)?,
+    }
+    let mut jobs = Table::new("unfinished job, worker, state, next, error");
+    for UnfinishedJob { worker, job } in timeline.unfinished {
+        jobs.row([
+            job.job,
+            worker,
+            job.state,
+            job.next.unwrap_or_default(),
+            job.error.unwrap_or_default(),
+        ]);
+    }
+    if !jobs.is_empty() {
+        output.paragraph(jobs)?;
+    }
+    let related: Vec<_> = timeline.related.iter().map(|key| Quoted(key).to_string()).collect();
+    if !related.is_empty() {
+        output.paragraph(format_args!("keys: {}", related.join(", ")))?;
+    }
+    timeline
+        .notes
+        .iter()
+        .try_for_each(|note| output.line(format_args!("may be incomplete: {note}")))
+}
