@@ -54,10 +54,8 @@ impl HistogramFn for Buckets {
     fn record(&self, seconds: f64) {
         let micros = (seconds * 1e6 + 0.5) as u64;
         let bucket = BOUNDS.partition_point(|bound| *bound < micros);
-        // Every append comes here. Only the client's thread records, so no locked instruction is needed.
-        for (cell, amount) in [(&self.counts[bucket], 1), (&self.sum_micros, micros)] {
-            cell.store(cell.load(Ordering::Relaxed).wrapping_add(amount), Ordering::Relaxed);
-        }
+        self.counts[bucket].fetch_add(1, Ordering::Relaxed);
+        self.sum_micros.fetch_add(micros, Ordering::Relaxed);
     }
 }
 

@@ -162,6 +162,44 @@ def test_a_trace_goes_on_in_a_coroutine(cluster, tracer, spans):
         assert ancestry(spans, f"applied {name}") == ["waltz.apply", "request", None]
 
 
+def test_a_decision_has_a_span(client, tracer, spans):
+    with tracer.start_as_current_span("request"):
+        client.submit(0, lambda decision: tracer.start_span("query").end())
+    assert ancestry(spans, "query") == ["waltz.execute", "request", None]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_each_attempt_at_a_job_has_a_span_and_is_counted(cluster, client, tracer, spans, until, is_async):
+    def charge(job):
+        if job.attempt == 1:
+            raise ValueError("declined")
+        job.finish_with(lambda decision: tracer.start_span("record").end())
+
+    def metrics_at_the_end(service):
+        until(lambda: any(span.name == "waltz.execute" for span in spans.get_finished_spans()))
+        samples = [sample for metric in waltz.prometheus.Collector(service).collect() for sample in metric.samples]
+        return {sample.name: sample.value for sample in samples if sample.labels == {"worker": "charge"}}
+
+    async def main():
+        async with await waltz.connect_async(cluster) as service:
+            await service.worker("charge", events=["ordered"], backoff=0.01)(charge)
+            return await asyncio.to_thread(metrics_at_the_end, service)
+
+    with tracer.start_as_current_span("request"):
+        client.append(0, "17", event="ordered")
+    if is_async:
+        metrics = asyncio.run(main())
+    else:
+        client.worker("charge", events=["ordered"], backoff=0.01)(charge)
+        metrics = metrics_at_the_end(client)
+    jobs = [span for span in spans.get_finished_spans() if span.name == "waltz.job"]
+    attempts = [(job.attributes["waltz.worker"], job.attributes["waltz.attempt"], job.status.is_ok) for job in jobs]
+    assert attempts == [("charge", 1, False), ("charge", 2, True)]
+    assert ancestry(spans, "record") == ["waltz.execute", "waltz.job", "request"]
+    assert metrics["waltz_client_job_failures_total"] == 1
+    assert metrics["waltz_client_job_duration_seconds_count"] == 2
+
+
 def test_the_package_imports_no_optional_library(run_program):
     source = """
         import sys, waltz

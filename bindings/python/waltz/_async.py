@@ -5,7 +5,7 @@ import inspect
 import sys
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from ._callbacks import Callbacks, in_callback, logger
 from ._checks import Checks
@@ -17,9 +17,10 @@ from ._entities import AsyncEntities, E
 from ._errors import ApplicationFailed, WaltzError
 from ._functions import refuse_generator, resolved
 from ._imports import ImportProgress, OnProgress, Row, import_options, run_import_async
+from ._jobs import FailedJob, JobFailures, failed_jobs
 from ._native import Object, Transaction
-from ._recurring import Every, Schedule
-from ._tracing import label_pairs
+from ._recurring import AsyncScheduleWorker, Every, Schedule, Zone
+from ._tracing import deciding, label_pairs
 from ._values import (
     NOTHING,
     Data,
@@ -158,10 +159,11 @@ class AsyncClient(Connection):
             while (step := await self._calls.ask(submission.native, "next"))[0] == "execute":
                 decision = submission.begin_execution(step)
                 try:
-                    async with decision._caller:
-                        value = decide(decision)
-                        if inspect.isawaitable(value):
-                            value = await _until_deadline(value, submission)
+                    with deciding():
+                        async with decision._caller:
+                            value = decide(decision)
+                            if inspect.isawaitable(value):
+                                value = await _until_deadline(value, submission)
                     if not is_lazy_value(value, decision):
                         refuse_generator(value, "decide")
                 except Exception as error:
@@ -236,6 +238,11 @@ class AsyncClient(Connection):
         arguments = self._group_arguments(partition, drafts, unless, at, timeout, retries)
         id, repeated = await self._ask("append_once", request, checked_mark(since), *arguments)
         return AppendedOnce(id, bool(repeated))
+
+    async def find_request(self, partition: int, request: str, *, since: int = NOTHING) -> int | None:
+        """Returns the id of a named request, or `None` if it is not committed, like `Client.find_request`."""
+        id: int | None = await self._ask("find_request", request, checked_mark(since), partition)
+        return id
 
     async def import_rows(
         self,
@@ -315,14 +322,14 @@ class AsyncClient(Connection):
         """Like `Client.worker`. The handler runs in this event loop, and is cancelled at its timeout."""
         return partial(AsyncWorker, self, name, options)
 
-    async def recur(self, name: str, every: Every, *, partition: int = 0) -> AsyncWorker:
+    async def recur(self, name: str, every: Every, *, partition: int = 0, zone: Zone = None, make_up: bool = True) -> AsyncWorker:
         """Like `Client.recur`."""
-        return cast(AsyncWorker, await Schedule(name, every, partition).start(self))
+        return await AsyncScheduleWorker(self, Schedule(name, every, partition, zone, make_up))
 
-    async def wait_for_jobs(self, *, timeout: float | None = None) -> None:
+    async def wait_for_jobs(self, *, timeout: float | None = None, failures: JobFailures = "raise") -> list[FailedJob]:
         """Like `Client.wait_for_jobs`."""
         self._deadlocks.before_flush()
-        await self._ask("wait_for_jobs", None if timeout is None else micros(timeout))
+        return failed_jobs(await self._ask("wait_for_jobs", micros(timeout), failures))
 
     async def set_partitions(self, partitions: Iterable[int] | None) -> None:
         """Mounts these partitions and unmounts all others. `None` mounts all partitions."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, TypeVar
 
 from ._callbacks import Callbacks
 from ._checks import Checks
@@ -13,11 +13,12 @@ from ._decision import Decided, Decision, Submission, decided, is_lazy_value
 from ._draft import AppendedOnce, Draft, alone, group_arguments
 from ._entities import E, Entities
 from ._errors import ApplicationFailed
-from ._functions import finished, run_blocking
+from ._functions import finished
 from ._imports import ImportProgress, OnProgress, Row, import_options, run_import
+from ._jobs import FailedJob, JobFailures, failed_jobs
 from ._native import Object, Pending, Transaction
-from ._recurring import Every, Schedule
-from ._tracing import current_labels, label_pairs
+from ._recurring import Every, Schedule, ScheduleWorker, Zone
+from ._tracing import current_labels, deciding, label_pairs
 from ._values import (
     NOTHING,
     Data,
@@ -55,6 +56,7 @@ def connect(
     `server` is one or more node addresses, or a `TestCluster`. Other settings, such as `log`, `partitions`, `tls_ca`
     and `token_file`, correspond to the environment variables `WALTZ_CLIENT_…` and override them. `config` is the path
     of a settings file, and `token` is the access token itself. Durations are seconds, or strings such as "2min".
+    `service` is the name under which operators see this client while it is stalled.
 
     `callbacks` receive every committed transaction, on a pool of `threads` threads. With `lazy`, a transaction's data
     is fetched only when a callback accesses it. Closing waits at most `close_timeout` seconds for running jobs and for
@@ -148,7 +150,7 @@ class Client(Connection):
             while (step := ask("next"))[0] == "execute":
                 decision = submission.begin_execution(step)
                 try:
-                    with decision._caller:
+                    with deciding(), decision._caller:
                         value = decide(decision)
                     if not is_lazy_value(value, decision):
                         finished(value, "decide")
@@ -267,11 +269,21 @@ class Client(Connection):
         """Appends a transaction or group at most once per `request` name. After any error it is safe to call again.
 
         Earlier attempts are searched after the mark `since`, which must have been read before the first attempt. If
-        that part of the log is trimmed and not archived, the call raises `Trimmed`.
+        that part of the log is trimmed and not archived, the call raises `Trimmed`, unless the log has a window for
+        names (`waltz admin log names`). After the window, a name may be forgotten.
         """
         arguments = self._group_arguments(partition, drafts, unless, at, timeout, retries)
         id, repeated = self._native.ask("append_once", request, checked_mark(since), *arguments)
         return AppendedOnce(id, bool(repeated))
+
+    def find_request(self, partition: int, request: str, *, since: int = NOTHING) -> int | None:
+        """Returns the id of a named request, or `None` if it is not committed. It searches like `append_once`.
+
+        A service can so answer a retry before it decides. An attempt that is still in flight may commit afterwards, so
+        the append or decision needs the name too.
+        """
+        id: int | None = self._native.ask("find_request", request, checked_mark(since), partition)
+        return id
 
     def import_rows(
         self,
@@ -293,8 +305,8 @@ class Client(Connection):
         would run them. If the log is trimmed and not archived, `Trimmed` is raised unless `since` covers that part: it
         maps partitions to marks that were read before the first run.
 
-        `strict` refuses likely mistakes: a time without a zone, a row that its entity would never read, or a new import
-        while this client's database is set to skip only others. A client with callbacks imports only as fast as it
+        `strict` refuses an entity's event that the entity would never read, and an id that seems to be a misspelling
+        of an import that this client's database skips. A client with callbacks imports only as fast as it
         applies or skips.
         """
         self._before_import()
@@ -384,21 +396,26 @@ class Client(Connection):
         """
         return partial(Worker, self, name, options)
 
-    def recur(self, name: str, every: Every, *, partition: int = 0) -> Worker:
+    def recur(self, name: str, every: Every, *, partition: int = 0, zone: Zone = None, make_up: bool = True) -> Worker:
         """Appends the event `name` at each deadline, once for all processes that call this. Returns the timers' worker.
 
-        `every` is a `timedelta`, counted from 1970 in UTC, or a function that returns the first deadline after a time.
-        The event's data is its deadline in ISO format. Missed deadlines are made up.
-        """
-        return cast(Worker, run_blocking(Schedule(name, every, partition).start(self)))
+        `every` is a `timedelta`, counted from 1970 in UTC, a cron expression in the time zone `zone`, or a function
+        that returns the first deadline after a time. A changed definition holds from this call on.
 
-    def wait_for_jobs(self, *, timeout: float | None = None) -> None:
+        The event's data is its deadline in ISO format. Without `make_up`, only the first of the deadlines that an
+        outage has missed gets an event. Give a worker of the event `start="end"`, or it also handles all past ones.
+        """
+        return ScheduleWorker(self, Schedule(name, every, partition, zone, make_up))
+
+    def wait_for_jobs(self, *, timeout: float | None = None, failures: JobFailures = "raise") -> list[FailedJob]:
         """Waits until the workers have finished all jobs that are due, and their results are applied. For tests.
 
         Raises `Refused` if a job has failed, or is still due after `timeout`, which defaults to `request_timeout`.
+        With `failures="return"`, it returns the failed jobs instead. With "retry", it also waits for their retries, and
+        returns the jobs that get parked. Advancing the clock does not shorten backoffs.
         """
         self._deadlocks.before_flush()
-        self._native.ask("wait_for_jobs", None if timeout is None else micros(timeout))
+        return failed_jobs(self._native.ask("wait_for_jobs", micros(timeout), failures))
 
     def set_partitions(self, partitions: Iterable[int] | None) -> None:
         """Mounts these partitions and unmounts all others. `None` mounts all partitions."""

@@ -11,6 +11,7 @@ from ._errors import Closed, failure_of
 from ._functions import finished
 from ._gevent import let_others_run, thread_or_greenlet
 from ._native import Object
+from ._tracing import deciding
 
 
 class Entity:
@@ -69,11 +70,15 @@ class Call:
         self._value: Any = None
         self._error: BaseException | None = None
 
+    def _execute(self, *arguments: object) -> object:
+        with deciding():
+            return self._decide(*arguments)
+
     def run(self, states: list[Entity], native: Object) -> list[list[bytes]] | None:
         attachments = Attachments(native) if self._attaches else None
         try:
             arguments = states if attachments is None else [*states, attachments]
-            result = finished(self._context.run(self._decide, *arguments), "decide")
+            result = finished(self._context.run(self._execute, *arguments), "decide")
             if not (isinstance(result, tuple) and len(result) == 2):
                 raise TypeError("`decide` has to return a tuple of its changes and a value for the caller")
             lists = [result[0]] if self._is_single else result[0]

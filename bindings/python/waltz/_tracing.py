@@ -18,6 +18,15 @@ class Tracing(Protocol):
     def trying(self, transaction: Transaction) -> AbstractContextManager[object]:
         """Like `applying`, in a trial. It must not read the transaction's id or time, which are guesses."""
 
+    def deciding(self) -> AbstractContextManager[object]:
+        """A span for one execution of a decision, within the current span."""
+
+    def running(self, worker: str, attempt: int, transaction: Transaction) -> AbstractContextManager[object]:
+        """A span for one attempt at a job, in the trace that appended its transaction, or else in a new trace."""
+
+    def continuing(self, labels: Mapping[str, str]) -> AbstractContextManager[object]:
+        """Makes the span that these labels identify the current one."""
+
 
 active: Tracing | None = None
 
@@ -46,3 +55,15 @@ def applying(transaction: Transaction, *, is_tried: bool = False) -> AbstractCon
     if active is None:
         return _UNTRACED
     return active.trying(transaction) if is_tried else active.applying(transaction)
+
+
+def deciding() -> AbstractContextManager[object]:
+    return _UNTRACED if active is None else active.deciding()
+
+
+def running(worker: str, attempt: int, transaction: Transaction) -> AbstractContextManager[object]:
+    return _UNTRACED if active is None else active.running(worker, attempt, transaction)
+
+
+def continuing(labels: Mapping[str, str]) -> AbstractContextManager[object]:
+    return _UNTRACED if active is None else active.continuing(labels)

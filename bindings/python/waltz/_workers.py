@@ -21,7 +21,7 @@ from ._functions import awaited, finished, require_function, require_synchronous
 from ._jobs import Job
 from ._native import Object
 from ._thread_hooks import end_thread, hooked_task
-from ._tracing import applying, current_labels
+from ._tracing import continuing, current_labels, running
 from ._values import micros, since_1970
 
 if TYPE_CHECKING:
@@ -80,10 +80,12 @@ def _parse(name: str, options: WorkerOptions) -> tuple[object, ...]:
     return name, *definition, first, options.get("attempts"), *map(micros, times), concurrency
 
 
-def _close_within(native: Object, timeout: float | None) -> None:
-    try:
-        native.ask_within(timeout, "close")
-    except TimeoutError:
+def _close_micros(timeout: float | None) -> int | None:
+    return None if timeout is None or timeout > threading.TIMEOUT_MAX else micros(timeout)
+
+
+def _log_close(has_finished_jobs: bool) -> None:
+    if not has_finished_jobs:
         with contextlib.suppress(Exception):
             logger.warning("a worker was closed without waiting; its unfinished jobs will run again")
 
@@ -94,7 +96,7 @@ class Worker:
     def __init__(self, client: "Client", name: str, options: WorkerOptions, handler: Handler) -> None:
         require_synchronous(handler, "handler")
         self.handler, self._client, self._name = handler, client, name
-        native, timeout = client._native.ask("worker", *_parse(name, options))
+        native, timeout = self._open(_parse(name, options))
         self._native: Object = native
         self._timeout: float = timeout / 1e6
         self._threads: set[threading.Thread] = set()
@@ -114,10 +116,17 @@ class Worker:
     def close(self, timeout: float | None = None) -> None:
         """Waits until the running jobs are committed or time out, and hands this process's share to the others.
 
-        After `timeout`, or at once inside a handler, the running jobs are given up and will run again.
+        After `timeout`, or at once inside a handler, the running jobs are given up and will run again. That counts
+        as no failure or crash, and recording it can take another second.
         """
         if not self._native.inherited:
-            _close_within(self._native, 0 if threading.current_thread() in self._threads else timeout)
+            timeout = 0 if threading.current_thread() in self._threads else timeout
+            _log_close(self._native.ask("close", _close_micros(timeout)))
+
+    def _open(self, arguments: tuple[object, ...]) -> tuple[Object, int]:
+        """Returns the native worker, and the timeout of its handlers in microseconds."""
+        native, timeout = self._client._native.ask("worker", *arguments)
+        return native, timeout
 
     def _stop(self) -> None:
         self._native.ask("stop")
@@ -151,11 +160,11 @@ class Worker:
 
     def _attempt(self, job: Job) -> None:
         try:
-            with hooked_task(), applying(job.transaction), job._caller:
+            with hooked_task(), running(self._name, job.attempt, job.transaction), job._caller:
                 finished(self.handler(job), "handler")
                 trace = current_labels()
             if (decide := job._complete(trace)) is not None:
-                with hooked_task(), applying(job.transaction), contextlib.suppress(*_DISCARDED):
+                with hooked_task(), continuing(trace), contextlib.suppress(*_DISCARDED):
                     self._client._submit(job._asker, job.partition, decide, job._decision_timeout(), None)
         except BaseException as error:
             job._fail(error)
@@ -167,9 +176,8 @@ class AsyncWorker:
     def __init__(self, client: "AsyncClient", name: str, options: WorkerOptions, handler: Handler) -> None:
         require_function(handler, "handler")
         client._calls.check_loop()
-        self.handler, self._client = handler, client
+        self.handler, self._client, self._name = handler, client, name
         self._native: Object | None = None
-        self._supervisor: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self._starting = asyncio.create_task(self._start(_parse(name, options)))
         client._async_workers.add(self)
@@ -184,12 +192,12 @@ class AsyncWorker:
             self._starting.result()
         return {} if self._native is None else dict(self._native.ask("problems"))
 
-    async def close(self) -> None:
+    async def close(self, timeout: float | None = None) -> None:
         """See `Worker.close`. Cancelling this gives up the running jobs."""
         self._client._calls.check_loop()
         try:
             self._stop()
-            await self._drain(None)
+            await self._drain(timeout)
         finally:
             self._cancel()
 
@@ -201,13 +209,13 @@ class AsyncWorker:
 
     async def _drain(self, timeout: float | None) -> None:
         """Waits until the stopped worker has closed, and gives up the jobs that are still running then."""
-        if self._native is None or self._supervisor is None:
-            return
-        try:
-            if asyncio.current_task() not in self._tasks:
-                await asyncio.wait([self._supervisor], timeout=timeout)
-        finally:
-            _close_within(self._native, 0)
+        if self._native is not None:
+            timeout = 0 if asyncio.current_task() in self._tasks else timeout
+            has_finished_jobs = False
+            try:
+                has_finished_jobs = await self._client._calls.ask(self._native, "close", (_close_micros(timeout),))
+            finally:
+                _log_close(has_finished_jobs)
 
     def _cancel(self) -> None:
         self._client._async_workers.discard(self)
@@ -220,13 +228,18 @@ class AsyncWorker:
         task.add_done_callback(self._tasks.discard)
         return task
 
+    async def _open(self, arguments: tuple[object, ...]) -> tuple[Object, int]:
+        native, timeout = await self._client._ask("worker", *arguments)
+        return native, timeout
+
     async def _start(self, arguments: tuple[object, ...]) -> "AsyncWorker":
         try:
-            native, timeout = await self._client._ask("worker", *arguments)
+            native, timeout = await self._open(arguments)
         except Exception as error:
             logger.error("worker %r could not start: %s", arguments[0], error)
             raise
-        self._native, self._supervisor = native, self._spawn(self._supervise(native, timeout / 1e6))
+        self._native = native
+        self._spawn(self._supervise(native, timeout / 1e6))
         return self
 
     async def _supervise(self, native: Object, timeout: float) -> None:
@@ -244,25 +257,25 @@ class AsyncWorker:
                 await asyncio.wait([attempt])
             finally:
                 timer.cancel()
-            if not attempt.cancelled() and (decide := attempt.result()) is not None:
-                await asyncio.wait([self._spawn(self._decide(job, decide))])
+            if not attempt.cancelled() and (final := attempt.result()) is not None:
+                await asyncio.wait([self._spawn(self._decide(job, *final))])
 
-    async def _attempt(self, job: Job) -> Callable[[Decision], Any] | None:
-        """Runs the handler, and returns its final decision, which has a timeout of its own."""
+    async def _attempt(self, job: Job) -> tuple[Callable[[Decision], Any], dict[str, str]] | None:
+        """Runs the handler, and returns its final decision, which has a timeout of its own, and its trace labels."""
         try:
-            with applying(job.transaction):
+            with running(self._name, job.attempt, job.transaction):
                 async with job._caller:
                     await awaited(self.handler(job), "handler")
                 trace = current_labels()
-            return job._complete(trace)
+            return None if (decide := job._complete(trace)) is None else (decide, trace)
         # `SystemExit` and `KeyboardInterrupt` would otherwise stop the event loop.
         except BaseException as error:
             job._fail(error)
             return None
 
-    async def _decide(self, job: Job, decide: Callable[[Decision], Any]) -> None:
+    async def _decide(self, job: Job, decide: Callable[[Decision], Any], trace: dict[str, str]) -> None:
         try:
-            with applying(job.transaction), contextlib.suppress(*_DISCARDED):
+            with continuing(trace), contextlib.suppress(*_DISCARDED):
                 await self._client._submit(job._asker, job.partition, decide, job._decision_timeout(), None)
         except BaseException as error:
             job._fail(error)

@@ -3,10 +3,12 @@
     waltz.opentelemetry.instrument()
 
 From then on, a transaction that is appended within a span gets the W3C labels `traceparent` and `tracestate`, and
-every instrumented client applies it within a child span. Baggage is not stored.
+every instrumented client applies it within a child span. Baggage is not stored. Each execution of a decision has the
+span `waltz.execute`, and each attempt at a job has the span `waltz.job`.
 """
 
 import contextlib
+from collections.abc import Mapping
 from contextlib import AbstractContextManager
 
 from opentelemetry import trace
@@ -48,13 +50,31 @@ class _OpenTelemetry:
     def trying(self, transaction: Transaction) -> AbstractContextManager[object]:
         return self._span(transaction, {})
 
+    def deciding(self) -> AbstractContextManager[object]:
+        if not trace.get_current_span().get_span_context().is_valid:
+            return contextlib.nullcontext()
+        return self._tracer.start_as_current_span("waltz.execute")
+
+    def running(self, worker: str, attempt: int, transaction: Transaction) -> AbstractContextManager[object]:
+        attributes: dict[str, str | int] = {
+            **_attributes(transaction),
+            "messaging.message.id": str(transaction.id),
+            "waltz.worker": worker,
+            "waltz.attempt": attempt,
+        }
+        parent = self._propagator.extract(transaction.labels)
+        return self._tracer.start_as_current_span("waltz.job", parent, trace.SpanKind.CONSUMER, attributes)
+
+    def continuing(self, labels: Mapping[str, str]) -> AbstractContextManager[object]:
+        return trace.use_span(trace.get_current_span(self._propagator.extract(labels)))
+
     def _span(self, transaction: Transaction, more: dict[str, str]) -> AbstractContextManager[object]:
         parent = self._propagator.extract(transaction.labels)
         if not trace.get_current_span(parent).get_span_context().is_valid:
             return contextlib.nullcontext()
-        attributes: dict[str, str] = {
-            "messaging.system": "waltz",
-            "messaging.destination.partition.id": str(transaction.partition),
-            **more,
-        }
+        attributes = {**_attributes(transaction), **more}
         return self._tracer.start_as_current_span("waltz.apply", parent, trace.SpanKind.CONSUMER, attributes)
+
+
+def _attributes(transaction: Transaction) -> dict[str, str]:
+    return {"messaging.system": "waltz", "messaging.destination.partition.id": str(transaction.partition)}

@@ -29,9 +29,19 @@ final class SafeTracing implements Tracing {
         return hook == null ? NO_SCOPE : open(() -> hook.activate(transaction));
     }
 
+    @Override
+    public Scope activate(String worker, Job job) {
+        return hook == null ? NO_SCOPE : open(() -> hook.activate(worker, job));
+    }
+
+    @Override
+    public Scope startDecision() {
+        return hook == null ? NO_SCOPE : open(hook::startDecision);
+    }
+
     private static Scope open(Supplier<Scope> activation) {
         Scope scope = call(activation, null);
-        return scope == null ? NO_SCOPE : () -> Threads.tell(scope::close);
+        return scope == null ? NO_SCOPE : new SafeScope(scope);
     }
 
     private static <T> T call(Supplier<T> method, T otherwise) {
@@ -40,6 +50,18 @@ final class SafeTracing implements Tracing {
         } catch (RuntimeException | Error error) {
             Threads.LOG.log(System.Logger.Level.WARNING, "the tracing hook failed; the trace is interrupted", error);
             return otherwise;
+        }
+    }
+
+    private record SafeScope(Scope scope) implements Scope {
+        @Override
+        public void fail(Throwable error) {
+            Threads.tell(() -> scope.fail(error));
+        }
+
+        @Override
+        public void close() {
+            Threads.tell(scope::close);
         }
     }
 }

@@ -130,7 +130,10 @@ final class Submission {
             release();
             complete(step, failure);
         } else {
-            perform(step, 0);
+            boolean isExecution = step.get(0).equals("execute");
+            try (Tracing.Scope scope = isExecution ? all.tracing.startDecision() : SafeTracing.NO_SCOPE) {
+                perform(step, 0);
+            }
         }
     }
 

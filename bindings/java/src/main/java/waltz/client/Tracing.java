@@ -27,9 +27,23 @@ public interface Tracing {
         return activate(transaction.getLabels());
     }
 
+    /** Activates the trace context of a job, for one attempt. Override it to start a span. */
+    default Scope activate(String worker, Job job) {
+        return activate(job.transaction());
+    }
+
+    /** Wraps a decision that runs on its caller's thread, where the context is active. Override it to start a span. */
+    default Scope startDecision() {
+        return () -> { };
+    }
+
     /** An active trace context. It is closed on the thread that activated it. */
     @FunctionalInterface
     interface Scope extends AutoCloseable {
+        /** Receives the error of a job's attempt, before the scope is closed. */
+        default void fail(Throwable error) {
+        }
+
         /** Restores the previous trace context. */
         @Override
         void close();

@@ -214,7 +214,11 @@ public final class Transaction {
      * nothing if the client has no {@link Tracing}, or if this thread has already activated the context.
      */
     public Tracing.Scope activateTrace() {
-        Tracing.Scope scope = tracedOn == Thread.currentThread() ? SafeTracing.NO_SCOPE : source.tracing.activate(this);
+        return tracedOn == Thread.currentThread() ? SafeTracing.NO_SCOPE : tracedIn(source.tracing.activate(this));
+    }
+
+    /** Notes that this thread has activated the transaction's trace context, until the result is closed. */
+    Tracing.Scope tracedIn(Tracing.Scope scope) {
         if (scope == SafeTracing.NO_SCOPE) {
             return scope;
         }

@@ -13,6 +13,7 @@ import java.util.stream.Collectors;
  * The settings of a client. Keys such as {@code client.server} and {@code client.log} correspond to the environment
  * variables {@code WALTZ_CLIENT_…}, and override them. {@code client.config} is the path of a settings file, and
  * {@code client.token} is the access token itself. Unknown keys without the prefix {@code client.} are ignored.
+ * {@code client.service} is the name under which operators see this client while it is stalled.
  */
 public class WaltzClientConfig {
     /** A comma-separated list of node addresses. */

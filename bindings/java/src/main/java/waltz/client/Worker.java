@@ -9,8 +9,8 @@ import java.util.Set;
 import java.util.TreeMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.TimeoutException;
 import java.util.concurrent.locks.LockSupport;
+import java.util.function.Consumer;
 
 /** This process's share of a worker, created by {@link WaltzClient#worker}. It runs until it or its client closes. */
 public final class Worker implements AutoCloseable {
@@ -69,13 +69,14 @@ public final class Worker implements AutoCloseable {
 
     /**
      * Ends this worker on behalf of its client or framework, without calling the listeners. Jobs that outlast the
-     * timeout are given up, and will run again. With null, only the timeouts of the jobs apply.
+     * timeout are given up, and will run again. That counts as no failure or crash, and recording it can take another
+     * second. With null, only the timeouts of the jobs apply.
      */
     public void drain(Duration timeout) {
         try {
-            worker.askWithin(timeout, Request.of("close"));
-        } catch (TimeoutException late) {
-            Threads.LOG.log(Level.WARNING, "a worker closes with unfinished jobs, which will run again");
+            if (worker.askNumber("close", timeout) == 0) {
+                Threads.LOG.log(Level.WARNING, "a worker closes with unfinished jobs, which will run again");
+            }
         } catch (ClientClosedException released) {
             Threads.LOG.log(Level.DEBUG, "the worker was closed before");
         }
@@ -90,9 +91,11 @@ public final class Worker implements AutoCloseable {
         }
     }
 
-    Worker start(Threads threads, String name) {
+    Worker start(Threads threads, WorkerOptions options) {
+        String name = options.name;
+        Consumer<Handle> work = options.schedule == null ? runner -> work(runner, name) : options.schedule::serve;
         open.add(this);
-        threads.beside("waltz-" + name + "-supervisor", () -> supervise(threads, name));
+        threads.beside("waltz-" + name + "-supervisor", () -> supervise(threads, name, work));
         return this;
     }
 
@@ -100,10 +103,10 @@ public final class Worker implements AutoCloseable {
      * Starts a thread for each runner that the native library hands out: first as many as the concurrency, and later
      * replacements for threads that are stuck in a handler. It ends once the worker is closed.
      */
-    private void supervise(Threads threads, String name) {
+    private void supervise(Threads threads, String name, Consumer<Handle> work) {
         while (Completions.nextOf(worker, Request.of("next_runner")) instanceof Handle runner) {
             try {
-                threads.beside("waltz-" + name, this, () -> work(runner));
+                threads.beside("waltz-" + name, this, () -> work.accept(runner));
             } catch (OutOfMemoryError error) {
                 // Releasing the runner makes the native library ask again.
                 runner.release();
@@ -115,23 +118,27 @@ public final class Worker implements AutoCloseable {
         worker.release();
     }
 
-    private void work(Handle runner) {
+    private void work(Handle runner, String name) {
         try {
             while (Completions.nextOf(runner, Request.of("next")) instanceof List<?> task) {
                 Transaction cause = Transaction.listOf(task.get(0), source).get(0);
                 Job job = new Job((String) task.get(2), (String) task.get(3), ((Long) task.get(4)).intValue(), cause);
                 Handle asker = (Handle) task.get(5);
                 Cancellation closing = Threads.currentCancellation();
-                attempt(job, new Execution(cause.getPartitionId(), (Long) task.get(1), asker, closing), asker);
+                Execution result = new Execution(cause.getPartitionId(), (Long) task.get(1), asker, closing);
+                Tracing.Scope span = source.tracing().activate(name, job);
+                try (Tracing.Scope scope = cause.tracedIn(span)) {
+                    attempt(job, result, asker, span);
+                }
             }
         } finally {
             runner.release();
         }
     }
 
-    private void attempt(Job job, Execution result, Handle asker) {
+    private void attempt(Job job, Execution result, Handle asker, Tracing.Scope span) {
         RunningJobs.Attempt attempt = RunningJobs.add(job, asker);
-        try (Tracing.Scope scope = job.transaction().activateTrace()) {
+        try {
             result.snapshots.around(() -> {
                 handler.handle(job, result);
                 return null;
@@ -149,6 +156,7 @@ public final class Worker implements AutoCloseable {
         } catch (Throwable error) {
             result.end();
             asker.fail(error, 0);
+            span.fail(error);
             String outcome = error instanceof StaleSnapshotException ? " runs again" : " has failed";
             Threads.LOG.log(Level.WARNING, "job " + job.id() + outcome, error);
         } finally {

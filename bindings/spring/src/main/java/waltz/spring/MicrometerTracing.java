@@ -7,15 +7,17 @@ import io.micrometer.tracing.propagation.Propagator;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Set;
-import java.util.function.Consumer;
+import waltz.client.Job;
 import waltz.client.Tracing;
 import waltz.client.Transaction;
 
-/** Carries the W3C trace context in a transaction's labels, and continues the trace in decisions and in apply. */
+/** Carries the W3C trace context in a transaction's labels, and continues the trace in decisions, jobs and apply. */
 final class MicrometerTracing implements Tracing {
     private static final String PARENT = "traceparent";
     /** Baggage is left out, because the log would keep it for good. */
     private static final Set<String> LABELS = Set.of(PARENT, "tracestate");
+
+    private static final Scope UNTRACED = () -> { };
 
     private final Tracer tracer;
     private final Propagator propagator;
@@ -38,26 +40,50 @@ final class MicrometerTracing implements Tracing {
 
     @Override
     public Scope activate(Map<String, String> labels) {
-        return continueTrace(labels, span -> span.name("waltz.execute"));
+        return labels.containsKey(PARENT) ? enter(childOf(labels).name("waltz.execute")) : UNTRACED;
     }
 
     @Override
     public Scope activate(Transaction transaction) {
-        return continueTrace(transaction.getLabels(), span -> span.name("waltz.apply")
-            .tag("waltz.partition", transaction.getPartitionId()).tag("waltz.transaction", transaction.transactionId));
+        return transaction.getLabels().containsKey(PARENT) ? enter(spanOf(transaction).name("waltz.apply")) : UNTRACED;
     }
 
-    private Scope continueTrace(Map<String, String> labels, Consumer<Span> describe) {
-        if (!labels.containsKey(PARENT)) {
-            return () -> { };
-        }
+    @Override
+    public Scope activate(String worker, Job job) {
+        Span span = spanOf(job.transaction()).name("waltz.job");
+        return enter(span.tag("waltz.worker", worker).tag("waltz.attempt", job.attempt()));
+    }
+
+    @Override
+    public Scope startDecision() {
+        return tracer.currentSpan() == null ? UNTRACED : enter(tracer.nextSpan().name("waltz.execute").start());
+    }
+
+    private Span spanOf(Transaction transaction) {
+        return childOf(transaction.getLabels())
+            .tag("waltz.partition", transaction.getPartitionId()).tag("waltz.transaction", transaction.transactionId);
+    }
+
+    /** Starts a span in the trace that the labels name, or else in a new trace. */
+    private Span childOf(Map<String, String> labels) {
         Propagator.Getter<Map<String, String>> getter = (from, key) -> LABELS.contains(key) ? from.get(key) : null;
-        Span span = propagator.extract(labels, getter).start();
-        describe.accept(span);
-        Tracer.SpanInScope scope = tracer.withSpan(span);
-        return () -> {
+        return propagator.extract(labels, getter).start();
+    }
+
+    private Scope enter(Span span) {
+        return new SpanScope(span, tracer.withSpan(span));
+    }
+
+    private record SpanScope(Span span, Tracer.SpanInScope scope) implements Scope {
+        @Override
+        public void fail(Throwable error) {
+            span.error(error);
+        }
+
+        @Override
+        public void close() {
             scope.close();
             span.end();
-        };
+        }
     }
 }

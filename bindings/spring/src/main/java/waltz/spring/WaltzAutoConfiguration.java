@@ -101,8 +101,9 @@ public final class WaltzAutoConfiguration {
     }
 
     private static WaltzClientConfig clientConfig(WaltzProperties properties, AutowireCapableBeanFactory beans) {
+        String application = beans.getBean(Environment.class).getProperty("spring.application.name");
         WaltzClientConfig settings =
-            beans.getBeanProvider(WaltzClientConfig.class).getIfAvailable(properties::clientConfig);
+            beans.getBeanProvider(WaltzClientConfig.class).getIfAvailable(() -> properties.clientConfig(application));
         TestChecks checks = beans.getBeanProvider(TestChecks.class).getIfAvailable();
         if (checks != null) {
             settings = settings.withChecks(checks);

@@ -153,8 +153,11 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
         }
     }
 
-    WaltzClientConfig clientConfig() {
-        return new WaltzClientConfig(clientSettings());
+    /** The application's name, which may be null, is the default name of the service. */
+    WaltzClientConfig clientConfig(String application) {
+        Map<String, String> settings = clientSettings();
+        settings.putIfAbsent("client.service", application);
+        return new WaltzClientConfig(settings);
     }
 
     /** The items of a YAML list arrive as {@code server.0}, {@code server.1}, and are joined with commas. */
