@@ -1,9 +1,12 @@
 """Recurring jobs. `docs/guide-recurring.md` shows parts of this file."""
 
+import asyncio
 import contextlib
+import json
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -86,3 +89,82 @@ def test_a_schedule_that_cannot_advance_is_refused(client, every):
     with pytest.raises((TypeError, ValueError), match="schedule 'hourly'"):
         client.recur("hourly", every)
     assert client.end_of(0) == waltz.NOTHING
+
+
+def next_hour(time):
+    return time.replace(minute=0, second=0, microsecond=0) + HOUR
+
+
+@pytest.mark.parametrize("hourly", [HOUR, "@hourly", next_hour])
+def test_a_changed_definition_holds_from_its_deployment_on(cluster, client, hourly):
+    client.recur("report", lambda time: time + timedelta(days=365)).close()
+    client.recur("report", hourly)
+    cluster.advance_clock(5 * 3600)
+    client.wait_for_jobs()
+    # The hour may have ended during the test.
+    assert len(times_of(client, "report")) in (5, 6)
+
+
+def declare_fee(client, charge_fee):
+    client.worker("fee", events=["nightly"], start="end")(charge_fee)
+    client.recur("nightly", "30 2 * * *", zone="Europe/Berlin")
+
+
+@pytest.mark.parametrize(
+    ("month", "expected"),
+    [(3, ["03-28T01:00", "03-29T00:30"]), (10, ["10-31T00:30", "11-01T01:30"])],
+)
+def test_a_new_worker_gets_one_run_a_night_when_the_clocks_change(cluster, client, month, expected):
+    noon = datetime(2100, month, 24 if month == 3 else 27, 12, tzinfo=timezone.utc)
+    cluster.advance_clock((noon - datetime.now(timezone.utc)).total_seconds())
+    client.recur("nightly", "30 2 * * *", zone=ZoneInfo("Europe/Berlin"))
+    cluster.advance_clock(3 * 86400)
+    client.wait_for_jobs()
+    charged = set()
+    declare_fee(client, lambda job: charged.add(job.data.decode()))
+    cluster.advance_clock(2 * 86400)
+    client.wait_for_jobs()
+    assert charged == {f"2100-{time}:00+00:00" for time in expected}
+
+
+def test_a_cancelled_timer_is_reported_and_a_delay_resumes_the_schedule(client, until, caplog):
+    timer = waltz.Timer("rare", "next")
+    client.recur("rare", timedelta(days=365 * 500))
+    client.append_group(0, [timer.cancel()])
+    until(lambda: "waltz schedule resume" in caplog.text)
+    resumed = client.append_group(0, [timer.after(0)])
+    client.wait_for_jobs()
+    (run,) = client.history(0, waltz.Match(["rare"])).transactions
+    assert run.data.decode() == client.fetch(0, resumed).time.isoformat()
+
+
+def test_a_function_runs_in_the_event_loop_and_missed_runs_can_be_skipped(cluster, client):
+    def following(time):
+        asyncio.get_running_loop()
+        return time + HOUR
+
+    async def serve():
+        async with await waltz.connect_async(cluster) as service:
+            with pytest.raises(ZeroDivisionError):
+                await service.recur("broken", lambda _: 1 / 0)
+            await service.recur("hourly", following, make_up=False)
+            cluster.advance_clock(5 * 3600)
+            await service.wait_for_jobs()
+
+    asyncio.run(serve())
+    assert len(times_of(client, "hourly")) == 1
+
+
+def test_commands_list_pause_trigger_and_resume(node, waltz_program):
+    def command(*words):
+        return subprocess.run([waltz_program, "schedule", *words, f"--server={node}"], capture_output=True, text=True)
+
+    with waltz.connect(node) as client:
+        client.recur("leap", "0 0 29 2 *", zone="Asia/Tokyo")
+        assert "0 0 29 2 * in Asia/Tokyo" in command("list").stdout
+        assert json.loads(command("pause", "leap", "--json").stdout)["state"] == "paused"
+        assert command("trigger", "leap").stdout == "runs appended: 1\n"
+        assert json.loads(command("resume", "leap", "--json").stdout)["next"].endswith("-02-28T15:00:00Z")
+        assert len(times_of(client, "leap")) == 1
+    assert "--yes" in command("remove", "leap").stderr
+    assert 'no schedule "other"' in command("remove", "other", "--yes").stderr

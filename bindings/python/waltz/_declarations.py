@@ -9,7 +9,7 @@ from ._client import Client
 from ._decision import Decision
 from ._functions import require_function, require_synchronous, resolved
 from ._jobs import Job
-from ._recurring import Every, Schedule
+from ._recurring import AsyncScheduleWorker, Every, Schedule, ScheduleWorker, Zone
 from ._workers import Handler, WorkerOptions, _parse
 
 H = TypeVar("H", bound=Callable[..., object])
@@ -59,8 +59,8 @@ class Declarations:
 
         return declare
 
-    def recur(self, name: str, every: Every, partition: int) -> None:
-        self._add(Schedule(name, every, partition))
+    def recur(self, name: str, every: Every, partition: int, zone: Zone, make_up: bool) -> None:
+        self._add(Schedule(name, every, partition, zone, make_up))
 
     async def start(
         self,
@@ -80,7 +80,7 @@ class Declarations:
         # A worker that starts at the log's end must not miss the first event of a schedule.
         for one in sorted(chosen, key=lambda one: isinstance(one, Schedule)):
             if isinstance(one, Schedule):
-                started(await one.start(client))
+                started(ScheduleWorker(client, one) if isinstance(client, Client) else await AsyncScheduleWorker(client, one))
             else:
                 handler = _adapting(in_snapshot(one.handler) if one.snapshot else one.handler, adapt_decision)
                 started(await resolved(client.worker(one.name, **one.options)(handler)))

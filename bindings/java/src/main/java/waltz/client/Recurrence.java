@@ -2,91 +2,163 @@ package waltz.client;
 
 import static java.time.temporal.ChronoUnit.MICROS;
 
+import java.time.Duration;
 import java.time.Instant;
+import java.time.ZoneId;
+import java.time.ZoneOffset;
+import java.util.Arrays;
+import java.util.List;
 import java.util.Objects;
-import java.util.concurrent.CompletionException;
 import java.util.function.UnaryOperator;
 
 /**
  * Appends an event to partition 0 on a schedule, once for all instances of a service. Other workers do the real work,
  * as jobs of that event, so a run that fails does not end the schedule. The event's data is its deadline in ISO 8601.
- * Deadlines that were missed in an outage are made up in order.
- *
- * <p>The schedule is a chain of timers. Its own worker appends each event together with the next timer.
+ * The log records the definition, and a changed one holds from its deployment on. Instances are immutable.
  */
 public final class Recurrence implements JobHandler {
     /** The partition that has the timers and events of every schedule. */
     public static final int PARTITION = 0;
-    /** The first timer has a condition, so it is safe to send it again after a failover. */
-    private static final CallLimits RETRIES = new CallLimits(null, 10);
 
-    private final JobTimer timer;
-    private final UnaryOperator<Instant> following;
+    private final String name;
+    private final Rule rule;
+    private final String zone;
+    private final boolean makesUp;
+
+    /** Has either an interval or cron expression as its value, or a function. */
+    private record Rule(Object value, boolean isSpring, UnaryOperator<Instant> function) {
+    }
 
     /**
-     * Describes a schedule.
+     * Describes a schedule by a function, which may be called several times for each run, also with past times.
      *
      * @param name the name of the event, and of the schedule's own worker
      * @param following returns the first deadline after a time
      */
     public Recurrence(String name, UnaryOperator<Instant> following) {
-        this.timer = new JobTimer(Objects.requireNonNull(name, "the schedule's name"), "next");
-        this.following = Objects.requireNonNull(following, "the function that computes the next deadline");
+        this(name, new Rule(null, false, Objects.requireNonNull(following, "the deadline function")), null, true);
     }
 
-    /** Starts the schedule's worker, and calls {@link #scheduleFirst}. Every instance calls this when it starts. */
+    private Recurrence(String name, Rule rule, String zone, boolean makesUp) {
+        this.name = Objects.requireNonNull(name, "the schedule's name");
+        this.rule = rule;
+        this.zone = zone;
+        this.makesUp = makesUp;
+        if (rule.function == null) {
+            next(Instant.now());
+        }
+    }
+
+    /** Runs at each multiple of an interval, counted from 1970 in UTC. */
+    public static Recurrence every(String name, Duration interval) {
+        return new Recurrence(name, new Rule(Objects.requireNonNull(interval, "interval"), false, null), null, true);
+    }
+
+    /**
+     * Runs at the times of a cron expression: five fields, six with the seconds first, or a name such as
+     * {@code @daily}. If it sets both the day of the month and the day of the week, either has to match.
+     */
+    public static Recurrence cron(String name, String cron) {
+        return new Recurrence(name, new Rule(Objects.requireNonNull(cron, "cron"), false, null), null, true);
+    }
+
+    /** Like {@link #cron}, with the syntax of Spring's {@code CronExpression}, in which both days have to match. */
+    public static Recurrence springCron(String name, String cron) {
+        return new Recurrence(name, new Rule(Objects.requireNonNull(cron, "cron"), true, null), null, true);
+    }
+
+    /** Returns a copy whose cron expression is in this time zone; UTC by default. */
+    public Recurrence withZone(ZoneId id) {
+        ZoneId normalized = id.normalized();
+        return new Recurrence(name, rule, normalized.equals(ZoneOffset.UTC) ? "UTC" : normalized.getId(), makesUp);
+    }
+
+    /** Returns a copy that runs each deadline that an outage has missed, as by default, or only the first. */
+    public Recurrence withMakeUp(boolean makeUp) {
+        return new Recurrence(name, rule, zone, makeUp);
+    }
+
+    /** Returns the first deadline after a time. It needs no cluster. */
+    public Instant next(Instant time) {
+        Instant answer = rule.function == null ? null : rule.function.apply(time);
+        return instantOf(Native.LIBRARY.ask("next_deadline", since1970(time), since1970(answer), parts()));
+    }
+
+    /** Declares the schedule and runs it. Every instance calls this when it starts. */
     public Worker start(WaltzClient client) {
-        Worker worker = client.worker(options(), this);
-        try {
-            scheduleFirst(client);
-        } catch (RuntimeException error) {
-            worker.close();
-            throw error;
-        }
-        return worker;
+        WorkerOptions options = options();
+        options.schedule = this;
+        return client.worker(options, this);
     }
 
-    /** Returns the options of the schedule's worker, whose handler is this object. */
+    /**
+     * Returns the options of an ordinary worker whose handler is this object. Prefer {@link #start}: such a worker
+     * always makes up missed runs, and ignores the definitions of other instances.
+     */
     public WorkerOptions options() {
-        return new WorkerOptions(timer.worker()).concurrency(1);
+        return new WorkerOptions(name).concurrency(1);
     }
 
-    /** Schedules the first timer, unless the log has one of this schedule. A pending timer is never trimmed. */
+    /** Declares the schedule without running it. */
     public void scheduleFirst(WaltzClient client) {
-        Match query = Envelopes.query(timer);
-        long after = -1;
-        while (true) {
-            try {
-                History found = client.newest(PARTITION, after, query);
-                if (found.transactions().isEmpty()) {
-                    client.append(PARTITION, RETRIES, timerAfter(Instant.now()).unless(query).at(found.mark())).join();
-                }
-                return;
-            } catch (TrimmedException trimmed) {
-                after = trimmed.start;
-            } catch (CompletionException failed) {
-                if (!(failed.getCause() instanceof ConflictException)) {
-                    throw failed.getCause() instanceof RuntimeException cause ? cause : failed;
-                }
-            }
-        }
+        client.openSchedule(this, false).release();
     }
 
     @Override
     public void handle(Job job, TransactionBuilder result) {
-        String micros = job.transaction().getLabels().get("at");
-        // An operator may have resumed the schedule with a delay instead of a time.
-        Instant due = micros == null ? job.transaction().getTime() : Instant.EPOCH.plus(Long.parseLong(micros), MICROS);
-        result.set(timerAfter(due).followedBy(new Draft(due.toString()).event(timer.worker())));
+        Transaction timer = job.transaction();
+        List<?> run = (List<?>) Native.LIBRARY.ask("run_of", timer.getLabels(), since1970(timer.getTime()), parts());
+        Draft following = new JobTimer(name, "next").at(next(instantOf(run.get(0))), new byte[0]);
+        result.set(following.followedBy(new Draft((String) run.get(1)).event(name)));
     }
 
-    private Draft timerAfter(Instant time) {
-        Instant next = following.apply(time);
-        // Timers store microseconds, so a smaller step would repeat the same deadline for ever.
-        if (next == null || !next.truncatedTo(MICROS).isAfter(time)) {
-            throw new IllegalArgumentException("the schedule " + timer.worker() + " must return a deadline after "
-                + time + ", but returned " + next);
+    /** Returns the native schedule once it is declared. Until then, the function runs on the calling thread. */
+    Handle open(Handle client, boolean runs) {
+        Handle schedule = (Handle) client.ask("schedule", parts(), runs);
+        Throwable failure = null;
+        try {
+            while (schedule.ask("open") instanceof List<?> question) {
+                failure = answer(question);
+            }
+            return schedule;
+        } catch (RuntimeException error) {
+            schedule.release();
+            throw error instanceof IllegalArgumentException && failure instanceof RuntimeException own ? own : error;
         }
-        return timer.at(next, new byte[0]);
+    }
+
+    /** Calls the function for the native library until the schedule is closed. */
+    void serve(Handle runner) {
+        try {
+            while (Completions.nextOf(runner, Request.of("next")) instanceof List<?> question) {
+                answer(question);
+            }
+        } finally {
+            runner.release();
+        }
+    }
+
+    /** Returns the function's exception, or null. */
+    private Throwable answer(List<?> question) {
+        Handle asker = (Handle) question.get(1);
+        try {
+            asker.answer(Request.of("deadline", since1970(next(instantOf(question.get(0))))));
+            return null;
+        } catch (Throwable error) {
+            asker.fail(error, 0);
+            return error;
+        }
+    }
+
+    private List<Object> parts() {
+        return Arrays.asList(name, rule.value, rule.isSpring, zone, makesUp, PARTITION, true);
+    }
+
+    private static Duration since1970(Instant time) {
+        return time == null ? null : Duration.between(Instant.EPOCH, time);
+    }
+
+    private static Instant instantOf(Object micros) {
+        return Instant.EPOCH.plus((Long) micros, MICROS);
     }
 }

@@ -11,6 +11,7 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.YearMonth;
+import java.time.ZoneId;
 import java.util.Collections;
 import java.util.List;
 import java.util.Set;
@@ -87,6 +88,36 @@ class RecurringTest extends OnCluster {
             new Recurrence("hourly", time -> first).scheduleFirst(service);
             assertEquals(List.of(past), deadlines(service, "hourly", overdue - 1));
         }
+    }
+
+    static void declareFee(WaltzClient client, JobHandler chargeFee) {
+        client.worker(new WorkerOptions("fee").events("nightly").startAtEnd(), chargeFee);
+        Recurrence.cron("nightly", "30 2 * * *").withZone(ZoneId.of("Europe/Berlin")).start(client);
+    }
+
+    @Test
+    void aTimeOfDayRunsOnceWhenTheClocksChange() {
+        cluster.advanceClock(Duration.between(Instant.now(), Instant.parse("2100-10-30T12:00:00Z")));
+        Set<String> charged = ConcurrentHashMap.newKeySet();
+        declareFee(client, (job, result) -> charged.add(job.transaction().getTransactionData(Serializer.UTF_8)));
+        cluster.advanceClock(Duration.ofDays(2));
+        client.waitForJobs(Duration.ofMinutes(1));
+        assertEquals(Set.of("2100-10-31T00:30:00Z", "2100-11-01T01:30:00Z"), charged);
+
+        Recurrence spring = Recurrence.springCron("s", "0 30 2 * * *").withZone(ZoneId.of("Europe/Berlin"));
+        assertEquals(Instant.parse("2027-03-28T01:00:00Z"), spring.next(Instant.parse("2027-03-27T01:30:00Z")));
+        assertEquals(Instant.parse("2027-11-01T01:30:00Z"), spring.next(Instant.parse("2027-10-31T00:30:00Z")));
+    }
+
+    @Test
+    void aChangedFunctionHoldsFromItsDeploymentOnAlsoInAnOrdinaryWorker() {
+        new Recurrence("report", time -> time.plus(365, DAYS)).start(client).close();
+        Recurrence hourly = new Recurrence("report", time -> time.plus(1, HOURS));
+        client.worker(hourly.options(), hourly);
+        hourly.scheduleFirst(client);
+        cluster.advanceClock(Duration.ofMinutes(330));
+        client.waitForJobs(Duration.ofMinutes(1));
+        assertEquals(5, timesOf("report").size());
     }
 
     private List<Instant> timesOf(String event) {

@@ -1,0 +1,240 @@
+//! Lists, pauses, resumes, triggers and removes schedules. No process of a schedule needs to run, and the client need not
+//! mount its partition.
+
+use std::fmt;
+use std::time::SystemTime;
+
+use futures_util::future::try_join_all;
+use waltz_protocol::id::PartitionId;
+use waltz_protocol::time::WallTime;
+
+use super::format::{NEVER, Name, Phase};
+use super::machine::Stored;
+use super::store::{Conflicts, Snapshot, Store};
+use crate::connection::client::Client;
+use crate::reading::history::HistoryOptions;
+use crate::workers::WorkerError;
+use crate::workers::format::system_time_of;
+
+const READS_AT_ONCE: usize = 16;
+
+/// A schedule in one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ScheduleStatus {
+    /// The name of the schedule and of its events.
+    pub name: String,
+    /// The partition of its events.
+    pub partition: PartitionId,
+    /// Its definition in words, such as `every 1h` or `30 2 * * * in Europe/Berlin`.
+    pub definition: String,
+    /// Whether each missed deadline gets a run.
+    pub makes_up: bool,
+    /// Whether it runs.
+    pub state: ScheduleState,
+    /// The deadline of its next run.
+    pub next: Option<SystemTime>,
+    /// Why the last attempt to append that run has failed.
+    pub error: Option<String>,
+}
+
+/// Whether a schedule runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ScheduleState {
+    /// It waits for its next deadline.
+    Active,
+    /// Its next deadline has passed. If that lasts, no process runs the schedule.
+    Due,
+    /// It was paused, or its timer was cancelled or discarded.
+    Paused,
+    /// It was resumed, and waits for a process to compute its next deadline.
+    Resuming,
+}
+
+impl fmt::Display for ScheduleState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&format!("{self:?}").to_lowercase())
+    }
+}
+
+/// An operator's change of a schedule.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ScheduleAction {
+    /// Appends no further runs, not even overdue ones. Restarts and deployments don't end the pause.
+    Pause,
+    /// Continues a paused schedule with its first deadline from now on.
+    Resume,
+    /// Appends one extra run, with the current time and the label `triggered`. It also works during a pause.
+    Trigger,
+}
+
+fn unknown(name: &str) -> WorkerError {
+    WorkerError::NotFound(format!(
+        "there is no schedule {name:?}; `waltz schedule list` shows the log's schedules and their partitions"
+    ))
+}
+
+impl Store<'_> {
+    /// Loads the schedule, unless the name belongs to an ordinary worker or to none.
+    async fn find(&self) -> Result<Option<(Stored, Snapshot)>, WorkerError> {
+        if self.newest_timer(HistoryOptions::new().without_archive()).await?.is_none() {
+            return Ok(None);
+        }
+        let snapshot = self.load().await?;
+        Ok(snapshot
+            .stored
+            .clone()
+            .filter(|_| !snapshot.view.has_events)
+            .map(|stored| (stored, snapshot)))
+    }
+
+    async fn status(self) -> Result<Option<ScheduleStatus>, WorkerError> {
+        let Some((stored, Snapshot { view, now, .. })) = self.find().await? else {
+            return Ok(None);
+        };
+        let state = match stored.phase() {
+            Phase::Active if stored.deadline <= Some(now) => ScheduleState::Due,
+            Phase::Active => ScheduleState::Active,
+            Phase::Paused => ScheduleState::Paused,
+            Phase::Resumed(_) => ScheduleState::Resuming,
+            Phase::Removed => return Ok(None),
+        };
+        Ok(Some(ScheduleStatus {
+            name: self.name.0.to_owned(),
+            partition: self.partition,
+            definition: stored.state.definition.rule.to_string(),
+            makes_up: !stored.state.definition.skips_missed,
+            state,
+            next: stored.deadline.filter(|deadline| *deadline != NEVER).map(system_time_of),
+            error: view.error,
+        }))
+    }
+
+    async fn perform(&self, action: ScheduleAction) -> Result<(), WorkerError> {
+        while let Some((stored, Snapshot { view, now, .. })) = self.find().await? {
+            let (record, conflicts) = match (action, stored.phase()) {
+                (_, Phase::Removed) => break,
+                (ScheduleAction::Pause, _) if stored.state.phase == Phase::Paused => break,
+                // A pause must also get through while many runs are being made up.
+                (ScheduleAction::Pause, _) => {
+                    let plan = stored.plan().stopped(Phase::Paused);
+                    (self.name.record(&plan.state, Some(plan.deadline)), Conflicts::Changes)
+                }
+                (ScheduleAction::Resume, Phase::Paused) => {
+                    let plan = stored
+                        .plan()
+                        .resumed(now, self.client.planted)
+                        .map_err(|problem| self.name.invalid(problem))?;
+                    (self.name.record(&plan.state, Some(plan.deadline)), Conflicts::ChangesAndRuns)
+                }
+                (ScheduleAction::Resume, _) => break,
+                (ScheduleAction::Trigger, _) => {
+                    // A handler may not expect the fraction of a second, which most schedules never have.
+                    let second = WallTime(now.0 - now.0 % 1_000_000);
+                    (self.name.extra_run(second, stored.state.time_format), Conflicts::Changes)
+                }
+            };
+            if self.change(record, view.mark, conflicts).await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn remove(&self) -> Result<(), WorkerError> {
+        while let Some((stored, snapshot)) = self.find().await?
+            && stored.phase() != Phase::Removed
+        {
+            let record = self.name.record(&stored.plan().stopped(Phase::Removed).state, None);
+            if self.change(record, snapshot.view.mark, Conflicts::ChangesAndRuns).await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Client {
+    async fn schedule_stores<'a>(&'a self, name: &'a str) -> Result<Vec<Store<'a>>, WorkerError> {
+        let mut stores = Vec::new();
+        for partition in self.all_partitions().await? {
+            stores.push(Store { client: self, name: Name(name), partition });
+        }
+        Ok(stores)
+    }
+
+    /// Lists the log's schedules, by name and partition.
+    ///
+    /// # Errors
+    /// When a partition does not answer, or a schedule can't be read.
+    pub async fn schedules(&self) -> Result<Vec<ScheduleStatus>, WorkerError> {
+        let (names, mut all) = (Vec::from_iter(self.workers().await?), Vec::new());
+        for names in names.chunks(READS_AT_ONCE) {
+            let reads = Vec::from_iter(names.iter().map(|name| self.schedule_status(name)));
+            all.extend(try_join_all(reads).await?.into_iter().flatten());
+        }
+        Ok(all)
+    }
+
+    /// Describes a schedule in each partition that has it. The list is empty if there is no such schedule.
+    ///
+    /// # Errors
+    /// When a partition does not answer, or the schedule can't be read.
+    pub async fn schedule_status(&self, name: &str) -> Result<Vec<ScheduleStatus>, WorkerError> {
+        let mut all = Vec::new();
+        for store in self.schedule_stores(name).await? {
+            all.extend(store.status().await?);
+        }
+        Ok(all)
+    }
+
+    /// Pauses, resumes or triggers a schedule in one partition, or in all that have it. Returns its new status. Runs that
+    /// are already in the log remain jobs of their workers.
+    ///
+    /// # Errors
+    /// [`WorkerError::NotFound`] if there is no such schedule.
+    pub async fn change_schedule(
+        &self,
+        name: &str,
+        partition: Option<PartitionId>,
+        action: ScheduleAction,
+    ) -> Result<Vec<ScheduleStatus>, WorkerError> {
+        let mut changed = Vec::new();
+        for store in self.schedule_stores(name).await? {
+            if partition.is_none_or(|chosen| chosen == store.partition) {
+                store.perform(action).await?;
+                changed.extend(store.status().await?);
+            }
+        }
+        if changed.is_empty() { Err(unknown(name)) } else { Ok(changed) }
+    }
+
+    /// Ends a schedule whose processes have all stopped, and removes its retention holds in all partitions. That takes about
+    /// 6 s. If the schedule is declared again later, it begins with its next deadline.
+    ///
+    /// # Errors
+    /// [`WorkerError::Running`] if a process still declares it, and [`WorkerError::NotFound`] if there is no such schedule.
+    pub async fn remove_schedule(&self, name: &str) -> Result<(), WorkerError> {
+        let mut stores = Vec::new();
+        for store in self.schedule_stores(name).await? {
+            stores.extend(store.find().await?.map(|_| store));
+        }
+        if stores.is_empty() || !self.workers().await?.contains(name) {
+            return Err(unknown(name));
+        }
+        for store in &stores {
+            if self.may_run_chain(name, store.partition).await? {
+                return Err(WorkerError::Running(format!(
+                    "schedule {name:?} was not removed, because a process may still declare it and would start it again; \
+                     deploy the service without it first. `waltz schedule pause {name}` stops its runs at once"
+                )));
+            }
+        }
+        for store in &stores {
+            store.remove().await?;
+        }
+        self.remove_worker(name).await
+    }
+}

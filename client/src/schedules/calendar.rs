@@ -1,0 +1,113 @@
+//! Evaluates cron expressions in time zones, with `croner` and `jiff`.
+
+use croner::Cron;
+use croner::parser::{CronParser, FixedTimeRule, Year};
+use jiff::fmt::temporal::DateTimeParser;
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ZonedDateTime};
+use serde::{Deserialize, Serialize};
+use waltz_protocol::time::WallTime;
+
+/// A date falls on the same weekday again within 40 years, even the 29th of February.
+const SEARCHED_DAYS: usize = 41 * 366;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Dialect {
+    /// Five fields, or six with seconds first. If both day fields are set, either has to match.
+    Unix,
+    /// Six fields. Both day fields have to match, weeks begin on Monday, and `L-2` is two days before a month's last.
+    Spring,
+}
+
+/// The times that match any of several patterns.
+pub(super) struct Calendar<'a> {
+    expression: &'a str,
+    patterns: Vec<Pattern>,
+    zone: TimeZone,
+}
+
+struct Pattern {
+    cron: Cron,
+    /// Restricts the matches to the day that is this many days before its month's last, which `croner` can't express.
+    before_last: Option<i8>,
+}
+
+impl<'a> Calendar<'a> {
+    pub(super) fn new(expression: &'a str, zone: &str, dialect: Dialect) -> Result<Self, String> {
+        let zone = DateTimeParser::new().parse_time_zone(zone).map_err(|_| {
+            format!("the time zone {zone:?} is unknown; use a name such as \"Europe/Berlin\"")
+        })?;
+        let patterns = match dialect {
+            Dialect::Spring if !expression.starts_with('@') => spring_patterns(expression),
+            _ => Pattern::new(expression, dialect, None).map(|pattern| vec![pattern]),
+        };
+        let patterns = patterns
+            .map_err(|error| format!("the cron expression {expression:?} is invalid: {error}"))?;
+        Ok(Self { expression, patterns, zone })
+    }
+
+    pub(super) fn next(&self, after: WallTime) -> Result<WallTime, String> {
+        let second = Timestamp::from_second((after.0 / 1_000_000).cast_signed());
+        let after =
+            ZonedDateTime::new(second.map_err(|error| error.to_string())?, self.zone.clone());
+        let first = self.patterns.iter().filter_map(|pattern| pattern.next(&after)).min();
+        first
+            .map(|time| WallTime(time.as_microsecond().cast_unsigned()))
+            .ok_or_else(|| format!("the cron expression {:?} matches no time", self.expression))
+    }
+}
+
+impl Pattern {
+    fn new(expression: &str, dialect: Dialect, before_last: Option<i8>) -> Result<Self, String> {
+        let parser = CronParser::builder()
+            .year(Year::Disallowed)
+            .sloppy_ranges(true)
+            .fixed_time_rule(FixedTimeRule::NoWildcard)
+            .dom_and_dow(dialect == Dialect::Spring)
+            .build();
+        Ok(Self { cron: parser.parse(expression).map_err(|error| error.to_string())?, before_last })
+    }
+
+    fn next(&self, after: &ZonedDateTime) -> Option<Timestamp> {
+        let mut found = self.cron.find_next_occurrence(after, false).ok()?;
+        for _ in 0..SEARCHED_DAYS {
+            if self.before_last.is_none_or(|days| found.days_in_month() - found.day() == days) {
+                return Some(found.timestamp());
+            }
+            found = self.cron.find_next_occurrence(&found.end_of_day().ok()?, false).ok()?;
+        }
+        None
+    }
+}
+
+/// Translates an expression of Spring into one pattern for each combination of the items in its two day fields.
+fn spring_patterns(expression: &str) -> Result<Vec<Pattern>, String> {
+    let expression = expression.to_uppercase();
+    let [second, minute, hour, days, month, weekdays] =
+        expression.split_whitespace().collect::<Vec<_>>()[..]
+    else {
+        return Err("it needs six fields, the first of which has the seconds".to_owned());
+    };
+    let mut patterns = Vec::new();
+    for weekday in weekdays.split(',').map(spring_weekday) {
+        for day in days.split(',') {
+            let before_last = day.strip_prefix("L-").and_then(|days| days.parse().ok());
+            let day = if before_last.is_some() { "*" } else { day };
+            let text = format!("{second} {minute} {hour} {day} {month} {weekday}");
+            patterns.push(Pattern::new(&text, Dialect::Spring, before_last)?);
+        }
+    }
+    Ok(patterns)
+}
+
+/// Spring counts steps from Monday to Sunday, and lets a range begin with Sunday as 7.
+fn spring_weekday(item: &str) -> String {
+    let item = item.replace("SUN", "7");
+    match (item.strip_prefix("7-"), item.split_once('/')) {
+        (Some(rest), _) => format!("0-{rest}"),
+        (_, Some(("*", step))) => format!("1-7/{step}"),
+        (_, Some((first, step))) if !first.contains('-') => format!("{first}-7/{step}"),
+        _ => item,
+    }
+}

@@ -1,0 +1,174 @@
+//! `ScheduleOptions`: a schedule as a process declares it.
+
+use std::fmt;
+use std::future::ready;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use futures_util::future::BoxFuture;
+use waltz_protocol::id::PartitionId;
+use waltz_protocol::time::WallTime;
+
+use super::calendar::Dialect;
+use super::format::{Name, TimeFormat, deadline_of};
+use super::rule::{Definition, Rule};
+use crate::values::transaction::wall_time_of;
+use crate::workers::WorkerError;
+use crate::workers::chains::chain_options;
+use crate::workers::format::{LONGEST_DELAY, is_reserved, micros, system_time_of};
+
+type Answer = BoxFuture<'static, Result<SystemTime, String>>;
+
+/// The settings of a [`Schedule`](super::Schedule). Its name is also that of its events and of its own worker, and has up to 48
+/// letters, digits, `-`, `_` and `.`.
+#[derive(Clone)]
+#[must_use]
+pub struct ScheduleOptions {
+    pub(super) name: String,
+    pub(super) definition: Definition,
+    pub(super) partition: PartitionId,
+    pub(super) time_format: TimeFormat,
+    pub(super) first_after: Option<WallTime>,
+    function: Option<Arc<dyn Fn(SystemTime) -> Answer + Send + Sync>>,
+    has_unused_zone: bool,
+}
+
+impl ScheduleOptions {
+    fn new(name: String, rule: Rule) -> Self {
+        Self {
+            name,
+            definition: Definition { rule, skips_missed: false },
+            partition: PartitionId(0),
+            time_format: TimeFormat::Zulu,
+            first_after: None,
+            function: None,
+            has_unused_zone: false,
+        }
+    }
+
+    /// Runs at each multiple of an interval, counted from 1970 in UTC.
+    pub fn every(name: impl Into<String>, interval: Duration) -> Self {
+        Self::new(name.into(), Rule::Every(micros(interval)))
+    }
+
+    /// Runs at the times of a cron expression: five fields, six with the seconds first, or a name such as `@daily`. If it
+    /// sets both the day of the month and the day of the week, either has to match.
+    pub fn cron(name: impl Into<String>, expression: &str) -> Self {
+        Self::in_dialect(name.into(), expression, Dialect::Unix)
+    }
+
+    /// Like [`Self::cron`], with the syntax of Spring's `CronExpression`.
+    #[doc(hidden)]
+    pub fn spring_cron(name: impl Into<String>, expression: &str) -> Self {
+        Self::in_dialect(name.into(), expression, Dialect::Spring)
+    }
+
+    fn in_dialect(name: String, expression: &str, dialect: Dialect) -> Self {
+        let expression = expression.split_whitespace().collect::<Vec<_>>().join(" ");
+        Self::new(name, Rule::Cron { expression, zone: "UTC".to_owned(), dialect })
+    }
+
+    /// Runs at the times of a function, which returns the first deadline after its argument. It must be quick, and may be
+    /// called several times for each run, also with past times.
+    pub fn function(
+        name: impl Into<String>,
+        following: impl Fn(SystemTime) -> SystemTime + Send + Sync + 'static,
+    ) -> Self {
+        Self::remote_function(name, move |time| Box::pin(ready(Ok(following(time)))))
+    }
+
+    /// Like [`Self::function`], for a function in another language.
+    #[doc(hidden)]
+    pub fn remote_function(
+        name: impl Into<String>,
+        following: impl Fn(SystemTime) -> Answer + Send + Sync + 'static,
+    ) -> Self {
+        Self { function: Some(Arc::new(following)), ..Self::new(name.into(), Rule::Function) }
+    }
+
+    /// Sets the time zone of a cron expression, such as `Europe/Berlin` or `+05:30`; UTC by default.
+    pub fn zone(mut self, name: impl Into<String>) -> Self {
+        match &mut self.definition.rule {
+            Rule::Cron { zone, .. } => *zone = name.into(),
+            _ => self.has_unused_zone = true,
+        }
+        self
+    }
+
+    /// Sets whether each deadline that an outage has missed gets a run, which is the default. Otherwise only the first does.
+    pub fn make_up(mut self, makes_up: bool) -> Self {
+        self.definition.skips_missed = !makes_up;
+        self
+    }
+
+    /// Sets the partition of the timer and the events; 0 by default. The same name in another partition runs separately.
+    pub fn partition(self, partition: PartitionId) -> Self {
+        Self { partition, ..self }
+    }
+
+    /// Sets how the events show their deadlines.
+    #[doc(hidden)]
+    pub fn time_format(self, time_format: TimeFormat) -> Self {
+        Self { time_format, ..self }
+    }
+
+    /// Computes the first deadline of a new schedule from this time, and not from the client's clock.
+    #[doc(hidden)]
+    pub fn first_after(self, time: SystemTime) -> Self {
+        Self { first_after: Some(wall_time_of(time)), ..self }
+    }
+
+    /// Returns the first deadline after a time. It needs no cluster.
+    ///
+    /// # Errors
+    /// [`WorkerError::Invalid`] if the options are invalid, or yield no later deadline.
+    pub async fn next_after(&self, time: SystemTime) -> Result<SystemTime, WorkerError> {
+        let name = Name(&self.name);
+        chain_options(&self.name).check()?;
+        if is_reserved(&self.name) {
+            return Err(name.invalid("its name can't begin with `waltz-`"));
+        } else if self.has_unused_zone {
+            return Err(name.invalid("only a cron expression can have a time zone"));
+        }
+        self.next(wall_time_of(time))
+            .await
+            .map(system_time_of)
+            .map_err(|problem| name.invalid(problem))
+    }
+
+    /// Returns the deadline of the timer with these labels and this commit time, and the data of its run.
+    #[doc(hidden)]
+    pub fn run_of<'a>(
+        &self,
+        label: impl Fn(&str) -> Option<&'a str>,
+        committed: SystemTime,
+    ) -> (SystemTime, String) {
+        let deadline = deadline_of(label, wall_time_of(committed));
+        (system_time_of(deadline), self.time_format.show(deadline))
+    }
+
+    pub(super) async fn next(&self, after: WallTime) -> Result<WallTime, String> {
+        let next = match &self.function {
+            Some(function) => wall_time_of(function(system_time_of(after)).await?),
+            None => self.definition.rule.next(after)?.expect("only a function is not computable"),
+        };
+        // A deadline that does not advance would fill the log with events.
+        if next <= after || next.0 - after.0 > LONGEST_DELAY {
+            let [after, next] = [after, next].map(|time| self.time_format.show(time));
+            return Err(format!(
+                "its deadline after {after} has to be later, by at most 1,000 years, but is {next}"
+            ));
+        }
+        Ok(next)
+    }
+}
+
+impl fmt::Debug for ScheduleOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ScheduleOptions")
+            .field("name", &self.name)
+            .field("definition", &self.definition)
+            .field("partition", &self.partition)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,139 @@
+//! The interface of workers to schedules. A schedule is a chain: a worker with one timer, whose job sets the timer again.
+
+use std::sync::Arc;
+
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::time::WallTime;
+
+use super::companion::Companion;
+use super::engine::StopOnDrop;
+use super::format::KeyHash;
+use super::queue::Queue;
+use super::removal::expect_stopped;
+use super::store::Store;
+use super::{Worker, WorkerError, WorkerOptions};
+use crate::connection::client::Client;
+
+/// The options of a chain's worker. A parked timer would end the chain, so its attempts have no limit.
+pub(crate) fn chain_options(name: &str) -> WorkerOptions {
+    WorkerOptions { restarts_after_removal: true, ..WorkerOptions::new(name).attempts(u32::MAX) }
+}
+
+/// A worker and one of its timers in one partition, at a mark.
+#[derive(Debug)]
+pub(crate) struct ChainView {
+    pub(crate) mark: Mark,
+    /// The commit time of the worker's newest progress record.
+    pub(crate) time: WallTime,
+    /// The timer's transaction, if it is pending or its job is unfinished.
+    pub(crate) timer: Option<TransactionId>,
+    /// The error of that job's last attempt.
+    pub(crate) error: Option<String>,
+    pub(crate) members: Vec<u64>,
+    pub(crate) has_started: bool,
+    pub(crate) has_events: bool,
+}
+
+impl ChainView {
+    fn new(queue: &Queue, key: &str, has_started: bool) -> Self {
+        let timer = queue.timer(KeyHash::of(key));
+        Self {
+            mark: queue.mark,
+            time: queue.time,
+            timer,
+            error: timer
+                .and_then(|id| queue.backlog.failures().get(&id))
+                .map(|failure| failure.error.to_string()),
+            members: queue.roster.members.keys().map(|member| member.0).collect(),
+            has_started,
+            has_events: !queue.definitions.current().selection.events.is_empty(),
+        }
+    }
+
+    /// Reads the view at the log's end.
+    pub(crate) async fn load(
+        client: &Client,
+        worker: &str,
+        partition: PartitionId,
+        key: &str,
+    ) -> Result<Self, WorkerError> {
+        let options = chain_options(worker);
+        let store = Store::new(client, &options, partition);
+        if let Some(queue) = store.load().await? {
+            return Ok(Self::new(&queue, key, true));
+        }
+        let queue = store.load_unstarted().await?.ok_or(WorkerError::StateTrimmed(partition))?;
+        Ok(Self::new(&queue, key, false))
+    }
+}
+
+impl Worker {
+    /// Returns the view of this process, unless the partition is not loaded or the worker is closing.
+    pub(crate) fn chain_view(&self, partition: PartitionId, key: &str) -> Option<ChainView> {
+        let state = self.engine().state();
+        let loaded = state.partitions.get(&partition).filter(|_| !state.is_closing)?;
+        Some(ChainView::new(&loaded.member.queue, key, true))
+    }
+
+    /// Runs a task until it ends or the worker is stopped.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.engine().spawn(task);
+    }
+
+    /// Logs an error, and lists it in [`Self::problems`].
+    pub(crate) fn report(&self, partition: PartitionId, error: WorkerError) {
+        self.engine().report(partition, error);
+    }
+
+    /// Stops the worker as if all its clones were dropped.
+    pub(crate) fn abort(&self) {
+        drop(StopOnDrop(self.engine().clone()));
+    }
+}
+
+pub(crate) fn mounts(client: &Client, partition: PartitionId) -> bool {
+    client.shared.inspect(|machine| machine.progress(partition).is_some()).unwrap_or(false)
+}
+
+/// A client that mounts a partition, and whose appends don't wait for the application's database.
+pub(crate) enum Appender<'a> {
+    Owner(&'a Client),
+    Companion(Arc<Companion>),
+}
+
+impl<'a> Appender<'a> {
+    pub(crate) async fn new(
+        owner: &'a Client,
+        partition: PartitionId,
+    ) -> Result<Self, WorkerError> {
+        let shared = Companion::of(owner).map_or(Self::Owner(owner), Self::Companion);
+        if mounts(shared.client(), partition) {
+            return Ok(shared);
+        }
+        let companion = Companion::unmounted(owner);
+        companion.0.set_partitions([partition].into_iter().collect()).await?;
+        Ok(Self::Companion(Arc::new(companion)))
+    }
+
+    pub(crate) fn client(&self) -> &Client {
+        match self {
+            Self::Owner(client) => client,
+            Self::Companion(companion) => &companion.0,
+        }
+    }
+}
+
+impl Client {
+    /// Holds a roll call, and returns whether a process of the worker may be alive.
+    pub(crate) async fn may_run_chain(
+        &self,
+        worker: &str,
+        partition: PartitionId,
+    ) -> Result<bool, WorkerError> {
+        let (appender, options) = (Appender::new(self, partition).await?, chain_options(worker));
+        match expect_stopped(Store::new(appender.client(), &options, partition)).await {
+            Err(WorkerError::Running(_)) => Ok(true),
+            stopped => stopped.map(|()| false),
+        }
+    }
+}
