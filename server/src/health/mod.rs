@@ -37,7 +37,10 @@ const SILENCE: Duration = Duration::from_secs(30);
 
 /// A socket on which the endpoint will answer.
 #[derive(Debug)]
-pub struct HealthListener(Endpoint);
+pub struct HealthListener {
+    endpoint: Endpoint,
+    timers: Option<TimerChecks>,
+}
 
 /// What the endpoint tells of.
 #[derive(Debug)]
@@ -46,7 +49,7 @@ struct Told {
     /// The first one first.
     shards: Vec<Watched>,
     certificates: Vec<Tls>,
-    timers: TimerChecks,
+    timers: Option<TimerChecks>,
 }
 
 impl Told {
@@ -75,16 +78,20 @@ impl HealthListener {
     /// # Errors
     /// When it can't be had.
     pub fn bind(address: SocketAddr) -> anyhow::Result<Self> {
-        Endpoint::bind(address, "health checks").map(Self)
+        Endpoint::bind(address, "health checks").map(|endpoint| Self { endpoint, timers: None })
+    }
+
+    /// Also checks for overdue timers, with a client of this configuration.
+    pub(crate) fn check_timers(self, reader: ClientConfig) -> Self {
+        Self { timers: Some(TimerChecks::new(reader)), ..self }
     }
 
     /// Where it listens; never port 0.
     pub fn address(&self) -> SocketAddr {
-        self.0.address()
+        self.endpoint.address()
     }
 
-    /// Answers from now on, as long as the process lives, so many connections at once. `reader` configures the
-    /// client that checks for overdue timers.
+    /// Answers from now on, as long as the process lives, so many connections at once.
     ///
     /// # Errors
     /// When the operating system has no thread, or nothing that a runtime needs, to give.
@@ -94,11 +101,10 @@ impl HealthListener {
         connections: u32,
         shards: Vec<Watched>,
         certificates: Vec<Tls>,
-        reader: ClientConfig,
     ) -> anyhow::Result<()> {
-        let timers = TimerChecks::new(reader);
+        let Self { endpoint, timers } = self;
         let told = Told { cluster: settings.cluster.name.clone(), shards, certificates, timers };
-        self.0.serve("health", move |listener| async move {
+        endpoint.serve("health", move |listener| async move {
             routes::serve(HttpListener::open(listener, connections, SILENCE, None)?, told).await
         })
     }

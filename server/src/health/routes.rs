@@ -78,7 +78,8 @@ async fn counts(State(told): State<Arc<Told>>, RawQuery(query): RawQuery) -> imp
         false => Partitions::Each,
     };
     let measured = measure(&told).await;
-    let timers = told.timers.poll(measured.iter().filter_map(|(_, said)| said.as_ref().ok()));
+    let answers = measured.iter().filter_map(|(_, said)| said.as_ref().ok());
+    let timers = told.timers.as_ref().map(|checks| checks.poll(answers));
     let snapshots = measured.iter().map(|(shard, said)| Snapshot {
         shard: shard.shard,
         node: shard.node,
@@ -87,9 +88,13 @@ async fn counts(State(told): State<Arc<Told>>, RawQuery(query): RawQuery) -> imp
         measurements: said.as_ref().ok(),
         journal: &shard.journal,
         archive: shard.archive.as_deref(),
-        timers: Some(&timers),
     });
-    let text = metrics::encode(&snapshots.collect::<Vec<_>>(), partitions, told.certificate());
+    let text = metrics::encode_with_timers(
+        &snapshots.collect::<Vec<_>>(),
+        partitions,
+        told.certificate(),
+        timers.as_deref(),
+    );
     ([(CONTENT_TYPE, metrics::CONTENT_TYPE)], text)
 }
 

@@ -41,7 +41,6 @@ fn snapshot(journal: &JournalStatistics) -> Snapshot<'_> {
         measurements: None,
         journal,
         archive: None,
-        timers: None,
     }
 }
 
@@ -58,7 +57,7 @@ fn written(page: &str) -> String {
     let (before, rest) = page.split_once(BEGIN).expect("the page has a place for the table");
     let (_, after) = rest.split_once(END).expect("the table has an end");
     let rows: String =
-        metrics(&[snapshot(&statistics())], Partitions::Each, None).iter().map(row).collect();
+        metrics(&[snapshot(&statistics())], Partitions::Each, None, None).iter().map(row).collect();
     let head = "\n| metric | kind | labels | meaning |\n|---|---|---|---|\n";
     format!("{before}{BEGIN}{head}{rows}\n{END}{after}")
 }

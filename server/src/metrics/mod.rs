@@ -47,15 +47,13 @@ pub struct Snapshot<'a> {
     pub journal: &'a JournalStatistics,
     /// What its reads of the archive come to, if it has one.
     pub archive: Option<&'a ArchiveStatistics>,
-    /// The result of the process's last check for overdue timers.
-    pub timers: Option<&'a TimerDelays>,
 }
 
 impl Snapshot<'_> {
-    fn metrics(&self) -> Vec<Metric> {
+    fn metrics(&self, timers: Option<&TimerDelays>) -> Vec<Metric> {
         let mut metrics = node::metrics(self);
         metrics.extend(health::metrics(self.measurements));
-        metrics.extend(services::metrics(self.measurements, self.timers));
+        metrics.extend(services::metrics(self.measurements, timers));
         metrics.extend(partition::metrics(self.measurements));
         metrics.extend(storage::metrics(self));
         metrics.extend(archive::metrics(self));
@@ -77,10 +75,11 @@ fn metrics(
     shards: &[Snapshot<'_>],
     partitions: Partitions,
     certificate: Option<Validity>,
+    timers: Option<&TimerDelays>,
 ) -> Vec<Metric> {
     let mut metrics: Vec<Metric> = Vec::new();
     for shard in shards {
-        let mut of_shard = shard.metrics();
+        let mut of_shard = shard.metrics(timers);
         if partitions == Partitions::Sum {
             of_shard = of_shard.into_iter().map(Metric::of_all_partitions).collect();
         }
@@ -101,8 +100,19 @@ pub fn encode(
     partitions: Partitions,
     certificate: Option<Validity>,
 ) -> String {
+    encode_with_timers(shards, partitions, certificate, None)
+}
+
+/// Like [`encode`], with the result of the process's last check for overdue timers.
+pub(crate) fn encode_with_timers(
+    shards: &[Snapshot<'_>],
+    partitions: Partitions,
+    certificate: Option<Validity>,
+    timers: Option<&TimerDelays>,
+) -> String {
+    let metrics = metrics(shards, partitions, certificate, timers);
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(Collected(metrics(shards, partitions, certificate))));
+    registry.register_collector(Box::new(Collected(metrics)));
     let mut text = String::new();
     text::encode(&mut text, &registry).expect("a string takes everything");
     text

@@ -146,12 +146,11 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     let (shards, watched): (Vec<_>, Vec<_>) =
         ready.collect::<anyhow::Result<Vec<_>>>()?.into_iter().unzip();
     if let Some(health) = health {
-        health.start(
+        health.check_timers(security::own_reader(&settings, listen)?).start(
             &settings,
             shares.health,
             watched.into_iter().flatten().collect(),
             certificates.clone(),
-            security::own_reader(&settings, listen)?,
         )?;
     }
     if let Some(endpoint) = http {
