@@ -88,7 +88,7 @@
 //! | `tokio` | yes | [`Client::connect`] on tokio, with TLS |
 //! | `plain` | | the same without TLS, for a shorter build |
 //! | `json`, `postcard` | yes | the serializers `Json` and `Postcard`; `json` also enables `Entities` |
-//! | `workers` | yes | `workers`: jobs, timers and messages between partitions; `import`: existing data in bulk |
+//! | `workers` | yes | `workers`: jobs, timers and messages between partitions; `schedules`: recurring events; `import`: existing data in bulk |
 //! | `erasure` | yes | `erasure`: encrypted fields that can be erased |
 //! | `blocking` | | `blocking::Client`, for programs without async code |
 //! | `testing` | | `testing::TestCluster`: a whole cluster within a test; `testing::execute`: a context without one |
@@ -111,6 +111,8 @@ pub mod erasure;
 #[cfg(feature = "workers")]
 pub mod import;
 mod rebuild;
+#[cfg(feature = "workers")]
+pub mod schedules;
 
 #[cfg(feature = "blocking")]
 pub mod blocking;
@@ -238,7 +240,7 @@ pub use writing::checking;
 pub use writing::closure::{Decided, Deciding, Decision};
 pub use writing::conditional::AppendedOnce;
 #[doc(hidden)]
-pub use writing::conditional::ConditionalAppend;
+pub use writing::conditional::{ConditionalAppend, window::NameHolds};
 pub use writing::submission::{Append, Submission};
 
 // These items are documented in their modules, and keep their released paths at the root.

@@ -47,6 +47,7 @@ mod record;
 mod recordings;
 mod remains;
 mod replicas;
+mod request_names;
 mod restores;
 mod reused_names;
 mod run;

@@ -210,8 +210,8 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     if let Some(focus) = case.or(product).or(vault).or(numbered) {
         return Box::pin(restores::perform(&world, &plan, focus)).await;
     }
-    if plan.sick.is_some() {
-        // Timers are punctual only if the nodes agree on the date.
+    if plan.sick.is_some() || plan.request_names || plan.rollouts {
+        // Timers and the expiry of names are punctual only if the nodes agree on the date.
         world.clocks().synchronize();
     }
     let history = JournalHistory::default();
@@ -290,6 +290,7 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         || plan.jobs
         || plan.carriers
         || plan.imports
+        || plan.request_names
         || plan.reused_names
     {
         let (committed, mut violations) = match plan.copying {
@@ -297,6 +298,7 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
             false if plan.jobs => Box::pin(crate::jobs::perform(&stage)).await,
             false if plan.carriers => Box::pin(crate::carriers::perform(&stage)).await,
             false if plan.imports => Box::pin(crate::imports::perform(&stage)).await,
+            false if plan.request_names => Box::pin(crate::request_names::perform(&stage)).await,
             false if plan.reused_names => Box::pin(crate::reused_names::perform(&stage)).await,
             false if plan.kafka => Box::pin(crate::kafka::perform(&stage)).await,
             false if plan.entities => Box::pin(crate::entities::perform(&stage)).await,

@@ -167,7 +167,7 @@ pub async fn cancel_deletion(operator: &mut Operator, name: &str) -> anyhow::Res
     Ok(Exit::Success)
 }
 
-async fn number_of(operator: &Operator, name: &str) -> anyhow::Result<LogId> {
+pub(super) async fn number_of(operator: &Operator, name: &str) -> anyhow::Result<LogId> {
     Ok(if name == DEFAULT_LOG { LogId::DEFAULT } else { find(operator, name).await?.0 })
 }
 

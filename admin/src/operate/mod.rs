@@ -23,6 +23,7 @@ pub mod plan;
 mod polling;
 pub mod recovery;
 pub mod replicas;
+pub mod request_names;
 pub mod roster;
 pub mod trim;
 pub mod upgrade;

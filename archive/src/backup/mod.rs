@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The consumer that keeps partitions from being trimmed while a backup reads them. It is never restored.
-pub const BACKUP_CONSUMER: &str = "backup-create";
+pub const BACKUP_CONSUMER: &str = waltz_core::cluster::BACKUP_CONSUMER;
 
 /// The parameters of one backup.
 pub struct Backup<'a> {

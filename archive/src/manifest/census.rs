@@ -9,7 +9,9 @@ use waltz_client::{
     Client, ConsumerStatus, HistoryOptions, LogId, LogSettings, Mark, PartitionId, RetentionHolds,
 };
 use waltz_core::cluster::kafka::GROUP_PREFIX;
-use waltz_core::cluster::{DEFAULT_LOG, ENTITY_HOLD, is_system_consumer, listed_archive_hold};
+use waltz_core::cluster::{
+    DEFAULT_LOG, ENTITY_HOLD, is_system_consumer, listed_archive_hold, name_window,
+};
 use waltz_core::id::SessionId;
 use waltz_core::wire::Version;
 
@@ -139,6 +141,7 @@ impl Census {
                 if is_hold {
                     archived.insert(id, mark);
                 } else if name == ENTITY_HOLD
+                    || name_window(name).is_some()
                     || name.starts_with(GROUP_PREFIX)
                     || !is_system_consumer(name) && !claims.contains_key(name.as_str())
                 {

@@ -49,6 +49,17 @@ def test_a_named_request_is_appended_once(cluster, client):
     assert asyncio.run(repeat()) == (0, True)
 
 
+def test_a_request_is_found_by_its_name(cluster, client):
+    async def find(request):
+        async with await waltz.connect_async(cluster) as other:
+            return await other.find_request(0, request)
+
+    assert client.find_request(0, "payment-1") is None
+    client.append_once(0, "payment-1", [Draft("debit"), Draft("credit")])
+    assert client.find_request(0, "payment-1") == asyncio.run(find("payment-1")) == 1
+    assert client.find_request(0, "payment-1", since=1) is None
+
+
 def test_every_append_takes_a_draft(cluster, client):
     lock = waltz.Lock("order", 17)
     draft = waltz.Draft("a", event="placed", header=3, labels={"by": "ada"}, append_locks=[lock], tags=[lock])

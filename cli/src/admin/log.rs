@@ -13,6 +13,9 @@ use waltz_admin::logs::{LogLine, default_log, list};
 use waltz_admin::operate::logs::{
     NewLog, cancel_deletion, confirm_log, create_log, delete_log, exclude_log, find,
 };
+use waltz_admin::operate::request_names::{
+    forget_trimmed_names, set_name_window, show_name_window,
+};
 use waltz_admin::values::parse_bytes;
 use waltz_client::tools::survey::terms;
 use waltz_client::{LogChange, LogId, LogSettings, OperatorRequest, RetentionHolds};
@@ -35,6 +38,8 @@ pub enum LogCommand {
     Confirm(ConfirmLogArgs),
     /// Exclude a log from archiving by the nodes, or include it again
     Archive(ArchiveLogArgs),
+    /// Show or set how long a log keeps request names despite its retention
+    Names(NamesArgs),
     /// Permanently delete a log and all its transactions
     Delete(DeleteArgs),
 }
@@ -155,6 +160,32 @@ pub struct ArchiveLogArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(
+    after_help = "Without a window or an archive, request names fail once the log is trimmed. \
+With a window, retention keeps every transaction for at least that long, whatever its size limit. A \
+request that is repeated after the window may be appended again."
+)]
+pub struct NamesArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+
+    /// The log's name
+    name: String,
+
+    /// Keep request names for at least this long
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    window: Option<Duration>,
+
+    /// Give up the names of transactions that were trimmed within the window
+    #[arg(long)]
+    forget_trimmed: bool,
+
+    /// Remove the window
+    #[arg(long, conflicts_with_all = ["window", "forget_trimmed"])]
+    off: bool,
+}
+
+#[derive(Debug, Args)]
 pub struct DeleteArgs {
     #[command(flatten)]
     change: ChangeArgs,
@@ -194,6 +225,7 @@ pub(super) async fn run(command: LogCommand) -> anyhow::Result<Exit> {
         LogCommand::Alter(args) => alter(args).await,
         LogCommand::Confirm(args) => confirm(args).await,
         LogCommand::Archive(args) => archive(args).await,
+        LogCommand::Names(args) => names(args).await,
         LogCommand::Delete(args) => delete(args).await,
     }
 }
@@ -231,6 +263,24 @@ async fn archive(args: ArchiveLogArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
     let exit = exclude_log(&mut operator, &args.name, !args.on).await?;
     operator.leave(exit).await
+}
+
+async fn names(args: NamesArgs) -> anyhow::Result<Exit> {
+    let NamesArgs { change, name, window, forget_trimmed, off } = args;
+    let mut operator = change.operator().await?;
+    if forget_trimmed {
+        operator.confirm(&format!(
+            "let requests that were trimmed from log {name} be appended again?"
+        ))?;
+    }
+    if (off || window.is_some()) && !set_name_window(&mut operator, &name, window).await? {
+        return operator.leave(Exit::Failure).await;
+    }
+    if forget_trimmed {
+        forget_trimmed_names(&mut operator, &name).await?;
+    }
+    show_name_window(&mut operator, &name).await?;
+    operator.leave(Exit::Success).await
 }
 
 async fn delete(args: DeleteArgs) -> anyhow::Result<Exit> {

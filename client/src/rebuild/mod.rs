@@ -25,7 +25,7 @@ use crate::values::error::{CallbackError, ClientError, ConnectError, FeedError, 
 use crate::values::planted::ClientBug;
 
 /// Keeps a rebuild's name from being that of a service's, a worker's or the vault's consumer.
-const CONSUMER_PREFIX: &str = "rebuild.";
+const CONSUMER_PREFIX: &str = waltz_protocol::cluster::REBUILD_CONSUMER_PREFIX;
 /// Each move of the hold is a write to the cluster metadata.
 const MOVE_HOLD_EVERY: Duration = Duration::from_secs(10);
 

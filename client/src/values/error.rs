@@ -263,8 +263,18 @@ pub enum OnceError {
     #[error(transparent)]
     Append(#[from] AppendError),
     /// The log could not be searched, for example because it was trimmed. This attempt is not in the log.
-    #[error("could not check whether this request was already appended: {0}")]
+    #[error("could not check whether this request was already appended: {0}{advice}", advice = search_advice(.0))]
     Search(FeedError),
+}
+
+fn search_advice(error: &FeedError) -> &'static str {
+    match error {
+        FeedError::Trimmed { .. } => {
+            ". Request names need an archive, or a window that has passed for all trimmed \
+             transactions: see `waltz admin log names`"
+        }
+        _ => "",
+    }
 }
 
 /// Who refused an append, and why.

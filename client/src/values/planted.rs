@@ -40,6 +40,8 @@ waltz_protocol::planted_bugs! {
     ConflictNeedsFetch,
     /// A client trusts that the `since` mark of a named request is in the log.
     TrustSinceMark,
+    /// A search for a request name skips a trimmed range although the names in it have not expired.
+    SkipUnexpiredNames,
     /// A process with an earlier definition of a worker makes that definition current again.
     RevertDefinition,
     /// A message's job id is derived from its delivery, which a restore can repeat.
@@ -54,6 +56,20 @@ waltz_protocol::planted_bugs! {
     ConflictForEver,
     /// A job is retried however many of its earlier attempts still hang.
     RetryWhileStuck,
+    /// A worker that closes during an attempt leaves the attempt's claim behind, as a crash does.
+    CloseIsCrash,
+    /// A process keeps the jobs that it has taken while another job runs in isolation.
+    IsolationKeepsJobs,
+    /// All attempts of a job run in the process that owns its slot.
+    RetryInOneProcess,
+    /// A job is retried although its handler has called the failure final.
+    RetryFinalFailure,
+    /// The errors of failed jobs don't make a worker's checkpoints rarer.
+    CheckpointIgnoresItsSize,
+    /// All members of a large roster answer every join.
+    EveryJoinCallsRoll,
+    /// Processes with an earlier definition suspect each other because of jobs that none of them can run.
+    UnknownEventIsWork,
     /// A decision on an entity that shares a transaction with earlier ones loses what it has attached.
     EntityDropsAttachments,
     /// A job's changes of an entity are committed although the entity has changed since they were decided.
@@ -116,4 +132,14 @@ waltz_protocol::planted_bugs! {
     SubmitResultOfLostJob,
     /// The locks of a tried result are checked against the trial's mark, and not the mark that its handler has read.
     TriedResultIgnoresHandlerMark,
+    /// A schedule's new definition begins only after the next run of the old one.
+    ScheduleKeepsOldTimer,
+    /// A process with an earlier definition of a schedule makes it current when it restarts.
+    RestartRevertsSchedule,
+    /// A schedule computes its next deadline from the current time, although it should make up missed runs.
+    ScheduleSkipsMissedRuns,
+    /// A resumed schedule makes up the runs of its pause.
+    ResumeMakesUpPause,
+    /// A deadline that version 0.1.3 has computed is not compared with the schedule's definition.
+    TrustOldScheduler,
 }

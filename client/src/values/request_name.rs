@@ -15,6 +15,9 @@ pub struct RequestName {
 impl RequestName {
     /// A name that no other request to the partition has, such as a payment's id. The same text is the same request in
     /// all languages and over HTTP. The log stores only hashes of it.
+    ///
+    /// A log with retention needs an archive, or a window for names (`waltz admin log names`). After the window, a name
+    /// may be forgotten.
     pub fn new(name: &str) -> Self {
         Self { lock: PartitionLocalLock::keyed("waltz-request", name), since: Mark::NONE }
     }

@@ -299,3 +299,14 @@ async fn a_log_that_is_no_copy_erases_an_id_that_only_another_log_has() {
     assert_eq!(keys.lock()[&progress], "own");
     assert!(one.decrypt_many(&secrets).await.unwrap().iter().all(Option::is_some));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_first_encryption_and_a_rebuild_find_room_beside_the_most_consumers() {
+    let cluster = TestCluster::start();
+    let client = cluster.client(NoDatabase::newest()).await;
+    let register = |number| client.advance_consumer(P, format!("{number:064}"), Mark::NONE);
+    futures_util::future::try_join_all((0..1024).map(register)).await.unwrap();
+    assert!(register(1024).await.is_err());
+    client.vault(Keys::default()).encrypt_many(&[("a", "1")]).await.unwrap();
+    client.advance_consumer(P, "rebuild.v2", Mark::NONE).await.unwrap();
+}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use waltz_core::cluster::HoldsChange;
+use waltz_core::cluster::{HoldsChange, name_hold};
 use waltz_core::id::{CreationId, LogId, Mark, MountId, NodeId, PartitionId, TransactionId};
 use waltz_core::planted::{LeaderBug, Planted};
 use waltz_core::wire::{
@@ -240,4 +240,21 @@ fn a_log_that_kept_its_name_would_take_marks_of_what_is_lost() {
     let (mut rig, former) = grown_with(Version::NEWEST, Planted::bug(LeaderBug::KeepLogName));
     recover(&mut rig);
     assert_eq!(mount(&mut rig, mark(49), Some(former)), Ok(former));
+}
+
+#[test]
+fn the_hold_of_request_names_goes_back_to_the_fork_and_then_advances_again() {
+    let (mut rig, _) = grown(Version::NEWEST);
+    let window = Duration::from_secs(120);
+    let (partition, consumer) = (PARTITION, name_hold(window));
+    let expire = OperatorRequest::AdvanceConsumer { partition, consumer, mark: mark(49) };
+    // The server is gone before it tells the survivor what is committed.
+    let owner = rig.server_known_to(0);
+    let conn = rig.dial(owner);
+    rig.ask(owner, conn, ClientRequest::Operate { call: u64::MAX, request: expire }, Bytes::new());
+    recover(&mut rig);
+    let hold = |rig: &mut Rig| rig.status(0).partitions.remove(0).consumers.remove(0);
+    assert_eq!(hold(&mut rig), (name_hold(window), mark(39)));
+    rig.run(window);
+    assert_eq!(hold(&mut rig), (name_hold(window), mark(49)));
 }

@@ -14,10 +14,11 @@ use super::bounds::{ADDRESS_BYTES, REPEATS, REQUEST_NAME_BYTES};
 use super::guard::content_type;
 use super::lists::{TextMap, Texts, for_each_item};
 use super::parse;
-use super::parse::{RequestName, Seen};
+use super::parse::Seen;
 use super::posted_query::PostedQuery;
 use super::query::Query;
 use super::refusal::Refusal;
+use super::request_names::{RequestName, idempotency_key};
 
 /// The bytes that a record spends on the lengths of a label's name and text.
 const LABEL_OVERHEAD: usize = 8;
@@ -92,6 +93,14 @@ impl Wanted {
     /// # Errors
     /// What is wrong with it.
     pub(super) fn read(uri: &Uri, headers: &HeaderMap, body: Bytes) -> Result<Self, Refusal> {
+        let mut wanted = Self::read_fields(uri, headers, body)?;
+        if wanted.request.is_none() {
+            wanted.request = idempotency_key(headers)?.map(RequestName::plain);
+        }
+        Ok(wanted)
+    }
+
+    fn read_fields(uri: &Uri, headers: &HeaderMap, body: Bytes) -> Result<Self, Refusal> {
         let mut query = Query::of(uri);
         if content_type(headers).eq_ignore_ascii_case("application/json") {
             query.end()?;
@@ -141,14 +150,15 @@ impl Wanted {
             }
         }
         let request = posted.request.as_deref().map(RequestName::read).transpose()?;
-        let at = posted.at.map(|Seen(mark)| mark).or(request.map(|request| request.made_at));
+        let made_at = request.and_then(RequestName::made_at);
+        let at = posted.at.map(|Seen(mark)| mark).or(made_at);
         let names = lock_names.iter().flat_map(Texts::iter);
         let checked = locks.iter().zip(names).find(|((kind, _), _)| kind.checks());
         let unless = match posted.unless {
             Some(posted) => Some((posted.query()?, posted)),
             None => None,
         };
-        match (checked, at, request) {
+        match (checked, at, made_at) {
             (None, None, _) if unless.is_some() => Err(Refusal::wrong(
                 "`unless` requires `at`: set it to the `mark` of your last read",
             )),
@@ -156,12 +166,9 @@ impl Wanted {
                 "the lock {lock} requires `at`: set it to the id of the last transaction you have \
                  seen, or \"none\""
             ))),
-            (_, Some(at), Some(request)) if at.mark < request.made_at.mark => {
-                Err(Refusal::wrong(format_args!(
-                    "`at` must not be before the mark in `request`, which is {}",
-                    request.made_at
-                )))
-            }
+            (_, Some(at), Some(made_at)) if at.mark < made_at.mark => Err(Refusal::wrong(
+                format_args!("`at` must not be before the mark in `request`, which is {made_at}"),
+            )),
             _ => {
                 let Posted { header, event, labels, tags, .. } = posted;
                 Ok(Self {

@@ -29,6 +29,9 @@ pub(super) struct InLog {
     /// Whether an earlier attempt of the same request appended it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     repeated: bool,
+    /// Says that this transaction may be an unintended repeat.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 /// Appends a transaction, or finds it appended, and says in which log.
@@ -80,7 +83,10 @@ impl<'a> Attempt<'a> {
                 None => wanted.to_request(),
             });
             if let Some(request) = wanted.request {
-                name = Some(request.name.since(history.take(request.made_at).await?));
+                name = Some(match request.made_at() {
+                    Some(mark) => request.name.since(history.take(mark).await?),
+                    None => request.name,
+                });
             }
         }
         let request =
@@ -128,11 +134,13 @@ impl<'a> Attempt<'a> {
             }
             Err(error) => return Err(error.into()),
         };
+        let name = self.members.iter().find_map(|wanted| wanted.request).filter(|_| !is_repeated);
         Ok(InLog {
             partition: self.partition.0,
             id: id.0,
             log: self.log.clone(),
             repeated: is_repeated,
+            warning: name.and_then(|name| self.caller.recent_keys.note(self.partition, name)),
         })
     }
 

@@ -1,5 +1,4 @@
-//! The bounds on the parts of a request. `openapi.json` and `docs/http.md` state them, and a test checks the
-//! former against a running node.
+//! The bounds on the parts of a request. `openapi.json` states them, and a test checks it against a running node.
 
 /// The longest path and query together, in bytes. The HTTP library answers 414 to a longer one. This is also the
 /// bound of free text in a query: locks, events, labels and searched text.
@@ -8,6 +7,8 @@ pub(super) const ADDRESS_BYTES: usize = 65_534;
 pub(super) const WORD_BYTES: usize = 64;
 /// The longest name of a request, in bytes.
 pub(super) const REQUEST_NAME_BYTES: usize = 200;
+/// The longest `Idempotency-Key`, in bytes.
+pub(super) const IDEMPOTENCY_KEY_BYTES: usize = 255;
 /// The longest list of partitions or of their marks, in bytes.
 pub(super) const MARK_LIST_BYTES: usize = 4096;
 /// How often a parameter may be repeated. No address has space for more distinct values.

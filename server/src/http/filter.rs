@@ -105,7 +105,8 @@ impl Selection {
         matches!(self, Self::AnyOf { .. })
     }
 
-    fn has(&self, transaction: &Transaction) -> bool {
+    /// Whether a transaction is selected.
+    pub(super) fn has(&self, transaction: &Transaction) -> bool {
         match self {
             Self::Query(query) => transaction.matches(query),
             Self::AnyOf { events, locks } => {

@@ -17,6 +17,7 @@ use super::callers::Caller;
 use super::lists::List;
 use super::query::Query;
 use super::refusal::{Body, Refusal};
+use super::request_names::{RequestName, idempotency_key};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -67,7 +68,17 @@ struct Ended {
 /// What is wrong with the request, or with the first one that is wrong.
 pub(super) fn read(request: &Parts, body: &[u8]) -> Result<Vec<Unit>, Refusal> {
     Query::of(&request.uri).end()?;
-    read_body(body)
+    let mut units = read_body(body)?;
+    for (index, (_, members)) in units.iter_mut().enumerate() {
+        if members[0].request.is_none() {
+            // Independent transactions need a name each. No header has a line feed, so these names are nobody's key.
+            members[0].request = idempotency_key(&request.headers)?.map(|key| match index {
+                0 => RequestName::plain(key),
+                _ => RequestName::plain(&format!("{key}\n{index}")),
+            });
+        }
+    }
+    Ok(units)
 }
 
 /// Like [`read`], for a request whose parameters the caller reads.

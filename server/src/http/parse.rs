@@ -1,4 +1,4 @@
-//! Parses the marks and request names in URLs, headers and JSON.
+//! Parses the marks, numbers and labels in URLs, headers and JSON.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use waltz_admin::values::log_mark::LogMark;
 use waltz_client::{PartitionId, TransactionId};
 
-use super::bounds::{REQUEST_NAME_BYTES, WORD_BYTES};
+use super::bounds::WORD_BYTES;
 use super::refusal::Refusal;
 
 /// A mark as a number or a text, such as the id of an event.
@@ -84,30 +84,6 @@ pub(super) fn check_label_name(name: &str) -> Result<(), Refusal> {
     waltz_client::ReservedLabel::check(name).map_err(Refusal::wrong)
 }
 
-/// The name that a caller gave to a request, for ever: `MARK.NAME`. The mark is what the caller had seen
-/// when it made the name up, so whatever has the name in the log stands after it.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct RequestName {
-    pub(super) made_at: LogMark,
-    pub(super) name: waltz_client::RequestName,
-}
-
-impl RequestName {
-    pub(super) fn read(text: &str) -> Result<Self, Refusal> {
-        check_length("request", text, REQUEST_NAME_BYTES)?;
-        let parts = text.split_once('.').filter(|(_, name)| !name.is_empty());
-        let made_at = parts.and_then(|(mark, _)| mark.parse().ok());
-        match made_at {
-            Some(made_at) => Ok(Self { made_at, name: waltz_client::RequestName::new(text) }),
-            None => Err(Refusal::wrong(format_args!(
-                "{text:?} is not a valid request name; write the last transaction that you have \
-                 seen, a dot and something unique, such as 17.9f3c2ab1 (none.9f3c2ab1 if you have \
-                 seen none), and use the same name for every retry"
-            ))),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use waltz_client::Mark;
@@ -124,17 +100,6 @@ mod tests {
         assert!(mark("\"17@00000000000000c5\"").is_some_and(|mark| mark.log.is_some()));
         for json in ["-1", "1.5", "\"\"", "18446744073709551615", "[]"] {
             assert_eq!(mark(json), None, "{json}");
-        }
-    }
-
-    #[test]
-    fn the_name_of_a_request_says_when_it_was_made() {
-        let read = |text: &str| RequestName::read(text).map(|name| name.made_at).ok();
-        assert_eq!(read("17.a.b"), Some(Mark::at(TransactionId(17)).into()));
-        assert_eq!(read("none.9f3c"), Some(Mark::NONE.into()));
-        assert!(read("17@00000000000000c5.a").is_some_and(|mark| mark.log.is_some()));
-        for text in ["", "9f3c", "17", "17.", "x.9f3c", &format!("1.{}", "a".repeat(200))] {
-            assert_eq!(read(text), None, "{text}");
         }
     }
 }

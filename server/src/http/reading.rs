@@ -19,6 +19,7 @@ use waltz_core::text::duration::parse_duration;
 use super::answer::{bytes, json};
 use super::callers::Caller;
 use super::filter::Selection;
+use super::groups::{group_end, read_groups, rest_of_group};
 use super::history::{PartitionReader, read_marks};
 use super::log::stretch;
 use super::query::Query;
@@ -63,15 +64,25 @@ pub(super) async fn page(
     let with_readers = selection.as_ref().is_some_and(Selection::with_readers);
     let wait = query.one("wait", read_wait)?.unwrap_or_default();
     let form = query.one("data", Form::read)?.unwrap_or_default();
+    let has_whole_groups = query.one("groups", read_groups)?.unwrap_or_default();
     query.end()?;
     let (log, head) = caller.follow(partition).await?;
     let mut history = PartitionReader::new(caller, partition, log, is_named);
     let after = history.take(after).await?;
     let reading = Reading { caller, partition, head, after, wait };
-    let Read { transactions, mark, newest } = match wanted {
+    let Read { mut transactions, mut mark, mut newest } = match wanted {
         Some(wanted) => reading.matches(&wanted, with_readers, limit.unwrap_or(MOST), log).await?,
         None => reading.all(limit.unwrap_or(USUAL), form).await?,
     };
+    if let Some(last) =
+        transactions.last().filter(|last| has_whole_groups && group_end(last) > mark)
+    {
+        mark = group_end(last);
+        newest = newest.max(mark);
+        let mut rest = rest_of_group(&caller.client, last).await?;
+        rest.retain(|member| selection.as_ref().is_none_or(|selection| selection.has(member)));
+        transactions.extend(rest);
+    }
     let mut loaded = Vec::with_capacity(transactions.len());
     for transaction in &transactions {
         loaded.push(data_of(transaction, form).await?);

@@ -152,10 +152,14 @@ pub struct Plan {
     pub jobs: bool,
     /// Whether the handlers of those jobs hang, crash and conflict, and deployments change the worker.
     pub awkward_handlers: bool,
+    /// Whether the processes of those jobs are replaced in rolling deployments, and one of them fails every job.
+    pub(crate) rollouts: bool,
     /// Carriers take the place of the workload.
     pub carriers: bool,
     /// Rival importers take the place of the workload.
     pub imports: bool,
+    /// Named requests in a log with a window for names take the place of the workload.
+    pub request_names: bool,
     /// What servers keep of the logs, where no operator trims them. All who follow the logs are
     /// registered then.
     pub retention: RetentionConfig,
@@ -235,8 +239,10 @@ impl Plan {
             kafka_readers: false,
             jobs: false,
             awkward_handlers: false,
+            rollouts: false,
             carriers: false,
             imports: false,
+            request_names: false,
             retention: retention::draw(seed, is_trimmed),
             logs: false,
             reused_names: false,

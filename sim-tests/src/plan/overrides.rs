@@ -68,12 +68,14 @@ pub struct Overrides {
     pub databases: Option<u32>,
     /// Instances that decide on entities take the place of the workload: 1 or 0.
     pub entities: Option<u32>,
-    /// Processes that share a worker take the place of the workload: 1 or 0, or 2 for awkward handlers.
+    /// Processes that share a worker take the place of the workload: 1 or 0, 2 for awkward handlers, or 3 for rollouts.
     pub jobs: Option<u32>,
     /// Carriers take the place of the workload: 1 or 0.
     pub carriers: Option<u32>,
     /// Rival importers take the place of the workload: 1 or 0.
     pub imports: Option<u32>,
+    /// Named requests in a log with a window for names take the place of the workload: 1 or 0.
+    pub names: Option<u32>,
     /// Clusters are archived, followed, backed up and restored, in place of the workload: 1 or 0. With 2 the
     /// operator often moves the archive, and with 3 a standby takes over from the running cluster.
     pub restores: Option<u32>,
@@ -191,6 +193,9 @@ impl Overrides {
         if let Some(calm) = self.calm {
             calm::prepare(plan, Calm::numbered(calm));
         }
+        if self.names.is_some_and(|names| names != 0) {
+            crate::request_names::prepare(plan);
+        }
         if self.imports.is_some_and(|imports| imports != 0) {
             crate::imports::prepare(plan);
         }
@@ -209,6 +214,9 @@ impl Overrides {
         if self.jobs == Some(2) {
             // A database that goes back needs the log from its beginning.
             (plan.awkward_handlers, plan.retention) = (true, Default::default());
+        }
+        if self.jobs == Some(3) {
+            crate::jobs::rollouts::prepare(plan);
         }
         if self.carriers.is_some_and(|carriers| carriers != 0) {
             crate::carriers::prepare(plan);
@@ -254,7 +262,7 @@ impl Overrides {
     }
 
     /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 38] {
+    fn numbers(&self) -> [(&'static str, Option<u32>); 39] {
         [
             ("nodes", self.nodes),
             ("replicas", self.replicas),
@@ -274,6 +282,7 @@ impl Overrides {
             ("jobs", self.jobs),
             ("carriers", self.carriers),
             ("imports", self.imports),
+            ("names", self.names),
             ("restores", self.restores),
             ("product", self.product),
             ("vault", self.vault),
@@ -317,6 +326,7 @@ impl Overrides {
             "jobs" => Some(&mut self.jobs),
             "carriers" => Some(&mut self.carriers),
             "imports" => Some(&mut self.imports),
+            "names" => Some(&mut self.names),
             "restores" => Some(&mut self.restores),
             "product" => Some(&mut self.product),
             "vault" => Some(&mut self.vault),

@@ -177,6 +177,12 @@ fn jobs_timers_and_messages_are_completed_exactly_once() {
 }
 
 #[test]
+fn jobs_survive_deployments_and_a_broken_process() {
+    let runs = assert_passes("jobs=3", 2, 0..40);
+    runs.assert_first_is_repeatable();
+}
+
+#[test]
 fn awkward_jobs_are_parked_and_all_others_finish() {
     let runs = assert_passes("jobs=2", 1, 0..20);
     runs.assert_commit_more_than(400);
@@ -186,6 +192,11 @@ fn awkward_jobs_are_parked_and_all_others_finish() {
 #[test]
 fn carriers_deliver_every_transfer_once() {
     assert_passes("carriers=1", 1, 0..15);
+}
+
+#[test]
+fn request_names_hold_within_their_window_while_retention_trims() {
+    assert_passes("names=1", 1, 0..30).assert_first_is_repeatable();
 }
 
 #[test]

@@ -36,6 +36,8 @@ pub(super) struct Found {
     pub(super) conflict: Option<(TransactionId, LockId)>,
     /// If nothing was found: the end of the range that was searched.
     pub(super) upto: Mark,
+    /// Whether a conflict may be in a range that was skipped. Names expire, but conflicts don't.
+    pub(super) may_conflict: bool,
 }
 
 impl Lookup<'_> {
@@ -69,11 +71,42 @@ impl Lookup<'_> {
         upto: Mark,
         may_exceed: bool,
     ) -> Result<Found, FeedError> {
+        let (client, partition) = (self.client, self.partition);
+        if self.name.is_none() {
+            return self.by_index(after, (!may_exceed).then_some(upto)).await;
+        }
+        // The skipped range counts too, or every request would scan all that a short window retains.
+        let uses_index = upto.count().saturating_sub(after.count()) > WORTH_AN_INDEX;
+        let mut from = after.max(client.skipped_names(partition));
+        loop {
+            match self.search_all(from, upto.max(from), may_exceed, uses_index).await {
+                Err(error @ FeedError::Trimmed { start, .. }) => {
+                    if start <= from || !Box::pin(client.may_skip_names(partition, start)).await? {
+                        return Err(error);
+                    }
+                    from = start;
+                }
+                found => {
+                    let may_conflict = from > after && !self.conflicts.is_empty();
+                    return Ok(Found { may_conflict, ..found? });
+                }
+            }
+        }
+    }
+
+    /// Searches for a named request, and fails if any part of the range is missing.
+    async fn search_all(
+        &self,
+        after: Mark,
+        upto: Mark,
+        may_exceed: bool,
+        uses_index: bool,
+    ) -> Result<Found, FeedError> {
         let count = upto.count().saturating_sub(after.count());
-        if self.name.is_none() || count > WORTH_AN_INDEX {
+        if uses_index {
             match self.by_index(after, (!may_exceed).then_some(upto)).await {
                 // Request names also work with servers that can't search.
-                Err(FeedError::Failed(_)) if self.name.is_some() => {}
+                Err(FeedError::Failed(_)) => {}
                 found => return found,
             }
         }

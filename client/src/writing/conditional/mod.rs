@@ -14,13 +14,16 @@
 //! ```
 //!
 //! Everything before `at` is committed, so no attempt can appear there later. The same must hold for `since`: in a log
-//! that ends before it, attempts would commit where nobody looks for them.
+//! that ends before it, attempts would commit where nobody looks for them. In a log with a window for names, the
+//! search leaves out trimmed transactions whose names have expired (`window.rs`).
 
 mod lookup;
+pub(crate) mod window;
 
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
+use std::time::Duration;
 
 use waltz_core_client::{Conflict, Draft};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
@@ -104,6 +107,20 @@ impl Client {
         append.settle(append.send().await).await
     }
 
+    /// Returns the transaction of a named request, or the last one of its group, if it was committed before this call.
+    /// A service can so answer a retry before it decides. An attempt that is still in flight may commit afterwards, so
+    /// the append or decision needs the name too.
+    ///
+    /// # Errors
+    /// When the log can't be searched, or ends before the name's [mark](RequestName::since).
+    pub async fn find_request(
+        &self,
+        partition: PartitionId,
+        name: RequestName,
+    ) -> Result<Option<TransactionId>, OnceError> {
+        self.earlier_attempt(partition, &[name]).await
+    }
+
     /// Searches for an earlier attempt of a decision, up to the end of the log. That includes the mark of any decision
     /// that has already run, and the write locks of the names cover the log after that mark.
     pub(crate) async fn earlier_attempt(
@@ -112,6 +129,7 @@ impl Client {
         names: &[RequestName],
     ) -> Result<Option<TransactionId>, OnceError> {
         for &RequestName { lock, since } in names {
+            self.warn_of_retention(partition, since);
             let end = self.end_of(partition).await.map_err(|it| OnceError::Search(unread(it)))?;
             require_mark(since, end)?;
             let name = Some(Query::new().lock(lock));
@@ -195,6 +213,7 @@ impl<'a> ConditionalAppend<'a> {
             request.draft.labels.add_condition(query);
         }
         if let Some(RequestName { lock, since }) = name {
+            client.warn_of_retention(partition, since);
             // If only the name is checked, the lock table can check all of its range.
             let applied = || client.high_water_mark(partition).unwrap_or(Mark::NONE);
             let at =
@@ -280,7 +299,9 @@ impl<'a> ConditionalAppend<'a> {
                 Ok(Found { conflict: Some((id, lock)), .. }) => {
                     return Err(AppendError::Conflict { id, lock, exact: true }.into());
                 }
-                Ok(Found { upto, .. }) if newer_marks.next().is_some() => at = upto,
+                Ok(Found { upto, may_conflict: false, .. }) if newer_marks.next().is_some() => {
+                    at = upto
+                }
                 Err(error) if is_named => return Err(OnceError::Search(error)),
                 Err(FeedError::TimedOut(reason))
                     if !self.lookup.client.planted.has(ClientBug::ConflictNeedsFetch) =>
@@ -309,18 +330,24 @@ impl<'a> ConditionalAppend<'a> {
     ) -> Result<T, FeedError> {
         let Some(deadline) = self.deadline else { return search.await };
         let client = self.lookup.client;
-        // The caller need not run on the client's runtime, so the driver keeps the time.
-        let (mut search, mut timeout) =
-            (pin!(search), pin!(client.pause(deadline.since(client.clock().now()))));
-        poll_fn(|cx| match search.as_mut().poll(cx) {
-            Poll::Pending => timeout.as_mut().poll(cx).map(|ended| {
-                ended?;
-                Err(FeedError::TimedOut(
-                    "the append's timeout passed while the log was searched".to_owned(),
-                ))
-            }),
-            found @ Poll::Ready(_) => found,
+        within(client, deadline.since(client.clock().now()), search).await?.unwrap_or_else(|| {
+            let reason = "the append's timeout passed while the log was searched";
+            Err(FeedError::TimedOut(reason.to_owned()))
         })
-        .await
     }
+}
+
+/// Awaits `work`, or returns `None` after `time`. The caller need not run on the client's runtime, so the driver keeps
+/// the time.
+async fn within<T>(
+    client: &Client,
+    time: Duration,
+    work: impl Future<Output = T>,
+) -> Result<Option<T>, FeedError> {
+    let (mut work, mut timeout) = (pin!(work), pin!(client.pause(time)));
+    poll_fn(|cx| match work.as_mut().poll(cx) {
+        Poll::Ready(result) => Poll::Ready(Ok(Some(result))),
+        Poll::Pending => timeout.as_mut().poll(cx).map(|ended| Ok(ended.map(|()| None)?)),
+    })
+    .await
 }

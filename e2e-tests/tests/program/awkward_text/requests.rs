@@ -148,7 +148,7 @@ fn as_header(text: &str) -> String {
 /// Puts text in the fields of request bodies where it is wrong.
 pub(super) fn fill_every_field(site: &Site, texts: &mut Texts) {
     let text = texts.next();
-    for field in ["at", "request", "header", "write", "unless", "data_base64", "records", &text] {
+    for field in ["at", "header", "write", "unless", "data_base64", "records", &text] {
         let transaction = json!({"data": "a", field: texts.next()});
         answer(site, APPEND, &transaction, 400);
         let listed = json!({"partition": 0, "data": "a", field: texts.next()});

@@ -110,7 +110,8 @@ impl Subject {
         if !names.contains(&"at") {
             given.push(("at", "0".to_owned()));
         }
-        let header = given.iter().find(|(name, _)| *name == "Last-Event-ID");
+        let header =
+            given.iter().find(|(name, _)| ["Last-Event-ID", "Idempotency-Key"].contains(name));
         let header = header.map_or(BARE, |(name, value)| (name, value));
         let request = format!("{method} {}", operation.target(&given));
         self.measure(&format!("{method} {path} with {names:?}"), &request, header, b"")

@@ -28,11 +28,12 @@ use marks::{After, Marks};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout, timeout_at};
 use waltz_admin::values::log_mark::{FeedFailure, LogMark};
-use waltz_client::{Feed, FeedError, FeedOptions, PartitionId, Transaction};
+use waltz_client::{Feed, FeedError, FeedOptions, FetchError, PartitionId, Transaction};
 use writer::Writer;
 
 use super::callers::Caller;
 use super::filter::Filter;
+use super::groups::{group_end, read_groups, rest_of_group};
 use super::query::Query;
 use super::refusal::Refusal;
 use super::transaction_json::{Form, data_of};
@@ -53,6 +54,7 @@ pub(super) struct Plan {
     writer: Writer,
     form: Form,
     filter: Filter,
+    has_whole_groups: bool,
 }
 
 impl Plan {
@@ -69,8 +71,15 @@ impl Plan {
         let form = query.one("data", Form::read)?.unwrap_or_default();
         let filter = Filter::read(&mut query)?;
         let tells_progress = query.one("progress", str::parse)?.unwrap_or_default();
+        let has_whole_groups = query.one("groups", read_groups)?.unwrap_or_default();
         query.end()?;
-        Ok(Self { after, writer: Writer::for_whom(&request.headers, tells_progress), form, filter })
+        Ok(Self {
+            after,
+            writer: Writer::for_whom(&request.headers, tells_progress),
+            form,
+            filter,
+            has_whole_groups,
+        })
     }
 
     /// The partitions that it is about.
@@ -87,7 +96,7 @@ impl Plan {
         caller: Arc<Caller>,
         places: OwnedSemaphorePermit,
     ) -> Result<Response, Refusal> {
-        let Self { after, mut writer, form, filter } = self;
+        let Self { after, mut writer, form, filter, has_whole_groups } = self;
         let known = match caller.client.cluster().await.map_err(Refusal::from) {
             Ok(view) => view.partitions,
             Err(refusal) if refusal.passes => return Ok(come_again(writer, &refusal)),
@@ -112,8 +121,18 @@ impl Plan {
         let (out, chunks) = mpsc::channel(1);
         let head = writer.head();
         let sent = Instant::now();
-        let follower =
-            Follower { caller, marks, feeds, form, filter, writer, out, sent, _places: places };
+        let follower = Follower {
+            caller,
+            marks,
+            feeds,
+            form,
+            filter,
+            has_whole_groups,
+            writer,
+            out,
+            sent,
+            _places: places,
+        };
         tokio::spawn(follower.run());
         Ok(respond(head, Body::from_stream(chunks_of(chunks))))
     }
@@ -173,6 +192,7 @@ struct Follower {
     feeds: Vec<Feed>,
     form: Form,
     filter: Filter,
+    has_whole_groups: bool,
     writer: Writer,
     out: mpsc::Sender<Bytes>,
     /// When something was sent last.
@@ -208,9 +228,20 @@ impl Follower {
             else {
                 continue;
             };
-            for transaction in &transactions {
-                if let Err(error) = self.write(transaction).await {
-                    return self.end(transaction.partition(), &error).await;
+            let has_whole_groups = self.has_whole_groups;
+            let is_one_item = |one: &Transaction, next: &Transaction| {
+                has_whole_groups
+                    && one.partition() == next.partition()
+                    && group_end(one).includes(next.id())
+            };
+            for item in transactions.chunk_by(is_one_item).collect::<Vec<_>>() {
+                let written = match has_whole_groups {
+                    true => self.write_group(item).await,
+                    false => self.write(&item[0]).await,
+                };
+                if let Err(error) = written {
+                    let error = FeedError::Failed(error.to_string());
+                    return self.end(item[0].partition(), &error).await;
                 }
             }
             match ended {
@@ -229,10 +260,27 @@ impl Follower {
         }
     }
 
-    async fn write(&mut self, transaction: &Transaction) -> Result<(), FeedError> {
+    /// Writes the group of these members. A filtered feed may never deliver its end, so the rest is read separately.
+    async fn write_group(&mut self, members: &[Transaction]) -> Result<(), FetchError> {
+        let is_new =
+            |last: &&Transaction| !self.marks.of(last.partition()).mark.includes(last.id());
+        let Some(last) = members.last().filter(is_new) else { return Ok(()) };
+        let (rest, mut wanted) = (rest_of_group(&self.caller.client, last).await?, Vec::new());
+        for member in members.iter().chain(&rest) {
+            if self.filter.has(member) {
+                wanted.push((member, data_of(member, self.form).await?));
+            }
+        }
+        self.marks.advance(rest.last().unwrap_or(last));
+        if !wanted.is_empty() {
+            self.writer.write_group(&wanted, self.form, &self.marks);
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, transaction: &Transaction) -> Result<(), FetchError> {
         if self.filter.has(transaction) {
-            let data = data_of(transaction, self.form).await;
-            let data = data.map_err(|error| FeedError::Failed(error.to_string()))?;
+            let data = data_of(transaction, self.form).await?;
             self.marks.advance(transaction);
             self.writer.write(transaction, &data, self.form, &self.marks);
         } else {

@@ -33,6 +33,14 @@ pub(super) struct Writer {
     text: Vec<u8>,
 }
 
+/// An item of a feed with whole groups.
+#[derive(Debug, Serialize)]
+struct Group<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mark: Option<&'a str>,
+    transactions: Vec<Shown<'a>>,
+}
+
 /// Why nothing more comes.
 #[derive(Debug, Serialize)]
 struct End<'a> {
@@ -104,14 +112,29 @@ impl Writer {
         marks: &Marks,
     ) {
         let mut shown = Shown::new(transaction, data, form);
+        shown.mark = self.is_lines.then(|| marks.as_text());
+        self.item(&shown, marks);
+    }
+
+    /// Writes the members of an atomic group as one item, so that a broken connection can't separate them.
+    pub(super) fn write_group(
+        &mut self,
+        members: &[(&Transaction, Bytes)],
+        form: Form,
+        marks: &Marks,
+    ) {
+        let transactions = members.iter().map(|(one, data)| Shown::new(one, data, form)).collect();
+        self.item(&Group { mark: self.is_lines.then(|| marks.as_text()), transactions }, marks);
+    }
+
+    fn item(&mut self, item: &impl Serialize, marks: &Marks) {
         if self.is_lines {
-            shown.mark = Some(marks.as_text());
-            return self.object(&shown);
+            return self.object(item);
         }
         self.text.extend_from_slice(b"id: ");
         self.text.extend_from_slice(marks.as_text().as_bytes());
         self.text.extend_from_slice(b"\ndata: ");
-        self.object(&shown);
+        self.object(item);
         self.text.push(b'\n');
     }
 

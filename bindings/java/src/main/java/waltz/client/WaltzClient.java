@@ -230,7 +230,8 @@ public class WaltzClient implements AutoCloseable {
     /**
      * Like {@link #appendOnce(int, String, Draft)}, but searches for earlier attempts only after the mark
      * {@code since}, which must have been read before the first attempt. If that part of the log is trimmed and not
-     * archived, the future fails with a {@link TrimmedException}.
+     * archived, the future fails with a {@link TrimmedException}, unless the log has a window for names
+     * ({@code waltz admin log names}). After the window, a name may be forgotten.
      */
     public CompletableFuture<AppendedOnce> appendOnce(int partitionId, String request, long since, CallLimits limits,
         Draft draft) {
@@ -239,6 +240,20 @@ public class WaltzClient implements AutoCloseable {
             draft.toAppend(Request.of("append_once", request, since), partitionId, limits, tracing.capture());
         return appends.<List<?>>start(client, call, partitionId)
             .thenApply(result -> new AppendedOnce((Long) result.get(0), result.get(1).equals(1L)));
+    }
+
+    /**
+     * Returns the id of a named request, or an empty result if it is not committed. A service can so answer a retry
+     * before it decides. An attempt that is still in flight may commit afterwards, so the append or decision needs the
+     * name too.
+     */
+    public OptionalLong findRequest(int partitionId, String request) {
+        return findRequest(partitionId, request, -1);
+    }
+
+    /** Like {@link #findRequest(int, String)}, but searches only after a mark from before the first attempt. */
+    public OptionalLong findRequest(int partitionId, String request, long since) {
+        return Reply.optional(client.ask("find_request", request, since, partitionId));
     }
 
     /**
@@ -316,16 +331,7 @@ public class WaltzClient implements AutoCloseable {
      * matched since, pass the query to {@link Draft#unless} and the result's mark to {@link Draft#at}.
      */
     public History history(int partitionId, long after, Match... query) {
-        return historyOf(client.ask("history", partitionId, List.of(query), after));
-    }
-
-    /** Like {@link #history}, but returns only the newest match. */
-    History newest(int partitionId, long after, Match query) {
-        return historyOf(client.ask("history", partitionId, List.of(query), after, 1, true));
-    }
-
-    private History historyOf(Object reply) {
-        List<?> found = (List<?>) reply;
+        List<?> found = (List<?>) client.ask("history", partitionId, List.of(query), after);
         return new History(Transaction.listOf(found.get(0), source), (Long) found.get(1));
     }
 
@@ -385,8 +391,13 @@ public class WaltzClient implements AutoCloseable {
     /** Starts this process's share of a worker, and creates the worker if it is new. */
     public Worker worker(WorkerOptions options, JobHandler handler) {
         Objects.requireNonNull(handler, "the handler");
-        Handle worker = (Handle) ((List<?>) client.ask(options.toRequest())).get(0);
-        return new Worker(worker, handler, source, workers, decisions).start(threads, options.name);
+        Handle worker = options.schedule != null ? openSchedule(options.schedule, true)
+            : (Handle) ((List<?>) client.ask(options.toRequest())).get(0);
+        return new Worker(worker, handler, source, workers, decisions).start(threads, options);
+    }
+
+    Handle openSchedule(Recurrence schedule, boolean runs) {
+        return schedule.open(client, runs);
     }
 
     /**
@@ -396,8 +407,14 @@ public class WaltzClient implements AutoCloseable {
      * @throws RefusedException if a job has failed, or is still due after the timeout
      */
     public void waitForJobs(Duration timeout) {
+        waitForJobs(timeout, JobFailures.RAISE);
+    }
+
+    /** Like {@link #waitForJobs(Duration)}, for a test that expects failures. Returns the unfinished failed jobs. */
+    public List<FailedJob> waitForJobs(Duration timeout, JobFailures failures) {
         deadlocks.checkFlush();
-        client.askChecking(Request.of("wait_for_jobs", timeout), deadlocks::checkFlush);
+        Request request = Request.of("wait_for_jobs", timeout, failures.name());
+        return ((List<?>) client.askChecking(request, deadlocks::checkFlush)).stream().map(FailedJob::of).toList();
     }
 
     /** Returns a vault that keeps its keys in a store, and its erasures in this client's log. */

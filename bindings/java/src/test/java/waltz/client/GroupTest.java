@@ -3,6 +3,7 @@ package waltz.client;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import java.util.List;
+import java.util.OptionalLong;
 import org.junit.jupiter.api.Test;
 
 /** Atomic groups, tags and request names. */
@@ -19,6 +20,14 @@ class GroupTest extends OnCluster {
         assertEquals(List.of("account:7"), client.fetch(0, 3).getTags());
         assertEquals(List.of(true, false, true, true, false),
             List.of(0, 1, 2, 3, 4).stream().map(id -> client.fetch(0, id).groupContinues()).toList());
+    }
+
+    @Test
+    void aRequestIsFoundByItsName() {
+        assertEquals(OptionalLong.empty(), client.findRequest(0, "payment-1"));
+        client.appendOnce(0, "payment-1", new Draft("25")).join();
+        assertEquals(OptionalLong.of(0), client.findRequest(0, "payment-1"));
+        assertEquals(OptionalLong.empty(), client.findRequest(0, "payment-1", 0));
     }
 
     @Test

@@ -1,0 +1,166 @@
+//! The client's side of a log's window for request names.
+//!
+//! A search for a name may skip a trimmed range only if the partition's hold says that all names in it had expired.
+//! Any other trim, such as an operator's, makes the search fail.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use waltz_core_client::{Answer, NodeQuestion};
+use waltz_protocol::cluster::name_window;
+use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::time::Time;
+use waltz_protocol::wire::attachment;
+
+use super::within;
+use crate::connection::channel::call::{Call, Question, ask};
+use crate::connection::client::Client;
+use crate::values::error::{ClientError, FeedError};
+use crate::values::planted::ClientBug;
+
+/// How long searches skip a range without asking again. It is short, because a mark is valid for only one log.
+const SKIP_FOR: Duration = Duration::from_secs(2);
+/// How often a client that uses names asks whether they will keep working.
+const WARNING_INTERVAL: Duration = Duration::from_secs(3600);
+/// How long a client looks for a partition's server to ask.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// A partition's holds for request names, as its server lists them.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct NameHolds {
+    /// The last transaction that was trimmed.
+    pub start: Mark,
+    /// The holds' consumer names. There are two while the window is being changed.
+    pub consumers: Vec<String>,
+    /// The names of all transactions up to here have expired.
+    pub expired: Mark,
+}
+
+#[derive(Default)]
+struct SharedState(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// The end of each partition's trimmed and expired range, and until when to skip it.
+    skipped: BTreeMap<PartitionId, (Mark, Time)>,
+    next_warning: Option<Time>,
+}
+
+impl SharedState {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Client {
+    /// Asks a partition's server for its holds for request names, and follows a failover meanwhile.
+    ///
+    /// # Errors
+    /// When the partition has no server that answers.
+    #[doc(hidden)]
+    pub async fn name_holds(&self, partition: PartitionId) -> Result<NameHolds, FeedError> {
+        let began = self.clock().now();
+        loop {
+            // A dead server never answers, and a busy one needs longer with each attempt.
+            let waited = self.clock().now().since(began);
+            let asking = Box::pin(self.ask_for_name_holds(partition));
+            match within(self, waited.max(Duration::from_secs(1)), asking).await? {
+                Some(Ok(Some(holds))) => return Ok(holds),
+                Some(Ok(None) | Err(ClientError::TimedOut(_) | ClientError::UnknownNode(_)))
+                | None => self.pause(PAUSE).await?,
+                Some(Err(ClientError::Closed)) => return Err(FeedError::Closed),
+                Some(Err(error)) => return Err(FeedError::Failed(error.to_string())),
+            }
+            if self.clock().now().since(began) >= TIMEOUT {
+                let reason = format!("partition {partition} has no server that answers");
+                return Err(FeedError::TimedOut(reason));
+            }
+        }
+    }
+
+    /// Returns `None` if the node that was asked does not serve the partition.
+    async fn ask_for_name_holds(
+        &self,
+        partition: PartitionId,
+    ) -> Result<Option<NameHolds>, ClientError> {
+        let view = self.formed_cluster().await?;
+        let view = view.partitions.iter().find(|one| one.partition == partition);
+        let Some(server) = view.and_then(|view| view.owner) else { return Ok(None) };
+        let mut served = self.status(Some(server)).await?.partitions.into_iter();
+        let Some(status) = served.find(|one| one.partition == partition && one.open) else {
+            return Ok(None);
+        };
+        let mut holds =
+            NameHolds { start: status.start, consumers: Vec::new(), expired: Mark::NONE };
+        if status.consumers.iter().all(|(name, _)| name_window(name).is_none()) {
+            return Ok(Some(holds));
+        }
+        // Only this listing says which log a mark belongs to.
+        let mut listed = self.consumers(Some(server)).await?;
+        listed.retain(|one| one.partition == partition && name_window(&one.name).is_some());
+        for hold in listed {
+            let expired = match hold.other_log {
+                None => hold.applied,
+                Some(log) => match self.lineages(Some(partition)).await?.partitions.first() {
+                    Some((_, lineage)) => lineage.translated(log, hold.applied),
+                    None => return Ok(None),
+                },
+            };
+            holds.expired = holds.expired.max(expired);
+            holds.consumers.push(hold.name);
+        }
+        Ok(Some(holds).filter(|holds| !holds.consumers.is_empty()))
+    }
+
+    /// Returns the mark up to which a search has recently found the partition trimmed and its names expired.
+    pub(super) fn skipped_names(&self, partition: PartitionId) -> Mark {
+        let state = self.shared.extensions.get::<SharedState>();
+        let known = state.lock().skipped.get(&partition).copied();
+        known.filter(|(_, until)| self.clock().now() < *until).map_or(Mark::NONE, |(mark, _)| mark)
+    }
+
+    /// Whether all names have expired in a partition that is trimmed up to `start`.
+    pub(super) async fn may_skip_names(
+        &self,
+        partition: PartitionId,
+        start: Mark,
+    ) -> Result<bool, FeedError> {
+        let until = self.clock().now() + SKIP_FOR;
+        let has_expired = self.name_holds(partition).await?.expired >= start
+            || self.planted.has(ClientBug::SkipUnexpiredNames);
+        if has_expired {
+            let state = self.shared.extensions.get::<SharedState>();
+            state.lock().skipped.insert(partition, (start, until));
+        }
+        Ok(has_expired)
+    }
+
+    /// Logs a warning if retention will make a name fail that is searched after `since`. Nothing waits for this check.
+    pub(super) fn warn_of_retention(&self, partition: PartitionId, since: Mark) {
+        let (state, now) = (self.shared.extensions.get::<SharedState>(), self.clock().now());
+        let mut state = state.lock();
+        if since > Mark::NONE || state.next_warning.is_some_and(|due| now < due) {
+            return;
+        }
+        state.next_warning = Some(now + WARNING_INTERVAL);
+        let question = NodeQuestion::NamesAtRisk(partition);
+        let answer = ask(&self.calls, Question::AskNode { node: None, question });
+        let log_number = self.shared.log.get().map_or(0, |log| log.0);
+        // A closed client needs no warning.
+        let _ = self.calls.send(Call::Spawn(Box::pin(async move {
+            if let Ok(Answer::Health(reply)) = answer.await
+                && attachment::decode(&reply) == Some(true)
+            {
+                tracing::warn!(
+                    log_number,
+                    "request names fail once this log is trimmed, because it has retention, no \
+                     archive and no window for names. Set a window with `waltz admin log names LOG \
+                     --window 1d`"
+                );
+            }
+        })));
+    }
+}

@@ -1,0 +1,113 @@
+//! Tests plain request names, their lookup, and a log's window for names through trims and a restore.
+
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use super::asking::{Answer, ask, get, post};
+use crate::support::{Node, assert_fails, json_lines};
+
+const APPEND: &str = "POST /v1/partitions/0/transactions";
+
+fn send(node: &Node, request: &str, key: &str, body: &Value) -> Answer {
+    let headers = [("Content-Type", "application/json"), ("Idempotency-Key", key)];
+    ask(node.http.as_ref().unwrap(), request, &headers, body.to_string().as_bytes())
+}
+
+fn pay(node: &Node, key: &str) -> Answer {
+    send(node, APPEND, key, &json!({"data": "25"}))
+}
+
+/// Runs `waltz admin log names`, and returns the line of the last partition.
+fn names(node: &Node, flag: &str) -> Value {
+    let output = node.run(["admin", "log", "names", "default", "--json", "--yes", flag]);
+    assert!(output.status.success(), "{output:?}");
+    json_lines(&output).pop().unwrap()
+}
+
+#[track_caller]
+fn until(holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !holds() {
+        assert!(Instant::now() < deadline, "the condition does not come true");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+#[test]
+fn a_stateless_service_appends_once_with_its_callers_key() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--http=0", "--partitions=1"]);
+    let address = node.http.as_ref().unwrap();
+    // Each attempt is computed anew, at a newer mark. The header's text is never read as a mark.
+    for (at, key) in [("none", "7.a"), ("0", "7.a"), ("0", "\"7.a\"")] {
+        let debit = json!({"at": at, "write": ["account:7"], "data": at});
+        assert_eq!(send(&node, APPEND, key, &debit).of_status(201)["id"], 0);
+    }
+    assert_eq!(post(address, 0, &json!({"request": "b", "data": "25"})).of_status(201)["id"], 1);
+    assert_eq!(pay(&node, "b").of_status(201)["repeated"], true);
+    post(address, 0, &json!({"request": "c", "write": ["a:1"], "data": "no mark"})).of_status(400);
+    pay(&node, "\"\"").of_status(400);
+
+    let find = |query: &str| get(address, &format!("/v1/partitions/0/requests?{query}"));
+    assert_eq!(find("name=7.a").of_status(200)["id"], 0);
+    assert_eq!(find("name=c").of_status(200)["committed"], false);
+    assert_eq!([find("name=b&since=9").status, find("").status], [422, 400]);
+
+    let one = json!({"partition": 0, "data": "x"});
+    for (key, atomic, first) in [("d", true, 2), ("e", false, 4), ("d", true, 2), ("e", false, 4)] {
+        let body = json!({"atomic": atomic, "transactions": [one, one]});
+        let answer = send(&node, "POST /v1/transactions", key, &body).of_status(200);
+        assert_eq!([0, 1].map(|index| answer["results"][index]["id"].clone()), [first, first + 1]);
+    }
+}
+
+#[test]
+fn a_key_after_another_mark_is_a_new_request_and_gets_a_warning() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--http=0", "--partitions=1"]);
+    for (request, id, is_warned) in [("none.a", 0, false), ("none.a", 0, false), ("0.a", 1, true)] {
+        let body = json!({"request": request, "data": "25"});
+        let answer = send(&node, APPEND, "ignored beside `request`", &body).of_status(201);
+        assert_eq!((&answer["id"], answer["warning"].is_string()), (&json!(id), is_warned));
+    }
+}
+
+#[test]
+fn a_window_repairs_the_names_of_a_trimmed_log_and_survives_a_restore() {
+    let directory = tempfile::tempdir().unwrap();
+    let [old, new, backup, log] =
+        ["old", "new", "backup", "log"].map(|it| directory.path().join(it));
+    let flags = ["--http=0", "--partitions=1", "--retain-bytes=1"];
+    let node = Node::start_logging(&old, &flags, std::fs::File::create(&log).unwrap().into());
+    pay(&node, "first").of_status(201);
+    until(|| std::fs::read_to_string(&log).unwrap().contains("no window for names"));
+    post(node.http.as_ref().unwrap(), 0, &json!({"data": "x"})).of_status(201);
+    until(|| names(&node, "--dry-run")["trimmed"] == 0);
+    let refusal = pay(&node, "second").of_status(410);
+    assert!(refusal["error"].as_str().unwrap().contains("waltz admin log names"), "{refusal}");
+
+    assert_fails(&node.run(["admin", "log", "names", "default", "--window=0"]), 1, "between 1s");
+    names(&node, "--window=1h");
+    pay(&node, "first").of_status(410);
+    names(&node, "--forget-trimmed");
+    let window = json!({"partition": 0, "window_seconds": 7200.0, "expired": 0, "trimmed": 0});
+    assert_eq!(names(&node, "--window=2h"), window);
+    for (key, id) in [("second", 2), ("third", 3), ("second", 2)] {
+        assert_eq!(pay(&node, key).of_status(201)["id"], id);
+    }
+
+    let (backup, restored) = (backup.to_str().unwrap(), Node::start(&new, &flags));
+    for output in
+        [node.run(["backup", "create", "--to", backup]), restored.run(["restore", backup])]
+    {
+        assert!(output.status.success(), "{output:?}");
+    }
+    assert_eq!(names(&restored, "--dry-run"), window);
+    for (key, id) in [("second", 2), ("fourth", 4)] {
+        assert_eq!(pay(&restored, key).of_status(201)["id"], id);
+    }
+    names(&restored, "--window=1s");
+    until(|| names(&restored, "--dry-run")["expired"] == 4);
+    assert_eq!(names(&restored, "--off")["window_seconds"], Value::Null);
+}

@@ -1,0 +1,28 @@
+//! Completes atomic groups for the pages and feeds that ask for `groups=whole`.
+
+use futures_util::TryStreamExt;
+use waltz_client::{Client, FetchError, Mark, Transaction};
+
+use super::log::stretch;
+
+/// Reads the parameter `groups`: whether a reader gets each atomic group in one piece.
+pub(super) fn read_groups(text: &str) -> Result<bool, &'static str> {
+    match text {
+        "split" => Ok(false),
+        "whole" => Ok(true),
+        _ => Err("write split or whole"),
+    }
+}
+
+/// The mark after a transaction's group, or after the transaction if it has none.
+pub(super) fn group_end(member: &Transaction) -> Mark {
+    member.group().map_or(member.id(), |ids| *ids.end()).mark()
+}
+
+/// Reads the members that follow `member` in its group. They are committed, and together fit the limit of one record.
+pub(super) async fn rest_of_group(
+    client: &Client,
+    member: &Transaction,
+) -> Result<Vec<Transaction>, FetchError> {
+    stretch(client, member.partition(), member.id().mark(), group_end(member)).try_collect().await
+}
