@@ -22,7 +22,7 @@ const CLIENT_LAYERS: [&[&str]; 8] = [
     &["writing"],
     &["entities", "erasure", "rebuild"],
     &["workers"],
-    &["import"],
+    &["import", "schedules"],
     &["blocking", "legacy", "operator", "testing"],
 ];
 

@@ -48,7 +48,6 @@ pub async fn own_log(node: &str, name: &str) -> anyhow::Result<ClientConfig> {
 #[doc = include_str!("../../docs/guide-advanced.md")]
 #[doc = include_str!("../../docs/guarantees.md")]
 #[doc = include_str!("../../docs/guide-workers.md")]
-#[doc = include_str!("../../docs/guide-recurring.md")]
 #[doc = include_str!("../../docs/guide-erasure.md")]
 #[doc = include_str!("../../docs/guide-importing.md")]
 mod guide {}

@@ -32,12 +32,6 @@ pub(crate) fn message(mut arguments: Arguments) -> Result<Envelope, Fault> {
     Ok(Envelope::message(&worker, arguments.partition()?, key))
 }
 
-/// Takes a timer. Returns the event and the lock of the transactions that schedule it.
-pub(crate) fn timer_query(mut arguments: Arguments) -> Result<Value, Fault> {
-    let (event, lock) = take_timer(&mut arguments)?.event_and_lock();
-    Ok(list![event, pair(lock)])
-}
-
 /// Takes a worker's name and a key.
 fn take_timer(arguments: &mut Arguments) -> Result<Timer, Fault> {
     Ok(Timer::new(&arguments.text("a worker's name")?, arguments.text("a timer's key")?))

@@ -28,6 +28,7 @@ mod marks;
 mod rebuild;
 mod recorder;
 mod running_jobs;
+mod schedules;
 mod submitted;
 mod trial;
 mod value;

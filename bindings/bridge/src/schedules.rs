@@ -37,7 +37,11 @@ fn take_options(
 ) -> Result<ScheduleOptions, Fault> {
     let mut given = given.list("a schedule")?;
     let name = given.text("the schedule's name")?;
-    let options = match (given.value(), given.flag("the dialect")?) {
+    let rule = (given.value(), given.flag("the dialect")?);
+    // Tests that were written for version 0.1.3 rely on its kinds of schedules beginning at the system's date, even if
+    // the test cluster's clock is ahead.
+    let first_after = (!matches!(rule, (Value::Text(_), false))).then(SystemTime::now);
+    let options = match rule {
         (Value::Number(micros), _) => {
             ScheduleOptions::every(name, Duration::from_micros(micros.max(0).cast_unsigned()))
         }
@@ -45,6 +49,7 @@ fn take_options(
         (Value::Text(expression), true) => ScheduleOptions::spring_cron(name, &expression),
         _ => with_function(name),
     };
+    let options = first_after.into_iter().fold(options, ScheduleOptions::first_after);
     let zone = given.optional(|it| it.text("the time zone"))?;
     let options = zone
         .into_iter()
@@ -87,7 +92,7 @@ pub(crate) fn run_of(mut given: Arguments) -> Result<Value, Fault> {
 pub(crate) fn start(client: Client, mut given: Arguments) -> Result<Value, Fault> {
     let (sender, receiver) = mpsc::unbounded_channel();
     let options = take_options(&mut given, |name| {
-        let options = ScheduleOptions::remote_function(name, move |after| {
+        ScheduleOptions::remote_function(name, move |after| {
             let (asked, answer) = oneshot::channel();
             // A question that nobody receives is dropped, which fails it.
             let _ = sender.send(list![
@@ -97,9 +102,7 @@ pub(crate) fn start(client: Client, mut given: Arguments) -> Result<Value, Fault
             Box::pin(async {
                 answer.await.unwrap_or_else(|_| Err("its function has not answered".to_owned()))
             })
-        });
-        // Applications' tests rely on a function beginning at the system's date, even if the test cluster's is ahead.
-        options.first_after(SystemTime::now())
+        })
     })?;
     let (runs, inner) = (given.flag("whether it runs")?, Arc::new(OnceLock::new()));
     let opened = inner.clone();

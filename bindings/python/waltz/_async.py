@@ -322,7 +322,9 @@ class AsyncClient(Connection):
         """Like `Client.worker`. The handler runs in this event loop, and is cancelled at its timeout."""
         return partial(AsyncWorker, self, name, options)
 
-    async def recur(self, name: str, every: Every, *, partition: int = 0, zone: Zone = None, make_up: bool = True) -> AsyncWorker:
+    async def recur(
+        self, name: str, every: Every, *, partition: int = 0, zone: Zone = None, make_up: bool = True
+    ) -> AsyncWorker:
         """Like `Client.recur`."""
         return await AsyncScheduleWorker(self, Schedule(name, every, partition, zone, make_up))
 

@@ -79,11 +79,13 @@ class Declarations:
         self.are_running = True
         # A worker that starts at the log's end must not miss the first event of a schedule.
         for one in sorted(chosen, key=lambda one: isinstance(one, Schedule)):
-            if isinstance(one, Schedule):
-                started(ScheduleWorker(client, one) if isinstance(client, Client) else await AsyncScheduleWorker(client, one))
-            else:
+            if isinstance(one, _Worker):
                 handler = _adapting(in_snapshot(one.handler) if one.snapshot else one.handler, adapt_decision)
                 started(await resolved(client.worker(one.name, **one.options)(handler)))
+            elif isinstance(client, AsyncClient):
+                started(await AsyncScheduleWorker(client, one))
+            else:
+                started(ScheduleWorker(client, one))
 
     def _choose(self, names: Iterable[str] | None) -> list[_Worker | Schedule]:
         if isinstance(names, str):

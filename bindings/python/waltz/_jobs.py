@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from numbers import Real
-from typing import Any
+from typing import Any, Literal
 from uuid import UUID
 
 from ._callbacks import logger
@@ -18,7 +18,9 @@ from ._draft import Draft
 from ._errors import StaleSnapshot, failure_of
 from ._functions import require_function
 from ._native import Transaction, library
-from ._values import Data, Lock, Match, key_of, micros, since_1970
+from ._values import Data, Lock, key_of, micros, since_1970
+
+JobFailures = Literal["raise", "return", "retry"]
 
 _LONGEST_DELAY = timedelta(days=1000 * 365)
 
@@ -104,6 +106,27 @@ class Job(Decision):
 
 
 @dataclass(frozen=True)
+class FailedJob:
+    """A job that has failed and is not finished, as `Client.wait_for_jobs` returns it."""
+
+    worker: str
+    partition: int
+    transaction_id: int
+    key: str | None
+    attempts: int
+    parked: bool
+    """Whether it waits for an operator, and not for a retry."""
+    error: str
+
+
+def failed_jobs(rows: list[list[Any]]) -> list[FailedJob]:
+    return [
+        FailedJob(worker, partition, id, key, attempts, bool(parked), error)
+        for worker, partition, id, key, attempts, parked, error in rows
+    ]
+
+
+@dataclass(frozen=True)
 class Timer:
     """Names a job for a later time. Its methods return transactions for `append_group`.
 
@@ -138,11 +161,6 @@ class Timer:
         The append conflicts if the timer was scheduled or completed after its mark.
         """
         return _draft(b"", "timer_cancellation", self.worker, self.key)
-
-    def _query(self) -> Match:
-        """Matches the transactions that have scheduled this timer."""
-        event, lock = library.ask("timer_query", self.worker, _key_text(self.key))
-        return Match([event], [Lock(*lock)])
 
 
 def message(worker: str, to: int, key: str | int | UUID, data: Data) -> Draft:

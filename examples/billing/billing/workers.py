@@ -28,7 +28,7 @@ def notify(job: waltz.Job) -> None:
     job.append(job.data, event="notified")
 
 
-@waltz.django.worker("bill", events=["period-ended"])
+@waltz.django.worker("bill", events=["period-ended"], start="end")
 def bill(job: waltz.Job) -> None:
     """Invoices the subscriptions whose trial ended before the period did. A concurrent cancellation repeats this."""
     end = job.data.decode()

@@ -16,7 +16,7 @@ from .._errors import DatabaseError
 from .._functions import finished, run_blocking
 from .._jobs import Job
 from .._native import library
-from .._recurring import Every
+from .._recurring import Every, Zone
 from .._vault import Vault
 from .._workers import Handler, Worker, WorkerOptions
 from ._process import Process
@@ -84,9 +84,9 @@ def worker(name: str, *, snapshot: bool = True, **options: "Unpack[WorkerOptions
     return declarations.worker(name, snapshot, options)
 
 
-def recur(name: str, every: Every, *, partition: int = 0) -> None:
+def recur(name: str, every: Every, *, partition: int = 0, zone: Zone = None, make_up: bool = True) -> None:
     """Declares a schedule, which starts with the workers. `Client.recur` describes the arguments."""
-    declarations.recur(name, every, partition)
+    declarations.recur(name, every, partition, zone, make_up)
 
 
 def start_workers(names: Iterable[str] | None = None) -> list[Worker]:

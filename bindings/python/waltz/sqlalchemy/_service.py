@@ -18,7 +18,7 @@ from .._errors import Closed
 from .._functions import awaited, finished, resolved, run_blocking
 from .._jobs import Job
 from .._keys import PooledKeyStore
-from .._recurring import Every
+from .._recurring import Every, Zone
 from .._vault import AsyncVault, KeyStore, Vault
 from .._workers import Handler, WorkerOptions
 from ._async import AsyncDatabase
@@ -51,9 +51,9 @@ class _Service(Generic[C]):
         """
         return self._declarations.worker(name, snapshot, options)
 
-    def recur(self, name: str, every: Every, *, partition: int = 0) -> None:
+    def recur(self, name: str, every: Every, *, partition: int = 0, zone: Zone = None, make_up: bool = True) -> None:
         """Declares a schedule, which starts with the workers. `Client.recur` describes the arguments."""
-        self._declarations.recur(name, every, partition)
+        self._declarations.recur(name, every, partition, zone, make_up)
 
     def _connected(self) -> C:
         if self._client is None:

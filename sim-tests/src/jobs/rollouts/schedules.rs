@@ -9,6 +9,7 @@ use anyhow::{Context, bail, ensure};
 use futures_util::future::join;
 use jiff::Timestamp;
 use madsim::time::sleep;
+use serde_json::Value;
 use tokio::sync::Semaphore;
 use waltz_client::schedules::{ScheduleAction, ScheduleOptions, ScheduleStatus};
 use waltz_client::workers::{Timer, WorkerOptions};
@@ -25,6 +26,7 @@ const PARTITION: PartitionId = PartitionId(0);
 const STEADY_STEP: u64 = 700_000;
 const OLD_STEP: u64 = 500_003;
 const NEW_STEP: u64 = 1_000_000;
+const EVERY_SECOND: &str = "* * * * * *";
 const NEW_DEFINITION: &str = "* * * * * * in UTC";
 
 fn micros(time: SystemTime) -> u64 {
@@ -40,7 +42,7 @@ fn options(name: &str, release: usize) -> ScheduleOptions {
         (STEADY, 1) => ScheduleOptions::function(name, |time| following(micros(time), STEADY_STEP)),
         (STEADY, _) => ScheduleOptions::every(name, Duration::from_micros(STEADY_STEP)),
         (_, 1) => ScheduleOptions::cron(name, "@yearly"),
-        _ => ScheduleOptions::cron(name, "* * * * * *"),
+        _ => ScheduleOptions::cron(name, EVERY_SECOND),
     }
 }
 
@@ -164,8 +166,10 @@ pub(super) async fn check(client: &Client, choice: u64) -> anyhow::Result<()> {
     let (steady, changing) =
         join(wait_for_run(client, STEADY), wait_for_run(client, CHANGING)).await;
     steady.and(changing)?;
+    check_timers(client).await?;
+    check_restart(client).await?;
     match choice % 3 {
-        0 => check_restart(client).await?,
+        0 => check_rollback(client).await?,
         1 => check_pause(client).await?,
         _ => check_old_process(client).await?,
     }
@@ -180,6 +184,29 @@ pub(super) async fn check(client: &Client, choice: u64) -> anyhow::Result<()> {
         "a run fits no definition: {changing:?}"
     );
     Ok(())
+}
+
+/// The newest definition must never have waited for a deadline of the yearly one.
+async fn check_timers(client: &Client) -> anyhow::Result<()> {
+    for timer in client.history(PARTITION, &timers(CHANGING)).await?.transactions {
+        let state: Value = serde_json::from_str(timer.label("schedule").unwrap_or("null"))?;
+        let state = &state["v1"];
+        if state["phase"] == "active"
+            && state["definition"]["rule"]["cron"]["expression"] == EVERY_SECOND
+        {
+            let deadline: u64 = timer.label("at").context("no deadline")?.parse()?;
+            let latest = micros(timer.time().context("no commit time")?) + 3600 * NEW_STEP;
+            ensure!(deadline <= latest, "timer {} ignores its definition: {state}", timer.id());
+        }
+    }
+    Ok(())
+}
+
+/// A canary records another definition and dies. The definition of the live processes must return.
+async fn check_rollback(client: &Client) -> anyhow::Result<()> {
+    client.declare_schedule(ScheduleOptions::cron(CHANGING, "@monthly")).await?;
+    wait_for_new_definition(client).await?;
+    wait_for_run(client, CHANGING).await
 }
 
 /// A process of the previous release restarts, and must not bring its definition back.

@@ -15,7 +15,7 @@ def end_trial(job):
         job.append(job.key, event="trial-ended")
 
 
-@waltz.django.worker("bill", events=["daily"])
+@waltz.django.worker("bill", events=["daily"], start="end")
 def bill(job):
     job.append(json.dumps([customer.id for customer in Customer.objects.all()]), event="billed")
 

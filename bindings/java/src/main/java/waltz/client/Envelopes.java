@@ -22,12 +22,6 @@ final class Envelopes {
         return draft;
     }
 
-    /** Matches the transactions that have scheduled a timer. */
-    static Match query(JobTimer timer) {
-        List<?> query = (List<?>) Native.LIBRARY.ask("timer_query", timer.worker(), timer.key());
-        return Match.of(lockOf(query.get(1)), (String) query.get(0));
-    }
-
     private static PartitionLocalLock lockOf(Object pair) {
         return new PartitionLocalLock(text(pair, 0), text(pair, 1));
     }

@@ -13,6 +13,8 @@ public final class WorkerOptions {
     private static final int MAX_CONCURRENCY = 4096;
 
     final String name;
+    /** If this is set, the native library runs this schedule in place of a handler. */
+    Recurrence schedule;
 
     private int concurrency = 8;
     private List<String> events;

@@ -39,6 +39,9 @@ public @interface WaltzWorker {
     /** The time zone of {@link #cron}; UTC by default. */
     String zone() default "";
 
+    /** Whether each time of {@link #cron} that an outage has missed gets a run. Otherwise only the first does. */
+    boolean makeUp() default true;
+
     /** The label, tag or JSON field that orders jobs. */
     String key() default "";
 

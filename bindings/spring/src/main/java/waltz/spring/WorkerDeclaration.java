@@ -4,7 +4,6 @@ import java.lang.reflect.Method;
 import java.time.DateTimeException;
 import java.time.Instant;
 import java.time.ZoneId;
-import java.time.ZonedDateTime;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.HashMap;
@@ -20,7 +19,6 @@ import org.springframework.boot.convert.DurationStyle;
 import org.springframework.core.MethodIntrospector;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.core.annotation.AnnotationUtils;
-import org.springframework.scheduling.support.CronExpression;
 import org.springframework.util.ClassUtils;
 import waltz.client.JobHandler;
 import waltz.client.Recurrence;
@@ -50,7 +48,7 @@ final class WorkerDeclaration {
                 event.contains("${") ? Arrays.asList(text.split("\\s*,\\s*")) : List.of(text)));
         }
         read("zone", annotation.zone(), text -> zone = ZoneId.of(text));
-        read("cron", annotation.cron(), this::recur);
+        read("cron", annotation.cron(), text -> recur(text, annotation.makeUp()));
         if (!events.isEmpty()) {
             options.events(events.toArray(String[]::new));
         }
@@ -153,13 +151,9 @@ final class WorkerDeclaration {
         }
     }
 
-    private void recur(String text) {
-        CronExpression cron = CronExpression.parse(text);
-        if (cron.next(ZonedDateTime.now(zone)) == null) {
-            throw new IllegalArgumentException("it matches no time");
-        }
+    private void recur(String cron, boolean makeUp) {
         String name = options.name() + SCHEDULE_SUFFIX;
-        schedule = new Recurrence(name, time -> cron.next(time.atZone(zone)).toInstant());
+        schedule = Recurrence.springCron(name, cron).withZone(zone).withMakeUp(makeUp);
         events.add(name);
     }
 }

@@ -33,7 +33,6 @@ final class WorkersLifecycle implements SmartLifecycle, SmartInitializingSinglet
             lifecycle.workers().declare(declaration.options(), declaration.handler());
             Recurrence schedule = declaration.schedule();
             if (schedule != null) {
-                lifecycle.workers().declare(schedule.options(), WaltzTemplate.withoutSnapshot(schedule));
                 schedules.add(schedule);
             }
         }
@@ -43,8 +42,11 @@ final class WorkersLifecycle implements SmartLifecycle, SmartInitializingSinglet
     public void start() {
         StarterClient client = lifecycle.client();
         lifecycle.workers().startAll(client);
-        // The client's own appends would wait until the database has caught up.
-        schedules.forEach(schedule -> schedule.scheduleFirst(client.appenderTo(Recurrence.PARTITION)));
+        // The client registers each schedule's worker, so after a restart the line above has started it.
+        while (!schedules.isEmpty()) {
+            schedules.get(0).start(client);
+            schedules.remove(0);
+        }
         isRunning = true;
     }
 
