@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::SystemTime;
 
 use humantime::format_rfc3339_micros;
 use serde::Serialize;
@@ -30,6 +31,9 @@ pub struct WorkerLine {
     pub running: usize,
     pub retrying: usize,
     pub without_key: usize,
+    pub overdue_timers: usize,
+    /// For how long the oldest overdue timer has been due, or 0.
+    pub overdue_seconds: u64,
     /// Why the worker's state can't be read. The other fields are then empty.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
@@ -118,6 +122,10 @@ impl FromStr for JobChoice {
     }
 }
 
+fn seconds_since(time: Option<SystemTime>) -> u64 {
+    time.and_then(|time| time.elapsed().ok()).map_or(0, |age| age.as_secs())
+}
+
 pub async fn describe(client: &Client, name: &str) -> Result<WorkerLine, WorkerError> {
     let status = client.worker_status(name).await?;
     let line = |ParkedJob { partition, id, key, attempts, error, .. }| ParkedLine {
@@ -132,10 +140,7 @@ pub async fn describe(client: &Client, name: &str) -> Result<WorkerLine, WorkerE
         processes: status.processes,
         backlog: status.backlog,
         has_more: status.has_more,
-        age_seconds: status
-            .oldest
-            .and_then(|time| time.elapsed().ok())
-            .map_or(0, |age| age.as_secs()),
+        age_seconds: seconds_since(status.oldest),
         timers: status.timers,
         parked: status.parked,
         parked_jobs: status.parked_jobs.into_iter().map(line).collect(),
@@ -146,6 +151,8 @@ pub async fn describe(client: &Client, name: &str) -> Result<WorkerLine, WorkerE
         running: status.running,
         retrying: status.retrying,
         without_key: status.without_key,
+        overdue_timers: status.overdue_timers,
+        overdue_seconds: seconds_since(status.oldest_overdue_timer),
         error: None,
     })
 }

@@ -126,16 +126,18 @@ impl ChangeArgs {
 pub async fn run(command: WorkerCommand) -> anyhow::Result<Exit> {
     let client = connect(command.server().looking(), NoDatabase::newest()).await?;
     let mut output = Output::new();
-    let exit = dispatch(&client, &command, &mut output).await.map_err(|error| {
-        // The exit code depends on the type of the cause.
-        match error.downcast_ref() {
-            Some(WorkerError::Append(cause)) => cause.clone().into(),
-            _ => error,
-        }
-    })?;
+    let exit = dispatch(&client, &command, &mut output).await.map_err(with_cause)?;
     output.flush()?;
     client.close().await;
     Ok(exit)
+}
+
+/// Unwraps a failed append, because the exit code depends on the type of the cause.
+pub(crate) fn with_cause(error: anyhow::Error) -> anyhow::Error {
+    match error.downcast_ref() {
+        Some(WorkerError::Append(cause)) => cause.clone().into(),
+        _ => error,
+    }
 }
 
 async fn dispatch(
@@ -285,6 +287,12 @@ async fn discard(client: &Client, args: &DiscardArgs) -> anyhow::Result<usize> {
     }
     complain(format_args!("these jobs of worker {name} will never get a result:"));
     show_loss(shown.iter().cloned().map(JobLine::from));
+    let has_timer = shown.iter().any(|job| job.key.as_deref() == Some("next"));
+    if has_timer && client.schedule_status(name).await.is_ok_and(|found| !found.is_empty()) {
+        complain(format_args!(
+            "without its timer, schedule {name} is paused until you run `waltz schedule resume {name}`"
+        ));
+    }
     args.change.confirm_at_terminal(&format!("Discard the jobs above ({})?", shown.len()))?;
     client.set_partitions(Partitions::All).await?;
     Ok(match args.job.0 {

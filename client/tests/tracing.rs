@@ -11,6 +11,7 @@ use tracing::{Event, Instrument, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
 use waltz_client::testing::TestCluster;
+use waltz_client::workers::WorkerOptions;
 use waltz_client::{
     AppendError, AppendRequest, CallbackError, ClientCallbacks, Mark, Outcome, PartitionId,
     PartitionLocalLock, Transaction, TransactionBuilder, TransactionContext, TransactionId,
@@ -170,6 +171,33 @@ async fn an_append_has_a_span_until_it_is_applied() {
         "waltz.append closed",
     ];
     assert_eq!(lines.taken(), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_worker_logs_its_past_events_and_each_attempt_has_a_span() {
+    let lines = Lines::default();
+    let subscriber =
+        tracing_subscriber::registry().with(lines.clone()).with(Warnings(lines.clone()));
+    let _subscribed = tracing::subscriber::set_default(subscriber);
+    let cluster = TestCluster::start();
+    let client = cluster.client(Database(lines.clone())).await;
+    for event in ["daily", "other", "daily"] {
+        client.append(P, AppendRequest::new("").event(event)).await.unwrap();
+    }
+    cluster.advance_clock(Duration::from_secs(3600)).await;
+    let worker = client.worker(WorkerOptions::new("fee").event("daily")).await.unwrap();
+    let run = worker.run(1, async |_| {
+        tracing::info!("charging");
+        worker.stop();
+        Ok(None)
+    });
+    run.await;
+    let text = lines.taken().join("\n");
+    let span = "waltz.job worker=\"fee\" partition=p2 transaction=0 attempt=1\nwaltz.job: charging";
+    assert!(
+        text.contains("will run 2 past events of partition 2;") && text.contains(span),
+        "{text}"
+    );
 }
 
 /// Writes down all warnings.

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::{Either, select};
 use tokio::sync::{mpsc, oneshot};
+use waltz_client::workers::FinalFailure;
 use waltz_client::{
     CallbackError, DatabaseWentBack, FeedStart, Mark, NotYetKnown, RequestName, StaleSnapshot,
     Start, StoredFact, TransactionBuilder,
@@ -82,6 +83,7 @@ pub(crate) fn take_error(arguments: &mut Arguments) -> Result<CallbackError, Fau
     Ok(match kind.as_deref() {
         Some("not_yet_known") => NotYetKnown::new(message).into(),
         Some("went_back") => DatabaseWentBack::new(message).into(),
+        Some("final") => FinalFailure::new(Fault::of_application(message)).into(),
         Some("stale") => StaleSnapshot::new(message).into(),
         _ => Fault::of_application(message).into(),
     })

@@ -8,13 +8,15 @@
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use futures_util::FutureExt;
 use futures_util::future::{poll_fn, select};
 use tokio::sync::watch;
 use tracing::dispatcher::{self, WeakDispatch};
-use waltz_client::workers::{self, JobError, WorkerOptions, WorkerStart};
+use waltz_client::workers::{
+    self, FailedJob, JobError, JobFailures, JobState, WorkerOptions, WorkerStart,
+};
 use waltz_client::{Client, LockNames};
 
 use crate::asking::take_error;
@@ -63,8 +65,7 @@ pub(crate) async fn open(
         Value::Text(word) if word == "beginning" => WorkerStart::Beginning,
         Value::Text(word) if word == "end" => WorkerStart::End,
         Value::Number(micros) => WorkerStart::Time(
-            SystemTime::UNIX_EPOCH
-                + std::time::Duration::from_micros(micros.max(0).cast_unsigned()),
+            SystemTime::UNIX_EPOCH + Duration::from_micros(micros.max(0).cast_unsigned()),
         ),
         _ => return Err(Fault::invalid("`start` has to be \"beginning\", \"end\" or a time")),
     });
@@ -89,6 +90,25 @@ pub(crate) async fn open(
         Arc::new(Worker { lock_names, inner, concurrency, runners, jobs, closing, log }),
         timeout
     ])
+}
+
+/// Takes how failures are treated, waits for the jobs that are due, and returns the failed jobs.
+pub(crate) async fn wait(
+    client: &Client,
+    timeout: Duration,
+    mut given: Arguments,
+) -> Result<Value, Fault> {
+    let failures = match &*given.text("`failures`")?.to_ascii_lowercase() {
+        "raise" => JobFailures::Raise,
+        "return" => JobFailures::Return,
+        "retry" => JobFailures::Retry,
+        _ => return Err(Fault::invalid("`failures` has to be \"raise\", \"return\" or \"retry\"")),
+    };
+    let describe = |FailedJob { worker, job, .. }| {
+        let is_parked = job.state == JobState::Parked;
+        list![worker, job.partition, job.id, job.key, job.attempts, is_parked, job.error]
+    };
+    Ok(client.wait_for_jobs_with(timeout, failures).await?.into_iter().map(describe).collect())
 }
 
 impl Worker {
@@ -119,31 +139,45 @@ impl Worker {
 }
 
 impl Target for Worker {
-    fn call(self: Arc<Self>, name: &str, _: Arguments) -> Result<Call, Fault> {
+    fn call(self: Arc<Self>, name: &str, given: Arguments) -> Result<Call, Fault> {
         let log = self.log.clone();
         Ok(match name {
             "next_runner" => {
                 log.polled(async move { Ok(self.next_runner().await.map(Arc::new).into()) })
             }
-            "problems" => Call::answer(
-                self.inner
-                    .problems()
-                    .into_iter()
-                    .map(|(one, error)| list![one, error.to_string()])
-                    .collect::<Value>(),
-            ),
-            "stop" => {
-                log.during(|| self.inner.stop());
-                Call::answer(())
-            }
-            // Withdrawing this call gives up the running jobs.
-            "close" => log.polled(async move {
-                self.inner.close().await;
-                Ok(Value::Nothing)
-            }),
-            _ => return Err(Fault::unknown(name)),
+            _ => control(self.inner.clone(), log, name, given)?,
         })
     }
+}
+
+/// The calls that workers and schedules have in common.
+pub(crate) fn control(
+    worker: workers::Worker,
+    log: Log,
+    name: &str,
+    mut given: Arguments,
+) -> Result<Call, Fault> {
+    Ok(match name {
+        "problems" => {
+            let problems = worker.problems().into_iter();
+            Call::answer(Value::from_iter(problems.map(|(one, why)| list![one, why.to_string()])))
+        }
+        "stop" => {
+            log.during(|| worker.stop());
+            Call::answer(())
+        }
+        // Returns whether all jobs have ended in time. Withdrawing this call stops the worker at once.
+        "close" => {
+            let timeout = given.optional(|it| it.duration("a timeout"))?;
+            log.polled(async move {
+                Ok(Value::from(match timeout {
+                    Some(timeout) => worker.close_within(timeout).await,
+                    None => worker.close().map(|()| true).await,
+                }))
+            })
+        }
+        _ => return Err(Fault::unknown(name)),
+    })
 }
 
 /// One thread or task that runs handlers. If it is dropped before it has retired, the worker asks for another.
@@ -296,10 +330,10 @@ impl Target for Job {
 ///
 /// The reference is weak, because the binding's callback threads end only when the subscriber is dropped.
 #[derive(Clone)]
-struct Log(WeakDispatch);
+pub(crate) struct Log(WeakDispatch);
 
 impl Log {
-    fn of_this_thread() -> Self {
+    pub(crate) fn of_this_thread() -> Self {
         Self(dispatcher::get_default(dispatcher::Dispatch::downgrade))
     }
 
@@ -310,7 +344,7 @@ impl Log {
         }
     }
 
-    fn polled(self, call: impl Future<Output = Ended> + Send + 'static) -> Call {
+    pub(crate) fn polled(self, call: impl Future<Output = Ended> + Send + 'static) -> Call {
         Call::polled(async move {
             let mut call = pin!(call);
             poll_fn(|cx| self.during(|| call.as_mut().poll(cx))).await

@@ -26,6 +26,7 @@ from ._errors import (
     DatabaseError,
     DatabaseWentBack,
     Denied,
+    FinalFailure,
     InDoubt,
     NotFound,
     NotYetKnown,
@@ -41,7 +42,7 @@ from ._errors import (
 )
 from ._health import Health, PartitionHealth
 from ._imports import ImportProgress, Row
-from ._jobs import Job, Timer, message
+from ._jobs import FailedJob, Job, Timer, message
 from ._keys import SqlKeyStore
 from ._layouts import Layouts
 from ._native import Pending, Transaction, __version__
@@ -83,7 +84,9 @@ __all__ = [
     "Draft",
     "Entities",
     "Entity",
+    "FailedJob",
     "Feed",
+    "FinalFailure",
     "Health",
     "History",
     "ImportProgress",

@@ -94,6 +94,13 @@ class AppendsFailed(WaltzError):
         self.count, self.errors = count, list(errors)
 
 
+class FinalFailure(Exception):
+    """Raise this in a job's handler or final decision if no retry can help.
+
+    The job is parked at once, and later jobs of its key wait for it.
+    """
+
+
 class WouldDeadlock(WaltzError):
     """A callback or decision function made a call that would wait for that function. Use another thread or task."""
 
@@ -163,6 +170,8 @@ def failure_of(error: BaseException) -> tuple[str, str]:
     message = message.encode(errors="replace").decode()
     if isinstance(error, NotYetKnown):
         return "not_yet_known", message
+    if isinstance(error, FinalFailure):
+        return "final", message
     if isinstance(error, StaleSnapshot):
         return "stale", message
     return "went_back" if isinstance(error, DatabaseWentBack) else "error", message

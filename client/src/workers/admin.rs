@@ -240,7 +240,7 @@ impl Client {
                 if queue.definitions.is_upgraded() {
                     break;
                 }
-                store.define(&queue, queue.definitions.current().clone()).await?;
+                store.define(queue.mark, queue.definitions.current().clone()).await?;
             }
         }
         was_needed.ok_or_else(|| unknown(worker))

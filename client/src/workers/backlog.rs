@@ -66,6 +66,10 @@ pub(super) struct Backlog {
     pub(super) is_short_of_memory: bool,
     /// Also has jobs that are not in memory yet.
     failures: BTreeMap<TransactionId, Failure>,
+    /// The total length of the errors in `failures`.
+    error_bytes: usize,
+    /// The jobs whose events this process lacks.
+    set_aside: BTreeSet<TransactionId>,
     /// When each backoff ends on this process's clock, or `None` until that is computed.
     backoffs: BTreeMap<TransactionId, Option<Time>>,
     backoffs_by_end: BTreeSet<(Option<Time>, TransactionId)>,
@@ -85,6 +89,8 @@ impl Backlog {
             mark,
             is_short_of_memory: false,
             failures,
+            error_bytes: 0,
+            set_aside: BTreeSet::new(),
             backoffs,
             backoffs_by_end,
             events: 0,
@@ -125,6 +131,22 @@ impl Backlog {
 
     pub(super) fn failures(&self) -> &BTreeMap<TransactionId, Failure> {
         &self.failures
+    }
+
+    pub(super) fn error_bytes(&self) -> usize {
+        self.error_bytes
+    }
+
+    /// Stops offering a job in this process.
+    pub(super) fn set_aside(&mut self, id: TransactionId) {
+        if let Some(entry) = self.jobs.get(&id) {
+            self.ready[slot_of(entry.key)].remove(&(entry.due_at, id));
+            self.set_aside.insert(id);
+        }
+    }
+
+    pub(super) fn jobs_set_aside(&self) -> impl Iterator<Item = TransactionId> {
+        self.set_aside.iter().copied()
     }
 
     pub(super) fn attempts(&self, id: TransactionId) -> u32 {
@@ -179,6 +201,7 @@ impl Backlog {
     pub(super) fn remove(&mut self, id: TransactionId) -> Option<Entry> {
         self.forget_failure(id);
         let entry = self.jobs.remove(&id)?;
+        self.set_aside.remove(&id);
         self.cache.trim(self.jobs.first_key_value().map(|(oldest, _)| *oldest));
         self.events -= usize::from(entry.source == Source::Event);
         let (position, of_key) = ((entry.due_at, id), self.by_key.entry(entry.key).or_default());
@@ -197,6 +220,7 @@ impl Backlog {
         if failure.retry_at.is_some() {
             self.back_off(id, None);
         }
+        self.error_bytes += failure.error.len();
         self.failures.insert(id, failure);
         if let Some(entry) = self.jobs.get(&id) {
             self.ready[slot_of(entry.key)].remove(&(entry.due_at, id));
@@ -204,7 +228,7 @@ impl Backlog {
     }
 
     pub(super) fn forget_failure(&mut self, id: TransactionId) {
-        self.failures.remove(&id);
+        self.error_bytes -= self.failures.remove(&id).map_or(0, |failure| failure.error.len());
         if let Some(end) = self.backoffs.remove(&id) {
             self.backoffs_by_end.remove(&(end, id));
         }
@@ -276,6 +300,6 @@ impl Backlog {
     }
 
     fn is_held(&self, id: TransactionId) -> bool {
-        self.is_parked(id) || self.backoffs.contains_key(&id)
+        self.is_parked(id) || self.backoffs.contains_key(&id) || self.set_aside.contains(&id)
     }
 }

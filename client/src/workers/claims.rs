@@ -7,6 +7,8 @@
 //!  no claim, or Running ──▶ Announced ──▶ Alone ──▶ the attempt has failed, and the next one runs alone too
 //! ```
 //!
+//! A closing member lowers its claims to `Running`, and leaving removes them, so deployments never isolate a job.
+//!
 //! Claims are advisory. Version 0.1.2 ignores them, and losing one only costs another death.
 
 use std::collections::BTreeMap;
@@ -30,7 +32,8 @@ pub(super) enum Watch {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Note {
     Started(TransactionId, Watch),
-    /// The attempt has ended without a recorded outcome, and its process is alive.
+    /// The attempt has ended without a recorded outcome, and its process is alive. Beside a handover of a failed job's
+    /// slot, it asks the new owner to make the next attempt.
     Released(TransactionId),
     /// The job has killed a process, so its next attempt runs alone.
     Suspected(TransactionId),

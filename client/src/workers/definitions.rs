@@ -4,6 +4,7 @@
 //! transactions. The first such record also upgrades the worker from format 1, because version 0.1.2 can't read past it.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -72,6 +73,20 @@ impl Definitions {
 
     pub(super) fn current(&self) -> &Definition {
         self.changes.last().map_or(&self.original, |(_, definition)| definition)
+    }
+
+    fn all(&self) -> impl DoubleEndedIterator<Item = &Definition> {
+        [&self.original].into_iter().chain(self.changes.iter().map(|(_, definition)| definition))
+    }
+
+    /// The events of all definitions, including earlier ones.
+    pub(super) fn all_events(&self) -> BTreeSet<&str> {
+        self.all().flat_map(|it| &it.selection.events).map(String::as_str).collect()
+    }
+
+    /// Whether the last change is known to have reached all partitions. A process confirms that by repeating it.
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.all().nth_back(1).is_none_or(|previous| previous == self.current())
     }
 
     /// The selection that applies to a transaction, and the mark at which it ends, if it has been replaced.

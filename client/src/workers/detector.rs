@@ -22,9 +22,24 @@ pub(super) struct Detector {
     silent: BTreeMap<MemberId, (Mark, Time)>,
     /// The roll call that is not fully answered, and when this process saw it.
     call: Option<(Mark, Time)>,
+    /// This member's newest record, and since when it has been silent although it runs jobs.
+    own_silence: Option<(Mark, Time)>,
 }
 
 impl Detector {
+    /// Whether a heartbeat is due, to spare a large roster the roll call that this member's silence would cause.
+    /// `heard` is the member's newest record, or `None` if its silence does not matter.
+    pub(super) fn needs_heartbeat(
+        &mut self,
+        heard: Option<Mark>,
+        lease: Duration,
+        now: Time,
+    ) -> bool {
+        let known = self.own_silence.filter(|(last, _)| Some(*last) == heard);
+        self.own_silence = known.or(heard.map(|heard| (heard, now)));
+        known.is_some_and(|(_, since)| now.since(since) >= lease * 2 / 5)
+    }
+
     /// Returns the roll call or the evictions that are due. Undelivered messages count as work only if this process
     /// could deliver them itself, that is, if their destination is `reachable`.
     pub(super) fn steps(
@@ -47,9 +62,10 @@ impl Detector {
                 .collect();
         }
         let relays = reachable.iter().fold(0, |slots, to| slots | 1 << slot_of(to.0.into()));
-        let busy = others().filter(|(_, it)| {
+        let busy = others().filter(|(id, it)| {
             let upto = queue.barrier().unwrap_or(queue.mark);
-            it.surplus() | it.owned & relays != 0
+            queue.roster.owes_handover(**id)
+                || it.owned & relays != 0
                 || queue.backlog.next(it.owned, upto, queue.mark).is_some()
         });
         let known = |id, heard| self.silent.get(id).copied().filter(|(last, _)| *last == heard);

@@ -6,16 +6,18 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, Once};
 use std::time::Duration;
 
-use futures_util::future::select;
+use futures_util::future::{Either, select};
 use tokio::sync::{Notify, Semaphore, oneshot};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_protocol::time::{Time, WallTime};
 
 use super::companion::Companion;
 use super::format::Name;
-use super::member::{Assignment, Demand, Member, Outcome, PAUSE, Ticket};
+use super::gauges::AttemptMetrics;
+use super::member::{Assignment, Demand, LONG_ATTEMPT, Member, Outcome, PAUSE, Ticket};
 use super::options::Policy;
 use super::queue::Queue;
+use super::registry::Registry;
 use super::{JobError, WorkerError, WorkerOptions, task};
 use crate::connection::channel::call::Call;
 use crate::connection::client::Client;
@@ -38,6 +40,7 @@ pub(super) struct Engine {
     pub(super) missing_key_warning: Once,
     pub(super) options: WorkerOptions,
     pub(super) name: Name,
+    pub(super) registry: Arc<Registry>,
     state: Mutex<State>,
     /// Wakes a caller that waits for a job.
     pub(super) jobs: Notify,
@@ -54,6 +57,7 @@ pub(super) struct Loaded {
     /// The log that the state was read from.
     pub(super) log: Option<CreationId>,
     pub(super) tap: Arc<Tap>,
+    pub(super) metrics: AttemptMetrics,
     pub(super) waiters: BTreeMap<Ticket, Waiter>,
     /// Callers whose outcome is committed, each with the mark that the application has to apply before they are told.
     pub(super) committed: VecDeque<(Mark, Waiter)>,
@@ -76,6 +80,12 @@ pub(super) struct Handler {
 pub(super) struct State {
     pub(super) partitions: BTreeMap<PartitionId, Loaded>,
     pub(super) tasks: BTreeSet<PartitionId>,
+    /// The partitions that are not loaded, and whose servers did not answer when they were last asked.
+    pub(super) unavailable: BTreeSet<PartitionId>,
+    /// Whether the application has been told that the worker is open.
+    pub(super) has_opened: bool,
+    /// Since when a job of any of the client's workers runs in isolation.
+    isolated_since: Option<Time>,
     /// By the number of the partition's tap, and the attempt's ticket.
     pub(super) handlers: BTreeMap<(u64, Ticket), Handler>,
     /// The last error in each partition, and when it happened.
@@ -101,7 +111,7 @@ impl State {
             [(Bound::Excluded(last), Bound::Unbounded), (Bound::Unbounded, Bound::Included(last))];
         let mut taken = ranges.into_iter().find_map(|range| {
             self.partitions.range_mut(range).find_map(|(partition, it)| {
-                Some((*partition, it.tap.number, it.member.take(policy)?))
+                Some((*partition, it.tap.number, it.member.take(policy, now)?))
             })
         })?;
         (self.turn, self.active_at) = (taken.0.0, Some(now));
@@ -124,6 +134,8 @@ impl State {
     pub(super) fn demand(&self, options: &WorkerOptions, now: Time) -> Demand {
         if self.is_closing {
             Demand::Closing
+        } else if self.isolated_since.is_some_and(|then| now.since(then) >= LONG_ATTEMPT) {
+            Demand::Idle
         } else if self.takers > 0
             || self.active_at.is_some_and(|then| now.since(then) < options.lease)
         {
@@ -131,6 +143,21 @@ impl State {
         } else {
             Demand::Idle
         }
+    }
+
+    /// Whether a partition that is not loaded may still lack the worker's last change. Events that are appended there
+    /// before it gets that change would not become jobs.
+    pub(super) fn has_unconfirmed_change(&self) -> bool {
+        self.partitions.values().any(|it| !it.member.queue.definitions.is_confirmed())
+    }
+
+    /// Whether all partitions are loaded, or all that are available if the others can follow safely.
+    pub(super) fn is_open(&self) -> bool {
+        let is_decided = |one| self.partitions.contains_key(one) || self.unavailable.contains(one);
+        self.partitions.len() == self.tasks.len()
+            || !self.partitions.is_empty()
+                && self.tasks.iter().all(is_decided)
+                && !self.has_unconfirmed_change()
     }
 
     pub(super) fn wake_tasks(&self) {
@@ -147,6 +174,7 @@ impl Engine {
             log: companion.as_ref().map_or(&client, |companion| &companion.0).clone(),
             started_at: client.clock().wall_time(),
             missing_key_warning: Once::new(),
+            registry: client.shared.extensions.get::<Registry>(),
             client,
             options,
             name,
@@ -163,6 +191,7 @@ impl Engine {
             let _guards = (guard, companion);
             while supervised.client.pause(2 * PAUSE).await.is_ok() {
                 supervised.start_tasks();
+                supervised.observe_isolation();
                 health.update();
             }
         });
@@ -188,6 +217,20 @@ impl Engine {
         }
     }
 
+    /// Returns `None` if the worker begins to close first.
+    pub(super) async fn unless_closing<F: Future + Unpin>(&self, work: F) -> Option<F::Output> {
+        match select(work, pin!(self.wait_for(|state| state.is_closing.then_some(())))).await {
+            Either::Left((output, _)) => Some(output),
+            Either::Right(_) => None,
+        }
+    }
+
+    fn observe_isolation(&self) {
+        let (job, now) = (self.registry.isolated_job(), self.client.clock().now());
+        let since = &mut self.state().isolated_since;
+        *since = job.map(|_| since.unwrap_or(now));
+    }
+
     pub(super) fn with_queue<T>(
         &self,
         partition: PartitionId,
@@ -207,7 +250,7 @@ impl Engine {
     }
 
     pub(super) fn is_mounted(&self, partition: PartitionId) -> bool {
-        self.client.shared.inspect(|machine| machine.progress(partition).is_some()).unwrap_or(false)
+        super::chains::mounts(&self.client, partition)
     }
 
     pub(super) fn begin_to_close(&self) {
@@ -253,22 +296,25 @@ impl Engine {
     }
 }
 
-/// Keeps the number of a worker's stuck handlers in the client's health, until it is dropped.
+/// Keeps a worker's stuck handlers or its isolated job in the client's health, until it is dropped.
 struct HealthEntry(Arc<Engine>, u64);
 
 impl HealthEntry {
     fn update(&mut self) {
         let Self(engine, number) = self;
         let stuck = engine.state().stuck(engine.client.clock().now()).count();
+        let isolated = engine.registry.isolated_job().filter(|job| job.worker == engine.name.text);
         let mut entries = engine.client.shared.monitor.problems();
-        if stuck == 0 {
-            entries.remove(number);
-        } else {
+        if stuck > 0 {
             let problem = format!(
                 "{stuck} of its handlers still run after their timeout; give their calls a timeout, or restart the process"
             );
             entries.insert(*number, (engine.name.text.clone(), problem));
             engine.changed.notify_waiters();
+        } else if let Some(job) = isolated {
+            entries.insert(*number, (engine.name.text.clone(), WorkerError::from(job).to_string()));
+        } else {
+            entries.remove(number);
         }
     }
 }
@@ -287,6 +333,7 @@ impl Drop for TaskSlot {
         self.0.unload(self.1);
         self.0.change(|state| {
             state.tasks.remove(&self.1);
+            state.unavailable.remove(&self.1);
             state.problems.remove(&self.1);
         });
     }

@@ -3,7 +3,10 @@
 use thiserror::Error;
 use waltz_protocol::id::{PartitionId, TransactionId};
 
-use crate::values::error::{AppendError, ClientError, FeedError, FetchError, OperateError};
+use super::registry::IsolatedJob;
+use crate::values::error::{
+    AppendError, CallbackError, ClientError, FeedError, FetchError, OperateError,
+};
 
 /// Why a worker can't be opened, inspected or changed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -57,6 +60,19 @@ pub enum WorkerError {
         /// The parked job's transaction.
         id: TransactionId,
     },
+    /// A job runs alone, so that a further crash can be attributed to it. All other handlers of the client wait.
+    #[error(
+        "job {}/{id} of worker {worker:?} runs in isolation, because two processes have died while it ran; this process leaves other jobs to other processes until it ends",
+        partition.0
+    )]
+    Isolated {
+        /// The job's worker.
+        worker: String,
+        /// The partition.
+        partition: PartitionId,
+        /// The job's transaction.
+        id: TransactionId,
+    },
     /// The worker can't be removed, because one of its processes is alive or may be.
     #[error("{0}")]
     Running(String),
@@ -91,6 +107,25 @@ impl WorkerError {
                 | Self::StateTrimmed(_)
                 | Self::Hold(OperateError::Denied(_))
         )
+    }
+}
+
+impl From<IsolatedJob> for WorkerError {
+    fn from(IsolatedJob { worker, partition, id }: IsolatedJob) -> Self {
+        Self::Isolated { worker, partition, id }
+    }
+}
+
+/// Return this error from a job's handler or final decision, or pass it to [`Job::fail_with`](super::Job::fail_with), if
+/// no retry can help. The job is parked at once, and later jobs of its key wait for it.
+#[derive(Debug, Error)]
+#[error("{0}")]
+pub struct FinalFailure(#[source] CallbackError);
+
+impl FinalFailure {
+    /// Creates the error from its reason, which the log stores.
+    pub fn new(reason: impl Into<CallbackError>) -> Self {
+        Self(reason.into())
     }
 }
 

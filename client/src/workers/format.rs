@@ -24,7 +24,7 @@ use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::locks::{LockId, PartitionLocalLock};
 use waltz_protocol::query::Query;
 use waltz_protocol::record::{Labels, RecordView};
-use waltz_protocol::time::WallTime;
+use waltz_protocol::time::{Random, WallTime};
 
 use super::claims::Note;
 use super::definitions::Definition;
@@ -36,7 +36,7 @@ use crate::values::transaction::Transaction;
 const FIRST_FORMAT: u8 = 1;
 const NEWEST_FORMAT: u8 = 2;
 /// 1,000 years, in microseconds.
-const LONGEST_DELAY: u64 = 1000 * 366 * 86_400 * 1_000_000;
+pub(crate) const LONGEST_DELAY: u64 = 1000 * 366 * 86_400 * 1_000_000;
 
 pub(super) const CANCELLATION: &str = "waltz-timer-cancelled";
 pub(super) const DELIVERY: &str = "waltz-delivery";
@@ -51,16 +51,16 @@ pub(super) fn worker_lock_text(worker: &str) -> LockText {
     ("waltz-worker", worker.to_owned())
 }
 
-pub(super) fn timer_lock_text(worker: &str, key: &str) -> LockText {
+pub(crate) fn timer_lock_text(worker: &str, key: &str) -> LockText {
     (TIMER, format!("{worker}/{key}"))
 }
 
-pub(super) fn hashed((name, key): LockText) -> PartitionLocalLock {
+pub(crate) fn hashed((name, key): LockText) -> PartitionLocalLock {
     PartitionLocalLock::keyed(name, key)
 }
 
 /// Whether an event name belongs to Waltz's own records. An erasure may be a job, to pass it on to other systems.
-pub(super) fn is_reserved(event: &str) -> bool {
+pub(crate) fn is_reserved(event: &str) -> bool {
     event.starts_with("waltz-") && event != ERASURE
 }
 
@@ -78,6 +78,17 @@ pub(super) const BACKLOG_CONSUMER: &str = "worker.";
 pub(super) struct MemberId(pub(super) u64);
 
 impl MemberId {
+    /// The top 16 bits of the ids of members that know the rules for large rosters; see [`super::roster`].
+    const QUIET_PREFIX: u64 = 0x7a3d;
+
+    pub(super) fn random(random: &mut Random) -> Self {
+        Self(Self::QUIET_PREFIX << 48 | random.bits() >> 16)
+    }
+
+    pub(super) fn supports_quiet_roster(self) -> bool {
+        self.0 >> 48 == Self::QUIET_PREFIX
+    }
+
     /// The fencing lock. An eviction changes it, and all records of the member are conditional on it.
     pub(super) fn fence(self) -> LockId {
         LockId::new("waltz-member", self.0)
@@ -115,7 +126,7 @@ pub(super) enum Step {
         retry_after: Option<Duration>,
         error: String,
     },
-    /// Also a roll call.
+    /// Also a roll call, unless the roster is quiet.
     Join,
     Leave,
     /// Asks all members for a heartbeat.
@@ -381,11 +392,11 @@ pub(super) fn decode<T: DeserializeOwned, E: DeserializeOwned + Default>(
     }
 }
 
-pub(super) fn micros(time: Duration) -> u64 {
+pub(crate) fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
 /// Later times than the year 9999 become its last second, which every language can show.
-pub(super) fn system_time_of(WallTime(micros): WallTime) -> SystemTime {
+pub(crate) fn system_time_of(WallTime(micros): WallTime) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_micros(micros).min(Duration::from_secs(253_402_300_799))
 }

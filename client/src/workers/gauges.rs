@@ -1,6 +1,9 @@
-//! The metrics of a worker in one partition. `docs/guide-workers.md` lists them.
+//! The metrics of a worker in one partition. `docs/metrics.md` lists them.
 
-use metrics::{Gauge, Unit, describe_gauge, gauge};
+use metrics::{
+    Counter, Gauge, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram,
+    gauge, histogram,
+};
 use waltz_protocol::id::PartitionId;
 
 use super::queue::Queue;
@@ -32,5 +35,27 @@ impl Gauges {
         let parked = queue.backlog.parked().count() + queue.misaddressed(partitions).count();
         let values = [queue.unfinished(), parked, queue.pending_timers(), stuck];
         self.0.iter().zip(values).for_each(|(gauge, value)| gauge.set(value as f64));
+    }
+}
+
+const FAILURES: (&str, &str) =
+    ("waltz_client_job_failures_total", "Failed attempts at jobs in this process; by `worker`");
+const DURATIONS: (&str, &str) =
+    ("waltz_client_job_duration_seconds", "Time that a job's handler ran; by `worker`");
+
+/// The instruments for a worker's attempts.
+pub(super) struct AttemptMetrics {
+    pub(super) failures: Counter,
+    pub(super) durations: Histogram,
+}
+
+impl AttemptMetrics {
+    pub(super) fn register(worker: &str) -> Self {
+        describe_counter!(FAILURES.0, Unit::Count, FAILURES.1);
+        describe_histogram!(DURATIONS.0, Unit::Seconds, DURATIONS.1);
+        Self {
+            failures: counter!(FAILURES.0, "worker" => worker.to_owned()),
+            durations: histogram!(DURATIONS.0, "worker" => worker.to_owned()),
+        }
     }
 }

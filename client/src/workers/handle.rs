@@ -1,10 +1,8 @@
 //! Takes an assignment from its member to its handler, and its outcome back.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{Either, select};
 use tokio::sync::oneshot;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::time::Time;
@@ -15,7 +13,7 @@ use super::engine::{Engine, Handler, Loaded, State};
 use super::format::{CANCELLATION, Control, DELIVERY, KeyHash, erased_person};
 use super::member::{Assignment, Outcome, PAUSE, Ticket, Verdict, is_unfit};
 use super::queue::{MALFORMED, Queue};
-use super::registry::Registry;
+use super::registry::{IsolatedJob, Permit};
 use super::store::Store;
 use super::submission::SHORTEST_TIMEOUT;
 use super::{Completion, Job, JobError, WorkerError, relay};
@@ -23,6 +21,7 @@ use crate::values::context::AppendRequest;
 use crate::values::envelope::{MESSAGE, TIMER};
 use crate::values::error::FeedError;
 use crate::values::import_labels::is_exempt_from_jobs;
+use crate::values::planted::ClientBug;
 use crate::values::transaction::Transaction;
 
 /// Holds an attempt's ticket, and returns it to the member when dropped.
@@ -34,7 +33,8 @@ pub(super) struct AttemptHandle {
     tap: u64,
     ticket: Ticket,
     timeout: Duration,
-    has_begun: bool,
+    /// When the handler started.
+    began: Option<Time>,
     has_ended: bool,
 }
 
@@ -46,9 +46,9 @@ pub(super) async fn start(
 ) -> Option<Job> {
     let Assignment { ticket, job, attempt, cached, definitions, runs_alone, lacks_key, verdict } =
         assignment;
-    let (engine, has_begun, has_ended) = (engine.clone(), false, false);
+    let (engine, began, has_ended) = (engine.clone(), None, false);
     let mut handle =
-        AttemptHandle { engine, partition, job, tap, ticket, timeout, has_begun, has_ended };
+        AttemptHandle { engine, partition, job, tap, ticket, timeout, began, has_ended };
     if let Some(outcome) = verdict {
         drop(handle.finish(outcome));
         return None;
@@ -152,14 +152,11 @@ impl AttemptHandle {
     /// Waits until the handler may start, and returns the mark that the database has.
     async fn begin(&mut self, runs_alone: bool) -> Option<Mark> {
         let engine = self.engine.clone();
-        let registry = engine.client.shared.extensions.get::<Registry>();
-        let closing = || engine.wait_for(|state| state.is_closing.then_some(()));
-        let mut permit = match registry.try_admit().filter(|_| !runs_alone) {
+        let mut permit = match engine.registry.try_admit().filter(|_| !runs_alone) {
             Some(permit) => Some(permit),
-            None => match select(pin!(registry.admit(runs_alone)), pin!(closing())).await {
-                Either::Left((permit, _)) => Some(permit?),
-                Either::Right(_) => return None,
-            },
+            None => {
+                Some(engine.unless_closing(Box::pin(self.wait_for_isolation(runs_alone))).await??)
+            }
         };
         loop {
             let prepared = {
@@ -173,7 +170,7 @@ impl AttemptHandle {
                         (self.tap, self.ticket),
                         Handler { partition, job, deadline: now + timeout },
                     );
-                    self.has_begun = true;
+                    self.began = Some(now);
                     return Some(mark);
                 }
                 let (waiter, prepared) = oneshot::channel();
@@ -181,10 +178,24 @@ impl AttemptHandle {
                 loaded.tap.wake.notify_one();
                 prepared
             };
-            let Either::Left((Ok(Ok(())), _)) = select(prepared, pin!(closing())).await else {
-                return None;
-            };
+            engine.unless_closing(prepared).await?.ok()?.ok()?;
         }
+    }
+
+    /// Returns the permit of a job that runs alone. Any other job is put back, so that its slot can move to another
+    /// process, and the caller waits until the isolation has ended.
+    async fn wait_for_isolation(&mut self, runs_alone: bool) -> Option<Permit> {
+        let (registry, worker) = (self.engine.registry.clone(), self.engine.name.text.clone());
+        if runs_alone {
+            let job = IsolatedJob { worker, partition: self.partition, id: self.job };
+            tracing::warn!(worker = job.worker, "{}", WorkerError::from(job.clone()));
+            return registry.admit_alone(job).await;
+        }
+        if !self.engine.client.planted.has(ClientBug::IsolationKeepsJobs) {
+            self.end(|loaded, ticket| loaded.member.put_back(ticket));
+        }
+        registry.isolation_ended().await;
+        None
     }
 
     fn warn_of_missing_key(&self) {
@@ -211,9 +222,13 @@ impl AttemptHandle {
     }
 
     pub(super) fn finish(&mut self, outcome: Outcome) -> Completion {
-        let is_result = self.has_begun && matches!(outcome, Outcome::Done(_) | Outcome::Stale(_));
-        let now = self.engine.client.clock().now();
+        let is_result =
+            self.began.is_some() && matches!(outcome, Outcome::Done(_) | Outcome::Stale(_));
+        let (began, now) = (self.began, self.engine.client.clock().now());
         let receiver = self.end(|loaded, ticket| {
+            if let Some(began) = began {
+                loaded.metrics.durations.record(now.since(began));
+            }
             let (sender, receiver) =
                 loaded.member.finish(ticket, outcome, now).then(oneshot::channel)?;
             loaded.waiters.insert(ticket, sender);
@@ -274,7 +289,7 @@ impl Drop for RunningDecision<'_> {
 
 impl Drop for AttemptHandle {
     fn drop(&mut self) {
-        if self.has_begun && !self.has_ended {
+        if self.began.is_some() && !self.has_ended {
             drop(self.finish(Outcome::Failed("the handler ended without a result".to_owned())));
         }
         self.end(|loaded, ticket| loaded.member.put_back(ticket));

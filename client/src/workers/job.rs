@@ -9,16 +9,17 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
+use tracing::Span;
 use waltz_protocol::id::Mark;
 use waltz_protocol::query::Query;
 
-use super::JobError;
 use super::definitions::Definitions;
 use super::discards::Discard;
 use super::format::{DELIVERY, Origin, Sent, check_result};
 use super::handle::AttemptHandle;
 use super::member::{Outcome, Output};
 use super::submission::{self, Decide, FinalDecision};
+use super::{FinalFailure, JobError};
 use crate::connection::channel::call::Call;
 use crate::connection::taps::locked;
 use crate::entities::format::json_of;
@@ -120,6 +121,17 @@ impl Job {
     /// The mark that the client had applied when this attempt began.
     pub fn mark(&self) -> Mark {
         self.mark
+    }
+
+    /// Creates the span `waltz.job` for this attempt. [`Worker::run`](super::Worker::run) runs each handler in one.
+    pub fn span(&self) -> Span {
+        tracing::debug_span!(
+            "waltz.job",
+            worker = self.handle.engine.name.text,
+            partition = %self.handle.partition,
+            transaction = self.transaction.id().0,
+            attempt = self.attempt
+        )
     }
 
     /// Parses the data as JSON. A transaction of an entity can have several changes, so it is read as an array of
@@ -315,11 +327,17 @@ impl Job {
         self.handle.finish(Outcome::Failed(error.to_string()))
     }
 
-    /// Like [`Self::fail`], except that a [`StaleSnapshot`] runs the job again as a conflict does.
+    /// Like [`Self::fail`], except that a [`StaleSnapshot`] runs the job again as a conflict does, and a
+    /// [`FinalFailure`] parks it.
     pub fn fail_with(mut self, error: CallbackError) -> Completion {
-        match is_caused_by::<StaleSnapshot>(&error) {
-            true => self.handle.finish(Outcome::Stale(error.to_string())),
-            false => self.fail(error),
+        if is_caused_by::<StaleSnapshot>(&error) {
+            self.handle.finish(Outcome::Stale(error.to_string()))
+        } else if is_caused_by::<FinalFailure>(&error)
+            && !self.handle.engine.client.planted.has(ClientBug::RetryFinalFailure)
+        {
+            self.handle.finish(Outcome::Hopeless(error.to_string()))
+        } else {
+            self.fail(error)
         }
     }
 }

@@ -10,13 +10,16 @@
 //! - a group is sent again only if it has certainly failed. After an append in doubt the member takes a new identity.
 
 mod attempts;
+mod lending;
+mod outdated;
 mod submitted;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::time::Duration;
 
-pub(super) use attempts::{Assignment, Outcome, Output, Ticket};
+pub(super) use attempts::{Assignment, LONG_ATTEMPT, Outcome, Output, Ticket};
 use attempts::{Attempt, Finished, Rerun};
+use lending::Lending;
 pub(super) use submitted::Verdict;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::query::Query;
@@ -32,7 +35,7 @@ use super::format::{MemberId, Step};
 use super::log_clock::{LogClock, Now};
 use super::queue::Queue;
 use super::relay::Relayed;
-use super::roster::{Membership, Priority, slot_of};
+use super::roster::{Membership, Priority, SMALL_ROSTER, slot_of};
 use super::{JobError, WorkerError, WorkerOptions};
 use crate::values::context::AppendRequest;
 use crate::values::error::{AppendError, RefusedAppend};
@@ -50,7 +53,7 @@ const OWNER_LEAD: Duration = Duration::from_millis(20);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Demand {
     Wanted,
-    /// Nobody has asked for a job for a while. The member leaves if it has none.
+    /// Nobody has asked for a job for a while, or a job runs in isolation. The member leaves if it has none.
     Idle,
     Closing,
 }
@@ -90,10 +93,13 @@ pub(super) struct Member {
     pub(super) notices: Vec<(TransactionId, String)>,
     /// The results that were not committed, for the driver to log and count.
     pub(super) discarded: Vec<(TransactionId, Discard)>,
+    /// The number of failed attempts that the driver has not counted yet.
+    pub(super) failures: u64,
     /// The destinations of undelivered messages that this process has loaded. The driver sets it.
     pub(super) reachable: Vec<PartitionId>,
     definition: Definition,
     lease: Duration,
+    isolates_jobs: bool,
     id: MemberId,
     /// The previous identity, whose claims don't mean that a process has died.
     former_id: MemberId,
@@ -114,8 +120,11 @@ pub(super) struct Member {
     conflicts: BTreeMap<TransactionId, u32>,
     /// The newest eviction, and how many of the next jobs it may have interrupted.
     after_eviction: (Mark, usize),
-    /// The last job whose event this process does not know.
-    left_to_newer: Option<TransactionId>,
+    /// The jobs up to this mark are set aside if this process lacks their events.
+    searched_for_unknown: Mark,
+    lending: Lending,
+    /// Whether a close has timed out, so that the member no longer waits for the application.
+    has_given_up: bool,
     database: Database,
     /// Since when ready jobs wait only for the application.
     starved_since: Option<Time>,
@@ -155,7 +164,7 @@ impl Member {
         seed: u64,
     ) -> Self {
         let mut random = Random::new(seed);
-        let id = MemberId(random.bits());
+        let id = MemberId::random(&mut random);
         Self {
             database: Database::new(has_callbacks && !queue.planted.has(ClientBug::TrustDatabase)),
             starved_since: None,
@@ -163,11 +172,14 @@ impl Member {
             resumes_at: Some(queue.mark),
             owes_heartbeat: false,
             answered: queue.mark,
+            isolates_jobs: !options.has_remote_handlers
+                && !queue.planted.has(ClientBug::IgnoreCrashes),
             queue,
             prepared: Vec::new(),
             settled: Vec::new(),
             notices: Vec::new(),
             discarded: Vec::new(),
+            failures: 0,
             reachable: Vec::new(),
             definition: options.definition.clone(),
             lease: options.lease,
@@ -185,7 +197,9 @@ impl Member {
             last_result: Mark::NONE,
             conflicts: BTreeMap::new(),
             after_eviction: (Mark::NONE, 0),
-            left_to_newer: None,
+            searched_for_unknown: Mark::NONE,
+            lending: Lending::default(),
+            has_given_up: false,
             batch: None,
             batch_jobs: BATCH_JOBS,
             paused_until: Time::ZERO,
@@ -222,17 +236,15 @@ impl Member {
         self.finished.iter().chain(self.flights.values().flat_map(|flight| &flight.results))
     }
 
-    /// Whether the application has applied the results that this member has committed, or can't.
+    /// Whether the application has applied the results that this member has committed, or nobody waits for that.
     pub(super) fn are_results_applied(&self) -> bool {
-        self.database.applied().is_none_or(|applied| applied >= self.last_result)
+        self.has_given_up
+            || self.database.applied().is_none_or(|applied| applied >= self.last_result)
     }
 
     /// A job that waits for a person, and is not parked or holds up more than its key.
     pub(super) fn problem(&self, partition: PartitionId) -> Option<WorkerError> {
         let queue = &self.queue;
-        let owns = |key| self.membership().is_some_and(|it| it.owned & 1 << slot_of(key) != 0);
-        let unknown =
-            self.left_to_newer.filter(|id| queue.backlog.entry(*id).is_some_and(|it| owns(it.key)));
         let parked = || {
             let barrier = queue.barrier()?;
             queue
@@ -240,7 +252,7 @@ impl Member {
                 .parked()
                 .find(|id| barrier.includes(*id) && queue.oldest_event() == Some(*id))
         };
-        unknown
+        self.left_to_newer()
             .map(|id| WorkerError::Outdated { partition, id })
             .or_else(|| parked().map(|id| WorkerError::OldKey { partition, id }))
     }
@@ -280,12 +292,13 @@ impl Member {
         self.advance_attempts(now.time);
         let is_lagging = self.is_lagging(now.time);
         let demand = if is_lagging && demand == Demand::Wanted { Demand::Idle } else { demand };
+        self.update_loans(demand, now.time);
         if now.time < self.paused_until {
             return self.paused_until.since(now.time);
         }
         let Some(membership) = self.membership() else {
             if demand == Demand::Wanted && self.batch.is_none() {
-                let steps = [Step::Join].into_iter().chain(self.priority_step(demand)).collect();
+                let steps = self.joining_steps();
                 writes.push(self.send(steps, Vec::new(), Flight::default()));
             } else if demand == Demand::Idle
                 && self.batch.is_none()
@@ -302,15 +315,18 @@ impl Member {
             .backlog
             .end_backoffs(self.queue.time, now.time)
             .map_or(PAUSE, |next| next.since(now.time));
-        let mut steps = Vec::new();
+        let (mut steps, mut notes) = (Vec::new(), Vec::new());
         let mut batch = Flight::default();
         if self.batch.is_none() {
-            batch.releasing = self.plan(membership, demand, now.time, &mut steps);
+            batch.releasing = self.plan(membership, demand, now.time, &mut steps, &mut notes);
         }
         self.collect_results(&mut batch, writes, now.time);
         if self.batch.is_none() {
-            let notes = self.claim_notes();
+            notes.extend(self.claim_notes(demand));
+            let heard =
+                (self.is_running() && self.queue.roster.is_quiet()).then_some(membership.heard);
             let mut is_due = std::mem::take(&mut self.owes_heartbeat)
+                || self.detector.needs_heartbeat(heard, self.lease, now.time)
                 || membership.heard < self.queue.roster.call;
             if let Some((deadline, key)) = self.queue.next_timer() {
                 let lead = if membership.owned & 1 << slot_of(key.0) != 0 {
@@ -339,6 +355,18 @@ impl Member {
         wait.min(PAUSE)
     }
 
+    /// Dead members of an idle, quiet roster are found only by a roll call. Some joins add one, at a rate that gives a
+    /// join the same average number of answers in a roster of any size.
+    fn joining_steps(&mut self) -> Vec<Step> {
+        let others = self.queue.roster.members.len();
+        let calls = others >= SMALL_ROSTER
+            && (self.random.bits().is_multiple_of(others as u64)
+                || self.queue.planted.has(ClientBug::EveryJoinCallsRoll));
+        let steps =
+            [Some(Step::Join), calls.then_some(Step::RollCall), self.priority_step(Demand::Wanted)];
+        steps.into_iter().flatten().collect()
+    }
+
     /// Adds the steps about membership and messages. Returns the slots that they give up.
     fn plan(
         &mut self,
@@ -346,6 +374,7 @@ impl Member {
         demand: Demand,
         now: Time,
         steps: &mut Vec<Step>,
+        notes: &mut Vec<Note>,
     ) -> u64 {
         let outbox = &self.queue.outbox;
         self.delivered.retain(|to, last| outbox.get(to).is_some_and(|ids| ids.contains(last)));
@@ -365,23 +394,36 @@ impl Member {
         }
         steps.extend(self.detector.steps(&self.queue, self.id, &self.reachable, self.lease, now));
         steps.extend(self.priority_step(demand));
-        if membership.surplus() == 0 {
+        let closed = self.lending.closed_slots(membership.surplus());
+        if closed == 0 {
             return 0;
         }
         let attempts = self.running.values().chain(self.uncommitted().map(|it| &it.attempt));
-        let drained =
-            attempts.fold(membership.surplus(), |slots, attempt| slots & !(1 << attempt.slot));
-        steps.extend((drained != 0).then_some(Step::HandOver(drained)));
+        let drained = attempts.fold(closed, |slots, attempt| slots & !(1 << attempt.slot));
+        let lent = drained & self.lending.outgoing_slots();
+        if lent != 0 {
+            self.lend(lent, demand, steps, notes);
+        }
+        let (Queue { roster, backlog, outbox, .. }, surplus) = (&self.queue, drained & !lent);
+        let has_work = backlog.ready_in(surplus) > 0
+            || outbox.keys().any(|to| surplus & 1 << slot_of(to.0.into()) != 0);
+        if surplus == 0 || !(has_work || roster.owes_handover(self.id)) {
+            return lent;
+        }
+        steps.push(Step::HandOver(surplus));
         drained
     }
 
-    fn priority_step(&self, demand: Demand) -> Option<Step> {
-        let Queue { definitions, roster, .. } = &self.queue;
-        let priority = match demand {
-            Demand::Wanted if *definitions.current() == self.definition => Priority::Current,
-            Demand::Wanted => Priority::Outdated,
+    fn priority(&self, demand: Demand) -> Priority {
+        match demand {
+            Demand::Wanted if self.is_outdated() || self.lending.gives_way() => Priority::Outdated,
+            Demand::Wanted => Priority::Current,
             Demand::Idle | Demand::Closing => Priority::Draining,
-        };
+        }
+    }
+
+    fn priority_step(&self, demand: Demand) -> Option<Step> {
+        let (Queue { definitions, roster, .. }, priority) = (&self.queue, self.priority(demand));
         (definitions.is_upgraded() && priority != roster.priority(self.id))
             .then_some(Step::Prioritize(priority))
     }
@@ -584,7 +626,7 @@ impl Member {
             self.settle(result, Err(JobError::InDoubt));
         }
         self.former_id = self.id;
-        (self.id, self.has_joined, self.batch) = (MemberId(self.random.bits()), false, None);
+        (self.id, self.has_joined, self.batch) = (MemberId::random(&mut self.random), false, None);
         self.detector = Detector::default();
     }
 }

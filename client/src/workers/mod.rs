@@ -23,10 +23,13 @@
 // The rest reaches the cluster and the clock only through a client, so the simulator runs it unchanged.
 mod admin;
 mod backlog;
+mod bookkeeping;
 mod budget;
 mod cache;
+pub(crate) mod chains;
 mod checkpoint;
 mod claims;
+mod closing;
 mod companion;
 mod database;
 mod definitions;
@@ -40,9 +43,11 @@ mod handle;
 mod idle;
 mod job;
 mod listing;
+mod liveness;
 mod log_clock;
 mod member;
 mod old_workers;
+mod opening;
 pub(crate) mod options;
 mod queue;
 mod registry;
@@ -59,22 +64,24 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::pin::pin;
 use std::sync::Arc;
 
 pub use admin::Unpark;
+pub use bookkeeping::{Bookkeeping, BookkeepingEntry};
 pub use budget::MemoryBudget;
 use definitions::Selection;
-use engine::{Engine, Loaded, StopOnDrop};
-pub use error::{JobError, WorkerError};
+use engine::{Engine, StopOnDrop};
+pub use error::{FinalFailure, JobError, WorkerError};
 use format::ERASURE;
-use futures_util::future::{join_all, select};
+use futures_util::future::join_all;
+pub use idle::{FailedJob, JobFailures};
 pub use job::{Completion, Job};
 use member::Demand;
 pub(crate) use old_workers::OldWorkers;
 pub use options::{WorkerOptions, WorkerStart};
 pub use requests::{Envelope, Timer, message};
 pub use status::{JobState, JobStatus, ParkedJob, WorkerStatus};
+use tracing::Instrument;
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::time::Time;
 
@@ -90,6 +97,10 @@ pub struct Worker(Arc<StopOnDrop>);
 impl Client {
     /// Opens a worker in all partitions that this client mounts, and creates it if it is new. The process gets a share
     /// of the jobs once it asks for one.
+    ///
+    /// If some partitions don't answer for 3 s, the worker opens without them, and lists them in [`Worker::problems`]
+    /// until they are back. A change of the definition needs all partitions, and a new worker that starts at the end
+    /// needs partition 0.
     ///
     /// A job starts only after this client's callbacks have applied its transaction. The database integrations pass
     /// over the worker's bookkeeping. Custom callbacks get it, and have to skip it.
@@ -125,7 +136,7 @@ impl Worker {
         &self.0.0
     }
 
-    /// Waits until all partitions are loaded. The worker keeps trying after an error.
+    /// Waits until the available partitions are loaded. The worker keeps trying after an error.
     #[doc(hidden)]
     pub async fn opened(&self) -> Result<(), WorkerError> {
         let client = &self.engine().client;
@@ -133,15 +144,20 @@ impl Worker {
         let is_final = |(error, time): &&(WorkerError, Time)| {
             error.is_permanent() || time.since(began) >= client.connect_timeout
         };
-        let opened = self.engine().wait_for(|state| match state.problems.values().find(is_final) {
-            _ if state.is_closing => Some(Err(ClientError::Closed.into())),
-            Some((error, _)) => Some(Err(error.clone())),
-            None if state.tasks.is_empty() => Some(Err(WorkerError::Invalid(
-                "a worker needs a client that mounts partitions".to_owned(),
-            ))),
-            None => (state.partitions.len() == state.tasks.len()).then_some(Ok(())),
+        let opened = self.engine().wait_for(|state| {
+            let is_refused = state.problems.values().any(|(error, _)| error.is_permanent());
+            if state.is_closing {
+                Some(Err(ClientError::Closed.into()))
+            } else if state.tasks.is_empty() {
+                let text = "a worker needs a client that mounts partitions";
+                Some(Err(WorkerError::Invalid(text.to_owned())))
+            } else if state.is_open() && !is_refused {
+                Some(Ok(()))
+            } else {
+                state.problems.values().find(is_final).map(|(error, _)| Err(error.clone()))
+            }
         });
-        opened.await
+        opened.await.inspect(|()| self.engine().state().has_opened = true)
     }
 
     /// How many partitions can hand out jobs.
@@ -189,9 +205,9 @@ impl Worker {
         let client = &self.engine().client;
         let work = |_| async {
             while let Some(job) = self.next().await {
+                let handled = handler(&job).instrument(job.span());
                 // The member fails and logs an attempt that has timed out.
-                let Some(ended) = client.clock().timeout(self.timeout(), handler(&job)).await
-                else {
+                let Some(ended) = client.clock().timeout(self.timeout(), handled).await else {
                     continue;
                 };
                 match ended {
@@ -229,34 +245,11 @@ impl Worker {
 
     /// Returns the errors that currently block this process, by partition. The worker keeps trying.
     pub fn problems(&self) -> BTreeMap<PartitionId, WorkerError> {
-        self.engine()
-            .state()
-            .problems
-            .iter()
-            .map(|(partition, (error, _))| (*partition, error.clone()))
-            .collect()
-    }
-
-    /// Stops taking jobs, and hands over the slots in which none runs. To close several workers, stop all of them first.
-    pub fn stop(&self) {
-        self.engine().begin_to_close();
-    }
-
-    /// Stops taking jobs, waits until the running ones are committed, and hands this process's share to the others.
-    /// Once the handlers and their final decisions have ended or timed out, it waits at most one lease for the cluster.
-    pub async fn close(&self) {
-        let engine = self.engine();
-        let _stop = StopOnDrop(engine.clone());
-        engine.begin_to_close();
-        let left = engine.wait_for(|state| state.tasks.is_empty().then_some(()));
-        let give_up = async {
-            let is_busy = |it: &Loaded| it.member.is_running() || it.member.is_deciding();
-            while engine.state().partitions.values().any(is_busy) {
-                engine.client.pause(member::PAUSE).await?;
-            }
-            engine.client.pause(engine.options.lease).await
-        };
-        select(pin!(left), pin!(give_up)).await;
+        let isolated = self.engine().registry.isolated_job().map(|job| (job.partition, job.into()));
+        let state = self.engine().state();
+        let errors =
+            state.problems.iter().map(|(partition, (error, _))| (*partition, error.clone()));
+        isolated.into_iter().chain(errors).collect()
     }
 }
 

@@ -10,7 +10,7 @@ use super::definitions::{Definition, Selection};
 use super::format::is_reserved;
 use crate::values::envelope::is_valid_name;
 
-const YEAR: Duration = Duration::from_secs(365 * 86_400);
+pub(super) const YEAR: Duration = Duration::from_secs(365 * 86_400);
 /// The environment variable that keeps workers in format 1. It does not begin with `WALTZ_CLIENT_`, because older versions
 /// refuse unknown variables with that prefix.
 pub(super) const FORMAT_VARIABLE: &str = "WALTZ_WORKER_FORMAT";
@@ -42,7 +42,7 @@ pub enum WorkerStart {
 /// How attempts are limited and retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Policy {
-    attempts: u32,
+    pub(super) attempts: u32,
     backoff: Duration,
     max_backoff: Duration,
     pub(super) timeout: Duration,
@@ -70,6 +70,9 @@ pub struct WorkerOptions {
     pub(super) report_every: Duration,
     /// Whether this process leaves the start of format 2 to `waltz worker upgrade`.
     pub(super) keeps_first_format: bool,
+    /// Whether the worker is created anew if it was removed and its checkpoint was trimmed. A schedule loses nothing then.
+    pub(super) restarts_after_removal: bool,
+    pub(super) has_remote_handlers: bool,
 }
 
 impl WorkerOptions {
@@ -90,6 +93,8 @@ impl WorkerOptions {
             window: 1 << 13,
             report_every: Duration::from_secs(5),
             keeps_first_format: false,
+            restarts_after_removal: false,
+            has_remote_handlers: false,
         }
     }
 
@@ -128,7 +133,8 @@ impl WorkerOptions {
         Self { start, ..self }
     }
 
-    /// Parks a job after this many failed attempts; 10 by default.
+    /// Parks a job after this many failed attempts; 10 by default. If the worker has several processes, the last two
+    /// attempts run in different ones.
     #[must_use]
     pub fn attempts(self, attempts: u32) -> Self {
         Self { policy: Policy { attempts, ..self.policy }, ..self }
@@ -170,6 +176,13 @@ impl WorkerOptions {
     #[must_use]
     pub fn memory(self, budget: MemoryBudget) -> Self {
         Self { memory: Some(budget), ..self }
+    }
+
+    /// Declares that the handlers run in other processes. No job can then kill this process, so none is isolated.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn remote_handlers(self) -> Self {
+        Self { has_remote_handlers: true, ..self }
     }
 
     /// Whether both have the same name, events, key and version.

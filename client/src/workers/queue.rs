@@ -36,6 +36,8 @@ use crate::values::transaction::Transaction;
 const WINDOW_GROWTH: usize = 128;
 /// The window while the memory budget is used up.
 const SMALLEST_WINDOW: usize = 256;
+/// The approximate size of one entry of a checkpoint. Every record in the log is several times as large.
+const ENTRY_BYTES: usize = 16;
 
 pub(super) const MALFORMED: &str = "this timer or message lacks a valid label or lock; discard it";
 
@@ -59,6 +61,8 @@ pub(super) struct Queue {
     pub(super) backlog: Backlog,
     pub(super) roster: Roster,
     pub(super) claims: Claims,
+    /// The failed jobs whose slots were lent for another attempt, each with its lender. The member prunes this map.
+    pub(super) lent_jobs: BTreeMap<TransactionId, MemberId>,
     /// The newest eviction since the checkpoint that this queue was loaded from.
     pub(super) last_eviction: Mark,
     /// An operator's newest roll call since that checkpoint. Processes answer it even if they are not members.
@@ -109,6 +113,7 @@ impl Queue {
             backlog,
             roster: Roster { priorities: extension.priorities, ..base.roster },
             claims: extension.claims,
+            lent_jobs: BTreeMap::new(),
             last_eviction: Mark::NONE,
             operator_call: Mark::NONE,
             finished_ahead: base.finished_ahead,
@@ -225,6 +230,11 @@ impl Queue {
             .flat_map(|(to, ids)| ids.iter().map(|id| (*to, *id)))
     }
 
+    /// The transaction of a timer that is pending, or has fired and is unfinished.
+    pub(super) fn timer(&self, key: KeyHash) -> Option<TransactionId> {
+        self.timers.get(&key).map(|(_, id)| *id)
+    }
+
     pub(super) fn pending_timers(&self) -> usize {
         self.pending.len()
     }
@@ -237,6 +247,15 @@ impl Queue {
     /// The number of entries in a checkpoint.
     pub(super) fn size(&self) -> u64 {
         (self.finished_ahead.len() + self.pending.len() + self.unfinished()) as u64
+    }
+
+    /// How many records and finished jobs outweigh a checkpoint.
+    pub(super) fn checkpoint_cost(&self) -> u64 {
+        if self.planted.has(ClientBug::CheckpointIgnoresItsSize) {
+            return self.size() / 4;
+        }
+        self.size()
+            + (self.backlog.failures().len() + self.backlog.error_bytes() / ENTRY_BYTES) as u64
     }
 
     /// The deadline and key of the next timer.
@@ -333,6 +352,7 @@ impl Queue {
             None => {}
             Some(Control::Progress(progress, notes)) => {
                 let member = progress.member;
+                self.note_loans(&progress, &notes);
                 self.progress(progress, id, record.time().unwrap_or(self.time));
                 notes.into_iter().for_each(|note| self.note(member, note));
                 self.lift_barriers();
@@ -407,6 +427,7 @@ impl Queue {
         match (step, writer) {
             (Step::Done(job), _) => self.finish(job),
             (Step::Failed { job, retry_after, error }, _) => {
+                self.lent_jobs.remove(&job);
                 self.claims.remove(&job);
                 if self.may_be_unfinished(job) {
                     let retry_at = retry_after
@@ -464,6 +485,18 @@ impl Queue {
     fn may_be_unfinished(&self, job: TransactionId) -> bool {
         self.backlog.contains(job)
             || !self.scanned.includes(job) && !self.finished_ahead.contains(&job)
+    }
+
+    fn note_loans(&mut self, progress: &Progress, notes: &[Note]) {
+        for note in notes {
+            if let (Note::Released(job), Some(lender)) = (*note, progress.member)
+                && self.backlog.attempts(job) > 0
+                && !self.backlog.is_parked(job)
+                && progress.steps.iter().any(|step| matches!(step, Step::HandOver(_)))
+            {
+                self.lent_jobs.insert(job, lender);
+            }
+        }
     }
 
     fn note(&mut self, member: Option<MemberId>, note: Note) {

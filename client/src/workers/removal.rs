@@ -56,7 +56,7 @@ impl Client {
 }
 
 /// Fails if a process answers a roll call in the store's partition.
-async fn expect_stopped(store: Store<'_>) -> Result<(), WorkerError> {
+pub(super) async fn expect_stopped(store: Store<'_>) -> Result<(), WorkerError> {
     let (client, partition, name) = (store.client, store.partition, &store.name.text);
     let query = store.name.query().event(PROGRESS);
     let any = HistoryOptions::new().without_archive().limit(1);

@@ -1,5 +1,10 @@
 //! The members of a worker in one partition, and the slots that they own. Keys are hashed to slots, like Kafka's keys to
 //! partitions. A slot moves only when its owner hands it over, leaves or is evicted.
+//!
+//! If every member answered every join, a rolling deployment would write a quadratic number of records. So a large
+//! roster is *quiet*: a join is no roll call, and a surplus slot is handed over only once it has a job. Versions up to
+//! 0.1.3 would suspect members that behave like this, so a roster is quiet only while all its ids have a certain prefix.
+//! Both rules only affect when records are written, so all versions agree on the owners.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +15,8 @@ use super::format::MemberId;
 
 /// A set of slots is a `u64`.
 pub(super) const SLOTS: usize = 64;
+/// A roster with more members than this can be quiet.
+pub(super) const SMALL_ROSTER: usize = 3;
 
 pub(super) fn slot_of(key: u64) -> usize {
     (key % SLOTS as u64) as usize
@@ -52,7 +59,7 @@ impl Membership {
 pub(super) enum Priority {
     /// The member only finishes its attempts, and never has a share.
     Draining,
-    /// Its process has an earlier definition of the worker.
+    /// Its process has an earlier definition of the worker, or gives way so that another process tries a failed job.
     Outdated,
     #[default]
     Current,
@@ -71,8 +78,26 @@ pub(super) struct Roster {
 impl Roster {
     pub(super) fn join(&mut self, member: MemberId, at: Mark) {
         self.members.entry(member).or_default().heard = at;
-        self.call = at;
+        if !self.is_quiet() {
+            self.call = at;
+        }
         self.balance();
+    }
+
+    pub(super) fn is_quiet(&self) -> bool {
+        self.members.len() > SMALL_ROSTER
+            && self.members.keys().all(|id| id.supports_quiet_roster())
+    }
+
+    /// The priority that a member needs for a share.
+    pub(super) fn highest_priority(&self) -> Priority {
+        self.members.keys().map(|id| self.priority(*id)).fold(Priority::Outdated, Priority::max)
+    }
+
+    /// Whether a member has slots to hand over even if they have no jobs.
+    pub(super) fn owes_handover(&self, member: MemberId) -> bool {
+        self.members.get(&member).is_some_and(|it| it.surplus() != 0)
+            && (!self.is_quiet() || self.priority(member) < self.highest_priority())
     }
 
     pub(super) fn remove(&mut self, member: MemberId) {
@@ -99,10 +124,9 @@ impl Roster {
 
     /// Computes the shares by rendezvous hashing with bounded loads, which moves few slots.
     fn balance(&mut self) {
-        let highest =
-            self.members.keys().map(|id| self.priority(*id)).max().max(Some(Priority::Outdated));
+        let highest = self.highest_priority();
         let eligible: Vec<_> =
-            self.members.keys().copied().filter(|id| Some(self.priority(*id)) == highest).collect();
+            self.members.keys().copied().filter(|id| self.priority(*id) == highest).collect();
         let most = SLOTS.div_ceil(eligible.len().max(1)) as u32;
         self.members.values_mut().for_each(|it| it.share = 0);
         for slot in 0..SLOTS as u64 {

@@ -9,7 +9,10 @@ use waltz_protocol::id::{PartitionId, TransactionId};
 use waltz_protocol::time::WallTime;
 
 use super::admin::unknown;
+use super::backlog::Source;
+use super::definitions::{Definition, Definitions, Selection};
 use super::format::system_time_of;
+use super::liveness::dead_members;
 use super::queue::Queue;
 use super::store::Store;
 use super::{WorkerError, WorkerOptions};
@@ -34,7 +37,7 @@ pub struct WorkerStatus {
     pub has_started: bool,
     /// Whether it has the format of version 0.1.2; see [`Client::upgrade_worker`].
     pub needs_upgrade: bool,
-    /// The number of its processes. A dead process counts until a live one evicts it.
+    /// The number of its processes. A process without a connection does not count, unless the nodes are too old to tell.
     pub processes: usize,
     /// Unfinished jobs, overdue timers and undelivered messages, including parked jobs.
     pub backlog: usize,
@@ -50,10 +53,25 @@ pub struct WorkerStatus {
     pub without_key: usize,
     /// Timers whose deadline has not passed.
     pub timers: usize,
+    /// Timers whose deadline has passed, and that wait for their first attempt.
+    pub overdue_timers: usize,
+    /// When the oldest overdue timer became due.
+    pub oldest_overdue_timer: Option<SystemTime>,
     /// The number of parked jobs, without the later jobs that wait for them.
     pub parked: usize,
     /// The first 1,000 parked jobs.
     pub parked_jobs: Vec<ParkedJob>,
+}
+
+impl WorkerStatus {
+    /// Returns the key that the worker's current definition gives to an event, timer or message.
+    #[doc(hidden)]
+    pub fn key_of(&self, job: &Transaction) -> Option<String> {
+        let selection = Selection { events: Vec::new(), key: self.key.clone() };
+        Definitions::new(Definition { selection, version: self.version })
+            .key_of(job)
+            .map(String::from)
+    }
 }
 
 /// A job that waits for an operator.
@@ -100,7 +118,7 @@ pub struct JobStatus {
 pub enum JobState {
     /// It waits for an operator.
     Parked,
-    /// Its handler has been running for over a second, or its process has died and is not evicted yet.
+    /// Its handler has been running for over a second.
     Running,
     /// An attempt has failed, and another will follow.
     Retrying,
@@ -146,7 +164,7 @@ impl FromStr for JobState {
     }
 }
 
-/// A worker's state in one partition.
+/// A worker's state in one partition. Its roster has only the members that are alive.
 pub(super) struct Inspected<'a> {
     pub(super) store: Store<'a>,
     pub(super) queue: Queue,
@@ -172,6 +190,9 @@ impl<'a> Inspected<'a> {
         while let Some(scan) = queue.next_scan() {
             let page = store.event_page(scan).await?;
             queue.scan(&page.transactions, page.mark);
+        }
+        for member in dead_members(&store, &queue.roster).await? {
+            queue.roster.members.remove(&member);
         }
         let now = client.clock().wall_time().max(queue.time);
         Ok(Some(Self { store, queue, has_started, now }))
@@ -240,7 +261,7 @@ impl<'a> Inspected<'a> {
     }
 
     /// Adds the events and keys.
-    async fn describe(&self, jobs: &mut [JobStatus]) -> Result<(), WorkerError> {
+    pub(super) async fn describe(&self, jobs: &mut [JobStatus]) -> Result<(), WorkerError> {
         let mut fetches = self.store.fetch_all(jobs.iter().map(|job| job.id).collect());
         for job in jobs {
             if let Some(transaction) = fetches.next().await.map_or(Ok(None), unless_trimmed)? {
@@ -268,6 +289,11 @@ impl<'a> Inspected<'a> {
         Ok(job)
     }
 
+    async fn time_of(&self, id: Option<TransactionId>) -> Result<Option<SystemTime>, WorkerError> {
+        let Some(id) = id else { return Ok(None) };
+        Ok(unless_trimmed(self.store.fetch(id).await)?.and_then(|it| it.time()))
+    }
+
     async fn add_to(&self, status: &mut WorkerStatus) -> Result<(), WorkerError> {
         let queue = &self.queue;
         let current = queue.definitions.current();
@@ -281,10 +307,19 @@ impl<'a> Inspected<'a> {
         status.has_more |= queue.scanned < queue.mark;
         status.without_key += queue.backlog.jobs().filter(|(_, entry)| entry.lacks_key()).count();
         let overdue = queue.next_timer().map(|(deadline, _)| deadline).filter(|it| *it <= self.now);
-        let oldest = match queue.oldest() {
-            Some(id) => unless_trimmed(self.store.fetch(id).await)?.and_then(|it| it.time()),
-            None => None,
-        };
+        let oldest = self.time_of(queue.oldest()).await?;
+        let fired = queue.backlog.jobs().filter(|(id, entry)| {
+            matches!(entry.source, Source::Timer(_)) && self.state_of(*id) == JobState::Ready
+        });
+        let fired: Vec<_> = fired.map(|(_, entry)| entry.due_at).collect();
+        status.overdue_timers += fired.len()
+            + queue.deadlines().take_while(|(deadline, _)| *deadline <= self.now).count();
+        let first_fired = self.time_of(fired.into_iter().min()).await?;
+        status.oldest_overdue_timer =
+            [status.oldest_overdue_timer, first_fired, overdue.map(system_time_of)]
+                .into_iter()
+                .flatten()
+                .min();
         status.oldest =
             [status.oldest, oldest, overdue.map(system_time_of)].into_iter().flatten().min();
         let mut parked = Vec::new();
@@ -310,7 +345,7 @@ impl<'a> Inspected<'a> {
 }
 
 /// A job whose transaction was trimmed must still be listed, so that it can be discarded.
-fn unless_trimmed(
+pub(super) fn unless_trimmed(
     fetched: Result<Transaction, WorkerError>,
 ) -> Result<Option<Transaction>, WorkerError> {
     match fetched {
@@ -335,6 +370,20 @@ impl Client {
             Some(status) => Ok(status),
             None => self.expect_registered(worker).await.map(|()| WorkerStatus::default()),
         }
+    }
+
+    /// Like [`Self::worker_status`], for one partition. The status is empty if the worker has nothing there.
+    #[doc(hidden)]
+    pub async fn worker_status_in(
+        &self,
+        worker: &str,
+        partition: PartitionId,
+    ) -> Result<WorkerStatus, WorkerError> {
+        let (options, mut status) = (WorkerOptions::new(worker), WorkerStatus::default());
+        if let Some(inspected) = Inspected::read(self, &options, partition).await? {
+            inspected.add_to(&mut status).await?;
+        }
+        Ok(status)
     }
 
     /// A worker that has never started stays registered after its timers are cancelled.

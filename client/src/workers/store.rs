@@ -1,30 +1,25 @@
 //! Reads a worker's state from one partition, and writes its checkpoints and retention holds.
 
-use std::time::SystemTime;
-
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_protocol::locks::PartitionLocalLock;
 use waltz_protocol::query::Query;
 use waltz_protocol::record::RecordView;
-use waltz_protocol::wire::{OperatorRefusal, Version};
+use waltz_protocol::wire::OperatorRefusal;
 
 use super::checkpoint::Checkpoint;
 use super::claims::Note;
-use super::definitions::{Definition, Definitions, Relation};
+use super::definitions::{Definition, Definitions};
 use super::format::{self, BACKLOG_CONSUMER, CHECKPOINT, CheckpointHead, Name, Progress, Step};
 use super::member::{PAUSE, is_unfit};
-use super::options::FORMAT_VARIABLE;
 use super::queue::{Queue, Scan};
-use super::{WorkerError, WorkerOptions, WorkerStart};
+use super::{WorkerError, WorkerOptions};
 use crate::connection::client::Client;
 use crate::reading::history::HistoryOptions;
 use crate::reading::search::History;
 use crate::values::context::AppendRequest;
-use crate::values::envelope::STATE_CONSUMER;
-use crate::values::error::{AppendError, FeedError, FetchError, OperateError};
-use crate::values::planted::ClientBug;
-use crate::values::transaction::{Transaction, wall_time_of};
+use crate::values::error::{AppendError, ClientError, FeedError, FetchError, OperateError};
+use crate::values::transaction::Transaction;
 
 /// The largest and smallest part of a checkpoint. The size is halved until the server accepts it.
 const PART_BYTES: (usize, usize) = (256 << 10, 512);
@@ -37,8 +32,6 @@ pub(super) struct Store<'a> {
     pub(super) name: Name,
     /// The log that all reads must come from.
     pub(super) log: Option<CreationId>,
-    /// When the process opened the worker, if it could not reach this partition then.
-    pub(super) delayed_since: Option<SystemTime>,
 }
 
 impl<'a> Store<'a> {
@@ -47,17 +40,10 @@ impl<'a> Store<'a> {
         options: &'a WorkerOptions,
         partition: PartitionId,
     ) -> Self {
-        Self {
-            client,
-            options,
-            partition,
-            name: Name::new(&options.name),
-            log: None,
-            delayed_since: None,
-        }
+        Self { client, options, partition, name: Name::new(&options.name), log: None }
     }
 
-    fn history(&self) -> HistoryOptions {
+    pub(super) fn history(&self) -> HistoryOptions {
         self.log.into_iter().fold(HistoryOptions::new(), HistoryOptions::log)
     }
 
@@ -112,7 +98,7 @@ impl<'a> Store<'a> {
     }
 
     /// Finds the newest checkpoint, with the transaction that published it. Also returns the search's result.
-    async fn find_head(
+    pub(super) async fn find_head(
         &self,
     ) -> Result<(Option<(CheckpointHead, TransactionId)>, History), WorkerError> {
         let (query, newest) = (
@@ -132,7 +118,11 @@ impl<'a> Store<'a> {
         }
     }
 
-    async fn replay(&self, checkpoint: Checkpoint, end: Mark) -> Result<Queue, WorkerError> {
+    pub(super) async fn replay(
+        &self,
+        checkpoint: Checkpoint,
+        end: Mark,
+    ) -> Result<Queue, WorkerError> {
         let mut queue =
             Queue::new(self.name.clone(), checkpoint, self.options.window, self.client.planted);
         while queue.mark < end {
@@ -180,55 +170,13 @@ impl<'a> Store<'a> {
         self.replay(Checkpoint::empty(Definitions::default(), first, first), end).await.map(Some)
     }
 
-    /// Reads the state. Creates the worker first if it is new, and records this process's definition if that is newer.
-    pub(super) async fn open(&self) -> Result<Queue, WorkerError> {
-        let (own, name) = (&self.options.definition, &self.name.text);
-        if self.client.status_with_version(None).await?.1 < Version::HOLDS {
-            return Err(WorkerError::Invalid(format!(
-                "worker {name:?} needs protocol 14; upgrade all nodes, and run `waltz admin cluster upgrade`"
-            )));
-        }
-        loop {
-            let Some(queue) = self.load().await? else {
-                self.create().await?;
-                continue;
-            };
-            match queue.definitions.relation_of(own) {
-                Relation::Outdated if self.client.planted.has(ClientBug::RevertDefinition) => {
-                    self.define(&queue, own.clone()).await?;
-                }
-                Relation::Current | Relation::Outdated => return Ok(queue),
-                Relation::Newer
-                    if self.options.keeps_first_format && !queue.definitions.is_upgraded() =>
-                {
-                    return Err(WorkerError::Invalid(format!(
-                        "worker {name:?} has the format of version 0.1.2, which {FORMAT_VARIABLE}=1 keeps; to set its version or change its events or key, run `waltz worker upgrade {name}` first, or unset that variable"
-                    )));
-                }
-                Relation::Newer => self.define(&queue, own.clone()).await?,
-                Relation::Conflicting => {
-                    let Definition { selection, version } = queue.definitions.current();
-                    let key = selection
-                        .key
-                        .as_ref()
-                        .map_or("no key".to_owned(), |key| format!("the key {key:?}"));
-                    return Err(WorkerError::Invalid(format!(
-                        "worker {name:?} exists with the events {:?} and {key}; to remove events or change the key, set its version to {}",
-                        selection.events,
-                        version.saturating_add(1)
-                    )));
-                }
-            }
-        }
-    }
-
-    /// Appends a definition, unless another one was appended after the queue's mark.
+    /// Appends a definition, unless another one was appended after `mark`.
     pub(super) async fn define(
         &self,
-        queue: &Queue,
+        mark: Mark,
         definition: Definition,
     ) -> Result<(), WorkerError> {
-        self.publish(Step::Define(definition), self.name.definition_lock(), queue.mark).await
+        self.publish(Step::Define(definition), self.name.definition_lock(), mark).await
     }
 
     /// Appends a step and changes a lock, unless the lock has changed after `mark`.
@@ -249,70 +197,25 @@ impl<'a> Store<'a> {
         }
     }
 
-    async fn create(&self) -> Result<(), WorkerError> {
-        let Self { client, partition, .. } = *self;
-        if matches!(self.options.start, WorkerStart::Time(time) if wall_time_of(time) > client.clock().wall_time())
-        {
-            return Err(WorkerError::Invalid(format!(
-                "worker {:?} can't start at a future time",
-                self.name.text
-            )));
-        }
-        self.hold(STATE_CONSUMER, Mark::NONE).await?;
-        let (None, History { after: first, newest: end, .. }) = self.find_head().await? else {
-            return Ok(());
-        };
-        if first > Mark::NONE && self.has_run().await? {
-            // Another process may have created it just now.
-            return self.find_head().await?.0.map(drop).ok_or(WorkerError::StateTrimmed(partition));
-        }
-        // Partitions that are added later continue the worker of the first one, also in its format.
-        let (definitions, partitions) =
-            match Self::new(client, self.options, PartitionId(0)).load().await? {
-                Some(first) => (first.definitions.for_new_partition(), first.head.0.partitions),
-                None => (self.first_definitions(), client.partitions()),
-            };
-        let start = match self.options.start {
-            WorkerStart::End if partition.0 >= partitions => WorkerStart::Beginning,
-            // The partition was unavailable, and others may have handed out jobs since.
-            WorkerStart::End => self.delayed_since.map_or(WorkerStart::End, WorkerStart::Time),
-            start => start,
-        };
-        let scanned = match start {
-            WorkerStart::Beginning => first,
-            WorkerStart::End => end,
-            WorkerStart::Time(time) => client.mark_before(partition, time).await?.clamp(first, end),
-        };
-        let queue = self.replay(Checkpoint::empty(definitions, first, scanned), end).await?;
-        self.write_checkpoint(queue.checkpoint(), partitions).await?;
-        self.hold(BACKLOG_CONSUMER, Mark::NONE).await
-    }
-
-    /// The definitions of a new worker. Format 1 can't store a version, so [`Self::open`] then refuses a process with one.
-    fn first_definitions(&self) -> Definitions {
-        let own = self.options.definition.clone();
-        match self.options.keeps_first_format {
-            true => Definitions { original: Definition { version: 0, ..own }, changes: Vec::new() },
-            false => Definitions::new(own),
-        }
-    }
-
     /// Whether the log or the cluster metadata shows that the worker has existed.
-    async fn has_run(&self) -> Result<bool, WorkerError> {
+    pub(super) async fn has_run(&self) -> Result<bool, WorkerError> {
         let (query, one) = (self.name.query().event(format::PROGRESS), self.history().limit(1));
         let consumer = format!("{BACKLOG_CONSUMER}{}", self.name.text);
-        Ok(!self
-            .client
-            .retained_history(self.partition, &query, one)
-            .await?
-            .transactions
-            .is_empty()
-            || self
-                .client
-                .consumer_marks(&consumer)
-                .await?
-                .partitions()
-                .any(|one| one == self.partition))
+        let records = self.client.retained_history(self.partition, &query, one).await?.transactions;
+        Ok(!records.is_empty() && !self.options.restarts_after_removal
+            || self.has_consumer(&consumer).await?)
+    }
+
+    /// Asks only this partition's server, because other partitions may be unavailable.
+    async fn has_consumer(&self, consumer: &str) -> Result<bool, ClientError> {
+        let Self { client, partition, .. } = *self;
+        let no_server = || ClientError::TimedOut(format!("partition {partition} has no server"));
+        let view = client.formed_cluster().await?;
+        let server =
+            view.partitions.iter().find(|it| it.partition == partition).and_then(|it| it.owner);
+        let status = client.status(Some(server.ok_or_else(no_server)?)).await?;
+        let served = status.partitions.iter().find(|it| it.partition == partition);
+        Ok(served.ok_or_else(no_server)?.consumers.iter().any(|(name, _)| name == consumer))
     }
 
     /// Appends a checkpoint. It is not published if another one was published after its mark.

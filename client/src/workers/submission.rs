@@ -14,7 +14,7 @@ use waltz_protocol::time::Time;
 use super::format::check_result;
 use super::handle::AttemptHandle;
 use super::member::{self, Output, PAUSE, Verdict};
-use super::{Completion, JobError};
+use super::{Completion, FinalFailure, JobError};
 use crate::entities::staging::Staging;
 use crate::values::classify::{Classify, ErrorKind};
 use crate::values::context::{
@@ -23,6 +23,7 @@ use crate::values::context::{
 use crate::values::error::{AppendError, CallbackError, Outcome, SubmitError};
 use crate::values::planted::ClientBug;
 use crate::values::request_name::RequestName;
+use crate::values::stall::is_caused_by;
 
 /// A submission gets the job's timeout anew, but at least this time, so that it outlasts a failover.
 pub(super) const SHORTEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -202,6 +203,9 @@ fn verdict_of(outcome: &Outcome) -> Verdict {
             Verdict::Sent(Err(AppendError::Conflict { id, lock, exact }))
         }
         Outcome::Failed(SubmitError::Closed | SubmitError::NotMounted(_)) => Verdict::Lost,
+        Outcome::Failed(SubmitError::Context(cause)) if is_caused_by::<FinalFailure>(cause) => {
+            Verdict::Hopeless(cause.to_string())
+        }
         Outcome::Failed(SubmitError::Context(cause)) => Verdict::Refused(cause.to_string()),
         Outcome::Failed(error) => Verdict::Refused(error.to_string()),
     }

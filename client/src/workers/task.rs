@@ -8,17 +8,19 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, FutureExt, select};
+use futures_util::future::{BoxFuture, Either, FutureExt, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::time::Time;
 
 use super::budget::Usage;
-use super::engine::{Engine, Loaded};
-use super::format::{BACKLOG_CONSUMER, system_time_of};
-use super::gauges::Gauges;
+use super::engine::{Engine, Loaded, State};
+use super::format::{BACKLOG_CONSUMER, micros};
+use super::gauges::{AttemptMetrics, Gauges};
 use super::log_clock::Now;
 use super::member::{BATCH_JOBS, Demand, Member, PAUSE, Write};
+use super::opening::watch_availability;
+use super::queue::Queue;
 use super::relay::Relayed;
 use super::roster::mix;
 use super::store::Store;
@@ -28,6 +30,7 @@ use crate::connection::taps::Tap;
 use crate::connection::watches::FeedPlace;
 use crate::values::envelope::STATE_CONSUMER;
 use crate::values::error::{AppendError, FeedError};
+use crate::values::transaction::Transaction;
 
 /// The wait after an error.
 const RETRY: Duration = Duration::from_secs(1);
@@ -38,15 +41,38 @@ enum Event {
     Relayed(PartitionId, Option<Relayed>),
     Checked(Checked),
     Checkpointed,
+    Confirmed,
+    /// The events up to a mark that this process lacks, unless the search failed.
+    FoundUnknown(Option<(Vec<TransactionId>, Mark)>),
     /// The marks of the consumers, if they were stored.
     Reported(Option<[Mark; 2]>),
 }
 
 pub(super) async fn run(engine: &Engine, partition: PartitionId) {
-    while !engine.state().is_closing && engine.is_mounted(partition) {
-        let result = load_and_serve(engine, partition).await;
+    while let Some(Some((store, tap, queue))) =
+        engine.unless_closing(Box::pin(keep_loading(engine, partition))).await
+    {
+        let result = serve(engine, &store, tap, queue).await;
         engine.unload(partition);
         or_report(engine, partition, result).await;
+    }
+}
+
+/// Tries to load the partition until the worker closes or the client unmounts it.
+async fn keep_loading(
+    engine: &Engine,
+    partition: PartitionId,
+) -> Option<(Store<'_>, Arc<Tap>, Queue)> {
+    let attempts = async {
+        let mut loaded = None;
+        while loaded.is_none() && !engine.state().is_closing && engine.is_mounted(partition) {
+            loaded = or_report(engine, partition, load(engine, partition).await).await;
+        }
+        loaded
+    };
+    match select(pin!(attempts), pin!(watch_availability(engine, partition))).await {
+        Either::Left((loaded, _)) => loaded,
+        Either::Right(_) => None,
     }
 }
 
@@ -64,7 +90,10 @@ async fn or_report<T>(
     None
 }
 
-async fn load_and_serve(engine: &Engine, partition: PartitionId) -> Result<(), WorkerError> {
+async fn load(
+    engine: &Engine,
+    partition: PartitionId,
+) -> Result<(Store<'_>, Arc<Tap>, Queue), WorkerError> {
     let (client, watches) = (&engine.log, &engine.log.shared.watches);
     let mounted = async {
         loop {
@@ -88,35 +117,47 @@ async fn load_and_serve(engine: &Engine, partition: PartitionId) -> Result<(), W
     if engine.client.has_callbacks {
         engine.client.shared.taps.wake_also(partition, &tap);
     }
-    let is_in_use = engine.state().active_at.is_some();
-    let is_delayed = is_in_use && client.clock().wall_time().since(engine.started_at) > RETRY;
-    let delayed_since = is_delayed.then(|| system_time_of(engine.started_at));
-    let store = Store { log, delayed_since, ..Store::new(client, &engine.options, partition) };
-    let (queue, seed) = (store.open().await?, client.id().0 ^ mix(tap.number));
+    let store = Store { log, ..Store::new(client, &engine.options, partition) };
+    let queue = store.open(engine).await?;
+    Ok((store, tap, queue))
+}
+
+async fn serve(
+    engine: &Engine,
+    store: &Store<'_>,
+    tap: Arc<Tap>,
+    queue: Queue,
+) -> Result<(), WorkerError> {
+    let Store { client, partition, log, .. } = *store;
+    let seed = client.id().0 ^ mix(tap.number);
     if partition.0 == 0 && !queue.definitions.is_upgraded() && !engine.options.keeps_first_format {
         let text = "the worker has the format of version 0.1.2; run `waltz worker upgrade` once no process needs that";
         tracing::warn!(worker = engine.name.text, "{text}");
     }
     let member = Member::new(queue, &engine.options, engine.client.has_callbacks, seed);
+    let metrics = AttemptMetrics::register(&engine.name.text);
     engine.change(|state| {
+        state.unavailable.remove(&partition);
         state.problems.remove(&partition);
         let (waiters, committed) = Default::default();
-        let loaded = Loaded { member, log, tap: tap.clone(), waiters, committed };
+        let loaded = Loaded { member, log, tap: tap.clone(), metrics, waiters, committed };
         state.partitions.insert(partition, loaded);
     });
     let now = client.clock().now();
     let (io, relaying) = Default::default();
     let mut task = Task {
         engine,
-        store: &store,
+        store,
         tap,
         io,
         relaying,
         checkpointed_at: Some(now),
         report_at: Some(now),
         reported: None,
+        is_confirming: false,
+        is_searching: false,
         gauges: Gauges::register(&engine.name.text, partition),
-        gauges_at: now,
+        upkeep_at: now,
         usage: engine.options.memory.clone().map(Usage::new),
     };
     task.serve().await
@@ -133,8 +174,11 @@ struct Task<'a> {
     /// `None` while the consumers are being advanced.
     report_at: Option<Time>,
     reported: Option<[Mark; 2]>,
+    is_confirming: bool,
+    is_searching: bool,
     gauges: Gauges,
-    gauges_at: Time,
+    /// When the gauges and the definition are next looked at.
+    upkeep_at: Time,
     usage: Option<Usage>,
 }
 
@@ -207,21 +251,27 @@ impl Task<'_> {
         let demand = state.demand(&engine.options, now.time);
         let destinations = state.partitions.get(partition)?.member.queue.outbox.keys().copied();
         let reachable = destinations.filter(|to| state.partitions.contains_key(to)).collect();
-        if now.time >= self.gauges_at {
+        if now.time >= self.upkeep_at {
             let stuck = state.stuck(now.time).filter(|it| it.partition == *partition).count();
             self.gauges.update(
                 &state.partitions.get(partition)?.member.queue,
                 client.partitions(),
                 stuck,
             );
-            self.gauges_at = now.time + RETRY / 2;
+            self.upkeep_at = now.time + RETRY / 2;
+            self.start_confirmation(state);
+            self.start_search_for_unknown(&state.partitions.get(partition)?.member);
         }
-        let Loaded { member, waiters, committed, .. } = state.partitions.get_mut(partition)?;
+        let Loaded { member, waiters, committed, metrics, .. } =
+            state.partitions.get_mut(partition)?;
         let place = engine.client.shared.watches.place(*partition);
         member.observe(place, now.time);
         member.reachable = reachable;
         let mut writes = Vec::new();
         let wait = member.poll(now, demand, &mut writes);
+        if member.failures > 0 {
+            metrics.failures.increment(std::mem::take(&mut member.failures));
+        }
         if member.start_check(now.time) {
             self.io.push(Box::pin(engine.client.check_database(*partition).map(Event::Checked)));
         }
@@ -278,6 +328,40 @@ impl Task<'_> {
         (!has_ended).then_some(wait)
     }
 
+    /// Repeats a changed definition once all partitions have it, so that later processes can open without some of them.
+    fn start_confirmation(&mut self, state: &State) {
+        let Self { engine, store, .. } = *self;
+        let queue = &state.partitions[&store.partition].member.queue;
+        let (mark, current) = (queue.mark, queue.definitions.current());
+        if !self.is_confirming
+            && !queue.definitions.is_confirmed()
+            && state.partitions.len() == store.client.partitions() as usize
+            && state.partitions.values().all(|it| it.member.queue.definitions.current() == current)
+        {
+            let define = store.define(mark, current.clone());
+            self.is_confirming = true;
+            self.io.push(Box::pin(async move {
+                or_report(engine, store.partition, define.await).await;
+                Event::Confirmed
+            }));
+        }
+    }
+
+    fn start_search_for_unknown(&mut self, member: &Member) {
+        if !self.is_searching
+            && let Some(scan) = member.next_search_for_unknown()
+        {
+            self.is_searching = true;
+            // A failure only costs roll calls until a later search succeeds.
+            self.io.push(Box::pin(self.store.event_page(scan).map(|page| {
+                Event::FoundUnknown(
+                    page.ok()
+                        .map(|it| (it.transactions.iter().map(Transaction::id).collect(), it.mark)),
+                )
+            })));
+        }
+    }
+
     fn start_relays(&mut self, member: &Member) {
         let Self { engine, store, .. } = *self;
         for (to, ids) in member.outgoing() {
@@ -314,7 +398,9 @@ impl Task<'_> {
         };
         let work = queue.mark.count() - published.count() + queue.finished;
         // A checkpoint that has scanned less than its predecessor could refer to trimmed events.
-        if work >= (least + queue.size() / 4) * (1 + rank as u64) && queue.scanned >= head.scanned {
+        if work >= (least + queue.checkpoint_cost()) * (1 + rank as u64)
+            && queue.scanned >= head.scanned
+        {
             let write = store.write_checkpoint(queue.checkpoint(), head.partitions);
             self.checkpointed_at = None;
             self.io.push(Box::pin(async move {
@@ -389,9 +475,20 @@ impl Task<'_> {
                 self.with_member(|member| member.checked(outcome, clock.now()))
             }
             Event::Checkpointed => self.checkpointed_at = Some(clock.now()),
+            Event::Confirmed => self.is_confirming = false,
+            Event::FoundUnknown(found) => {
+                self.is_searching = false;
+                if let Some((events, upto)) = found {
+                    self.with_member(|member| member.found_unknown(&events, upto));
+                }
+            }
             Event::Reported(marks) => {
                 let rank = self.with_member(|member| member.rank()).unwrap_or(0) as u32;
-                self.report_at = Some(clock.now() + self.engine.options.report_every * (1 + rank));
+                // All workers of a client report at the same moments, so that the node can batch their changes.
+                let (now, interval) = (clock.now(), self.engine.options.report_every);
+                let passed =
+                    Duration::from_micros(micros(now.since(Time::ZERO)) % micros(interval));
+                self.report_at = Some(now + (interval * (1 + rank)).saturating_sub(passed));
                 self.reported = marks;
             }
         }

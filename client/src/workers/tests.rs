@@ -236,7 +236,7 @@ fn a_member_that_joins_and_is_evicted_between_two_polls_loses_its_job() {
     commit(&mut member.queue, writes.remove(0).request);
     let call = commit(&mut member.queue, order("a")).id().mark();
     let (ticket, own) = (
-        member.take(options().policy).unwrap().ticket,
+        member.take(options().policy, now.time).unwrap().ticket,
         *member.queue.roster.members.keys().next().unwrap(),
     );
     commit(&mut member.queue, progress(2, vec![Step::Evict { member: own, call }]));

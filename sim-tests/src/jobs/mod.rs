@@ -2,13 +2,14 @@
 //!
 //! Besides the cluster's faults, the processes are killed and paused, and their clocks jump. A quarter of all attempts
 //! fail, and servers trim all that they may. `oracle.rs` checks the log. With `restores=1` the cluster is lost and
-//! restored instead (`restores/jobs.rs`). `jobs=2` runs `handlers.rs` instead.
+//! restored instead (`restores/jobs.rs`). `jobs=2` runs `handlers.rs` instead, and `jobs=3` runs `rollouts/`.
 
 mod database;
 mod erasure;
 mod handlers;
 mod oracle;
 mod releases;
+pub(crate) mod rollouts;
 mod service;
 mod tally;
 
@@ -43,6 +44,7 @@ pub(crate) fn prepare(plan: &mut Plan) {
 pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     let checked = match stage.plan.awkward_handlers {
         true => handlers::perform(stage).await,
+        false if stage.plan.rollouts => rollouts::perform(stage).await,
         false => share_jobs(stage).await,
     };
     match checked {

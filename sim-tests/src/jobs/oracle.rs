@@ -81,6 +81,8 @@ impl Oracle {
         let data = String::from_utf8_lossy(one.loaded_bytes().unwrap_or_default());
         match one.event().unwrap_or_default() {
             "order" => jobs.entry(label("key")?).or_default().push_back(id),
+            // Schedules have their own checks.
+            "waltz-timer" if one.label("key") == Some("next") => {}
             "waltz-timer" => {
                 _ = timers.insert(
                     label("key")?,

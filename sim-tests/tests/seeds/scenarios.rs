@@ -178,7 +178,7 @@ fn jobs_timers_and_messages_are_completed_exactly_once() {
 
 #[test]
 fn jobs_survive_deployments_and_a_broken_process() {
-    let runs = assert_passes("jobs=3", 2, 0..40);
+    let runs = assert_passes("jobs=3", 1, 0..40);
     runs.assert_first_is_repeatable();
 }
 

@@ -12,6 +12,7 @@ from django.test import TransactionTestCase
 
 from .._checks import Recording
 from .._errors import DatabaseError
+from .._jobs import FailedJob, JobFailures
 from .._vault import KeyStore
 from ..testing import Checks, MemoryKeyStore, TestCluster
 from . import _service
@@ -34,15 +35,18 @@ class TestLog:
         self.cluster = cluster
         self._recording: Recording | None = None
 
-    def run_jobs(self, *, after: float | timedelta = 0, timeout: float = 30) -> None:
+    def run_jobs(
+        self, *, after: float | timedelta = 0, timeout: float = 30, failures: JobFailures = "raise"
+    ) -> list[FailedJob]:
         """Runs all jobs that are due, and the jobs that they cause. Returns once their results are applied.
 
-        `after` first advances the cluster's clock, but not Python's. Raises `waltz.Refused` if a job fails.
+        `after` first advances the cluster's clock, but not Python's. Raises `waltz.Refused` if a job fails, unless
+        `failures` is set as for `Client.wait_for_jobs`.
         """
         if seconds := after.total_seconds() if isinstance(after, timedelta) else after:
             self.cluster.advance_clock(seconds)
         with _workers():
-            _service.client().wait_for_jobs(timeout=timeout)
+            return _service.client().wait_for_jobs(timeout=timeout, failures=failures)
 
     def _run_checks(self) -> None:
         if self._recording is not None:

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::OwnedSemaphorePermit;
 use waltz_protocol::id::{Mark, TransactionId};
 use waltz_protocol::locks::LockId;
 use waltz_protocol::query::Query;
 use waltz_protocol::time::Time;
 
-use super::{Member, PAUSE};
+use super::{Demand, Member, PAUSE};
 use crate::connection::mark_checks::Checked;
 use crate::connection::watches::FeedPlace;
 use crate::values::context::AppendRequest;
@@ -22,6 +21,7 @@ use crate::workers::database::Check;
 use crate::workers::definitions::Definitions;
 use crate::workers::format::Step;
 use crate::workers::options::Policy;
+use crate::workers::registry::Permit;
 
 /// No job is handed out while so many attempts, or results of so many bytes, are uncommitted.
 const MOST_ATTEMPTS: usize = 4096;
@@ -30,7 +30,7 @@ const MOST_BYTES: usize = 16 << 20;
 const MOST_SUBMITTED: usize = 64;
 const LONGEST_ERROR: usize = 500;
 /// An attempt is claimed once it has run for this time.
-const LONG_ATTEMPT: Duration = Duration::from_secs(1);
+pub(in crate::workers) const LONG_ATTEMPT: Duration = Duration::from_secs(1);
 /// So many conflicts in a row are one failed attempt. The wait between them doubles from 1 ms up to the maximum.
 const MOST_CONFLICTS: u32 = 16;
 const LONGEST_CONFLICT_WAIT: Duration = Duration::from_millis(200);
@@ -112,12 +112,17 @@ pub(super) struct Attempt {
     policy: Policy,
     phase: Phase,
     watch: Option<Watch>,
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<Permit>,
 }
 
 impl Attempt {
     pub(super) fn has_begun(&self) -> bool {
         matches!(self.phase, Phase::Begun(_))
+    }
+
+    /// Lets a failure of this attempt park the job.
+    pub(super) fn make_last(&mut self) {
+        self.policy.attempts = 1;
     }
 
     fn is_overdue(&self, now: Time) -> bool {
@@ -142,9 +147,9 @@ impl Member {
         let has_room = self.active.len() < MOST_ATTEMPTS
             && self.result_bytes < MOST_BYTES
             && self.submitted_results < MOST_SUBMITTED;
-        self.membership()
-            .filter(|_| has_room)
-            .map_or(0, |it| it.owned & !it.surplus() & !self.batch.unwrap_or(0))
+        self.membership().filter(|_| has_room).map_or(0, |it| {
+            it.owned & !self.lending.closed_slots(it.surplus()) & !self.batch.unwrap_or(0)
+        })
     }
 
     /// The mark that the application has applied.
@@ -163,12 +168,15 @@ impl Member {
         self.applied().is_some_and(|applied| self.has_job_at(applied))
     }
 
-    pub(in crate::workers) fn take(&mut self, policy: Policy) -> Option<Assignment> {
-        let (slots, upto, applied) = (self.open_slots(), self.queue.startable(), self.applied()?);
-        // An operator can park and retry a job while it runs. It is offered again when that attempt ends.
-        let (job, slot, cached) =
-            std::iter::from_fn(|| self.queue.backlog.take(slots, upto, applied))
-                .find(|(job, ..)| self.active.insert(*job))?;
+    pub(in crate::workers) fn take(&mut self, policy: Policy, now: Time) -> Option<Assignment> {
+        let (upto, applied) = (self.queue.startable(), self.applied()?);
+        let (job, slot, cached) = loop {
+            let (job, slot, cached) = self.queue.backlog.take(self.open_slots(), upto, applied)?;
+            // An operator can park and retry a job while it runs. It is offered again when that attempt ends.
+            if !self.hold_for_loan(job, slot, policy, now) && self.active.insert(job) {
+                break (job, slot, cached);
+            }
+        };
         self.serial += 1;
         // An eviction may be applied before the next poll has seen the membership.
         self.has_joined = true;
@@ -199,7 +207,7 @@ impl Member {
         let may_be_interrupted = *left > 0 && eviction.includes(job);
         *left = left.saturating_sub(1);
         match self.queue.claims.get(&job) {
-            _ if self.queue.planted.has(ClientBug::IgnoreCrashes) => Ok(None),
+            _ if !self.isolates_jobs => Ok(None),
             None => Ok(may_be_interrupted.then_some(Watch::Announced)),
             Some(&Claim { member: Some(own), watch })
                 if [self.id, self.former_id].contains(&own) =>
@@ -216,7 +224,7 @@ impl Member {
     pub(in crate::workers) fn prepare(
         &mut self,
         ticket: Ticket,
-        permit: OwnedSemaphorePermit,
+        permit: Permit,
         now: Time,
     ) -> bool {
         let check = self.database.check_for_start(now);
@@ -252,7 +260,7 @@ impl Member {
     pub(in crate::workers) fn set_aside(&mut self, ticket: Ticket) {
         if let Some(attempt) = self.running.remove(&ticket) {
             self.active.remove(&attempt.job);
-            self.left_to_newer = Some(attempt.job);
+            self.queue.backlog.set_aside(attempt.job);
         }
     }
 
@@ -271,7 +279,7 @@ impl Member {
         outcome: Outcome,
         now: Time,
     ) -> bool {
-        let Some(attempt) = self.running.remove(&ticket) else { return false };
+        let Some(mut attempt) = self.running.remove(&ticket) else { return false };
         if attempt.is_overdue(now) {
             self.time_out(attempt);
             return false;
@@ -290,7 +298,7 @@ impl Member {
                 if !has_begun {
                     self.notices.push((attempt.job, error.clone()));
                 }
-                Finished { check, ..self.failure(attempt, error, true) }
+                Finished { check, ..self.failure(attempt, error) }
             }
             Outcome::Stale(error) => {
                 let (step, output) = (Step::Done(attempt.job), Output::default());
@@ -298,22 +306,29 @@ impl Member {
                 self.run_again(discarded, Rerun::Stale(error), now);
                 return true;
             }
-            Outcome::Hopeless(error) => self.failure(attempt, error, false),
+            Outcome::Hopeless(error) => {
+                attempt.make_last();
+                Finished { check, ..self.failure(attempt, error) }
+            }
             Outcome::Crashed => {
                 let error = "the process ended while this job was the only one that it ran";
                 self.notices.push((attempt.job, error.to_owned()));
                 let note = Some(Note::Suspected(attempt.job));
-                Finished { note, ..self.failure(attempt, error.to_owned(), true) }
+                Finished { note, ..self.failure(attempt, error.to_owned()) }
             }
         };
         self.finished.push_back(finished);
         true
     }
 
-    fn failure(&mut self, attempt: Attempt, mut error: String, may_retry: bool) -> Finished {
+    fn failure(&mut self, attempt: Attempt, mut error: String) -> Finished {
         error.truncate(error.floor_char_boundary(LONGEST_ERROR));
         let number = self.queue.backlog.attempts(attempt.job).saturating_add(1);
-        let backoff = attempt.policy.backoff_after(number).filter(|_| may_retry);
+        let backoff = attempt.policy.backoff_after(number);
+        self.failures += 1;
+        if backoff.is_some() {
+            self.lending.failed(attempt.job, number);
+        }
         // The jitter spreads the retries of jobs that failed together.
         let retry_after = backoff.map(|wait| self.random.between(wait, wait + wait / 4));
         let step = Step::Failed { job: attempt.job, retry_after, error };
@@ -323,7 +338,7 @@ impl Member {
     /// Fails an attempt for a reason that its handler does not know, and logs that.
     pub(super) fn fail(&mut self, attempt: Attempt, error: String) {
         self.notices.push((attempt.job, error.clone()));
-        let failure = self.failure(attempt, error, true);
+        let failure = self.failure(attempt, error);
         self.finished.push_back(failure);
     }
 
@@ -405,10 +420,25 @@ impl Member {
         !tickets.is_empty()
     }
 
-    pub(super) fn give_up_unsent(&mut self) {
+    /// Takes back the jobs whose handlers have not returned, so that a closing member can leave. Returns whether any
+    /// handler or final decision was still running.
+    pub(in crate::workers) fn give_up_running(&mut self) -> bool {
+        let had_jobs = self.is_running() || self.is_deciding();
+        self.has_given_up = true;
+        if !self.queue.planted.has(ClientBug::CloseIsCrash) {
+            self.put_back_all();
+        }
+        had_jobs
+    }
+
+    fn put_back_all(&mut self) {
         while let Some((&ticket, _)) = self.running.first_key_value() {
             self.put_back(ticket);
         }
+    }
+
+    pub(super) fn give_up_unsent(&mut self) {
+        self.put_back_all();
         while let Some(result) = self.finished.pop_front() {
             self.settle(result, Err(JobError::Lost));
         }
@@ -439,14 +469,20 @@ impl Member {
     }
 
     /// The notes that make this member's claims in the log match its attempts.
-    pub(super) fn claim_notes(&self) -> Vec<Note> {
+    pub(super) fn claim_notes(&self, demand: Demand) -> Vec<Note> {
         let (claims, member) = (&self.queue.claims, Some(self.id));
-        let started =
-            self.running.values().filter(|it| it.phase != Phase::Taken).filter_map(|it| {
-                let claim = Claim { member, watch: it.watch? };
-                let is_new = claims.get(&it.job) != Some(&claim) && self.queue.may_run(it.job);
-                is_new.then_some(Note::Started(it.job, claim.watch))
-            });
+        // A closing process may be killed before its jobs end, which says nothing about them.
+        let is_closing =
+            demand == Demand::Closing && !self.queue.planted.has(ClientBug::CloseIsCrash);
+        let submitted = is_closing.then(|| self.uncommitted().filter(|it| it.output.is_submitted));
+        let attempts =
+            self.running.values().chain(submitted.into_iter().flatten().map(|it| &it.attempt));
+        let started = attempts.filter(|it| it.phase != Phase::Taken).filter_map(|it| {
+            let watch = it.watch.map(|watch| if is_closing { Watch::Running } else { watch })?;
+            let is_new =
+                claims.get(&it.job) != Some(&Claim { member, watch }) && self.queue.may_run(it.job);
+            is_new.then_some(Note::Started(it.job, watch))
+        });
         let ended = claims
             .iter()
             .filter(|(job, claim)| claim.member == member && !self.active.contains(job));

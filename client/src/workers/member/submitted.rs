@@ -23,6 +23,8 @@ pub(in crate::workers) enum Verdict {
     /// The result's request name is already in the log.
     Repeated,
     Refused(String),
+    /// The final decision has failed with a [`FinalFailure`](crate::workers::FinalFailure).
+    Hopeless(String),
     Lost,
 }
 
@@ -59,7 +61,8 @@ impl Member {
 
     /// Takes the verdict on a result. Returns `false` if the member has already given the attempt up.
     pub(in crate::workers) fn submitted(&mut self, ticket: Ticket, verdict: Verdict) -> bool {
-        let Some(result) = self.flights.remove(&ticket).and_then(|mut it| it.results.pop()) else {
+        let Some(mut result) = self.flights.remove(&ticket).and_then(|mut it| it.results.pop())
+        else {
             return false;
         };
         match verdict {
@@ -73,6 +76,10 @@ impl Member {
                 self.complete_without_result(result);
             }
             Verdict::Refused(reason) => self.refuse(result, reason),
+            Verdict::Hopeless(reason) => {
+                result.attempt.make_last();
+                self.refuse(result, reason);
+            }
             Verdict::Lost => self.settle(result, Err(JobError::Lost)),
         }
         true

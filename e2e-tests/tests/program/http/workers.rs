@@ -332,3 +332,13 @@ fn remove_shows_what_is_lost_and_asks_only_at_a_terminal() {
     assert_eq!(workers(), 0);
     assert_fails(&node.run(["worker", "remove", "other"]), 1, "no worker \"other\"");
 }
+
+#[test]
+fn a_final_failure_parks_its_job_at_once() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--http=0", "--partitions=1"]);
+    let address = node.http.as_deref().unwrap();
+    place_order(address, "1");
+    fail(address, &take_with(address, "attempts=10"), "declined&final=true");
+    assert_eq!(states(&node), ["ada parked"]);
+}

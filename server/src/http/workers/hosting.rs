@@ -20,7 +20,7 @@ use crate::http::writer_check::WriterCheck;
 /// The memory that all hosted workers share for their caches and backlogs.
 const MEMORY_BYTES: usize = 64 << 20;
 const WORKERS_PER_NODE: usize = 1024;
-/// A log has room for 32 workers, and each has two definitions during a deployment.
+/// Enough for 32 workers, each of which has two definitions during a deployment.
 const WORKERS_PER_LOG: usize = 64;
 /// How long a worker stays open without requests and receipts. It has handed its jobs to other processes long before.
 const IDLE: Duration = Duration::from_secs(30);
@@ -111,7 +111,8 @@ impl Hosting {
             )));
         };
         let hosted = Arc::new(HostedWorker {
-            worker: client.start_worker(options.clone().memory(self.memory.clone()))?,
+            worker: client
+                .start_worker(options.clone().memory(self.memory.clone()).remote_handlers())?,
             client,
             options: options.clone(),
             open_deadline: now + OPEN_TIMEOUT,

@@ -18,7 +18,8 @@ use tokio::time::{sleep, timeout};
 use waltz_admin::values::parse_moment;
 use waltz_admin::workers::{self, JobChoice, JobId};
 use waltz_client::workers::{
-    Completion, Job, JobError, JobState, Unpark, WorkerError, WorkerOptions, WorkerStart,
+    Completion, FinalFailure, Job, JobError, JobState, Unpark, WorkerError, WorkerOptions,
+    WorkerStart,
 };
 use waltz_client::{AppendRequest, PartitionId, Query as LogQuery};
 use waltz_core::text::duration::parse_duration;
@@ -231,9 +232,16 @@ impl Workers {
     pub(super) async fn fail(&self, caller: &Caller, request: &Parts) -> Answer {
         let mut query = Query::of(&request.uri);
         let error = query.text("error", ADDRESS_BYTES, str::parse::<String>)?;
+        let is_final = query.one("final", str::parse::<bool>)?.unwrap_or(false);
         let receipt = read_receipt(caller, query).await?;
         let RunningJob { job, hosted: _keep_open } = self.redeem(caller, &receipt)?;
-        outcome(job.fail(error.as_deref().unwrap_or("the handler gave no reason"))).await
+        let error = error.as_deref().unwrap_or("the handler gave no reason");
+        outcome(if is_final {
+            job.fail_with(FinalFailure::new(error).into())
+        } else {
+            job.fail(error)
+        })
+        .await
     }
 
     pub(super) async fn unpark(

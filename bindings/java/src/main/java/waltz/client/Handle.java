@@ -97,6 +97,8 @@ record Handle(long number) {
             kind = "went_back";
         } else if (error instanceof StaleSnapshotException) {
             kind = "stale";
+        } else if (error instanceof FinalFailureException) {
+            kind = "final";
         }
         answer(Request.of("fail", kind, describe(error), applied));
     }

@@ -1,6 +1,9 @@
 package waltz.spring.test;
 
 import java.time.Duration;
+import java.util.List;
+import waltz.client.FailedJob;
+import waltz.client.JobFailures;
 import waltz.client.TestCluster;
 import waltz.spring.WaltzTemplate;
 
@@ -22,14 +25,24 @@ public final class TestJobs {
      * @throws waltz.client.RefusedException if a job has failed, or is still due after {@code waltz.timeout}
      */
     public void runDue() {
-        template.client().waitForJobs(timeout);
+        runDue(JobFailures.RAISE);
+    }
+
+    /** Like {@link #runDue()}, for a test that expects failures. Returns the unfinished failed jobs. */
+    public List<FailedJob> runDue(JobFailures failures) {
+        return template.client().waitForJobs(timeout, failures);
     }
 
     /** Runs the jobs that are due, moves the cluster's clock forward, and runs the timers that this makes due. */
     public void advance(Duration time) {
+        advance(time, JobFailures.RAISE);
+    }
+
+    /** Like {@link #advance(Duration)}, for a test that expects failures. Returns the unfinished failed jobs. */
+    public List<FailedJob> advance(Duration time, JobFailures failures) {
         // A job that ran after the step would count the delays of its timers from the new time.
-        runDue();
+        runDue(failures);
         cluster.advanceClock(time);
-        runDue();
+        return runDue(failures);
     }
 }

@@ -1,0 +1,78 @@
+package waltz.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import java.io.IOException;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
+import org.junit.jupiter.api.Test;
+
+/** Workers whose processes are replaced or broken, and failures that handlers or tests intend. */
+class WorkerFailuresTest extends OnCluster {
+    private static final Duration HOUR = Duration.ofHours(1);
+    private static final Duration MINUTE = Duration.ofMinutes(1);
+    private final BlockingQueue<Integer> attempts = new LinkedBlockingQueue<>();
+
+    /** After a crash, the next process would wait for half of this lease. */
+    private static WorkerOptions options() {
+        return new WorkerOptions("charge").events("ordered").timeout(HOUR).lease(HOUR);
+    }
+
+    @Test
+    void aCloseThatGivesUpAJobHandsItOverAtOnce() throws Exception {
+        CountDownLatch finish = new CountDownLatch(1);
+        client.append(0, new Draft("").event("ordered")).join();
+        try {
+            for (int round = 0; round < 3; round++) {
+                Worker worker = client.worker(options(), (job, result) -> {
+                    attempts.add(job.attempt());
+                    finish.await();
+                });
+                assertEquals(1, attempts.poll(1, TimeUnit.MINUTES));
+                assertEquals(Map.of(), worker.problems());
+                worker.drain(Duration.ZERO);
+            }
+        } finally {
+            finish.countDown();
+        }
+    }
+
+    @Test
+    void anotherProcessTriesAJobBeforeItIsParked() {
+        WorkerOptions options = options().attempts(2).backoff(Duration.ZERO);
+        client.worker(options, (job, result) -> attempts.add(job.attempt()));
+        client.append(0, new Draft("").event("ordered")).join();
+        client.waitForJobs(MINUTE);
+        client.worker(options, (job, result) -> {
+            throw new IOException("wrong secret");
+        });
+        while (!attempts.contains(2)) {
+            client.append(0, new Draft("").event("ordered")).join();
+            assertEquals(List.of(), client.waitForJobs(MINUTE, JobFailures.RETRY));
+        }
+    }
+
+    @Test
+    void aFinalFailureParksItsJobAndATestCanExpectFailures() {
+        client.worker(options().key("case").backoff(HOUR), (job, result) -> {
+            switch (job.key()) {
+                case "outage" -> throw new IOException("unreachable");
+                case "handler" -> throw new FinalFailureException("declined");
+                default -> job.finishWith(builder -> {
+                    throw new FinalFailureException("declined");
+                });
+            }
+        });
+        for (String key : List.of("handler", "decision", "outage", "outage")) {
+            client.append(0, new Draft("").event("ordered").label("case", key)).join();
+        }
+        List<FailedJob> failed = client.waitForJobs(MINUTE, JobFailures.RETURN);
+        assertEquals(List.of("handler 1 true", "decision 1 true", "outage 1 false"),
+            failed.stream().map(job -> job.key() + " " + job.attempts() + " " + job.parked()).toList());
+    }
+}

@@ -1,0 +1,86 @@
+"""Workers whose processes are replaced or broken, and failures that handlers or tests intend."""
+
+import asyncio
+import queue
+import threading
+
+import pytest
+
+import waltz
+
+
+def test_a_close_that_gives_up_a_job_hands_it_over_at_once(cluster, client):
+    attempts, finish = queue.Queue(), threading.Event()
+    # After a crash, the next process would wait for half of this lease.
+    options = {"events": ["placed"], "timeout": 3600, "lease": 3600}
+
+    def blocking(job):
+        attempts.put(job.attempt)
+        finish.wait()
+
+    async def coroutine(job):
+        attempts.put(job.attempt)
+        await asyncio.Event().wait()
+
+    async def deploy_async():
+        async with await waltz.connect_async(cluster) as service:
+            worker = await service.worker("report", **options)(coroutine)
+            assert await asyncio.to_thread(attempts.get, timeout=60) == 1
+            await worker.close(0)
+
+    client.append(0, "", event="placed")
+    try:
+        for _ in range(2):
+            asyncio.run(deploy_async())
+            with waltz.connect(cluster, close_timeout=0) as service:
+                worker = service.worker("report", **options)(blocking)
+                assert (attempts.get(timeout=60), worker.problems) == (1, {})
+    finally:
+        finish.set()
+
+
+def test_another_process_tries_a_job_before_it_is_parked(client, until):
+    options, handled = {"events": ["placed"], "attempts": 2, "backoff": 0, "lease": 60}, []
+    client.worker("charge", **options)(lambda job: handled.append(job.attempt))
+    client.append(0, "", event="placed")
+    client.wait_for_jobs(timeout=60)
+    client.worker("charge", **options)(lambda job: 1 / 0)
+
+    def has_taken_over():
+        client.append_group(0, [waltz.Draft("", event="placed")] * 10)
+        assert client.wait_for_jobs(timeout=60, failures="retry") == []
+        return 2 in handled
+
+    until(has_taken_over)
+
+
+def test_a_final_failure_parks_its_job_and_a_test_can_expect_failures(client):
+    def decline(_):
+        raise waltz.FinalFailure("declined")
+
+    @client.worker("charge", events=["placed"], key="case", backoff=3600)
+    def charge(job):
+        if job.key == "outage":
+            raise OSError("unreachable")
+        if job.key == "handler":
+            decline(job)
+        job.finish_with(decline)
+
+    for case in "handler", "decision", "outage", "outage":
+        client.append(0, "", event="placed", labels={"case": case})
+    failed = client.wait_for_jobs(timeout=60, failures="return")
+    assert [(job.key, job.attempts, job.parked, job.error.split()[-1]) for job in failed] == [
+        ("handler", 1, True, "declined"),
+        ("decision", 1, True, "declined"),
+        ("outage", 1, False, "unreachable"),
+    ]
+    with pytest.raises(waltz.Refused, match="declined"):
+        client.wait_for_jobs()
+    with pytest.raises(ValueError, match="`failures`"):
+        client.wait_for_jobs(failures="ignore")
+
+
+def test_a_new_worker_logs_how_many_past_events_it_will_run(client, caplog, until):
+    client.append_group(0, [waltz.Draft("", event=event) for event in ["daily", "other"] * 30])
+    client.worker("fee", events=["daily"])(lambda job: None)
+    until(lambda: "will run 30 past events of partition 0" in caplog.text)

@@ -1,0 +1,245 @@
+//! Opens a worker in one partition: creates it or changes its definition, also while other partitions are unavailable.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::wire::Version;
+
+use super::checkpoint::Checkpoint;
+use super::definitions::{Definition, Definitions, Relation};
+use super::engine::Engine;
+use super::format::{BACKLOG_CONSUMER, PROGRESS, system_time_of};
+use super::options::FORMAT_VARIABLE;
+use super::queue::{Queue, Scan};
+use super::store::Store;
+use super::{WorkerError, WorkerStart};
+use crate::connection::client::Client;
+use crate::reading::search::History;
+use crate::values::envelope::STATE_CONSUMER;
+use crate::values::error::FeedError;
+use crate::values::planted::ClientBug;
+use crate::values::transaction::{Transaction, wall_time_of};
+
+/// A partition that is not loaded within this time is late.
+const DELAY: Duration = Duration::from_secs(1);
+/// A partition that does not answer within this time is unavailable.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How many partitions are searched for an existing worker while partition 0 is unavailable.
+const SEARCHED_PARTITIONS: u32 = 8;
+/// A new worker stops counting its past events at this number, or after [`PROBE_TIMEOUT`].
+const COUNTED_EVENTS: usize = 1000;
+/// A few events usually precede a worker's first start. From this number or age on, they are worth a warning.
+const MANY_EVENTS: u64 = 10;
+const OLD_EVENT: Duration = Duration::from_secs(600);
+
+async fn is_available(client: &Client, partition: PartitionId) -> bool {
+    matches!(client.clock().timeout(PROBE_TIMEOUT, client.end_of(partition)).await, Some(Ok(_)))
+}
+
+/// Reports a partition while it is unavailable, so that the worker can open without it. It never returns.
+pub(super) async fn watch_availability(engine: &Engine, partition: PartitionId) {
+    loop {
+        engine.client.clock().sleep(DELAY).await;
+        if is_available(&engine.log, partition).await {
+            engine.state().unavailable.remove(&partition);
+            continue;
+        }
+        engine.state().unavailable.insert(partition);
+        let effect = match engine.state().has_unconfirmed_change() {
+            true => "a worker whose definition has changed needs all partitions to start",
+            false => "its jobs wait until it is back",
+        };
+        let text = format!("partition {partition} is unavailable; {effect}");
+        engine.report(partition, FeedError::TimedOut(text).into());
+    }
+}
+
+impl Store<'_> {
+    /// Reads the state. Creates the worker first if it is new, and records this process's definition if that is newer.
+    pub(super) async fn open(&self, engine: &Engine) -> Result<Queue, WorkerError> {
+        let (own, name) = (&self.options.definition, &self.name.text);
+        if self.client.status_with_version(None).await?.1 < Version::HOLDS {
+            return Err(WorkerError::Invalid(format!(
+                "worker {name:?} needs protocol 14; upgrade all nodes, and run `waltz admin cluster upgrade`"
+            )));
+        }
+        loop {
+            let Some(queue) = self.load().await? else {
+                self.create(engine).await?;
+                continue;
+            };
+            match queue.definitions.relation_of(own) {
+                Relation::Outdated if self.client.planted.has(ClientBug::RevertDefinition) => {
+                    self.define(queue.mark, own.clone()).await?;
+                }
+                Relation::Current | Relation::Outdated => return Ok(queue),
+                Relation::Newer
+                    if self.options.keeps_first_format && !queue.definitions.is_upgraded() =>
+                {
+                    return Err(WorkerError::Invalid(format!(
+                        "worker {name:?} has the format of version 0.1.2, which {FORMAT_VARIABLE}=1 keeps; to set its version or change its events or key, run `waltz worker upgrade {name}` first, or unset that variable"
+                    )));
+                }
+                Relation::Newer => {
+                    if engine.state().has_opened {
+                        tracing::warn!(
+                            worker = name,
+                            "partition {} gets the worker's definition late; its transactions up to {} keep the earlier definition",
+                            self.partition.0,
+                            queue.mark
+                        );
+                    }
+                    self.define(queue.mark, own.clone()).await?;
+                }
+                Relation::Conflicting => {
+                    let Definition { selection, version } = queue.definitions.current();
+                    let key = selection
+                        .key
+                        .as_ref()
+                        .map_or("no key".to_owned(), |key| format!("the key {key:?}"));
+                    return Err(WorkerError::Invalid(format!(
+                        "worker {name:?} exists with the events {:?} and {key}; to remove events or change the key, set its version to {}",
+                        selection.events,
+                        version.saturating_add(1)
+                    )));
+                }
+            }
+        }
+    }
+
+    async fn create(&self, engine: &Engine) -> Result<(), WorkerError> {
+        let Self { client, partition, .. } = *self;
+        if matches!(self.options.start, WorkerStart::Time(time) if wall_time_of(time) > client.clock().wall_time())
+        {
+            return Err(WorkerError::Invalid(format!(
+                "worker {:?} can't start at a future time",
+                self.name.text
+            )));
+        }
+        self.hold(STATE_CONSUMER, Mark::NONE).await?;
+        let (None, History { after: first, newest: end, .. }) = self.find_head().await? else {
+            return Ok(());
+        };
+        if first > Mark::NONE && self.has_run().await? {
+            // Another process may have created it just now.
+            return self.find_head().await?.0.map(drop).ok_or(WorkerError::StateTrimmed(partition));
+        }
+        // Partitions that are added later continue the worker of the first one, also in its format.
+        let (sibling, state) = self.find_sibling(engine).await?.unzip();
+        let (definitions, partitions) = match state {
+            Some(state) => (state.definitions.for_new_partition(), state.head.0.partitions),
+            None => (self.first_definitions(), client.partitions()),
+        };
+        let start = match self.options.start {
+            WorkerStart::End if partition.0 >= partitions => WorkerStart::Beginning,
+            WorkerStart::End => self.end_at_creation(engine, sibling.as_ref()).await?,
+            start => start,
+        };
+        let scanned = match start {
+            WorkerStart::Beginning => first,
+            WorkerStart::End => end,
+            WorkerStart::Time(time) => client.mark_before(partition, time).await?.clamp(first, end),
+        };
+        let queue = self.replay(Checkpoint::empty(definitions, first, scanned), end).await?;
+        self.log_past_events(&queue).await;
+        self.write_checkpoint(queue.checkpoint(), partitions).await?;
+        self.hold(BACKLOG_CONSUMER, Mark::NONE).await
+    }
+
+    /// The definitions of a new worker. Format 1 can't store a version, so [`Self::open`] then refuses a process with one.
+    fn first_definitions(&self) -> Definitions {
+        let own = self.options.definition.clone();
+        match self.options.keeps_first_format {
+            true => Definitions { original: Definition { version: 0, ..own }, changes: Vec::new() },
+            false => Definitions::new(own),
+        }
+    }
+
+    /// Reads the worker's state in another partition, which this partition has to continue. That is partition 0 if it
+    /// is available. Returns `None` for a new worker.
+    async fn find_sibling(&self, engine: &Engine) -> Result<Option<(Self, Queue)>, WorkerError> {
+        let (client, first) = (self.client, PartitionId(0));
+        let starts_at_end = self.options.start == WorkerStart::End;
+        if self.partition != first && is_available(client, first).await {
+            let store = Self::new(client, self.options, first);
+            return Ok(store.load().await?.map(|queue| (store, queue)));
+        }
+        // Partition 0 may have been unavailable when the worker was created, so it asks its neighbour.
+        let end = if self.partition == first { 2 } else { SEARCHED_PARTITIONS };
+        let others = (1..client.partitions().min(end)).map(PartitionId);
+        let others: Vec<_> = others.filter(|other| *other != self.partition).collect();
+        let available = join_all(others.iter().map(|other| is_available(client, *other))).await;
+        for (other, is_available) in others.into_iter().zip(available) {
+            let store = Self::new(client, self.options, other);
+            if is_available && let Some(queue) = store.load().await? {
+                return Ok(Some((store, queue)));
+            }
+        }
+        // The worker may be older than this partition, and must then skip none of its events.
+        if self.partition != first && (starts_at_end || engine.state().has_opened) {
+            let text = "partition 0 is unavailable, and only it can tell where the worker starts";
+            return Err(FeedError::TimedOut(text.to_owned()).into());
+        }
+        Ok(None)
+    }
+
+    /// Resolves [`WorkerStart::End`]. A partition that was unavailable starts at the time of the worker's creation,
+    /// because the application expects all later events to be jobs.
+    async fn end_at_creation(
+        &self,
+        engine: &Engine,
+        sibling: Option<&Self>,
+    ) -> Result<WorkerStart, WorkerError> {
+        if let Some(sibling) = sibling {
+            let (query, oldest) = (self.name.query().event(PROGRESS), sibling.history().limit(1));
+            let found = self.client.retained_history(sibling.partition, &query, oldest).await?;
+            let created = found.transactions.first().and_then(Transaction::wall_time);
+            let is_early =
+                |created| engine.state().has_opened || engine.started_at.since(created) > DELAY;
+            if let Some(created) = created.filter(|created| is_early(*created)) {
+                return Ok(WorkerStart::Time(system_time_of(created.min(engine.started_at))));
+            }
+        }
+        let (state, now) = (engine.state(), self.client.clock().wall_time());
+        let is_late =
+            state.has_opened || state.active_at.is_some() && now.since(engine.started_at) > DELAY;
+        Ok(if is_late {
+            WorkerStart::Time(system_time_of(engine.started_at))
+        } else {
+            WorkerStart::End
+        })
+    }
+
+    /// Logs how many existing events a new worker is about to run.
+    async fn log_past_events(&self, queue: &Queue) {
+        let (mut count, mut oldest, mut after) = (0, None, queue.scanned);
+        let search = async {
+            while let Some(scan) =
+                queue.next_scan().filter(|_| after < queue.mark && count < COUNTED_EVENTS)
+                && let Ok(page) =
+                    self.event_page(Scan { after, limit: COUNTED_EVENTS as u64, ..scan }).await
+            {
+                for job in page.transactions.iter().filter(|it| queue.is_unscanned_job(it)) {
+                    (count, oldest) = (count + 1, oldest.or(job.wall_time()));
+                }
+                after = page.mark;
+            }
+        };
+        self.client.clock().timeout(PROBE_TIMEOUT, search).await;
+        let (worker, partition) = (&self.name.text, self.partition.0);
+        let unread = queue.mark.count().saturating_sub(after.count());
+        let rest = match unread {
+            0 => String::new(),
+            _ => format!(", and all its events among {unread} later transactions"),
+        };
+        let text =
+            format!("the new worker will run {count} past events of partition {partition}{rest}");
+        let age = oldest.map(|time| self.client.clock().wall_time().since(time));
+        if count as u64 + unread >= MANY_EVENTS || age >= Some(OLD_EVENT) {
+            tracing::warn!(worker, "{text}; the option `start` sets where a new worker begins");
+        } else {
+            tracing::info!(worker, "{text}");
+        }
+    }
+}
