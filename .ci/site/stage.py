@@ -44,7 +44,8 @@ def resolve(folder: Path, link: str) -> Path:
 
 def site_path(source: Path) -> Path:
     path = source.relative_to(ROOT)
-    return path if path.suffix in (".md", *IMAGES) else Path(f"source/{path}.md")
+    # Zensical skips hidden folders, such as `.ci`.
+    return path if path.suffix in (".md", *IMAGES) else Path(f"source/{path}.md".replace("/.", "/"))
 
 
 def as_tabs(adjacent_blocks: re.Match[str]) -> str:
