@@ -42,6 +42,8 @@ waltz_protocol::planted_bugs! {
     CoordinateWhileSick,
     /// A server without a replica of its own keeps reading from a slow node.
     ReadFromSickNode,
+    /// A voter that can't open connections keeps starting elections.
+    ElectWithoutOutbound,
     /// A coordinator that hears no quorum of voters goes on, and ends the leases of the other nodes.
     CoordinateWhileIsolated,
 }

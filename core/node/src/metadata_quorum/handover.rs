@@ -22,6 +22,8 @@ const RENEWAL_TIME: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Handover {
     is_unfit: bool,
+    /// Whether a quorum of other voters reaches this node, which can't reach them.
+    pub(super) is_one_way: bool,
     not_before: Time,
     isolated_since: Option<Time>,
     /// No lease expires before this time.
@@ -56,6 +58,16 @@ impl MetadataQuorum {
             self.handover.isolated_since = None;
             self.give_up(cx, "no majority of the metadata voters answers", out);
         }
+    }
+
+    /// Checks whether this node only receives connections. It then opens no session, as with PreVote in Raft: it can't
+    /// win, and its promise would depose each new coordinator before this node's lease has expired there.
+    pub fn check_direction(&mut self, is_only_inbound: impl Fn(NodeId) -> bool) {
+        let voters = self.voters.as_ref().map(|voters| voters.replicas());
+        self.handover.is_one_way = !self.config.planted.has(NodeBug::ElectWithoutOutbound)
+            && voters.is_some_and(|voters| {
+                voters.nodes().filter(|node| is_only_inbound(*node)).count() >= voters.quorum()
+            });
     }
 
     /// Sets whether this node should leave the coordinator to other voters, and resigns if so.

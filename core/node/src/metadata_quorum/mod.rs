@@ -456,8 +456,10 @@ impl MetadataQuorum {
         let step = self.search.on_timer(cx.now, cx.random);
         self.take_step(cx, step, out);
         if self.stands_at.is_some_and(|time| time <= cx.now) {
-            self.stands_at = None;
-            self.stand(cx, out);
+            self.stands_at = self.handover.is_one_way.then_some(cx.now + TURN);
+            if self.stands_at.is_none() {
+                self.stand(cx, out);
+            }
         }
     }
 

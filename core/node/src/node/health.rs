@@ -60,6 +60,8 @@ impl Body {
         let (paused, disk_wait) = (self.health.pauses.take(), self.health.disk.wait(cx.now));
         let peers = self.links.responses(cx.now);
         let is_silent = |node| peers.get(&node) == Some(&Response::Silent);
+        self.quorum
+            .check_direction(|node| is_silent(node) && self.links.is_dialed_by(cx.now, node));
         let live: Vec<_> = self.agent.directory().nodes().map(|(node, _)| node).collect();
         self.with_quorum(cx, |quorum, cx, out| {
             quorum.check_isolation(cx, is_silent, out);

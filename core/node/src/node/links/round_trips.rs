@@ -89,6 +89,12 @@ impl Links {
         responses.collect()
     }
 
+    /// Whether a node was recently heard on a connection that it has opened.
+    pub(in crate::node) fn is_dialed_by(&self, now: Time, node: NodeId) -> bool {
+        let mut accepted = self.links.values().filter(|link| link.state == State::Node(node));
+        accepted.any(|link| now.since(link.heard) < self.config.ping_after)
+    }
+
     fn round_trips(&mut self, conn: ConnectionId) -> Option<&mut RoundTrips> {
         let State::Ours(peer @ Peer::Node(_)) = self.links.get(&conn)?.state else { return None };
         Some(&mut self.wanted.get_mut(&peer)?.round_trips)
