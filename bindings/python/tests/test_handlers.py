@@ -336,7 +336,7 @@ def test_a_failing_trace_hook_fails_the_attempt_and_ends_no_thread(client, until
             return {}
 
         @contextlib.contextmanager
-        def applying(self, transaction):
+        def running(self, worker, attempt, transaction):
             reach("enter")
             yield
             reach("exit")

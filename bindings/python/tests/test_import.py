@@ -211,7 +211,7 @@ def three_nodes(waltz_program, tmp_path):
                 process.kill()
 
 
-def test_an_import_that_is_killed_20_times_with_node_kills_in_between_gives_each_row_once(three_nodes):
+def test_an_import_that_is_killed_20_times_with_node_kills_in_between_gives_each_row_once(three_nodes, until):
     (server, restart), step, kills, stored = three_nodes, 300, 0, []
     with waltz.connect(server) as client:
         # Each run has new rows, and those of its predecessor, which may be missing, committed or still in flight.
@@ -221,6 +221,9 @@ def test_an_import_that_is_killed_20_times_with_node_kills_in_between_gives_each
             with subprocess.Popen(command, stdout=subprocess.PIPE) as importer:
                 try:
                     assert importer.stdout.readline()
+                    # On a busy machine, every kill could otherwise come before the first commit.
+                    if stored and not stored[-1]:
+                        until(lambda: logged(client))
                     # This varies where the kill strikes. The test does not depend on it.
                     time.sleep(random.uniform(0, 0.04))
                     if len(stored) % 4 == 3:
