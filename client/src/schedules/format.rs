@@ -22,13 +22,12 @@ use waltz_protocol::time::WallTime;
 use super::rule::{Definition, Rule};
 use crate::values::context::AppendRequest;
 use crate::values::transaction::Transaction;
+pub(super) use crate::workers::format::NEVER;
 use crate::workers::format::{hashed, system_time_of, timer_lock_text};
 use crate::workers::{Timer, WorkerError};
 
 pub(super) const KEY: &str = "next";
 const LABEL: &str = "schedule";
-/// The start of the year 9999. A paused schedule keeps a timer, because version 0.1.3 would start a chain that has none.
-pub(super) const NEVER: WallTime = WallTime(253_370_764_800_000_000);
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct State {

@@ -37,6 +37,9 @@ const FIRST_FORMAT: u8 = 1;
 const NEWEST_FORMAT: u8 = 2;
 /// 1,000 years, in microseconds.
 pub(crate) const LONGEST_DELAY: u64 = 1000 * 366 * 86_400 * 1_000_000;
+/// The start of the year 9999, and the deadline of a paused schedule. Such a schedule keeps a timer, because version 0.1.3
+/// would start a chain that has none.
+pub(crate) const NEVER: WallTime = WallTime(253_370_764_800_000_000);
 
 pub(super) const CANCELLATION: &str = "waltz-timer-cancelled";
 pub(super) const DELIVERY: &str = "waltz-delivery";

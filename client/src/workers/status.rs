@@ -11,7 +11,7 @@ use waltz_protocol::time::WallTime;
 use super::admin::unknown;
 use super::backlog::Source;
 use super::definitions::{Definition, Definitions, Selection};
-use super::format::system_time_of;
+use super::format::{NEVER, system_time_of};
 use super::liveness::dead_members;
 use super::queue::Queue;
 use super::store::Store;
@@ -51,7 +51,7 @@ pub struct WorkerStatus {
     pub retrying: usize,
     /// Unfinished events that lack the key, and therefore share one.
     pub without_key: usize,
-    /// Timers whose deadline has not passed.
+    /// Timers whose deadline has not passed. The placeholder of a paused schedule does not count.
     pub timers: usize,
     /// Timers whose deadline has passed, and that wait for their first attempt.
     pub overdue_timers: usize,
@@ -325,6 +325,7 @@ impl<'a> Inspected<'a> {
         let mut parked = Vec::new();
         for job in self.jobs() {
             match job.state {
+                JobState::Scheduled if job.next == Some(system_time_of(NEVER)) => {}
                 JobState::Scheduled => status.timers += 1,
                 _ => status.backlog += 1,
             }
