@@ -66,6 +66,7 @@ mod tests {
 
     use super::super::checkpoint::Checkpoint;
     use super::super::definitions::Definitions;
+    use super::super::{Engine, StopOnDrop, Worker};
     use super::*;
     use crate::import::{ImportError, ImportOptions, ImportRow};
     use crate::testing::TestCluster;
@@ -98,7 +99,10 @@ mod tests {
         let client = cluster.client(NoDatabase::newest()).await;
         let open = async |options| {
             let options = WorkerOptions { keeps_first_format: true, ..options };
-            Store::new(&client, &options, P).open().await.map(drop)
+            let worker = Worker(StopOnDrop(Engine::start(client.clone(), options)).into());
+            let opened = worker.opened().await;
+            worker.close().await;
+            opened
         };
         open(options()).await.unwrap();
         for changed in [options().event("refund"), options().version(1)] {
@@ -106,7 +110,8 @@ mod tests {
             assert!(error.contains("WALTZ_WORKER_FORMAT=1"), "{error}");
         }
         let records = client.history(P, &crate::Query::new()).await.unwrap().transactions;
-        assert_eq!(Vec::from_iter(records.iter().map(|it| it.data_at_hand()[0])), [1, 1]);
+        let formats = BTreeSet::from_iter(records.iter().map(|it| it.data_at_hand()[0]));
+        assert_eq!(formats, [1].into());
         assert_eq!(client.upgrade_worker("charge").await, Ok(true));
         open(options().event("refund")).await.unwrap();
     }

@@ -71,7 +71,7 @@ impl Rig {
     fn feed_in_vain(&self, expected: &str) -> Feed {
         let fed = self.directory.path().join("fed");
         let child = Command::new(WALTZ)
-            .args(["feed", "--partition=0", "--data", "--json"])
+            .args(["feed", "--partition=0", "--data", "--json", "--timeout=2m"])
             .arg(format!("--server={}", self.node.address))
             .stdout(File::create(&fed).unwrap())
             .stderr(Stdio::null())
