@@ -45,6 +45,8 @@ def test_postgres_commits_synchronously_and_the_connection_keeps_its_settings(po
         with pytest.raises(driver.IntegrityError):
             keys.insert("a", "again")
     assert postgres.execute("SELECT * FROM seen") == [(at_commit,)] * 2
+    # A deferred trigger in any schema would limit the trials of later tests to one decision.
+    postgres.execute("DROP TRIGGER note ON waltz_keys")
     with contextlib.closing(pool.connect()) as connection:
         cursor = connection.cursor()
         cursor.execute("SELECT name, setting FROM pg_settings WHERE source = 'session'")
