@@ -162,6 +162,8 @@ impl Jobs {
                 timers.push(UNIX_EPOCH + Duration::from_micros(micros));
             }
         }
+        // After the cancellation, a process pauses the schedule with a timer in the year 9999.
+        timers.pop_if(|last| *last == UNIX_EPOCH + Duration::from_secs(253_370_764_800));
         ensure!(timers.windows(2).all(|it| it[0] + PERIOD == it[1]), "deadlines: {timers:?}");
         let data_of = |event: &str| -> Vec<&str> {
             log.iter().filter(|it| it.event == event).filter_map(|it| it.data.as_str()).collect()
