@@ -27,9 +27,9 @@ const LABEL_OVERHEAD: usize = 8;
 #[derive(Debug, Clone)]
 pub(super) struct Wanted {
     header: u32,
-    event: String,
+    pub(super) event: String,
     labels: TextMap,
-    data: Bytes,
+    pub(super) data: Bytes,
     pub(super) locks: Vec<(LockKind, LockId)>,
     /// The write, read and append locks as the caller wrote them, in the order of `locks`.
     lock_names: [Texts; 3],
@@ -95,7 +95,7 @@ impl Wanted {
     pub(super) fn read(uri: &Uri, headers: &HeaderMap, body: Bytes) -> Result<Self, Refusal> {
         let mut wanted = Self::read_fields(uri, headers, body)?;
         if wanted.request.is_none() {
-            wanted.request = idempotency_key(headers)?.map(RequestName::plain);
+            wanted.request = idempotency_key(headers)?.map(RequestName::of_header);
         }
         Ok(wanted)
     }

@@ -29,7 +29,7 @@ pub(super) struct InLog {
     /// Whether an earlier attempt of the same request appended it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     repeated: bool,
-    /// Says that this transaction may be an unintended repeat.
+    /// Says that this transaction may be an unintended repeat, or may differ from its first attempt.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
 }
@@ -134,14 +134,43 @@ impl<'a> Attempt<'a> {
             }
             Err(error) => return Err(error.into()),
         };
-        let name = self.members.iter().find_map(|wanted| wanted.request).filter(|_| !is_repeated);
+        let warning = match self.members.iter().find_map(|wanted| wanted.request) {
+            Some(name) if !is_repeated => self.caller.recent_keys.note(self.partition, name),
+            Some(name) if name.is_header => self.compare_with_first_attempt(id).await?,
+            _ => None,
+        };
         Ok(InLog {
             partition: self.partition.0,
             id: id.0,
             log: self.log.clone(),
             repeated: is_repeated,
-            warning: name.and_then(|name| self.caller.recent_keys.note(self.partition, name)),
+            warning,
         })
+    }
+
+    /// Refuses a reused key, whose transaction would be dropped. A group is compared by its last member, which has the
+    /// given id. Returns a warning if the first attempt can't be read.
+    async fn compare_with_first_attempt(
+        &self,
+        id: TransactionId,
+    ) -> Result<Option<String>, Refusal> {
+        let last = self.members.last().expect("there is a member");
+        let is_equal = async {
+            let first = self.caller.client.fetch(self.partition, id).await?;
+            anyhow::Ok(
+                first.event().unwrap_or_default() == last.event
+                    && first.bytes().await? == last.data,
+            )
+        };
+        match is_equal.await {
+            Ok(true) => Ok(None),
+            Ok(false) => Err(Refusal::wrong(format_args!(
+                "this Idempotency-Key is already committed as transaction {}, with another event or other data, so nothing \
+                 was appended; give each append its own key, or use `request` if retries may differ",
+                id.0
+            ))),
+            Err(error) => Ok(Some(format!("could not compare with the first attempt: {error}"))),
+        }
     }
 
     /// Like [`Self::settle`], with a result for each member. A repeated group gets the members of its first attempt,

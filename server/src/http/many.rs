@@ -73,8 +73,8 @@ pub(super) fn read(request: &Parts, body: &[u8]) -> Result<Vec<Unit>, Refusal> {
         if members[0].request.is_none() {
             // Independent transactions need a name each. No header has a line feed, so these names are nobody's key.
             members[0].request = idempotency_key(&request.headers)?.map(|key| match index {
-                0 => RequestName::plain(key),
-                _ => RequestName::plain(&format!("{key}\n{index}")),
+                0 => RequestName::of_header(key),
+                _ => RequestName::of_header(&format!("{key}\n{index}")),
             });
         }
     }

@@ -31,12 +31,14 @@ pub(super) struct RequestName {
     /// For the form `MARK.KEY`, the mark and a hash of the key. The whole text is the name, and all its attempts follow
     /// the mark.
     marked: Option<(LogMark, LockId)>,
+    /// Whether the name came in the header, which a proxy may copy to different appends.
+    pub(super) is_header: bool,
 }
 
 impl RequestName {
-    /// A name whose text has no further meaning.
-    pub(super) fn plain(text: &str) -> Self {
-        Self { name: waltz_client::RequestName::new(text), marked: None }
+    /// A name from the header `Idempotency-Key`.
+    pub(super) fn of_header(text: &str) -> Self {
+        Self { name: waltz_client::RequestName::new(text), marked: None, is_header: true }
     }
 
     /// Reads the field `request`.
@@ -47,7 +49,7 @@ impl RequestName {
             check_name("the key after the mark in `request`", key, REQUEST_NAME_BYTES)?;
         }
         let marked = marked.map(|(mark, key)| (mark, PartitionLocalLock::keyed("key", key).id()));
-        Ok(Self { marked, ..Self::plain(text) })
+        Ok(Self { name: waltz_client::RequestName::new(text), marked, is_header: false })
     }
 
     /// The mark that the caller had seen when it created the name, if the name says so.

@@ -41,7 +41,7 @@ fn a_stateless_service_appends_once_with_its_callers_key() {
     let address = node.http.as_ref().unwrap();
     // Each attempt is computed anew, at a newer mark. The header's text is never read as a mark.
     for (at, key) in [("none", "7.a"), ("0", "7.a"), ("0", "\"7.a\"")] {
-        let debit = json!({"at": at, "write": ["account:7"], "data": at});
+        let debit = json!({"at": at, "write": ["account:7"], "data": "25"});
         assert_eq!(send(&node, APPEND, key, &debit).of_status(201)["id"], 0);
     }
     assert_eq!(post(address, 0, &json!({"request": "b", "data": "25"})).of_status(201)["id"], 1);
@@ -110,4 +110,15 @@ fn a_window_repairs_the_names_of_a_trimmed_log_and_survives_a_restore() {
     names(&restored, "--window=1s");
     until(|| names(&restored, "--dry-run")["expired"] == 4);
     assert_eq!(names(&restored, "--off")["window_seconds"], Value::Null);
+}
+
+#[test]
+fn a_key_that_comes_again_with_other_content_is_refused() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--http=0", "--partitions=1"]);
+    assert_eq!(pay(&node, "k").status, 201);
+    for other in [json!({"data": "26"}), json!({"data": "25", "event": "refunded"})] {
+        assert_eq!(send(&node, APPEND, "k", &other).status, 400, "{other}");
+    }
+    assert!(pay(&node, "k").status < 300);
 }
