@@ -17,6 +17,7 @@ from datetime import date, datetime, timezone
 import pytest
 
 import waltz
+import waltz.testing
 
 FOUNDED = datetime(1961, 4, 12, 6, 7, 0, 5, tzinfo=timezone.utc)
 
@@ -120,6 +121,14 @@ def test_a_row_with_a_stored_key_is_an_error_or_a_warning_if_it_differs(client, 
     client.import_rows("shop", [waltz.Row(0, "0, Oslo", partition=0, event="registered")])
     until(lambda: "1 rows were left out although they differ" in caplog.text)
     assert logged(client) == [0, 1, 2]
+
+
+def test_rows_of_equal_length_are_compared_without_their_encrypted_values(client, until, caplog):
+    vault = waltz.Vault(client, waltz.testing.MemoryKeyStore())
+    for towns in ["Oslo", "Rome", "Bern"], ["Oslo", "Riga", "Bern"]:
+        people = [f"{vault.encrypt('7', 'Ada')}, {town}" for town in towns]
+        client.import_rows("people", [waltz.Row(key, data, partition=0) for key, data in enumerate(people)])
+    until(lambda: "1 rows were left out although they differ" in caplog.text)
 
 
 def test_a_row_that_its_entity_would_never_read_is_refused(client):

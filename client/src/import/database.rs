@@ -91,7 +91,8 @@ impl Import {
             let query = Query::new().lock(row_lock(other, &row.key));
             let found =
                 client.retained_history(row.partition, &query, HistoryOptions::new()).await?;
-            if found.transactions.iter().any(|stored| Outline::of(stored) == row.outline()) {
+            if found.transactions.iter().any(|stored| Outline::of(stored).resembles(&row.outline()))
+            {
                 return Ok(Some(format!("has the row with the key {:?} already", row.key)));
             }
         }

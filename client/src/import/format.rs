@@ -11,6 +11,7 @@
 
 use std::time::SystemTime;
 
+use waltz_protocol::codec::hash::stable_hash;
 use waltz_protocol::id::{ClientId, Generation, Mark, PartitionId, ReqId};
 use waltz_protocol::locks::{LockKind, PartitionLocalLock};
 use waltz_protocol::planted::Planted;
@@ -46,13 +47,14 @@ pub(super) struct Doubt {
     pub(super) may_be_intended: bool,
 }
 
-/// What rows with the same key are compared by. The data itself may differ, because encryption is randomized.
+/// The properties by which rows with the same key are compared.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Outline {
     pub(super) partition: PartitionId,
     event: Option<Box<str>>,
     header: u32,
     data_bytes: usize,
+    data_hash: u64,
 }
 
 impl Outline {
@@ -62,15 +64,39 @@ impl Outline {
             event: stored.event().map(Box::from),
             header: stored.header(),
             data_bytes: stored.data_at_hand().len(),
+            data_hash: hash_unencrypted(&stored.data_at_hand()),
         }
     }
+
+    /// Whether the rows may be the same. Their data may differ, because an application can encode or encrypt it.
+    pub(super) fn resembles(self, other: &Self) -> bool {
+        Self { data_hash: other.data_hash, ..self } == *other
+    }
+}
+
+/// Hashes data without the vault's values, which differ in each run because encryption is randomized.
+fn hash_unencrypted(data: &[u8]) -> u64 {
+    let mut is_encrypted = false;
+    stable_hash(data.iter().enumerate().filter_map(|(at, &byte)| {
+        is_encrypted = match is_encrypted {
+            true => byte.is_ascii_alphanumeric() || b"-_.".contains(&byte),
+            false => matches!(data[at..], [b'w', b'a', b'l', b't', b'z', b'1'..=b'9', b'.', ..]),
+        };
+        (!is_encrypted).then_some(byte)
+    }))
 }
 
 impl Prepared {
     pub(super) fn outline(&self) -> Outline {
         let draft = &self.request.draft;
         let (event, header) = (draft.labels.event().map(Box::from), draft.header);
-        Outline { partition: self.partition, event, header, data_bytes: draft.data.len() }
+        Outline {
+            partition: self.partition,
+            event,
+            header,
+            data_bytes: draft.data.len(),
+            data_hash: hash_unencrypted(&draft.data),
+        }
     }
 
     /// Fails unless this row may be left out for an `earlier` row with its key. Returns whether their contents differ.
