@@ -48,7 +48,8 @@ pub enum Error<E> {
         /// The last error, unless the application caught it.
         cause: Option<E>,
     },
-    /// The application caught the error of a statement, and the database transaction could not go on.
+    /// The application caught the error of a statement, and the database transaction could not go on. A rebuild also
+    /// gets this error for a write to another copy's table.
     #[error("nothing was applied, as a statement failed: {0}")]
     StatementFailed(String),
     /// A commit or rollback got past the guard. The partition is stopped.

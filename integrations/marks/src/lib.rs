@@ -80,6 +80,7 @@ pub mod planted;
 mod progress;
 pub mod rows;
 mod schema;
+mod search_path;
 mod sequences;
 mod session;
 mod settings;

@@ -86,6 +86,15 @@ def test_an_existing_database_adopts_its_setting_and_keeps_the_record(
     assert catch_up(sqlite, skip_imports="people", trials=trials) == PEOPLE
 
 
+@pytest.mark.parametrize("is_source", [False, True])
+def test_skipping_the_import_of_another_client_logs_a_warning(cluster, client, sqlite, database, caplog, is_source):
+    with waltz.connect(cluster, callbacks=database(create_tables(sqlite, PEOPLE), skip_imports="people")) as service:
+        service.flush()
+        (service if is_source else client).import_rows("people", rows())
+        service.flush()
+    assert ("another client runs that import" in caplog.text) != is_source
+
+
 def test_a_database_adopts_its_setting_if_0_1_3_has_skipped_a_part_of_the_import(client, store, catch_up):
     catch_up(create_tables(store, PEOPLE))
     client.import_rows("people", rows(partitions=2))

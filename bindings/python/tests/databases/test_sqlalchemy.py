@@ -373,3 +373,15 @@ def test_cancellation_rolls_back_and_returns_the_connection(async_store, transac
 
     asyncio.run(main())
     assert state(store) == ([0, 1, 2], 3)
+
+
+@pytest.mark.parametrize("mode", ["delete", "wal"])
+def test_an_sqlite_file_that_a_migration_left_without_wal_is_reported(sqlite, caplog, mode):
+    sqlite.execute(f"PRAGMA journal_mode = {mode}")
+    engine, table = create_engine(f"sqlite:///{sqlite.name}"), marks_table(MetaData())
+    table.create(engine)
+    with contextlib.closing(Database(engine, lambda *_: None, marks=table)) as database:
+        database.position(0)
+        database.position(1)
+    engine.dispose()
+    assert caplog.text.count("snapshots block `apply`") == (mode != "wal")

@@ -14,9 +14,10 @@ use crate::operation::{Loaded, Reply, Step};
 use crate::options::Options;
 use crate::planted::MarksBug;
 use crate::progress::{Boundaries, Progress};
+use crate::search_path;
 use crate::session::{Session, Setback, bigint, retry};
 use crate::skipped::Selection;
-use crate::statement::{self, Layout, Mode, Purpose, claim_of};
+use crate::statement::{self, Layout, Mode, Purpose, Statement, claim_of};
 
 /// How many transactions a driver is asked to load at a time.
 const LOADS_AT_ONCE: usize = 32;
@@ -302,12 +303,17 @@ impl<E> Session<E> {
             return Ok(failed);
         }
         let finish = Purpose::Finish { partition, from: claim, to: layout.encode(last + 1) };
+        let mut finish = Statement::new(self.options(), layout, finish);
         if dialect == Dialect::Postgres {
+            if self.instance.known().is_rebuild {
+                finish.sql +=
+                    &format!(", {}", search_path::written_serving_table(&self.options().table));
+            }
             for sql in statement::postgres_before_finish() {
                 self.send_with_next(FINISH, sql).await?;
             }
         }
-        let finished = self.execute(FINISH, layout, finish).await?;
+        let finished = self.send(FINISH, finish).await?;
         if finished.count != 1 {
             return Ok(Attempt::Ended);
         }
@@ -315,6 +321,9 @@ impl<E> Session<E> {
             && !planted.has(MarksBug::ApplyToRewrittenTable)
         {
             return Err(migrated(table.to_owned()));
+        }
+        if let Some(table) = finished.text(2) {
+            return Err(search_path::refusal(table).into());
         }
         self.check_for_sequence().await?;
         match self.commit().await {

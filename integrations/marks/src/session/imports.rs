@@ -112,7 +112,15 @@ impl<E> Session<E> {
             || is_awaited
             || self.options().planted.has(MarksBug::SkipImportWithoutEvidence)
         {
-            return Ok(self.record(id, Decision::Skip).await?);
+            let decision = self.record(id, Decision::Skip).await?;
+            if decision == Decision::Skip && !is_confirmed {
+                self.warn(format!(
+                    "the database skips the import {id:?}, as its settings say, but another client runs that import. \
+                     If the rows did not come from this database, it lacks them: rebuild it from empty tables"
+                ))
+                .await;
+            }
+            return Ok(decision);
         }
         // Another partition may have decided meanwhile.
         let decision = self.recorded(id).await?.filter(|it| *it != Decision::Open);

@@ -31,8 +31,25 @@ impl<E> Session<E> {
             true => self.try_migrate(&[]).await?,
             false => self.detect().await??,
         };
-        self.instance.known().layout = Some(layout);
+        let was_unknown = self.instance.known().layout.replace(layout).is_none();
+        if was_unknown && self.options().dialect == Dialect::Sqlite {
+            self.check_journal_mode().await?;
+        }
         Ok(layout)
+    }
+
+    /// A migration tool that creates the marks table does not switch SQLite to WAL mode.
+    async fn check_journal_mode(&mut self) -> Result<(), Setback<E>> {
+        self.begin(Mode::Autocommit).await?;
+        let mode = self.query("read the journal mode", "PRAGMA journal_mode").await?;
+        self.release().await;
+        if let Some(mode @ ("delete" | "truncate" | "persist")) = mode.text(0) {
+            self.warn(format!(
+                "the SQLite file has the journal mode {mode:?}, so snapshots block `apply`; execute `PRAGMA journal_mode = WAL` once"
+            ))
+            .await;
+        }
+        Ok(())
     }
 
     /// Reads the table in each layout until one fits. The inner error says that none does.
