@@ -124,3 +124,15 @@ def test_before_commit_cannot_commit(sqlite, transactions):
     with contextlib.closing(database), pytest.raises(waltz.DatabaseError, match="commit"):
         database.apply_some(transactions)
     assert sqlite.execute(QUERY) == [(0,)]
+
+
+def test_an_after_commit_listener_is_reported_once(sqlite, transactions, caplog):
+    def send_mail(_session):
+        raise AssertionError
+
+    sessions = sessionmaker()
+    event.listen(sessions, "after_commit", send_mail)
+    with contextlib.closing(Database(engine_of(sqlite), insert, sessions=sessions)) as database:
+        database.position(0)
+        database.apply_some(transactions)
+    assert caplog.text.count("send_mail does not run") == 1

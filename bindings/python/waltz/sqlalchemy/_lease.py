@@ -6,6 +6,8 @@ All of this is synchronous code. `AsyncDatabase` runs it in a greenlet, as SQLAl
 import contextlib
 import contextvars
 import copy
+import functools
+import logging
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
@@ -216,6 +218,8 @@ class SessionLease(Lease):
         if self._mode == "write":
             event.remove(session, "before_commit", self._before_session_commit)
             session.dispatch.before_commit(session)
+            for listener in session.dispatch.after_commit:
+                _warn_of_after_commit(getattr(listener, "__qualname__", type(listener).__name__))
         # Listeners of a flush may change further objects.
         for _ in range(_MOST_FLUSHES):
             session.flush()
@@ -303,6 +307,16 @@ def new_marks(
 def _has_begin_listeners(target: Engine | Connection) -> bool:
     """A listener for "engine_connect" may add some to each connection."""
     return len(target.dispatch.begin) + len(target.dispatch.engine_connect) > 0
+
+
+@functools.cache
+def _warn_of_after_commit(listener: str) -> None:
+    """Warns once for each listener."""
+    logging.getLogger("waltz").warning(
+        "the `after_commit` listener %s does not run after `apply`, because Waltz never commits a session: "
+        "use a worker for effects that follow a commit",
+        listener,
+    )
 
 
 def _refuse_commit(connection: _LeasedConnection) -> None:

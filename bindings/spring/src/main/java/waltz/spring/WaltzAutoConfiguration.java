@@ -22,6 +22,7 @@ import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.health.autoconfigure.contributor.ConditionalOnEnabledHealthIndicator;
 import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.boot.sql.init.dependency.DependsOnDatabaseInitialization;
+import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Lazy;
@@ -69,7 +70,8 @@ public final class WaltzAutoConfiguration {
 
     @Bean
     @ConditionalOnProperty("waltz.rebuild.name")
-    RebuildRunner waltzRebuildRunner(WaltzProperties properties, AutowireCapableBeanFactory beans) {
+    RebuildRunner waltzRebuildRunner(WaltzProperties properties, AutowireCapableBeanFactory beans,
+        ApplicationContext context) {
         String name = properties.rebuild().name();
         return new RebuildRunner(properties.rebuild().compare(), () -> {
             SpringCallbacks callbacks = callbacks(properties, beans);
@@ -81,6 +83,7 @@ public final class WaltzAutoConfiguration {
                     + "waltz.database.skip-imports. Clear that property for the rebuild");
             }
             WaltzClientConfig config = clientConfig(properties, beans);
+            RepeatedEffects.warn(context);
             return properties.rebuild().adopt() ? Rebuild.adopt(name, callbacks, config)
                 : Rebuild.start(name, callbacks, config);
         });
@@ -88,7 +91,8 @@ public final class WaltzAutoConfiguration {
 
     @Bean
     @ConditionalOnProperty("waltz.rebuild.rehearse")
-    RehearsalRunner waltzRehearsalRunner(WaltzProperties properties, AutowireCapableBeanFactory beans) {
+    RehearsalRunner waltzRehearsalRunner(WaltzProperties properties, AutowireCapableBeanFactory beans,
+        ApplicationContext context) {
         return new RehearsalRunner(() -> {
             SpringCallbacks copy = callbacks(properties, beans);
             if (copy == null) {
@@ -96,6 +100,7 @@ public final class WaltzAutoConfiguration {
             }
             ImportSource source = beans.getBean(properties.rebuild().rehearse(), ImportSource.class);
             ServingDatabase original = new ServingDatabase(properties.rebuild().compare());
+            RepeatedEffects.warn(context);
             return original.rehearse(source, copy, clientConfig(properties, beans));
         });
     }

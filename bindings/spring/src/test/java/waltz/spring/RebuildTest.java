@@ -16,14 +16,22 @@ import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.extension.ExtendWith;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.context.event.ApplicationStartedEvent;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.ApplicationListener;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.scheduling.annotation.Scheduled;
+import org.springframework.scheduling.annotation.ScheduledAnnotationBeanPostProcessor;
+import org.springframework.transaction.event.TransactionPhase;
+import org.springframework.transaction.event.TransactionalEventListener;
+import org.springframework.transaction.event.TransactionalEventListenerFactory;
 import waltz.client.Draft;
 import waltz.client.Job;
 import waltz.client.NotFoundException;
@@ -44,6 +52,18 @@ class RebuildTest {
         @WaltzWorker(name = "mail", events = "placed")
         void mail(Job job) {
         }
+
+        @TransactionalEventListener
+        void notifyCustomer(String event) {
+        }
+
+        @TransactionalEventListener(phase = TransactionPhase.BEFORE_COMMIT)
+        void writeAudit(String event) {
+        }
+
+        @Scheduled(fixedDelay = 3_600_000)
+        void sendReport() {
+        }
     }
 
     /** The context, once it has started, and the end of {@link SpringApplication#run}. */
@@ -54,6 +74,8 @@ class RebuildTest {
         SpringApplication spring = new SpringApplication(WaltzAutoConfiguration.class, Script.class, Jobs.class);
         spring.addInitializers((GenericApplicationContext beans) -> {
             beans.registerBean(WaltzClientConfig.class, () -> cluster.config());
+            beans.registerBean(TransactionalEventListenerFactory.class);
+            beans.registerBean(ScheduledAnnotationBeanPostProcessor.class);
             beans.registerBean(DataSource.class, () -> new DriverManagerDataSource(url));
             beans.registerBean(JdbcTemplate.class, () -> new JdbcTemplate(beans.getBean(DataSource.class)));
             beans.registerBean(DataSourceTransactionManager.class,
@@ -118,6 +140,15 @@ class RebuildTest {
             "--waltz.rebuild.compare.marks=old_marks", "--waltz.rebuild.compare.tables=old_note=note");
         String message = assertThrows(Exception.class, () -> run.end().get()).getMessage();
         assertTrue(message.contains("column text: \"edited\" in the original, but \"a\" in the copy"), message);
+    }
+
+    @Test
+    @ExtendWith(OutputCaptureExtension.class)
+    void aRebuildNamesTheListenersAndTasksThatItRepeats(CapturedOutput output) throws Exception {
+        run("--waltz.rebuild.name=v2", "--logging.level.waltz=warn").context().get().close();
+        String logged = output.getAll();
+        assertTrue(logged.contains("notifyCustomer") && logged.contains("sendReport"), logged);
+        assertFalse(logged.contains("writeAudit"), logged);
     }
 
     private List<String> notes() {
