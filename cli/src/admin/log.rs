@@ -18,7 +18,7 @@ use waltz_admin::operate::request_names::{
 };
 use waltz_admin::values::parse_bytes;
 use waltz_client::tools::survey::terms;
-use waltz_client::{LogChange, LogId, LogSettings, OperatorRequest, RetentionHolds};
+use waltz_client::{Client, LogChange, LogId, LogSettings, OperatorRequest, RetentionHolds};
 use waltz_core::cluster::{DEFAULT_LOG, MAX_PARTITIONS, MAX_REPLICAS};
 use waltz_core::text::duration::{format_duration, parse_duration};
 
@@ -232,9 +232,13 @@ pub(super) async fn run(command: LogCommand) -> anyhow::Result<Exit> {
 
 async fn create(args: CreateArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
+    let sets_retention = args.settings.sets_retention();
     let settings = args.settings.over(LogSettings::default());
     let wanted =
         NewLog { name: args.name, partitions: args.partitions, replicas: args.replicas, settings };
+    if sets_retention {
+        warn_unless_archived(&operator.client, &wanted.name, None).await;
+    }
     let exit = create_log(&mut operator, wanted).await?;
     operator.leave(exit).await
 }
@@ -242,7 +246,10 @@ async fn create(args: CreateArgs) -> anyhow::Result<Exit> {
 async fn alter(args: AlterArgs) -> anyhow::Result<Exit> {
     let AlterArgs { change, name, rename, partitions, settings, reset } = args;
     let mut operator = change.operator().await?;
-    let (_, log) = find(&operator, &name).await?;
+    let (id, log) = find(&operator, &name).await?;
+    if settings.sets_retention() {
+        warn_unless_archived(&operator.client, &name, Some(id)).await;
+    }
     let before = if reset { LogSettings::default() } else { log.settings.clone() };
     let settings = Some(settings.over(before)).filter(|settings| *settings != log.settings);
     let change = LogChange { name: rename, partitions, settings };
@@ -251,6 +258,20 @@ async fn alter(args: AlterArgs) -> anyhow::Result<Exit> {
     }
     let granted = operator.ask(OperatorRequest::AlterLog { name, change }).await?;
     operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
+}
+
+/// Warns that retention deletes the only copy of transactions. `id` is `None` for a log that does not exist yet.
+async fn warn_unless_archived(client: &Client, name: &str, id: Option<LogId>) {
+    let has_no_archive = |holds: RetentionHolds| match id {
+        Some(id) => holds.archives(id).is_empty(),
+        None => holds.new_logs().is_empty(),
+    };
+    if terms(client).await.is_ok_and(has_no_archive) {
+        tracing::warn!(
+            "log {name} has no archive, so retention deletes its transactions for good, and a database can then no \
+             longer be rebuilt from it. To keep them, start the nodes with --archive and --archive-keep"
+        );
+    }
 }
 
 async fn confirm(args: ConfirmLogArgs) -> anyhow::Result<Exit> {
@@ -343,6 +364,10 @@ fn archives(holds: &RetentionHolds, log: LogId) -> String {
 }
 
 impl SettingsArgs {
+    fn sets_retention(&self) -> bool {
+        self.retain_age.is_some() || self.retain_bytes.is_some()
+    }
+
     /// What was set before, but for what is set now.
     fn over(self, before: LogSettings) -> LogSettings {
         LogSettings {

@@ -1,6 +1,6 @@
 //! `waltz backup restore`: appends the transactions of a backup file to an empty partition, and verifies the result.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
@@ -10,8 +10,8 @@ use waltz_admin::command::connect::{ServerArgs, connect, require_partition};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Output;
 use waltz_client::{
-    AppendError, AppendRefusal, AppendRequest, Client, Mark, NoDatabase, PartitionId, Partitions,
-    RefusedAppend, Transaction, TransactionId,
+    AppendError, AppendRefusal, AppendRequest, Client, EventKind, Mark, NoDatabase, PartitionId,
+    Partitions, RefusedAppend, Transaction, TransactionId,
 };
 use waltz_core::limits::Limits;
 
@@ -58,6 +58,12 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<Exit> {
          start at 0; add --renumber if nothing depends on the old ids",
         holds.first
     );
+    if has_worker_records(&args.from)? {
+        tracing::warn!(
+            "the backup has records of workers. Restored transactions get new commit times, which changes job ids and \
+             timers' deadlines, and can repeat messages. To keep the times, restore the whole log with `waltz restore`"
+        );
+    }
     let partition = PartitionId(args.partition);
     // What a log has taken once it takes again.
     let client_config = args.server.config().limits(Limits::WIDEST);
@@ -87,6 +93,17 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<Exit> {
     }
     output.flush()?;
     Ok(Exit::Success)
+}
+
+fn has_worker_records(backup: &Path) -> anyhow::Result<bool> {
+    let mut reader = BackupReader::open(backup)?;
+    while let Some(record) = reader.next_record()? {
+        let kind = EventKind::of(Transaction::of_record(record)?.event());
+        if matches!(kind, EventKind::Bookkeeping | EventKind::Envelope) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Appends what the partition lacks, and compares all of it. How many transactions it has then, and had before.

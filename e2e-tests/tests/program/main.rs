@@ -87,3 +87,4 @@ mod small_disk;
 mod support;
 mod upgrade;
 mod versions;
+mod warnings;

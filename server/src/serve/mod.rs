@@ -110,6 +110,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     let _named = shards[0].named().entered();
     let shares = Shares::claim(&settings, shards.len() as u32);
     let Validated { shards: mut prepared, tls, http_tls } = validate(&settings, listen, shards)?;
+    node::warn_of_unarchived_retention(&settings);
     for shard in &mut prepared {
         shard.limit_clients(shares);
         shard.set_awaits_upgrade(protocol.awaits_upgrade);

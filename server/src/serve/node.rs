@@ -93,6 +93,26 @@ pub fn node_config(settings: &Settings, listen: SocketAddr) -> Result<NodeConfig
     Ok(config)
 }
 
+/// Warns if retention trims transactions that this node can't read back from an archive.
+pub(super) fn warn_of_unarchived_retention(settings: &Settings) {
+    let retention = &settings.retention;
+    if settings.archive.url.is_some() || !has(settings, Role::Server) {
+        return;
+    }
+    if retention.bytes.is_some() || retention.age.is_some() || retention.consumed {
+        tracing::warn!(
+            "retention is on without --archive (archive.url): once a log is trimmed, a database can no longer be \
+             rebuilt from it"
+        );
+    }
+    if retention.consumed {
+        tracing::warn!(
+            "--trim-consumed (retention.consumed) trims as soon as a partition has any consumer, even a rebuild or a \
+             worker; register a consumer for each service's database first"
+        );
+    }
+}
+
 /// What the node uses its disk for.
 fn storage_config(settings: &StorageSettings) -> Result<StorageConfig, Conflict> {
     let slack_bytes = settings.slack.0;

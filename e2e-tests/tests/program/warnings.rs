@@ -1,0 +1,64 @@
+//! Tests the warnings of settings and commands that are allowed, but can lose data.
+
+use std::fs::{self, File};
+
+use super::archive_follow::{append, wait_until};
+use super::restore::done;
+use super::support::Node;
+
+/// Runs a command that has to succeed, and returns its standard error.
+fn warnings<const N: usize>(node: &Node, args: [&str; N]) -> String {
+    String::from_utf8(done(node.run(args)).stderr).unwrap()
+}
+
+#[test]
+fn a_trim_names_the_archive_and_the_consumer_that_it_overtakes() {
+    let (data, archive) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let node = Node::start(data.path(), &["--partitions=1"]);
+    append(&node, 0, 3);
+    done(node.run(["archive", "follow", archive.path().to_str().unwrap(), "--once"]));
+    done(node.run(["consumer", "set", "--partition=0", "--name=audit", "--applied=2"]));
+    append(&node, 0, 1);
+    let trim =
+        |to| warnings(&node, ["admin", "partition", "trim", "--partition=0", to, "--dry-run"]);
+    for text in ["\"audit\" has not reached transaction 3", "a permanent gap"] {
+        wait_until(|| trim("--to=3").contains(text), text);
+    }
+    wait_until(|| trim("--to=2").is_empty(), "a trim behind both marks has no warning");
+}
+
+#[test]
+fn a_node_warns_of_retention_without_an_archive() {
+    let directory = tempfile::tempdir().unwrap();
+    let (data, log) = (directory.path().join("data"), directory.path().join("log"));
+    let _node =
+        Node::start_in(&[], &data, &["--trim-consumed"], File::create(&log).unwrap().into());
+    for text in ["retention is on without --archive", "even a rebuild"] {
+        wait_until(|| fs::read_to_string(&log).unwrap().contains(text), text);
+    }
+}
+
+#[test]
+fn setting_the_retention_of_a_log_without_an_archive_warns() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--partitions=1"]);
+    let warns = |verb, flag| {
+        warnings(&node, ["admin", "log", verb, "orders", flag]).contains("has no archive")
+    };
+    assert!(warns("create", "--retain-age=7d"));
+    assert!(warns("alter", "--retain-bytes=1G"));
+    assert!(!warns("alter", "--quota=2G"));
+}
+
+#[test]
+fn restoring_a_partition_warns_if_it_has_records_of_workers() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start(&directory.path().join("data"), &["--partitions=2"]);
+    for (event, warns) in [("ordered", false), ("waltz-jobs", true)] {
+        let file = directory.path().join(event).display().to_string();
+        done(node.run(["append", "--partition=0", "--event", event, "--data=x"]));
+        done(node.run(["backup", "create", "--partition=0", "--to", &file]));
+        let said = warnings(&node, ["backup", "restore", "--partition=1", "--from", &file]);
+        assert_eq!(said.contains("changes job ids"), warns, "{said}");
+    }
+}
