@@ -61,6 +61,11 @@ impl Taps {
         tap
     }
 
+    /// Returns how many taps a partition had when its newest tap was opened.
+    pub(crate) fn count_in(&self, partition: PartitionId) -> usize {
+        locked(&self.open).get(&partition).map_or(0, Vec::len)
+    }
+
     /// Wakes the reader of another client's tap whenever this client has applied transactions.
     pub(crate) fn wake_also(&self, partition: PartitionId, tap: &Arc<Tap>) {
         add(locked(&self.woken).entry(partition).or_default(), tap);

@@ -27,6 +27,11 @@ pub(super) struct Detector {
 }
 
 impl Detector {
+    /// Whether the last call of [`Self::steps`] found a member whose silence has to be timed.
+    pub(super) fn is_watching(&self) -> bool {
+        self.call.is_some() || !self.silent.is_empty()
+    }
+
     /// Whether a heartbeat is due, to spare a large roster the roll call that this member's silence would cause.
     /// `heard` is the member's newest record, or `None` if its silence does not matter.
     pub(super) fn needs_heartbeat(

@@ -44,7 +44,7 @@ use crate::values::planted::ClientBug;
 /// The limits of a batch. The count is halved whenever a server refuses a batch.
 pub(super) const BATCH_JOBS: usize = 512;
 pub(super) const BATCH_BYTES: usize = 256 << 10;
-/// The wait after an append has failed, and the longest time between two polls.
+/// The wait after an append has failed, and the longest time between two polls of a member that is not dormant.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
 /// How long other members leave a timer to the owner of its slot.
 const OWNER_LEAD: Duration = Duration::from_millis(20);
@@ -230,6 +230,17 @@ impl Member {
 
     pub(super) fn is_running(&self) -> bool {
         !self.running.is_empty()
+    }
+
+    /// Whether the member has joined, and has no job, timer, message or append, and no other member to watch. Only a new
+    /// transaction can give it work.
+    pub(super) fn is_dormant(&self, now: Time) -> bool {
+        self.active.is_empty()
+            && self.flights.is_empty()
+            && self.queue.size() == 0
+            && self.membership().is_some()
+            && now >= self.paused_until
+            && !self.detector.is_watching()
     }
 
     fn uncommitted(&self) -> impl Iterator<Item = &Finished> {

@@ -25,7 +25,8 @@ use super::checkpoint::{Base, Checkpoint, Extension};
 use super::claims::{Claim, Claims, Note, Watch};
 use super::definitions::{Definition, Definitions};
 use super::format::{
-    CheckpointHead, Control, KeyHash, MemberId, Name, Progress, Sent, Step, is_reserved, micros,
+    CHECKPOINT, CheckpointHead, Control, KeyHash, MemberId, Name, Progress, Sent, Step,
+    is_reserved, micros,
 };
 use super::roster::{Roster, mix};
 use crate::values::import_labels::is_exempt_from_jobs;
@@ -83,6 +84,8 @@ pub(super) struct Queue {
     pub(super) head: (CheckpointHead, Mark),
     /// How many jobs were finished since then.
     pub(super) finished: u64,
+    /// How many parts of any worker's checkpoints this process has seen since then.
+    pub(super) checkpoint_parts: u64,
     /// How many events are normally kept in memory.
     window: usize,
     pub(super) planted: Planted,
@@ -125,6 +128,7 @@ impl Queue {
             time,
             head,
             finished,
+            checkpoint_parts: 0,
             window,
             planted,
         };
@@ -337,6 +341,7 @@ impl Queue {
             return Ok(());
         }
         let event = record.labels().event().unwrap_or_default();
+        self.checkpoint_parts += u64::from(event == CHECKPOINT);
         let control = if is_reserved(event) { self.name.control(record)? } else { None };
         self.backlog.mark = id.mark();
         if self.scanned.next() == id {
@@ -476,7 +481,9 @@ impl Queue {
                 self.backlog.release(job);
             }
             (Step::Discard(job), _) if self.backlog.is_parked(job) => self.finish(job),
-            (Step::Checkpoint(head), _) => (self.head, self.finished) = ((head, self.mark), 0),
+            (Step::Checkpoint(head), _) => {
+                (self.head, self.finished, self.checkpoint_parts) = ((head, self.mark), 0, 0)
+            }
             (Step::Retry(_) | Step::Discard(_), _)
             | (Step::Join | Step::Leave | Step::HandOver(_) | Step::Prioritize(_), None) => {}
         }

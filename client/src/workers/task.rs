@@ -34,6 +34,9 @@ use crate::values::transaction::Transaction;
 
 /// The wait after an error.
 const RETRY: Duration = Duration::from_secs(1);
+/// A dormant member waits one [`PAUSE`] for every so many workers of its client, up to the longest wait.
+const WORKERS_PER_PAUSE: usize = 8;
+const LONGEST_DORMANT_WAIT: Duration = Duration::from_secs(1);
 
 enum Event {
     Appended(u64, Result<TransactionId, AppendError>),
@@ -315,6 +318,7 @@ impl Task<'_> {
         self.start_relays(member);
         self.start_checkpoint(member, now.time);
         self.start_report(member, now.time);
+        let is_dormant = committed.is_empty() && member.is_dormant(now.time);
         let has_ended =
             demand == Demand::Closing && member.has_left() && member.are_results_applied();
         let (notices, problem) = (std::mem::take(&mut member.notices), member.problem(*partition));
@@ -325,7 +329,17 @@ impl Task<'_> {
             tracing::warn!(worker = engine.name.text, "job {}/{id}: {text}", partition.0);
         }
         problem.into_iter().for_each(|problem| engine.report(*partition, problem));
-        (!has_ended).then_some(wait)
+        (!has_ended).then(|| if is_dormant { self.dormant_wait(now.time).max(wait) } else { wait })
+    }
+
+    /// The time until a dormant member's next poll. It is longer in a client with many workers, whose polls would
+    /// otherwise keep the processor busy. A transaction or a close still wakes the task at once.
+    fn dormant_wait(&self, now: Time) -> Duration {
+        let workers = self.store.client.shared.taps.count_in(self.store.partition);
+        // Polls renew `State::active_at`, which expires after a lease.
+        let longest = LONGEST_DORMANT_WAIT.min(self.engine.options.lease / 3);
+        let wait = longest.min(PAUSE * (workers / WORKERS_PER_PAUSE) as u32);
+        self.report_at.map_or(wait, |due| wait.min(due.since(now)))
     }
 
     /// Repeats a changed definition once all partitions have it, so that later processes can open without some of them.
@@ -392,7 +406,9 @@ impl Task<'_> {
         let (Some(rank), Some(last)) = (member.rank(), self.checkpointed_at) else { return };
         let window = engine.options.window as u64;
         let least = if now.since(last) >= 6 * engine.options.report_every {
-            window.min(128)
+            // Checkpoints take up to two records for each part, and may be only half of the work. Many idle workers
+            // would otherwise make each other's checkpoints due for ever.
+            window.min(128.max(4 * queue.checkpoint_parts))
         } else {
             window
         };

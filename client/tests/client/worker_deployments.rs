@@ -141,6 +141,34 @@ async fn a_large_roster_is_replaced_with_few_records_and_still_evicts_the_dead()
     assert_eq!(results(&client).await, 200);
 }
 
+#[tokio::test(start_paused = true)]
+async fn many_idle_workers_stop_writing_and_still_react_at_once() {
+    let config = TestClusterConfig { partitions: 1, ..Default::default() };
+    let cluster = TestCluster::start_with(config).unwrap();
+    let client = cluster.client(NoDatabase::newest()).await;
+    for number in 0..70 {
+        serve(&client, WorkerOptions::new(format!("idle-{number}")), None).await;
+        sleep(SECOND / 10).await;
+    }
+    let worker = serve(&client, options(), None).await;
+    // This traffic makes a checkpoint of every worker due.
+    let traffic = (0..600).map(|_| AppendRequest::new("")).reduce(AppendRequest::followed_by);
+    client.append(P, traffic.unwrap()).await.unwrap();
+    let before = client.end_of(P).await.unwrap().count();
+    sleep(62 * SECOND).await;
+    assert_eq!(client.end_of(P).await.unwrap().count() - before, 2 * 71);
+
+    for count in 1..=3 {
+        sleep(SECOND / 4).await;
+        order(&client, "a", "").await;
+        sleep(SECOND / 20).await;
+        assert_eq!(results(&client).await, count);
+    }
+    let began = Instant::now();
+    worker.close().await;
+    assert!(began.elapsed() < SECOND / 10);
+}
+
 /// Starts a cluster whose partitions have one replica each. Returns it with the only node that stores `partition`.
 async fn unreplicated(partition: PartitionId) -> (TestCluster, Client, NodeId) {
     let config = TestClusterConfig { nodes: 3, replicas: 1, partitions: 3, ..Default::default() };
