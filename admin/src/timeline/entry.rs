@@ -1,15 +1,14 @@
 //! The entries of a timeline, and their wording.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use humantime::{format_rfc3339_micros, format_rfc3339_seconds};
 use serde::Serialize;
 use waltz_client::Transaction;
-use waltz_client::workers::{Bookkeeping, BookkeepingEntry};
+use waltz_client::workers::{Bookkeeping, BookkeepingEntry, DecodedEnvelope, EnvelopePurpose};
 use waltz_core::text::duration::format_duration;
 use waltz_core::text::escape::Quoted;
 
-use super::envelope::{Envelope, Purpose};
 use crate::workers::JobId;
 
 /// An entry shows this many bytes of a transaction's data.
@@ -44,7 +43,10 @@ impl Entry {
         }
     }
 
-    pub(super) fn of_transaction(transaction: &Transaction, envelope: Option<&Envelope>) -> Self {
+    pub(super) fn of_transaction(
+        transaction: &Transaction,
+        envelope: Option<&DecodedEnvelope>,
+    ) -> Self {
         let (kind, text) = match (envelope, transaction.event()) {
             (Some(envelope), _) => describe_envelope(envelope),
             (None, Some(event)) => ("event", format!("event {}", Quoted(event))),
@@ -97,24 +99,20 @@ pub fn describe_bookkeeping(transaction: &Transaction) -> Option<String> {
     })
 }
 
-fn describe_envelope(envelope: &Envelope) -> (&'static str, String) {
+fn describe_envelope(envelope: &DecodedEnvelope) -> (&'static str, String) {
     let name = format!("{} for worker {}", Quoted(&envelope.key), Quoted(&envelope.worker));
     match envelope.purpose {
-        Purpose::Timer(deadline) => {
-            ("timer", format!("timer {name} was set to {}", time_text(deadline)))
+        EnvelopePurpose::Timer(deadline) => {
+            ("timer", format!("timer {name} was set to {}", format_rfc3339_seconds(deadline)))
         }
-        Purpose::Cancellation => ("timer", format!("timer {name} was cancelled")),
-        Purpose::Message(to) => {
+        EnvelopePurpose::Cancellation => ("timer", format!("timer {name} was cancelled")),
+        EnvelopePurpose::Message(to) => {
             ("message", format!("message {name} was sent to partition {}", to.0))
         }
-        Purpose::Delivery(from) => ("message", format!("message {name} arrived from {from}")),
+        EnvelopePurpose::Delivery(from, id) => {
+            ("message", format!("message {name} arrived from {}", JobId(from, id)))
+        }
     }
-}
-
-/// RFC 3339 ends with the year 9999, and a timer's label may name any time.
-fn time_text(time: SystemTime) -> String {
-    let last = SystemTime::UNIX_EPOCH + Duration::from_secs(253_402_300_799);
-    format_rfc3339_seconds(time.min(last)).to_string()
 }
 
 fn preview(transaction: &Transaction) -> String {

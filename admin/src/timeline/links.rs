@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use waltz_client::workers::{Bookkeeping, BookkeepingEntry};
+use waltz_client::workers::{Bookkeeping, BookkeepingEntry, DecodedEnvelope, EnvelopePurpose};
 use waltz_client::{HistoryOptions, Mark, PartitionId, Transaction, TransactionId};
 
 use super::attempts::Job;
-use super::envelope::{Envelope, Purpose};
 use super::{Entry, Search, Subject};
 use crate::workers::JobId;
 
@@ -22,7 +21,7 @@ impl Search<'_> {
         if is_by_group && matches!(self.subject, Subject::Key(key) if key.excludes(&transaction)) {
             return Ok(());
         }
-        let envelope = Envelope::of(&transaction, &self.workers);
+        let envelope = DecodedEnvelope::of(&transaction, &self.workers);
         let mut entry = Entry::of_transaction(&transaction, envelope.as_ref());
         if is_by_group && envelope.is_none() {
             entry.text.push_str(", in the same atomic group");
@@ -72,11 +71,11 @@ impl Search<'_> {
     async fn follow_envelope(
         &mut self,
         transaction: &Transaction,
-        envelope: &Envelope,
+        envelope: &DecodedEnvelope,
     ) -> anyhow::Result<Job> {
         let (partition, mut job) = (transaction.partition(), Job::default());
         let is_job = match envelope.purpose {
-            Purpose::Timer(deadline) => {
+            EnvelopePurpose::Timer(deadline) => {
                 let (after, options) = (Mark::at(transaction.id()), HistoryOptions::new().limit(1));
                 let next =
                     self.reader.read(partition, &envelope.timer_query(), after, options).await?;
@@ -89,10 +88,10 @@ impl Search<'_> {
                     Some(self.reader.client.mark_before(partition, deadline).await?.max(after));
                 replacement.is_none()
             }
-            Purpose::Cancellation => false,
-            Purpose::Message(to) => !self.find_delivery(transaction, envelope, to).await?,
-            Purpose::Delivery(message) => {
-                self.enqueue(message, false);
+            EnvelopePurpose::Cancellation => false,
+            EnvelopePurpose::Message(to) => !self.find_delivery(transaction, envelope, to).await?,
+            EnvelopePurpose::Delivery(from, message) => {
+                self.enqueue(JobId(from, message), false);
                 true
             }
         };
@@ -104,22 +103,23 @@ impl Search<'_> {
     async fn find_delivery(
         &mut self,
         message: &Transaction,
-        envelope: &Envelope,
+        envelope: &DecodedEnvelope,
         to: PartitionId,
     ) -> anyhow::Result<bool> {
         let Some(sent) = message.time().filter(|_| to.0 < self.reader.client.partitions()) else {
             return Ok(false);
         };
         let id = JobId(message.partition(), message.id());
-        let (query, origin) = (envelope.delivery_query(), format!("{id}/"));
+        let query = envelope.delivery_query();
         let (mut after, mut count) =
             (self.reader.client.mark_before(to, sent - CLOCK_SKEW).await?, 0);
         while count <= self.limits.scan {
             let page = self.reader.read(to, &query, after, HistoryOptions::new().partial()).await?;
-            let mut deliveries = page.transactions.iter();
-            if let Some(delivery) = deliveries
-                .find(|one| one.label("from").is_some_and(|from| from.starts_with(&origin)))
-            {
+            let delivery = page.transactions.iter().find(|delivery| {
+                let purpose = DecodedEnvelope::of(delivery, &self.workers).map(|it| it.purpose);
+                purpose == Some(EnvelopePurpose::Delivery(id.0, id.1))
+            });
+            if let Some(delivery) = delivery {
                 self.enqueue(JobId(to, delivery.id()), false);
                 return Ok(true);
             }

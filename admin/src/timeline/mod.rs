@@ -7,7 +7,6 @@
 
 mod attempts;
 mod entry;
-mod envelope;
 mod links;
 mod reader;
 mod subject;

@@ -23,7 +23,7 @@ use super::rule::{Definition, Rule};
 use crate::values::context::AppendRequest;
 use crate::values::transaction::Transaction;
 pub(super) use crate::workers::format::NEVER;
-use crate::workers::format::{hashed, system_time_of, timer_lock_text};
+use crate::workers::format::{hashed, system_time_of, timer_deadline, timer_lock_text};
 use crate::workers::{Timer, WorkerError};
 
 pub(super) const KEY: &str = "next";
@@ -115,10 +115,7 @@ pub(super) fn deadline_of<'a>(
     label: impl Fn(&str) -> Option<&'a str>,
     committed: WallTime,
 ) -> WallTime {
-    let number = |name| label(name)?.parse::<u64>().ok();
-    WallTime(
-        number("at").unwrap_or_else(|| committed.0.saturating_add(number("after").unwrap_or(0))),
-    )
+    timer_deadline(label, Some(committed)).unwrap_or(committed)
 }
 
 /// A schedule's name, and the records and queries that follow from it.

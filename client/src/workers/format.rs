@@ -220,6 +220,15 @@ pub(super) fn route_of(to: PartitionId, message: &Transaction) -> u64 {
     KeyHash::of(&format!("{}/{}", to.0, message.label("key").unwrap_or_default())).0
 }
 
+/// Reads the deadline in a timer's labels. A delay counts from the commit time.
+pub(crate) fn timer_deadline<'a>(
+    label: impl Fn(&str) -> Option<&'a str>,
+    committed: Option<WallTime>,
+) -> Option<WallTime> {
+    let number = |name| label(name)?.parse::<u64>().ok();
+    number("at").or_else(|| Some(committed?.0.saturating_add(number("after")?))).map(WallTime)
+}
+
 /// Explains why a timer or message in a job's result could never run.
 pub(super) fn check_result(
     result: Option<&AppendRequest>,
@@ -230,16 +239,16 @@ pub(super) fn check_result(
 }
 
 fn check_record(labels: &Labels, now: impl Fn() -> WallTime) -> Result<(), &'static str> {
-    let number = |name| labels.get(name)?.parse::<u64>().ok();
-    let delay = || number("at").map(|at| at.saturating_sub(now().0)).or_else(|| number("after"));
+    let delay =
+        |now| Some(timer_deadline(|name| labels.get(name), Some(now))?.0.saturating_sub(now.0));
     match labels.event() {
         Some(TIMER | MESSAGE | CANCELLATION) if labels.get("key").is_none() => {
             Err("it has a timer or message without the label `key`")
         }
-        Some(TIMER) if delay().is_none_or(|delay| delay > LONGEST_DELAY) => {
+        Some(TIMER) if delay(now()).is_none_or(|delay| delay > LONGEST_DELAY) => {
             Err("it has a timer without a valid deadline within 1,000 years")
         }
-        Some(MESSAGE) if number("to").is_none_or(|to| u32::try_from(to).is_err()) => {
+        Some(MESSAGE) if labels.get("to").is_none_or(|to| to.parse::<u32>().is_err()) => {
             Err("it has a message without a valid destination")
         }
         _ => Ok(()),
@@ -335,13 +344,12 @@ impl Name {
             return Ok(None);
         }
         let labels = record.labels();
-        let number = |name| labels.get(name)?.parse::<u64>().ok();
         let timer =
             || labels.get("key").filter(|key| changes(self.timer_lock(key))).map(KeyHash::of);
         let parse = |event| match event? {
             TIMER => {
-                let after = || Some(record.time()?.0.saturating_add(number("after")?));
-                Some(Control::Timer(timer()?, WallTime(number("at").or_else(after)?)))
+                let deadline = timer_deadline(|name| labels.get(name), record.time())?;
+                Some(Control::Timer(timer()?, deadline))
             }
             CANCELLATION => timer().map(Control::Cancellation),
             MESSAGE => labels

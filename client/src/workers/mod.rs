@@ -32,6 +32,7 @@ mod claims;
 mod closing;
 mod companion;
 mod database;
+mod decoded_envelope;
 mod definitions;
 mod detector;
 mod discards;
@@ -69,6 +70,8 @@ use std::sync::Arc;
 pub use admin::Unpark;
 pub use bookkeeping::{Bookkeeping, BookkeepingEntry};
 pub use budget::MemoryBudget;
+#[doc(hidden)]
+pub use decoded_envelope::{DecodedEnvelope, EnvelopePurpose};
 use definitions::Selection;
 use engine::{Engine, StopOnDrop};
 pub use error::{FinalFailure, JobError, WorkerError};
