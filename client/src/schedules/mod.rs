@@ -51,7 +51,8 @@ impl Client {
     /// the newer one is left.
     ///
     /// # Errors
-    /// When the options are invalid, or the schedule's partition does not answer.
+    /// When the options are invalid, the schedule's partition does not answer, or the schedule is new and this client does
+    /// not mount its partition.
     pub async fn schedule(&self, options: ScheduleOptions) -> Result<Schedule, WorkerError> {
         let reviewer = Reviewer::declare(self, options).await?;
         let ScheduleOptions { name, partition, .. } = &reviewer.declaration.options;

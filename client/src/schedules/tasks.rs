@@ -13,6 +13,8 @@ use super::store::{Conflicts, Snapshot, Store};
 use crate::connection::client::Client;
 use crate::values::context::AppendRequest;
 use crate::values::envelope::TIMER;
+use crate::values::error::AppendError;
+use crate::workers::chains::mounts;
 use crate::workers::format::system_time_of;
 use crate::workers::{Job, Worker, WorkerError};
 
@@ -51,6 +53,11 @@ impl Reviewer {
             return Err(store
                 .name
                 .invalid("a worker with events has the same name; give the schedule another one"));
+        }
+        // An existing schedule was created by a process that can run it. A new schedule might never run.
+        let is_new = snapshot.stored.as_ref().is_none_or(|stored| stored.phase() == Phase::Removed);
+        if is_new && !mounts(client, options.partition) {
+            return Err(AppendError::NotMounted(options.partition).into());
         }
         if snapshot.stored.as_ref().is_some_and(|stored| stored.state.phase == Phase::Paused) {
             tracing::warn!(

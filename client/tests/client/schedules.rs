@@ -10,7 +10,8 @@ use waltz_client::schedules::{ScheduleAction, ScheduleOptions, ScheduleState, Sc
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::workers::{Timer, Unpark, WorkerError, WorkerOptions, WorkerStart};
 use waltz_client::{
-    AppendRequest, Client, Mark, NoDatabase, OperatorRequest, PartitionLocalLock, Query,
+    AppendError, AppendRequest, Client, Mark, NoDatabase, OperatorRequest, PartitionId,
+    PartitionLocalLock, Query,
 };
 
 use crate::workers::{P, SECOND};
@@ -121,6 +122,22 @@ async fn invalid_options_append_nothing() {
         assert!(error.contains(expected), "{error}");
     }
     assert_eq!(log.client.end_of(P).await.unwrap(), Mark::NONE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_client_that_mounts_its_partition_creates_a_schedule() {
+    let log = Log::new(2).await;
+    let other = log.cluster.client(NoDatabase::newest()).await;
+    other.set_partitions([PartitionId(1)].into_iter().collect()).await.unwrap();
+    for _new_then_removed in 0..2 {
+        let end = log.client.end_of(P).await.unwrap();
+        assert_eq!(other.schedule(every(1)).await.err(), Some(AppendError::NotMounted(P).into()));
+        assert_eq!(log.client.end_of(P).await.unwrap(), end);
+        let deployed = log.cluster.client(NoDatabase::newest()).await;
+        deployed.schedule(every(1)).await.unwrap().close().await;
+        other.schedule(every(1)).await.unwrap().close().await;
+        log.client.remove_schedule("s").await.unwrap();
+    }
 }
 
 #[tokio::test(start_paused = true)]
