@@ -21,7 +21,7 @@ use super::query::Query;
 use super::refusal::Refusal;
 
 const HEADER: &str = "Idempotency-Key";
-/// How many keys of `MARK.KEY` are remembered for each token and log.
+/// How many keys of `MARK.KEY` are remembered at least, for each token and log.
 const RECENT_KEYS: usize = 4096;
 
 /// The name that a caller gave to a request.
@@ -89,6 +89,8 @@ pub(super) struct RecentKeys(Mutex<KeyWindow>);
 #[derive(Debug, Default)]
 struct KeyWindow {
     marks: HashMap<(PartitionId, LockId), LogMark>,
+    /// The entries that `marks` had when it was last full.
+    previous: HashMap<(PartitionId, LockId), LogMark>,
     has_warned: bool,
 }
 
@@ -98,9 +100,12 @@ impl RecentKeys {
         let (mark, key) = name.marked?;
         let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if recent.marks.len() >= RECENT_KEYS {
-            *recent = KeyWindow::default();
+            recent.previous = std::mem::take(&mut recent.marks);
+            recent.has_warned = false;
         }
-        let earlier = recent.marks.insert((partition, key), mark).filter(|it| *it != mark)?;
+        let entry = (partition, key);
+        let earlier = recent.marks.insert(entry, mark).or_else(|| recent.previous.remove(&entry));
+        let earlier = earlier.filter(|it| *it != mark)?;
         let warning = format!(
             "the requests {earlier}.KEY and {mark}.KEY have the same key, and both were appended, \
              because the mark is part of the name. If one is a retry of the other, send the key \

@@ -71,6 +71,14 @@ fn a_key_after_another_mark_is_a_new_request_and_gets_a_warning() {
         let answer = send(&node, APPEND, "ignored beside `request`", &body).of_status(201);
         assert_eq!((&answer["id"], answer["warning"].is_string()), (&json!(id), is_warned));
     }
+    // The last of these keys fills the node's table of 4,096 recent keys.
+    for batch in 0..5 {
+        let named = |n| json!({"partition": 0, "request": format!("1.{batch}-{n}"), "data": ""});
+        let body = json!({"transactions": Vec::from_iter((0..819).map(named))});
+        send(&node, "POST /v1/transactions", "ignored", &body).of_status(200);
+    }
+    let retry = json!({"request": "2.4-818", "data": ""});
+    assert!(post(node.http.as_ref().unwrap(), 0, &retry).of_status(201)["warning"].is_string());
 }
 
 #[test]
