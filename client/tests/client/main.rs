@@ -18,6 +18,7 @@ mod feed_all;
 mod final_decisions;
 mod forks;
 mod gated;
+mod golden;
 mod groups;
 mod health;
 mod history;
