@@ -165,6 +165,11 @@ impl Site {
 
     /// Runs `waltz` with these words in the day's directory; it has to succeed. `commands.log` has what it said.
     pub(crate) async fn waltz(&self, words: &str) -> anyhow::Result<()> {
+        self.output_of(words).await.map(drop)
+    }
+
+    /// Like [`Self::waltz`], and returns the command's standard output and error.
+    pub(crate) async fn output_of(&self, words: &str) -> anyhow::Result<String> {
         let mut command = Command::new(WALTZ);
         command.args(words.split(' ')).env("WALTZ_SERVER", self.addresses().join(","));
         command.current_dir(&self.plan.directory).stdin(Stdio::null()).kill_on_drop(true);
@@ -175,7 +180,7 @@ impl Site {
         let now = humantime::format_rfc3339_millis(std::time::SystemTime::now());
         write!(File::options().create(true).append(true).open(log)?, "{now} $ {words}\n{said}")?;
         ensure!(output.status.success(), "`waltz {words}` fails:\n{said}");
-        Ok(())
+        Ok(said)
     }
 
     /// Runs kcat until the end of a log. Returns what it has printed, and whether it has succeeded.

@@ -36,7 +36,9 @@ impl Day {
             Ok(worker.next().await.context("the worker has stopped")?.fail("declined").await?)
         })
         .await?;
+        self.create_paused_schedule(&client, &log).await?;
         self.blackout().await?;
+        self.resume_and_remove_schedule(&client, &log).await?;
 
         let command = async |words: &str| {
             until(async || self.site.waltz(&format!("worker {words} --log={log}")).await).await
@@ -62,6 +64,9 @@ impl Day {
         let placed =
             jobs(None).await?.into_iter().find(|job| job.event.as_deref() == Some("placed"));
         let placed = placed.context("the order's job is not listed")?;
+        let words = format!("history 0/{} --log={log}", placed.id);
+        let history = until(async || self.site.output_of(&words).await).await?;
+        ensure!(history.contains("parked: declined"), "the history lacks the failure:\n{history}");
         command(&format!("park pay 0/{}", placed.id)).await?;
         let parked = jobs(Some(JobState::Parked)).await?;
         ensure!(parked.iter().map(|job| job.id).eq([placed.id]), "the parked jobs are {parked:?}");

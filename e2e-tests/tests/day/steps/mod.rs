@@ -8,6 +8,7 @@ mod jobs;
 mod kafka;
 mod logs;
 mod nodes;
+mod schedules;
 mod space;
 
 use anyhow::{Context, ensure};
@@ -68,7 +69,8 @@ pub(crate) enum Step {
     Index,
     /// A Kafka client reads a log.
     Kafka,
-    /// A parked job survives a blackout. An operator retries it, discards a timer, and removes the worker.
+    /// A parked job and a paused schedule survive a blackout. An operator reads the job's history, retries it, discards a
+    /// timer, resumes the schedule, and removes it and the worker.
     Jobs,
     /// An operator tries to remove the application's worker while it runs.
     RemoveLiveWorker,
