@@ -30,4 +30,6 @@ waltz_protocol::planted_bugs! {
     ProbationForEver,
     /// A node calls itself sick although most nodes have the same symptom.
     JudgeWithoutPeers,
+    /// A failed server stays registered if it answers again before the metadata has the failover.
+    ReturnWithoutProbation,
 }

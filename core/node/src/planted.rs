@@ -46,4 +46,6 @@ waltz_protocol::planted_bugs! {
     ElectWithoutOutbound,
     /// A coordinator that hears no quorum of voters goes on, and ends the leases of the other nodes.
     CoordinateWhileIsolated,
+    /// A coordinator goes on until its next write, although its own replica has promised a newer session.
+    CoordinateWhileFenced,
 }

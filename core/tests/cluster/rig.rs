@@ -33,6 +33,8 @@ struct Host {
     inputs: VecDeque<Input>,
     wake_at: Option<Time>,
     accepted: u64,
+    /// Its inputs wait until this time.
+    paused_until: Time,
     /// Whether its disk answers, and what it owes if it does not.
     syncs: bool,
     owed: (Option<Ticket>, Vec<(Ticket, Place)>),
@@ -102,6 +104,7 @@ impl Rig {
                 inputs: VecDeque::new(),
                 wake_at: None,
                 accepted: 0,
+                paused_until: Time::ZERO,
                 syncs: true,
                 owed: (None, Vec::new()),
             }
@@ -237,6 +240,12 @@ impl Rig {
         journal.truncate(first.expect("an entry matches"));
     }
 
+    /// Stops a node's process for a while, during which the other nodes run.
+    pub(crate) fn pause(&mut self, index: usize, duration: Duration) {
+        self.hosts[index].paused_until = self.now + duration;
+        self.run(duration);
+    }
+
     /// A node's disk answers no more.
     pub(crate) fn hang_disk(&mut self, index: usize) {
         self.hosts[index].syncs = false;
@@ -284,7 +293,9 @@ impl Rig {
     pub(crate) fn run_watching(&mut self, duration: Duration, mut watch: impl FnMut(&Self)) {
         let until = self.now + duration;
         while self.now < until {
-            while let Some(index) = self.hosts.iter().position(|host| !host.inputs.is_empty()) {
+            let now = self.now;
+            let is_ready = |host: &Host| !host.inputs.is_empty() && host.paused_until <= now;
+            while let Some(index) = self.hosts.iter().position(is_ready) {
                 self.turn(index);
                 watch(self);
             }
@@ -418,17 +429,33 @@ impl Rig {
         End::Node(index, conn)
     }
 
+    /// Asks a voter to promise a session of the metadata log, as that session's server would. The answer is dropped.
+    pub(crate) fn ask_for_vote(&mut self, index: usize, session: SessionId) {
+        let created = self.hosts[index].journal.iter().find_map(|(head, _)| match head {
+            EntryHead::Create { partition: PartitionId::RECORD, creation, set } => {
+                Some((*creation, set.version, set.replicas.clone()))
+            }
+            _ => None,
+        });
+        let (creation, version, replicas) = created.expect("the node is a voter");
+        let request = ReplicaRequest::Open { version, replicas, learner: None };
+        let request = ToReplica { partition: PartitionId::RECORD, creation, session, request };
+        let conn = self.dial_as(index, Who::Node(session.server));
+        self.ends.remove(&End::Node(index, conn));
+        self.say(index, conn, Message::ToReplica(request).frame());
+    }
+
     /// Connects the client to a node and says hello.
     pub(crate) fn dial(&mut self, index: usize) -> ConnectionId {
+        self.dial_as(index, Who::Client(CLIENT))
+    }
+
+    fn dial_as(&mut self, index: usize, who: Who) -> ConnectionId {
         let End::Node(_, conn) = self.accept(index, End::Client(index as u64)) else {
             unreachable!("accepting gives a node's end")
         };
-        let hello = Hello {
-            oldest: Version::OLDEST,
-            newest: self.speaks,
-            cluster: Some(CLUSTER),
-            who: Who::Client(CLIENT),
-        };
+        let hello =
+            Hello { oldest: Version::OLDEST, newest: self.speaks, cluster: Some(CLUSTER), who };
         let frame = Message::Hello(hello).frame();
         self.hosts[index].inputs.push_back(Input::Received { conn, frame });
         conn

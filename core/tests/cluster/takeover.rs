@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use waltz_core::id::{Generation, NodeId, PartitionId};
+use waltz_core::id::{Epoch, Generation, NodeId, PartitionId, SessionId};
 use waltz_core::node::NodeConfig;
+use waltz_core::planted::{ClusterBug, NodeBug, Planted};
 
 use crate::rig::{Mounted, Rig};
 
@@ -15,7 +16,12 @@ const LONG: Duration = Duration::from_secs(10);
 
 /// Three nodes, of which this one serves the partition.
 fn served_by(server: u32) -> Rig {
+    served_with_bug(server, Planted::NONE)
+}
+
+fn served_with_bug(server: u32, planted: Planted) -> Rig {
     let mut rig = Rig::with(3, 3, |config: &mut NodeConfig| {
+        config.planted = planted;
         if config.node == NodeId(server) {
             config.preferred = [PARTITION].into();
         }
@@ -65,6 +71,34 @@ fn it_is_taken_over_when_the_coordinator_ended_with_the_server() {
     assert!(taken_over.is_some(), "{:?}", rig.reports);
     rig.run(LONG);
     assert_eq!(session(&mut rig), taken_over, "nobody competes for it");
+}
+
+#[test]
+fn a_server_that_returns_before_its_failover_is_recorded_is_on_probation() {
+    let is_back_early = |planted, pause_ms| {
+        // Node 1 is also the coordinator, so nothing is recorded during its pause.
+        let mut rig = served_with_bug(1, planted);
+        rig.pause(0, Duration::from_millis(pause_ms));
+        assert!(rig.reports.iter().any(|text| text.contains("serves partition 0 after")));
+        rig.run(Duration::from_secs(3));
+        server_as_told_by(&mut rig, 1).0 == NodeId(1)
+    };
+    let early_returns =
+        |planted| (1000..3500).step_by(600).filter(|ms| is_back_early(planted, *ms)).count();
+    assert_eq!(early_returns(Planted::NONE), 0);
+    assert_ne!(early_returns(Planted::bug(ClusterBug::ReturnWithoutProbation)), 0);
+}
+
+#[test]
+fn a_coordinator_that_has_voted_for_another_node_resigns_without_waiting_for_a_write() {
+    let resigns = |planted| {
+        let mut rig = served_with_bug(1, planted);
+        rig.ask_for_vote(0, SessionId { epoch: Epoch(9), server: NodeId(2), nonce: 0 });
+        rig.run(Duration::from_millis(500));
+        rig.reports.iter().any(|text| text.contains("stopped coordinating"))
+    };
+    assert!(resigns(Planted::NONE));
+    assert!(!resigns(Planted::bug(NodeBug::CoordinateWhileFenced)));
 }
 
 #[test]

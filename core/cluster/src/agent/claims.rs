@@ -5,6 +5,8 @@
 //! plus 1, and clients are told of it. So a server that was fenced while the metadata still names it reassigns the
 //! partition to itself with the recorded generation plus 2.
 
+use std::collections::BTreeSet;
+
 use waltz_protocol::id::{Generation, NodeId, PartitionId, SessionId};
 use waltz_protocol::time::Time;
 
@@ -59,9 +61,10 @@ impl Agent {
             Some((partition, former, Assignment { server, generation }))
         });
         let taken: Vec<_> = taken.collect();
-        let claims = &mut self.mirror.directory.claims;
-        for &(partition, _, assignment) in &taken {
-            claims.insert(partition, Claim { assignment, is_open: false });
+        let Directory { claims, lost, .. } = &mut self.mirror.directory;
+        for &(partition, node, assignment) in &taken {
+            let former = lost.get(&node).and_then(|lost| Some((node, lost.lease?)));
+            claims.insert(partition, Claim { assignment, is_open: false, former });
         }
         self.is_stirred |= !taken.is_empty();
         taken.into_iter().map(|(partition, former, _)| (partition, former)).collect()
@@ -108,8 +111,10 @@ impl Agent {
 
     /// Handles a full snapshot of the metadata, in which anything may have changed.
     pub(super) fn on_all_recorded(&mut self, former: &Directory) {
-        let lost: Vec<_> = self.mirror.directory.lost.keys().copied().collect();
-        lost.into_iter().for_each(|node| self.on_node_recorded(node));
+        let Directory { claims, lost, .. } = &self.mirror.directory;
+        let replaced = claims.values().filter_map(|claim| Some(claim.former?.0));
+        let failed: BTreeSet<_> = lost.keys().copied().chain(replaced).collect();
+        failed.into_iter().for_each(|node| self.on_node_recorded(node));
         let partitions: Vec<_> = self.mirror.directory.entries.partitions.keys().copied().collect();
         for partition in partitions {
             let recorded = self.mirror.directory.entries.assignments.get(&partition);
@@ -122,6 +127,9 @@ impl Agent {
     /// Handles a change of a node's registration in the metadata.
     pub(super) fn on_node_recorded(&mut self, node: NodeId) {
         let holder = self.mirror.holder(node);
+        for claim in self.mirror.directory.claims.values_mut() {
+            claim.former.take_if(|(former, lease)| *former == node && holder != Some(*lease));
+        }
         let Some(lost) = self.mirror.directory.lost.get_mut(&node) else { return };
         match holder {
             None => lost.lease = None,
@@ -155,10 +163,14 @@ impl Agent {
         let epochs =
             self.untold.iter().map(|(partition, epoch)| MetadataEntry::Epoch(*partition, *epoch));
         let entries = assignments.chain(epochs).map(Write::Set);
-        let gone = directory.lost.iter().filter(|(_, lost)| lost.lease.is_some());
-        let gone = gone.flat_map(|(node, lost)| {
-            let controls = self.mirror.controller() == lost.lease;
-            [Some(Name::Node(*node)), controls.then_some(Name::Controller)]
+        let lost = directory.lost.iter().filter_map(|(node, lost)| Some((*node, lost.lease?)));
+        // A replaced server loses its registration even if it answers again, because that begins its probation.
+        let replaced = directory.claims.values().filter_map(|claim| claim.former);
+        let replaced = replaced.filter(|_| !self.planted.has(ClusterBug::ReturnWithoutProbation));
+        let gone: BTreeSet<_> = lost.chain(replaced).collect();
+        let gone = gone.into_iter().flat_map(|(node, lease)| {
+            let controls = self.mirror.controller() == Some(lease);
+            [Some(Name::Node(node)), controls.then_some(Name::Controller)]
         });
         let gone = gone.flatten().map(Write::Delete);
         let room = AT_ONCE.saturating_sub(self.in_flight.count());

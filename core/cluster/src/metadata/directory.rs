@@ -373,6 +373,8 @@ pub(crate) struct Claim {
     pub(crate) assignment: Assignment,
     /// Whether a session was opened under it.
     pub(crate) is_open: bool,
+    /// The failed server and its lease, for as long as that registration exists.
+    pub(crate) former: Option<(NodeId, LeaseId)>,
 }
 
 /// A node that was seen to go, while the metadata says that it is live.

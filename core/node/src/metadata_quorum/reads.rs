@@ -4,11 +4,12 @@
 use serde::{Deserialize, Serialize};
 use waltz_io::{Caller, Context};
 use waltz_leader::sequencer::{Driver, SequencerOutputs};
-use waltz_protocol::id::NodeId;
+use waltz_protocol::id::{NodeId, SessionId};
 use waltz_protocol::wire::{FromCoordinator, ToCoordinator};
 
 use super::hosting::reply;
 use super::{MetadataQuorum, MetadataQuorumOutput, MetadataQuorumOutputs, Role};
+use crate::planted::NodeBug;
 
 /// The most reads that wait for a round. Beyond this, a caller is told to look for the coordinator again.
 const MAX_WAITING: usize = 1 << 16;
@@ -62,19 +63,23 @@ impl MetadataQuorum {
         }
     }
 
-    /// Begins a round without reads if most voters have no lease here. They may have elected another coordinator, which
-    /// this node would otherwise learn only at its next write.
+    /// Begins a round without reads if most voters have no lease here, or if the local replica has promised a newer
+    /// session. The voters may have elected another coordinator, which this node would otherwise learn only at its
+    /// next write.
     pub fn confirm_if_abandoned(
         &mut self,
         cx: &mut Context<'_>,
         is_live: impl Fn(NodeId) -> bool,
+        local_promise: Option<SessionId>,
         out: &mut MetadataQuorumOutputs,
     ) {
         let Role::Hosting(hosting) = &mut self.role else { return };
         let Some(session) = hosting.sequencer().filter(|session| session.is_open()) else { return };
         let voters = &session.set().replicas;
         let is_abandoned = voters.nodes().filter(|node| is_live(*node)).count() < voters.quorum();
-        if is_abandoned && hosting.reads.confirming.is_none() {
+        let is_fenced = local_promise > Some(session.session())
+            && !self.config.planted.has(NodeBug::CoordinateWhileFenced);
+        if (is_abandoned || is_fenced) && hosting.reads.confirming.is_none() {
             hosting.reads.confirming = Some(Vec::new());
             hosting.reads.round += 1;
             let round = hosting.reads.round;

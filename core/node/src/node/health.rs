@@ -63,9 +63,10 @@ impl Body {
         self.quorum
             .check_direction(|node| is_silent(node) && self.links.is_dialed_by(cx.now, node));
         let live: Vec<_> = self.agent.directory().nodes().map(|(node, _)| node).collect();
+        let promise = self.storage.replica(PartitionId::RECORD).and_then(|it| it.promise());
         self.with_quorum(cx, |quorum, cx, out| {
             quorum.check_isolation(cx, is_silent, out);
-            quorum.confirm_if_abandoned(cx, |node| live.contains(&node), out);
+            quorum.confirm_if_abandoned(cx, |node| live.contains(&node), promise, out);
         });
         self.agent.on_health_sample(cx, &HealthSample { elapsed, paused, disk_wait, peers });
         // A pause of the process is no fault of the disk.
