@@ -48,4 +48,6 @@ waltz_protocol::planted_bugs! {
     CoordinateWhileIsolated,
     /// A coordinator goes on until its next write, although its own replica has promised a newer session.
     CoordinateWhileFenced,
+    /// A voter that receives no connections keeps winning elections.
+    ElectWithoutInbound,
 }

@@ -248,6 +248,8 @@ fn a_healthy_majority_works_around_nodes_that_stay_sick() {
     assert_passes("sick=1,nodes=5", 4, 200..300);
     // In this run, the controller learns of a takeover before it notices the failure itself.
     assert_passes("sick=1,nodes=3", 1, 5177..5178);
+    // In this run, two voters that receive no connections compete for the coordinator.
+    assert_passes("sick=1,nodes=5", 1, 132_635_680..132_635_681);
 }
 
 #[test]

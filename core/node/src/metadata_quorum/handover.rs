@@ -22,7 +22,7 @@ const RENEWAL_TIME: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Handover {
     is_unfit: bool,
-    /// Whether a quorum of other voters reaches this node, which can't reach them.
+    /// Whether connections with a quorum of other voters work in one direction only.
     pub(super) is_one_way: bool,
     not_before: Time,
     isolated_since: Option<Time>,
@@ -60,14 +60,24 @@ impl MetadataQuorum {
         }
     }
 
-    /// Checks whether this node only receives connections. It then opens no session, as with PreVote in Raft: it can't
-    /// win, and its promise would depose each new coordinator before this node's lease has expired there.
-    pub fn check_direction(&mut self, is_only_inbound: impl Fn(NodeId) -> bool) {
+    /// Checks whether connections between this node and a quorum of other voters work in one direction only. The node
+    /// then opens no session, as with PreVote in Raft, because it would only depose each new coordinator. Without
+    /// outbound connections it can't win, and without inbound connections no node could find it.
+    pub fn check_direction(
+        &mut self,
+        is_only_inbound: impl Fn(NodeId) -> bool,
+        is_only_outbound: impl Fn(NodeId) -> bool,
+    ) {
         let voters = self.voters.as_ref().map(|voters| voters.replicas());
-        self.handover.is_one_way = !self.config.planted.has(NodeBug::ElectWithoutOutbound)
-            && voters.is_some_and(|voters| {
-                voters.nodes().filter(|node| is_only_inbound(*node)).count() >= voters.quorum()
-            });
+        let holds_for_quorum = |holds: &dyn Fn(NodeId) -> bool, bug| {
+            !self.config.planted.has(bug)
+                && voters.as_ref().is_some_and(|voters| {
+                    voters.nodes().filter(|node| holds(*node)).count() >= voters.quorum()
+                })
+        };
+        self.handover.is_one_way =
+            holds_for_quorum(&is_only_inbound, NodeBug::ElectWithoutOutbound)
+                || holds_for_quorum(&is_only_outbound, NodeBug::ElectWithoutInbound);
     }
 
     /// Sets whether this node should leave the coordinator to other voters, and resigns if so.

@@ -60,8 +60,11 @@ impl Body {
         let (paused, disk_wait) = (self.health.pauses.take(), self.health.disk.wait(cx.now));
         let peers = self.links.responses(cx.now);
         let is_silent = |node| peers.get(&node) == Some(&Response::Silent);
-        self.quorum
-            .check_direction(|node| is_silent(node) && self.links.is_dialed_by(cx.now, node));
+        let is_dialed_by = |node| self.links.is_dialed_by(cx.now, node);
+        self.quorum.check_direction(
+            |node| is_silent(node) && is_dialed_by(node),
+            |node| peers.contains_key(&node) && !is_silent(node) && !is_dialed_by(node),
+        );
         let live: Vec<_> = self.agent.directory().nodes().map(|(node, _)| node).collect();
         let promise = self.storage.replica(PartitionId::RECORD).and_then(|it| it.promise());
         self.with_quorum(cx, |quorum, cx, out| {
