@@ -320,7 +320,8 @@ async fn a_worker_that_starts_at_the_end_gets_the_next_run() -> Result<(), Worke
 
 #[tokio::test(start_paused = true)]
 async fn two_hundred_schedules_run_with_their_handlers() {
-    let Log { client, cluster } = &Log::new(1).await;
+    let is_long = std::env::var("WALTZ_TEST_LONG").is_ok_and(|value| value == "1");
+    let Log { client, cluster } = &Log::new(if is_long { 4 } else { 1 }).await;
     let started = join_all((0..200).map(async |number| {
         let name = format!("schedule-{number}");
         let worker = client
