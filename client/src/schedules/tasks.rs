@@ -84,6 +84,10 @@ impl Reviewer {
             }
             snapshot = store.load().await?;
         }
+        if is_new {
+            // The timer's append registers no hold if the client has done so recently, before the schedule was removed.
+            client.hold_chain(&options.name, options.partition).await?;
+        }
         Ok(reviewer)
     }
 

@@ -13,6 +13,7 @@ use super::removal::expect_stopped;
 use super::store::Store;
 use super::{Worker, WorkerError, WorkerOptions};
 use crate::connection::client::Client;
+use crate::values::envelope::STATE_CONSUMER;
 
 /// The options of a chain's worker. A parked timer would end the chain, so its attempts have no limit.
 pub(crate) fn chain_options(name: &str) -> WorkerOptions {
@@ -124,6 +125,15 @@ impl<'a> Appender<'a> {
 }
 
 impl Client {
+    /// Registers the retention hold of a chain's worker. An existing hold is not moved.
+    pub(crate) async fn hold_chain(
+        &self,
+        worker: &str,
+        partition: PartitionId,
+    ) -> Result<(), WorkerError> {
+        Store::new(self, &chain_options(worker), partition).hold(STATE_CONSUMER, Mark::NONE).await
+    }
+
     /// Holds a roll call, and returns whether a process of the worker may be alive.
     pub(crate) async fn may_run_chain(
         &self,

@@ -133,11 +133,20 @@ async fn only_a_client_that_mounts_its_partition_creates_a_schedule() {
         let end = log.client.end_of(P).await.unwrap();
         assert_eq!(other.schedule(every(1)).await.err(), Some(AppendError::NotMounted(P).into()));
         assert_eq!(log.client.end_of(P).await.unwrap(), end);
-        let deployed = log.cluster.client(NoDatabase::newest()).await;
-        deployed.schedule(every(1)).await.unwrap().close().await;
+        log.client.schedule(every(1)).await.unwrap().close().await;
         other.schedule(every(1)).await.unwrap().close().await;
         log.client.remove_schedule("s").await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_schedule_that_is_declared_again_soon_after_its_removal_holds_retention() {
+    let log = Log::new(1).await;
+    log.client.schedule(every(1)).await.unwrap().close().await;
+    log.client.remove_schedule("s").await.unwrap();
+    log.client.schedule(every(1)).await.unwrap().close().await;
+    let holds = log.client.consumer_marks("worker-state.s").await.unwrap();
+    assert_eq!(Vec::from_iter(holds.partitions()), [P]);
 }
 
 #[tokio::test(start_paused = true)]
