@@ -49,6 +49,13 @@ def test_a_named_request_is_appended_once(cluster, client):
     assert asyncio.run(repeat()) == (0, True)
 
 
+def test_a_named_group_is_appended_once_with_its_tag(client):
+    transfer = [Draft("-25", event="debited", tags=[Lock("order", 17)]), Draft("25", event="credited")]
+    client.append_once(0, "payment-1", transfer)
+    assert client.append_once(0, "payment-1", transfer).repeated
+    assert [one.tags for one in client.feed(0, until_now=True)] == [["order:17"], []]
+
+
 def test_a_request_is_found_by_its_name(cluster, client):
     async def find(request):
         async with await waltz.connect_async(cluster) as other:

@@ -28,6 +28,15 @@ def test_a_constructed_decision_shows_what_it_appended():
     assert appended(made) == [waltz.Draft("25", **fields)]
 
 
+def test_a_decision_runs_without_a_client():
+    def reserve(decision):
+        decision.append("Ada", event="reserved")
+
+    made = decision()
+    reserve(made)
+    assert appended(made) == [waltz.Draft("Ada", event="reserved")]
+
+
 def test_a_constructed_job_shows_its_group():
     made = job('{"cents": 25}', key="ada", attempt=3)
     assert isinstance(made, waltz.Job)

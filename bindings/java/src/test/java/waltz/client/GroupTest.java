@@ -1,6 +1,7 @@
 package waltz.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.util.List;
 import java.util.OptionalLong;
@@ -20,6 +21,15 @@ class GroupTest extends OnCluster {
         assertEquals(List.of("account:7"), client.fetch(0, 3).getTags());
         assertEquals(List.of(true, false, true, true, false),
             List.of(0, 1, 2, 3, 4).stream().map(id -> client.fetch(0, id).groupContinues()).toList());
+    }
+
+    @Test
+    void aNamedGroupIsAppendedOnceWithItsTag() {
+        Draft transfer = new Draft("-25").event("debited").tag(new PartitionLocalLock("order", 17))
+            .followedBy(new Draft("25").event("credited"));
+        client.appendOnce(0, "payment-1", transfer).join();
+        assertTrue(client.appendOnce(0, "payment-1", transfer).join().repeated());
+        assertEquals(List.of("order:17"), client.fetch(0, 0).getTags());
     }
 
     @Test

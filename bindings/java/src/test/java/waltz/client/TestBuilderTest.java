@@ -33,6 +33,17 @@ class TestBuilderTest extends OnCluster {
     }
 
     @Test
+    void aDecisionRunsWithoutAClient() throws Exception {
+        Decision<Void> reserve = builder -> {
+            builder.set(new Draft("Ada").event("reserved"));
+            return null;
+        };
+        TestBuilder made = new TestBuilder();
+        reserve.decide(made);
+        assertEquals("reserved", made.appended().get(0).getEvent());
+    }
+
+    @Test
     void waitingForJobsCoversTimersAfterAStepOfTheClock() {
         client.worker(new WorkerOptions("expire"), (job, result) -> result.set(new Draft(job.key()).event("expired")));
         client.append(0, new JobTimer("expire", "17").after(Duration.ofHours(1), new byte[0])).join();
