@@ -1,7 +1,6 @@
 //! The calls that start feeds and fetch single transactions.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use waltz_core_client::Start;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
@@ -105,6 +104,6 @@ impl Client {
 
     /// Returns a loader with which transactions fetch their data through this client.
     pub(crate) fn loader(&self) -> Loader {
-        Loader(Arc::new(self.calls.downgrade()))
+        Loader::new(self.calls.downgrade())
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::LazyLock;
 
+use rapidhash::fast::RandomState;
 use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{Mark, TransactionId};
 use waltz_protocol::planted::Planted;
@@ -56,7 +57,7 @@ pub(super) struct Failure {
 pub(super) struct Backlog {
     jobs: BTreeMap<TransactionId, Entry>,
     /// Each key's jobs in order. The map is never iterated, so its random order has no effect.
-    by_key: HashMap<u64, VecDeque<Position>>,
+    by_key: HashMap<u64, VecDeque<Position>, RandomState>,
     /// The jobs that may run and that this process has not taken, by slot. Each has the mark at which it became ready.
     /// The application must have applied that mark, which includes the results of earlier jobs of the same key.
     ready: [BTreeMap<Position, Mark>; SLOTS],

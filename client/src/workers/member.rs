@@ -20,6 +20,7 @@ use std::time::Duration;
 pub(super) use attempts::{Assignment, LONG_ATTEMPT, Outcome, Output, Ticket};
 use attempts::{Attempt, Finished, Rerun};
 use lending::Lending;
+use rapidhash::fast::RandomState;
 pub(super) use submitted::Verdict;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::query::Query;
@@ -110,7 +111,7 @@ pub(super) struct Member {
     finished: VecDeque<Finished>,
     flights: BTreeMap<u64, Flight>,
     /// The jobs of the attempts in these three collections. It is never iterated, so its random order has no effect.
-    active: HashSet<TransactionId>,
+    active: HashSet<TransactionId, RandomState>,
     result_bytes: usize,
     /// How many of the uncommitted results go through the application's client.
     submitted_results: usize,
@@ -191,7 +192,7 @@ impl Member {
             running: BTreeMap::new(),
             finished: VecDeque::new(),
             flights: BTreeMap::new(),
-            active: HashSet::new(),
+            active: HashSet::default(),
             result_bytes: 0,
             submitted_results: 0,
             last_result: Mark::NONE,

@@ -299,14 +299,14 @@ impl Queue {
     }
 
     /// Takes all of the worker's events between `scanned` and `upto`.
-    pub(super) fn scan(&mut self, events: &[Transaction], upto: Mark) {
+    pub(super) fn scan(&mut self, events: Vec<Transaction>, upto: Mark) {
         assert!(
             self.scanned <= upto && upto <= self.mark,
             "the scan stays behind the control records"
         );
         for event in events {
             if !self.finished_ahead.contains(&event.id()) && self.is_job(&event.view()) {
-                self.add_event(event.clone());
+                self.add_event(event);
             }
         }
         self.finished_ahead = self.finished_ahead.split_off(&upto.next());

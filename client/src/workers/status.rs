@@ -189,7 +189,7 @@ impl<'a> Inspected<'a> {
         };
         while let Some(scan) = queue.next_scan() {
             let page = store.event_page(scan).await?;
-            queue.scan(&page.transactions, page.mark);
+            queue.scan(page.transactions, page.mark);
         }
         for member in dead_members(&store, &queue.roster).await? {
             queue.roster.members.remove(&member);

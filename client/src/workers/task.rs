@@ -239,7 +239,7 @@ impl Task<'_> {
     async fn scan(&mut self) -> Result<(), WorkerError> {
         if let Some(scan) = self.with_member(|member| member.queue.next_scan()) {
             let page = self.store.event_page(scan).await?;
-            self.with_member(|member| member.queue.scan(&page.transactions, page.mark));
+            self.with_member(|member| member.queue.scan(page.transactions, page.mark));
             self.tap.wake.notify_one();
         }
         Ok(())

@@ -190,7 +190,7 @@ fn a_timer_waits_for_earlier_events_of_its_key_that_are_not_in_memory() {
     commit(&mut queue, Timer::new("w", "c").after(Duration::ZERO, ""));
     commit(&mut queue, progress(1, vec![Step::Done(TransactionId(1))]));
     assert_eq!([take(&mut queue), take(&mut queue)], [Some(0), None]);
-    queue.scan(&orders[1..], queue.mark);
+    queue.scan(orders[1..].to_vec(), queue.mark);
     assert_eq!([take(&mut queue), take(&mut queue)], [Some(2), None]);
     commit(&mut queue, progress(1, vec![Step::Done(TransactionId(2))]));
     assert_eq!(take(&mut queue), Some(3));

@@ -83,7 +83,7 @@ pub(crate) fn start<R: Runtime>(
 ) {
     let loader = match config.feed {
         FeedMode::Records => None,
-        FeedMode::Headers => Some(Loader(Arc::new(handles.weak.clone()))),
+        FeedMode::Headers => Some(Loader::new(handles.weak.clone())),
     };
     let (sender, events) = mpsc::unbounded_channel();
     let settings = callbacks.trials();

@@ -9,7 +9,7 @@ use waltz_protocol::limits::Limits;
 use waltz_protocol::record::{Draft, GroupPosition, NewRecord, RecordError, RecordView};
 use waltz_protocol::time::WallTime;
 
-use super::Transaction;
+use super::{Extras, Transaction};
 
 /// A field that a trial has to guess, from the most to the least certain.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,6 +27,19 @@ pub(super) struct Guesses {
     read: Mutex<Guess>,
     /// The transaction as the log has committed it.
     committed: OnceLock<Transaction>,
+}
+
+impl Guesses {
+    /// Returns the committed transaction. Before the commit, it notes that a guess of this field was read.
+    #[cold]
+    fn committed_or_note(&self, field: Guess) -> Option<&Transaction> {
+        let committed = self.committed.get();
+        if committed.is_none() {
+            let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+            *read = field.max(*read);
+        }
+        committed
+    }
 }
 
 impl Transaction {
@@ -48,31 +61,31 @@ impl Transaction {
                 .encode(&Limits::WIDEST, &mut encoded)?;
             let id = TransactionId(first.0 + u64::from(index));
             let guessed = Self::committed_as(&RecordView::parse(&encoded)?.0, id, Some(time));
-            Ok(Self { guesses: Some(Arc::default()), ..guessed })
+            let extras = Extras { hidden_members: 0, guesses: Some(Arc::default()) };
+            Ok(Self { extras: Some(Box::new(extras)), ..guessed })
         };
         (0..).zip(draft.members()).map(guess).collect()
+    }
+
+    #[inline]
+    fn guesses(&self) -> Option<&Guesses> {
+        self.extras.as_ref()?.guesses.as_deref()
     }
 
     /// Returns the record, of which the caller reads a field that may be a guess.
     #[inline]
     pub(super) fn read(&self, field: Guess) -> RecordView<'_> {
-        let Some(guesses) = &self.guesses else { return self.raw() };
-        guesses.committed.get().map(Self::raw).unwrap_or_else(|| {
-            let mut read = guesses.read.lock().unwrap_or_else(PoisonError::into_inner);
-            *read = field.max(*read);
-            self.raw()
-        })
+        self.guesses().and_then(|it| it.committed_or_note(field)).unwrap_or(self).raw()
     }
 
     pub(crate) fn guess_read(&self) -> Guess {
-        self.guesses
-            .as_ref()
+        self.guesses()
             .map_or(Guess::None, |it| *it.read.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Has this transaction and its clones report the log's values from now on.
     pub(crate) fn correct_guesses(&self, committed: &Self) {
-        if let Some(guesses) = &self.guesses {
+        if let Some(guesses) = self.guesses() {
             guesses.committed.get_or_init(|| committed.clone());
         }
     }
@@ -81,6 +94,6 @@ impl Transaction {
     #[doc(hidden)]
     #[must_use]
     pub fn untracked(&self) -> Self {
-        Self { guesses: None, ..self.clone() }
+        Self { extras: None, ..self.clone() }.hiding(self.hidden_members())
     }
 }

@@ -35,6 +35,15 @@ pub struct Transaction {
     body: Bytes,
     /// Fetches the data on demand. `None` if the record came with its data.
     loader: Option<Loader>,
+    extras: Option<Box<Extras>>,
+}
+
+// Feeds and workers move millions of transactions. On x86-64, each move of a larger value is a call of `memcpy`.
+const _: () = assert!(size_of::<Transaction>() <= 128);
+
+/// The fields that few transactions need.
+#[derive(Clone, Default)]
+struct Extras {
     /// How many members at the end of its atomic group the application does not get.
     hidden_members: u64,
     /// Set in a trial, before the transaction is committed.
@@ -98,7 +107,7 @@ impl Transaction {
     #[must_use]
     pub fn with_time(self, time: SystemTime) -> Self {
         let committed = Self::committed_as(&self.view(), self.id(), Some(wall_time_of(time)));
-        Self { loader: self.loader, hidden_members: self.hidden_members, ..committed }
+        Self { loader: self.loader.clone(), ..committed }.hiding(self.hidden_members())
     }
 
     /// Gives a record its id and time, as a server does.
@@ -116,7 +125,7 @@ impl Transaction {
     /// The transaction of a record that is in this buffer.
     pub(crate) fn of_view(record: &RecordView<'_>, buffer: &Bytes, loader: Option<Loader>) -> Self {
         let (head, body) = record.parts();
-        Self { head, body: buffer.slice_ref(body), loader, hidden_members: 0, guesses: None }
+        Self { head, body: buffer.slice_ref(body), loader, extras: None }
     }
 
     /// Decodes a transaction from an encoded record, such as the result of [`Self::record`].
@@ -202,13 +211,13 @@ impl Transaction {
     pub fn group(&self) -> Option<RangeInclusive<TransactionId>> {
         own_group(&self.raw())?;
         own_group(&self.read(Guess::Id))
-            .map(|group| group.first..=TransactionId(group.last.0 - self.hidden_members))
+            .map(|group| group.first..=TransactionId(group.last.0 - self.hidden_members()))
     }
 
     /// Whether the next transaction belongs to the same atomic group.
     pub fn group_continues(&self) -> bool {
         let record = self.raw();
-        own_group(&record).is_some_and(|group| record.id().0 < group.last.0 - self.hidden_members)
+        own_group(&record).is_some_and(|group| record.id().0 < group.last.0 - self.hidden_members())
     }
 
     /// Ends the transaction's atomic group at `last`, for an integration that skips the later members.
@@ -217,7 +226,18 @@ impl Transaction {
     pub fn with_group_end(self, last: TransactionId) -> Self {
         let hidden_members =
             own_group(&self.raw()).map_or(0, |group| group.last.0.saturating_sub(last.0));
-        Self { hidden_members, ..self }
+        self.hiding(hidden_members)
+    }
+
+    fn hidden_members(&self) -> u64 {
+        self.extras.as_ref().map_or(0, |extras| extras.hidden_members)
+    }
+
+    fn hiding(mut self, members: u64) -> Self {
+        if members != self.hidden_members() {
+            self.extras.get_or_insert_default().hidden_members = members;
+        }
+        self
     }
 
     /// Returns a request to append this transaction again, with its data, header, locks, tags and labels. Its group and
@@ -287,13 +307,7 @@ impl Transaction {
     /// Copies a whole record, so that the transaction does not keep a large shared buffer alive.
     pub(crate) fn copy_of(record: &RecordView<'_>) -> Self {
         let (head, body) = record.parts();
-        Self {
-            head,
-            body: Bytes::copy_from_slice(body),
-            loader: None,
-            hidden_members: 0,
-            guesses: None,
-        }
+        Self { head, body: Bytes::copy_from_slice(body), loader: None, extras: None }
     }
 
     /// Returns a view of the record, which was verified on receipt. It contains the data only if the feed included it
@@ -339,7 +353,7 @@ impl Transaction {
     pub async fn load(&self) -> Result<Self, FetchError> {
         let Some(Loader(client)) = &self.loader else { return Ok(self.clone()) };
         let loaded = Self::of_record(client.fetch(self.partition(), self.id()).await?)?;
-        Ok(Self { hidden_members: self.hidden_members, ..loaded })
+        Ok(loaded.hiding(self.hidden_members()))
     }
 
     /// Returns the whole record in the encoding that [`Self::of_record`] reads, fetching the data if necessary.
@@ -370,7 +384,14 @@ pub(crate) fn wall_time_of(time: SystemTime) -> WallTime {
 
 /// Fetches the data of transactions that came without it. It does not keep the client open.
 #[derive(Debug, Clone)]
-pub(crate) struct Loader(pub(crate) Arc<dyn Fetch>);
+pub(crate) struct Loader(Arc<Box<dyn Fetch>>);
+
+impl Loader {
+    pub(crate) fn new(fetch: impl Fetch + 'static) -> Self {
+        // The box keeps the pointer in each transaction thin.
+        Self(Arc::new(Box::new(fetch)))
+    }
+}
 
 /// Fetches whole records from the cluster.
 pub(crate) trait Fetch: fmt::Debug + Send + Sync + RefUnwindSafe {

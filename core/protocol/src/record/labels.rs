@@ -293,12 +293,12 @@ impl<'a> LabelsView<'a> {
     /// The text of the condition, which [`Condition::parse`] reads.
     #[inline]
     pub fn condition(self) -> Option<&'a str> {
-        self.reserved_text(CONDITION)
+        self.text(CONDITION)
     }
 
     /// The texts of the tags, in the order in which they were added.
     pub fn tags(self) -> impl Iterator<Item = &'a str> {
-        let mut rest = self.reserved_text(TAGS).unwrap_or_default();
+        let mut rest = self.text(TAGS).unwrap_or_default();
         std::iter::from_fn(move || {
             let (length, after) = rest.split_once(':')?;
             let (tag, after) = after.split_at_checked(length.parse().ok()?)?;
@@ -309,11 +309,11 @@ impl<'a> LabelsView<'a> {
 
     #[inline]
     pub(super) fn position(self) -> GroupPosition {
-        self.reserved_text(GROUP).and_then(GroupPosition::parse).unwrap_or(GroupPosition::ALONE)
+        self.text(GROUP).and_then(GroupPosition::parse).unwrap_or(GroupPosition::ALONE)
     }
 
     pub(super) fn digests(self) -> &'a [[u8; LockDigest::BYTES]] {
-        self.reserved(DIGESTS).unwrap_or_default().as_chunks().0
+        self.bytes(DIGESTS).unwrap_or_default().as_chunks().0
     }
 
     /// How many bytes the digests add to a record with so many locks.
@@ -327,12 +327,13 @@ impl<'a> LabelsView<'a> {
     }
 
     #[inline]
-    fn reserved_text(self, name: &str) -> Option<&'a str> {
-        std::str::from_utf8(self.reserved(name)?).ok()
+    fn text(self, name: &str) -> Option<&'a str> {
+        std::str::from_utf8(self.bytes(name)?).ok()
     }
 
+    /// Finds any label, reserved or not, without decoding the others.
     #[inline]
-    fn reserved(self, wanted: &str) -> Option<&'a [u8]> {
+    fn bytes(self, wanted: &str) -> Option<&'a [u8]> {
         let mut rest = self.0;
         let mut pairs = std::iter::from_fn(|| Some((take(&mut rest)?, take(&mut rest)?)));
         let (name, text) = pairs.find(|(name, _)| name.iter().ge(wanted.as_bytes()))?;
@@ -341,7 +342,7 @@ impl<'a> LabelsView<'a> {
 
     /// The text of a label.
     pub fn get(self, name: &str) -> Option<&'a str> {
-        self.iter().find(|(label, _)| *label == name).map(|(_, text)| text)
+        self.text(name).filter(|_| ReservedLabel::check(name).is_ok())
     }
 
     /// The labels with their names, ascending; without the reserved ones.
