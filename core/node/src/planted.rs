@@ -50,4 +50,6 @@ waltz_protocol::planted_bugs! {
     CoordinateWhileFenced,
     /// A voter that receives no connections keeps winning elections.
     ElectWithoutInbound,
+    /// A voter that has joined a new coordinator's session keeps searching elsewhere, and then starts an election.
+    DeposeNewCoordinator,
 }

@@ -102,6 +102,19 @@ fn a_coordinator_that_has_voted_for_another_node_resigns_without_waiting_for_a_w
 }
 
 #[test]
+fn one_election_replaces_a_coordinator_that_hangs() {
+    let elections = |planted| {
+        let mut rig = Rig::with(5, 5, |config: &mut NodeConfig| config.planted = planted);
+        rig.run(LONG);
+        rig.reports.clear();
+        rig.pause(0, LONG);
+        rig.reports.iter().filter(|text| text.contains("coordinates the cluster")).count()
+    };
+    assert_eq!(elections(Planted::NONE), 1);
+    assert!(elections(Planted::bug(NodeBug::DeposeNewCoordinator)) > 1);
+}
+
+#[test]
 fn a_lost_majority_is_told_once_and_dead_nodes_are_not_called_live() {
     let mut rig = served_by(3);
     let told = |rig: &Rig, text: &str| rig.reports.iter().filter(|one| one.contains(text)).count();

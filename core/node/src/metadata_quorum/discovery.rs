@@ -113,6 +113,20 @@ impl Search {
         self.next(now, random)
     }
 
+    /// Begins a round with a node that probably coordinates, unless that node is being asked already.
+    pub(super) fn redirect(
+        &mut self,
+        now: Time,
+        random: &mut Random,
+        address: Address,
+    ) -> Option<Step> {
+        if self.is_asking() && self.target.as_ref() == Some(&address) {
+            return None;
+        }
+        self.hint = Some(address);
+        Some(self.begin(now, random))
+    }
+
     /// Whoever was asked coordinates.
     pub(super) fn on_found(&mut self) {
         self.is_found = true;

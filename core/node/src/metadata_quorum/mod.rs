@@ -139,6 +139,8 @@ pub struct MetadataQuorum {
     stands_at: Option<Time>,
     /// Until when it leaves that to another member, which has asked this one for a promise.
     yields_until: Time,
+    /// The last session that has redirected the search to its node.
+    followed: Option<SessionId>,
     /// The members that an operator has left, from a recovery by force until somebody coordinates.
     survivors: Option<BTreeSet<NodeId>>,
     /// The highest epoch that a session is known to have.
@@ -187,6 +189,7 @@ impl MetadataQuorum {
             handover: Handover::default(),
             stands_at: None,
             yields_until: Time::ZERO,
+            followed: None,
             survivors: None,
             highest,
             lost: None,
@@ -289,6 +292,32 @@ impl MetadataQuorum {
     pub fn on_rival(&mut self, now: Time) {
         self.yields_until = now + 2 * TURN;
         self.stands_at = self.stands_at.map(|time| time.max(self.yields_until));
+    }
+
+    /// Handles a commit from the session that the local replica has promised. That session is open, so its node is asked
+    /// at once, as a Raft follower learns the leader from its messages. Otherwise the search may still be waiting for a
+    /// hung node when this node's turn comes, and this node would depose the new coordinator.
+    ///
+    /// Each session counts only once, so that a coordinator that no node can reach does not prevent elections.
+    pub fn on_open_session(
+        &mut self,
+        cx: &mut Context<'_>,
+        session: SessionId,
+        out: &mut MetadataQuorumOutputs,
+    ) {
+        if self.is_hosting()
+            || self.search.found().is_some()
+            || self.followed.replace(session) == Some(session)
+            || self.config.planted.has(NodeBug::DeposeNewCoordinator)
+        {
+            return;
+        }
+        let node = session.server;
+        if let Some(address) = self.told_address(node).or_else(|| self.address(node)).cloned() {
+            self.on_rival(cx.now);
+            let step = self.search.redirect(cx.now, cx.random, address);
+            self.take_step(cx, step, out);
+        }
     }
 
     /// Notes that the node that was asked can't be reached, or no more.

@@ -9,7 +9,9 @@ use waltz_protocol::cluster::Voters;
 use waltz_protocol::id::{NodeId, PartitionId};
 use waltz_protocol::net::{Address, ConnectionId};
 use waltz_protocol::report::Level;
-use waltz_protocol::wire::{FromCoordinator, Message, OperatorRefusal, OperatorRequest, Version};
+use waltz_protocol::wire::{
+    FromCoordinator, Message, OperatorRefusal, OperatorRequest, ReplicaRequest, ToReplica, Version,
+};
 
 use super::links::Peer;
 use super::tasks::Task;
@@ -108,6 +110,20 @@ impl Body {
         let keepers =
             voters.into_iter().flat_map(|voters| &voters.members).map(|voter| voter.member.node);
         keepers.filter(|node| !known.contains(node)).collect()
+    }
+
+    /// Tells the metadata quorum of another node's election, which shows in its requests to the local replica.
+    pub(super) fn on_metadata_request(&mut self, cx: &mut Context<'_>, request: &ToReplica) {
+        let promise = self.storage.replica(PartitionId::RECORD).and_then(|it| it.promise());
+        match request.request {
+            ReplicaRequest::Open { .. } => self.quorum.on_rival(cx.now),
+            ReplicaRequest::Commit { .. } if promise == Some(request.session) => {
+                self.with_quorum(cx, |quorum, cx, out| {
+                    quorum.on_open_session(cx, request.session, out);
+                });
+            }
+            _ => {}
+        }
     }
 
     /// What came from whoever was asked for the coordinator.

@@ -11,8 +11,7 @@ use waltz_protocol::id::{NodeId, PartitionId};
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::report::Level;
 use waltz_protocol::wire::{
-    ClientRequest, FromCoordinator, FromReplica, Message, ReplicaRequest, ServerReply,
-    ToCoordinator, Version,
+    ClientRequest, FromCoordinator, FromReplica, Message, ServerReply, ToCoordinator, Version,
 };
 
 use super::Body;
@@ -266,9 +265,8 @@ impl Body {
     ) {
         match (origin, message) {
             (Origin::Node(conn), Message::ToReplica(request)) => {
-                let is_opening = matches!(request.request, ReplicaRequest::Open { .. });
-                if request.partition == PartitionId::RECORD && is_opening {
-                    self.quorum.on_rival(cx.now);
+                if request.partition == PartitionId::RECORD {
+                    self.on_metadata_request(cx, &request);
                 }
                 self.ask_replica(cx, Caller::Peer(conn), request, payload);
             }
