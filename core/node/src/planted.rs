@@ -52,4 +52,8 @@ waltz_protocol::planted_bugs! {
     ElectWithoutInbound,
     /// A voter that has joined a new coordinator's session keeps searching elsewhere, and then starts an election.
     DeposeNewCoordinator,
+    /// A sick voter starts its delayed election although another voter has just opened a session.
+    DeposeWhileSick,
+    /// A sick node that wins an election soon after its resignation hosts the coordinator for half a minute.
+    ResignRarely,
 }

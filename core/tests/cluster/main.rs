@@ -24,5 +24,6 @@ mod other_clusters;
 mod recordings;
 mod rig;
 mod roles;
+mod sick_voters;
 mod stalls;
 mod takeover;

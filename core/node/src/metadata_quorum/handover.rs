@@ -12,8 +12,10 @@ use crate::planted::NodeBug;
 
 /// How much longer than other voters an unfit voter waits before it opens a session.
 const ELECTION_DELAY: Duration = Duration::from_secs(2);
-/// If no other voter has taken over, the next attempt waits for this long.
-const RETRY: Duration = Duration::from_secs(30);
+/// An unfit node can win an election again: by chance, or because no other voter can take over. So the time between its
+/// resignations begins short, and doubles up to the longest.
+const SHORTEST_RETRY: Duration = ELECTION_DELAY;
+const LONGEST_RETRY: Duration = Duration::from_secs(30);
 /// A coordinator resigns if it has heard no quorum of voters for this long, like CheckQuorum in Raft.
 const ISOLATION_TIMEOUT: Duration = Duration::from_millis(2500);
 /// How long nodes have to renew their leases once the coordinator hears a quorum again.
@@ -24,7 +26,9 @@ pub(super) struct Handover {
     is_unfit: bool,
     /// Whether connections with a quorum of other voters work in one direction only.
     pub(super) is_one_way: bool,
+    /// The earliest time of the next resignation, and its distance from the last one. That is zero while the node is fit.
     not_before: Time,
+    retry: Duration,
     isolated_since: Option<Time>,
     /// No lease expires before this time.
     pub(super) keeps_leases_until: Time,
@@ -88,8 +92,14 @@ impl MetadataQuorum {
         out: &mut MetadataQuorumOutputs,
     ) {
         self.handover.is_unfit = is_unfit;
-        if is_unfit && self.is_hosting() && self.handover.not_before <= cx.now {
-            self.handover.not_before = cx.now + RETRY;
+        if !is_unfit {
+            self.handover.retry = Duration::ZERO;
+        } else if self.is_hosting() && self.handover.not_before <= cx.now {
+            self.handover.retry = match self.config.planted.has(NodeBug::ResignRarely) {
+                true => LONGEST_RETRY,
+                false => (2 * self.handover.retry).clamp(SHORTEST_RETRY, LONGEST_RETRY),
+            };
+            self.handover.not_before = cx.now + self.handover.retry;
             self.give_up(cx, "this node is sick", out);
         }
     }

@@ -288,9 +288,14 @@ impl MetadataQuorum {
         self.search.target()
     }
 
-    /// Another member opens a session: it is given the time to.
+    /// Postpones this node's election, because another voter is opening a session. An unfit node waits for its whole
+    /// delay again: its replica may refuse that session, and then never hears that it has opened.
     pub fn on_rival(&mut self, now: Time) {
-        self.yields_until = now + 2 * TURN;
+        let delay = match self.config.planted.has(NodeBug::DeposeWhileSick) {
+            true => Duration::ZERO,
+            false => self.handover.election_delay(),
+        };
+        self.yields_until = now + 2 * TURN + delay;
         self.stands_at = self.stands_at.map(|time| time.max(self.yields_until));
     }
 
