@@ -132,6 +132,8 @@ waltz_protocol::planted_bugs! {
     SubmitResultOfLostJob,
     /// The locks of a tried result are checked against the trial's mark, and not the mark that its handler has read.
     TriedResultIgnoresHandlerMark,
+    /// A closing worker waits only one lease for the trial of a result.
+    CloseDropsTriedResult,
     /// A schedule's new definition begins only after the next run of the old one.
     ScheduleKeepsOldTimer,
     /// A process with an earlier definition of a schedule makes it current when it restarts.

@@ -22,7 +22,8 @@ impl Worker {
     }
 
     /// Stops taking jobs, waits until the running ones are committed, and hands this process's share to the others.
-    /// Once the handlers and their final decisions have ended or timed out, it waits at most one lease for the cluster.
+    /// Once the handlers, their final decisions and the trials of their results have ended or timed out, it waits at most
+    /// one lease for the cluster.
     pub async fn close(&self) {
         let _stop = StopOnDrop(self.engine().clone());
         self.drain().await;
@@ -39,9 +40,9 @@ impl Worker {
         {
             return true;
         }
-        let mut had_jobs = false;
+        let (mut had_jobs, now) = (false, client.clock().now());
         engine.change(|state| {
-            state.partitions.values_mut().for_each(|it| had_jobs |= it.member.give_up_running());
+            state.partitions.values_mut().for_each(|it| had_jobs |= it.member.give_up_running(now));
             state.wake_tasks();
         });
         // During an outage, only the first of a client's workers waits.
@@ -61,7 +62,7 @@ impl Worker {
         engine.begin_to_close();
         let left = engine.wait_for(|state| state.tasks.is_empty().then_some(()));
         let give_up = async {
-            let is_busy = |it: &Loaded| it.member.is_running() || it.member.is_deciding();
+            let is_busy = |it: &Loaded| it.member.is_busy(engine.client.clock().now());
             while engine.state().partitions.values().any(is_busy) {
                 engine.client.pause(PAUSE).await?;
             }

@@ -144,7 +144,7 @@ fn a_read_error_in_the_search_of_a_tried_decision_is_reported_as_an_outage() {
 
 #[test]
 fn decisions_end_in_time_under_stalls_outages_and_overload() {
-    assert_passes("databases=4,nodes=1", 16, 0..64);
+    assert_passes("databases=4,nodes=1", 17, 0..68);
 }
 
 #[test]

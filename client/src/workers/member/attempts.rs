@@ -421,9 +421,9 @@ impl Member {
     }
 
     /// Takes back the jobs whose handlers have not returned, so that a closing member can leave. Returns whether any
-    /// handler or final decision was still running.
-    pub(in crate::workers) fn give_up_running(&mut self) -> bool {
-        let had_jobs = self.is_running() || self.is_deciding();
+    /// handler, final decision or trial was still running.
+    pub(in crate::workers) fn give_up_running(&mut self, now: Time) -> bool {
+        let had_jobs = self.is_busy(now);
         self.has_given_up = true;
         if !self.queue.planted.has(ClientBug::CloseIsCrash) {
             self.put_back_all();

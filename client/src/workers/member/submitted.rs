@@ -4,6 +4,7 @@
 //! keeps the job's slot, and does not start the job again, while the result may still commit.
 
 use waltz_protocol::id::{Mark, TransactionId};
+use waltz_protocol::time::Time;
 
 use super::attempts::Finished;
 use super::{Flight, Member, Output, Ticket};
@@ -36,9 +37,14 @@ impl Member {
         self.prepared.push(ticket);
     }
 
-    /// Whether a handler's final decision has not ended.
-    pub(in crate::workers) fn is_deciding(&self) -> bool {
-        self.uncommitted().any(|it| it.output.is_submitted && it.output.request.is_none())
+    /// Whether a handler is running, or a final decision or tried result has no verdict yet. Each of these has a
+    /// deadline, so a closing worker can wait for them even while the cluster is unavailable.
+    pub(in crate::workers) fn is_busy(&self, now: Time) -> bool {
+        let queued = self.finished.iter().filter(|it| now < it.check.1);
+        let flying = self.flights.values().filter(|it| it.outcome.is_none());
+        let mut results = queued.chain(flying.flat_map(|it| &it.results));
+        let waits_for_verdict = !self.queue.planted.has(ClientBug::CloseDropsTriedResult);
+        self.is_running() || (waits_for_verdict && results.any(|it| it.output.is_submitted))
     }
 
     /// Returns the record that finishes a job, and the mark from which its locks have to be checked. Returns `None` if

@@ -11,7 +11,7 @@ use waltz_client::workers::{Timer, WorkerOptions};
 use waltz_client::{Outcome, PartitionId, Query};
 use waltz_runtime_sim::SimHost;
 
-use super::instance::{Deployment, Instance};
+use super::instance::{Deployment, Instance, ORDER};
 use super::posting::Effect;
 use super::request::{FIRST_UNLOCKED, Request};
 use crate::databases::{Database, PAUSE};
@@ -29,13 +29,14 @@ enum Case {
     ExpiredMember,
     LateCall,
     Burst,
+    ClosingWorker,
     Stall(Effect),
     /// The load is this multiple of the capacity.
     HotLock(u32),
 }
 
 /// Each case, and whether its instance has trials.
-const CASES: [(Case, bool); 16] = [
+const CASES: [(Case, bool); 17] = [
     (Case::SlowDecision, true),
     (Case::LogOutage, true),
     (Case::BusyWriter, true),
@@ -52,6 +53,7 @@ const CASES: [(Case, bool); 16] = [
     (Case::HotLock(5), true),
     (Case::LateCall, true),
     (Case::Burst, true),
+    (Case::ClosingWorker, true),
 ];
 
 pub(super) async fn perform(stage: &Stage, mut deployment: Deployment) -> anyhow::Result<()> {
@@ -75,6 +77,7 @@ pub(super) async fn perform(stage: &Stage, mut deployment: Deployment) -> anyhow
             Case::ExpiredMember => expired_member(&instance).await,
             Case::LateCall => late_call(&instance).await,
             Case::Burst => burst(&instance, &deployment.database).await,
+            Case::ClosingWorker => closing_worker(&instance).await,
             Case::Stall(effect) => stall(&instance, effect).await,
             Case::HotLock(factor) => hot_lock(&instance, factor).await,
         }
@@ -210,6 +213,22 @@ async fn burst(instance: &Instance, database: &Database) -> anyhow::Result<()> {
     let used = database.connections_of(0) - before;
     ensure!(used == 1, "the decisions take {used} database transactions");
     Ok(())
+}
+
+/// A closing worker commits a result that waits behind other decisions for longer than a lease.
+async fn closing_worker(instance: &Instance) -> anyhow::Result<()> {
+    let worker =
+        instance.client.worker(WorkerOptions::new("post").event(ORDER).lease(PAUSE)).await?;
+    instance.append(Request::default());
+    let job = worker.next().await.context("the worker ends")?;
+    let others = join_all([(); 5].map(|()| instance.submit(lasting(PAUSE))));
+    let close = async {
+        sleep(PAUSE / 4).await;
+        let completion = instance.complete(job, Request { account: 1, ..Request::default() }).await;
+        worker.close().await;
+        completion.await
+    };
+    join(others, close).await.1.context("the result is not committed")
 }
 
 /// Decisions that conflict with a transaction that can't be applied fail in time, and name it.
