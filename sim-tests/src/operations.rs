@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use waltz_client::classify::ErrorKind;
-use waltz_client::{Conflict, Mark, PartitionId, Query, Resolution, TransactionId};
+use waltz_client::{Conflict, Mark, PartitionId, Query, Resolution, SubmitError, TransactionId};
 use waltz_core::query::Search;
 use waltz_core::time::Time;
 use waltz_runtime_sim::{Event, SimWorld};
@@ -42,6 +42,12 @@ pub(crate) enum Ending {
     Never(String),
     /// It was given up before the answer could be had.
     InDoubt,
+}
+
+impl Ending {
+    fn deadline() -> Self {
+        Self::Never(SubmitError::Deadline.to_string())
+    }
 }
 
 impl fmt::Display for Ending {
@@ -151,6 +157,8 @@ pub(crate) struct ClientHistory {
     pub(crate) readings: Vec<Reading>,
     /// Clients that were killed, so the outcomes of their in-flight operations were never reported.
     pub(crate) killed: BTreeSet<Life>,
+    /// Submissions whose handle has reported the deadline, and whose context has not been told yet.
+    pub(crate) overdue: BTreeSet<Number>,
     /// What clients were told that contradicts what they had been told.
     pub(crate) contradictions: Vec<String>,
     /// What came of asking about doubts.
@@ -158,10 +166,11 @@ pub(crate) struct ClientHistory {
 }
 
 impl ClientHistory {
-    /// What nobody was told the end of, though its client was not killed.
+    /// The operations whose caller or context was never told the outcome, although their client was not killed.
     pub(crate) fn endless(&self) -> impl Iterator<Item = Number> {
-        let endless = self.operations.iter().filter(|(_, operation)| {
-            operation.ended.is_none() && !self.killed.contains(&operation.life)
+        let endless = self.operations.iter().filter(|(number, operation)| {
+            let is_open = operation.ended.is_none() || self.overdue.contains(number);
+            is_open && !self.killed.contains(&operation.life)
         });
         endless.map(|(number, _)| *number)
     }
@@ -264,17 +273,25 @@ impl Operations {
 
     /// An operation ends, and does so once.
     pub(crate) fn end(&self, number: Number, ending: Ending) {
+        let is_overdue = self.lock().overdue.remove(&number);
         self.change(number, &ending, |ended, now| match ended {
             None => {
                 *ended = Some((now, ending.clone()));
                 true
             }
-            Some(_) => false,
+            Some((_, reported)) => is_overdue && *reported == ending,
         });
     }
 
-    /// The handle of a submitted operation says how it ended, after its context was told.
+    /// The handle of a submitted operation says how it ended, after its context was told. Only a deadline may reach the
+    /// handle first, because it does not wait for the context's code. The context must then be told the same.
     pub(crate) fn hears(&self, number: Number, ending: &Ending) {
+        let is_first = self.lock().operations[&number].ended.is_none();
+        if is_first && *ending == Ending::deadline() {
+            self.end(number, ending.clone());
+            self.lock().overdue.insert(number);
+            return;
+        }
         self.change(number, ending, |ended, _| match (ended, ending) {
             (Some((_, before @ Ending::Completed)), Ending::Committed(_)) => {
                 *before = ending.clone();
@@ -420,6 +437,26 @@ mod tests {
         assert_eq!(other.1, 1);
         let nothing = told(|operations, number| operations.hears(number, &committed()));
         assert_eq!(nothing, (None, 1));
+    }
+
+    #[test]
+    fn only_a_deadline_reaches_the_handle_first_and_the_context_must_then_get_it_once() {
+        let refused = || Ending::Never("refused".to_owned());
+        assert_eq!(told(move |operations, number| operations.hears(number, &refused())), (None, 1));
+        for (callbacks, contradictions) in [
+            (vec![Ending::deadline()], 0),
+            (vec![Ending::deadline(), Ending::deadline()], 1),
+            (vec![Ending::Completed], 1),
+            (vec![refused()], 1),
+        ] {
+            let result = told(move |operations, number| {
+                operations.hears(number, &Ending::deadline());
+                assert_eq!(operations.history().endless().count(), 1);
+                callbacks.iter().for_each(|ending| operations.end(number, ending.clone()));
+                assert_eq!(operations.history().endless().count(), 0);
+            });
+            assert_eq!(result, (Some(Ending::deadline()), contradictions));
+        }
     }
 
     #[test]

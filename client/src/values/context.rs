@@ -83,8 +83,8 @@ impl SubmitOptions {
         Self { is_internal: true, ..Self::default() }
     }
 
-    /// Gives up after this long, even while the context executes. The execution is not interrupted, but its result is
-    /// discarded, and [`TransactionContext::on_exception`] is called when it has returned.
+    /// Gives up after this long, even while the context is in `execute` or `on_lock_failure`. That call is not
+    /// interrupted, but its result is discarded, and [`TransactionContext::on_exception`] is called when it has returned.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.limits.timeout = Some(timeout);

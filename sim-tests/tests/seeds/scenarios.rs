@@ -243,6 +243,11 @@ fn shards_of_a_process_die_together_and_keep_one_replica_of_a_partition() {
 }
 
 #[test]
+fn a_deadline_may_pass_while_a_context_is_told_of_a_conflict() {
+    assert_passes("shards=1,calm=0", 1, 647_637_064..647_637_065);
+}
+
+#[test]
 fn a_healthy_majority_works_around_nodes_that_stay_sick() {
     assert_passes("sick=1,nodes=3", 16, 0..200).assert_first_is_repeatable();
     assert_passes("sick=1,nodes=5", 4, 200..300);
