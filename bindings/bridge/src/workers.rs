@@ -170,10 +170,7 @@ pub(crate) fn control(
         "close" => {
             let timeout = given.optional(|it| it.duration("a timeout"))?;
             log.polled(async move {
-                Ok(Value::from(match timeout {
-                    Some(timeout) => worker.close_within(timeout).await,
-                    None => worker.close().map(|()| true).await,
-                }))
+                Ok(Value::from(worker.close_within(timeout.unwrap_or(Duration::MAX)).await))
             })
         }
         _ => return Err(Fault::unknown(name)),

@@ -87,7 +87,7 @@ def _close_micros(timeout: float | None) -> int | None:
 def _log_close(has_finished_jobs: bool) -> None:
     if not has_finished_jobs:
         with contextlib.suppress(Exception):
-            logger.warning("a worker was closed without waiting; its unfinished jobs will run again")
+            logger.warning("a worker was closed before all its jobs were committed; its unfinished jobs will run again")
 
 
 class Worker:

@@ -132,7 +132,7 @@ waltz_protocol::planted_bugs! {
     SubmitResultOfLostJob,
     /// The locks of a tried result are checked against the trial's mark, and not the mark that its handler has read.
     TriedResultIgnoresHandlerMark,
-    /// A closing worker waits only one lease for the trial of a result.
+    /// A closing worker waits only one lease for a final decision, or for the trial of a result.
     CloseDropsTriedResult,
     /// A schedule's new definition begins only after the next run of the old one.
     ScheduleKeepsOldTimer,

@@ -31,14 +31,14 @@ impl Worker {
 
     /// Like [`Self::close`], but gives up the jobs that still run after `timeout`, and then waits at most 1 s for the
     /// cluster. Other processes run those jobs again at once, and no attempt is counted. Returns `false` if it has
-    /// given up any job.
+    /// given up any job, or if a result was discarded or left in doubt, so that its job may run again.
     pub async fn close_within(&self, timeout: Duration) -> bool {
         let (engine, client) = (self.engine(), &self.engine().client);
         let _stop = StopOnDrop(engine.clone());
         if let Either::Left(_) =
             select(pin!(self.drain()), pin!(client.pause(timeout.min(YEAR)))).await
         {
-            return true;
+            return !self.loses_results();
         }
         let (mut had_jobs, now) = (false, client.clock().now());
         engine.change(|state| {
@@ -54,7 +54,14 @@ impl Worker {
         {
             *locked(timed_out_at) = Some(client.clock().now());
         }
-        !had_jobs
+        !had_jobs && !self.loses_results()
+    }
+
+    /// Whether the closing worker has discarded a result, or would do so if it stopped now.
+    fn loses_results(&self) -> bool {
+        let state = self.engine().state();
+        state.has_discarded_while_closing
+            || state.partitions.values().any(|it| it.member.has_unconfirmed_results())
     }
 
     async fn drain(&self) {

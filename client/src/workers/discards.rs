@@ -39,6 +39,11 @@ impl fmt::Display for Discard {
 
 impl Engine {
     pub(super) fn report_discard(&self, partition: PartitionId, job: TransactionId, why: &Discard) {
+        // A repeated result completes its job, and a refused one is recorded like any other failure.
+        if !matches!(why, Discard::Repeated | Discard::Error(JobError::Refused(_))) {
+            let mut state = self.state();
+            state.has_discarded_while_closing |= state.is_closing;
+        }
         self.client.shared.telemetry.add(Count::DiscardedResults, 1);
         let (worker, partition) = (&self.name.text, partition.0);
         tracing::warn!(worker, "job {partition}/{job}: a result is discarded, {why}");

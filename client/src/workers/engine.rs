@@ -95,6 +95,7 @@ pub(super) struct State {
     /// When a caller last waited for a job or had one.
     pub(super) active_at: Option<Time>,
     pub(super) is_closing: bool,
+    pub(super) has_discarded_while_closing: bool,
     /// The partition of the last job, for round-robin.
     turn: u32,
 }

@@ -248,6 +248,12 @@ impl Member {
         self.finished.iter().chain(self.flights.values().flat_map(|flight| &flight.results))
     }
 
+    /// Whether stopping now would discard a result, or leave it in doubt.
+    pub(super) fn has_unconfirmed_results(&self) -> bool {
+        let mut flights = self.flights.values().filter(|it| !matches!(it.outcome, Some(Ok(_))));
+        !self.finished.is_empty() || flights.any(|it| !it.results.is_empty())
+    }
+
     /// Whether the application has applied the results that this member has committed, or nobody waits for that.
     pub(super) fn are_results_applied(&self) -> bool {
         self.has_given_up

@@ -49,6 +49,50 @@ async fn a_close_during_a_job_is_no_crash_even_if_the_process_is_then_killed() {
     }
 }
 
+async fn stop_all_nodes(cluster: &TestCluster) {
+    for node in 1..=3 {
+        cluster.stop_node(NodeId(node)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_close_reports_whether_the_cluster_has_confirmed_all_results() {
+    // The first timeout ends before the worker's lease, and the second after it.
+    for limit in [SECOND, 3600 * SECOND] {
+        for is_available in [true, false] {
+            let (cluster, client, worker) = start(options()).await;
+            order(&client, "a", "last").await;
+            let job = expect(&worker, "last").await;
+            if !is_available {
+                stop_all_nodes(&cluster).await;
+            }
+            let completion = job.complete(Some(done()));
+            assert_eq!(worker.close_within(limit).await, is_available, "within {limit:?}");
+            assert_eq!(completion.await.is_ok(), is_available);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_close_ends_if_an_outage_leaves_a_final_decision_in_doubt() {
+    let (timeout, lease) = (20 * SECOND, 3 * SECOND);
+    let (cluster, client, worker) = start(options().timeout(timeout).lease(lease)).await;
+    order(&client, "a", "last").await;
+    let job = expect(&worker, "last").await;
+    job.finish_with(|builder| async {
+        sleep(SECOND).await;
+        Ok(builder.commit(()))
+    });
+    let (completion, began) = (job.complete(None), Instant::now());
+    sleep(SECOND / 2).await;
+    cluster.suspend_feeds();
+    sleep(SECOND).await;
+    stop_all_nodes(&cluster).await;
+    assert!(!worker.close_within(3600 * SECOND).await);
+    assert!(began.elapsed() < timeout + lease + SECOND, "{:?}", began.elapsed());
+    assert_eq!(completion.await, Err(JobError::InDoubt));
+}
+
 #[tokio::test(start_paused = true)]
 async fn restarts_of_a_node_that_hosts_a_worker_isolate_no_job() {
     let (_cluster, client, _) = start(options()).await;
