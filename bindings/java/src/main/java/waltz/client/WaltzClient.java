@@ -14,6 +14,7 @@ import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
@@ -106,7 +107,9 @@ public class WaltzClient implements AutoCloseable {
         submissions = new Submissions(client, executions, results, deadlocks, tracing, threads.cancellation(), checks);
         decisions = new Decisions(submissions);
         contexts = new Contexts(submissions, room);
-        Threads.Pool markReaders = threads.pool("waltz-marks", appliers);
+        // Only JDBC callbacks have a stored mark to read. The answer for all others needs no thread.
+        Executor markReaders =
+            callbacks instanceof AbstractClientCallbacksForJDBC ? threads.pool("waltz-marks", appliers) : Threads::tell;
         threads.loop("waltz-tasks", new Tasks(source, callbacks, contexts, lanes, markReaders));
         threads.loop("waltz-futures", appends);
         threads.loop("waltz-submissions", submissions.steps);
