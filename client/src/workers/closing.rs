@@ -59,9 +59,12 @@ impl Worker {
 
     /// Whether the closing worker has discarded a result, or would do so if it stopped now.
     fn loses_results(&self) -> bool {
+        let loses = |Loaded { member, .. }: &Loaded| {
+            member.has_unconfirmed_results()
+                || member.discarded.iter().any(|(_, why)| why.is_loss())
+        };
         let state = self.engine().state();
-        state.has_discarded_while_closing
-            || state.partitions.values().any(|it| it.member.has_unconfirmed_results())
+        state.has_discarded_while_closing || state.partitions.values().any(loses)
     }
 
     async fn drain(&self) {

@@ -6,7 +6,7 @@ use std::fmt;
 use waltz_protocol::id::{PartitionId, TransactionId};
 
 use super::JobError;
-use super::engine::Engine;
+use super::engine::{Engine, State};
 use crate::connection::telemetry::Count;
 
 /// Why a result is not committed.
@@ -15,6 +15,13 @@ pub(super) enum Discard {
     Error(JobError),
     /// The result's request name is already in the log.
     Repeated,
+}
+
+impl Discard {
+    /// A repeated result completes its job, and a refused one is recorded like any other failure. All others are lost.
+    pub(super) fn is_loss(&self) -> bool {
+        !matches!(self, Self::Repeated | Self::Error(JobError::Refused(_)))
+    }
 }
 
 impl fmt::Display for Discard {
@@ -37,13 +44,16 @@ impl fmt::Display for Discard {
     }
 }
 
+impl State {
+    /// Remembers a discard for the result of a close. Call it under the same lock that takes the discard from its
+    /// member, so that a close on another thread finds it in one of the two places.
+    pub(super) fn note_discard(&mut self, why: &Discard) {
+        self.has_discarded_while_closing |= self.is_closing && why.is_loss();
+    }
+}
+
 impl Engine {
     pub(super) fn report_discard(&self, partition: PartitionId, job: TransactionId, why: &Discard) {
-        // A repeated result completes its job, and a refused one is recorded like any other failure.
-        if !matches!(why, Discard::Repeated | Discard::Error(JobError::Refused(_))) {
-            let mut state = self.state();
-            state.has_discarded_while_closing |= state.is_closing;
-        }
         self.client.shared.telemetry.add(Count::DiscardedResults, 1);
         let (worker, partition) = (&self.name.text, partition.0);
         tracing::warn!(worker, "job {partition}/{job}: a result is discarded, {why}");

@@ -280,10 +280,12 @@ impl Engine {
 
     /// Drops a partition's state, and reports the results that are given up with it.
     pub(super) fn unload(&self, partition: PartitionId) {
-        let Some(mut loaded) = self.state().partitions.remove(&partition) else { return };
-        for (job, why) in loaded.member.abandon() {
-            self.report_discard(partition, job, &why);
-        }
+        let mut state = self.state();
+        let Some(mut loaded) = state.partitions.remove(&partition) else { return };
+        let discarded = loaded.member.abandon();
+        discarded.iter().for_each(|(_, why)| state.note_discard(why));
+        drop(state);
+        discarded.iter().for_each(|(job, why)| self.report_discard(partition, *job, why));
         self.changed.notify_waiters();
     }
 

@@ -242,6 +242,7 @@ impl AttemptHandle {
     }
 
     pub(super) fn report_discard(&self, why: &Discard) {
+        self.engine.state().note_discard(why);
         self.engine.report_discard(self.partition, self.job, why);
     }
 

@@ -323,6 +323,7 @@ impl Task<'_> {
             demand == Demand::Closing && member.has_left() && member.are_results_applied();
         let (notices, problem) = (std::mem::take(&mut member.notices), member.problem(*partition));
         let discarded = std::mem::take(&mut member.discarded);
+        discarded.iter().for_each(|(_, why)| state.note_discard(why));
         drop(guard);
         discarded.iter().for_each(|(job, why)| engine.report_discard(*partition, *job, why));
         for (id, text) in notices {
