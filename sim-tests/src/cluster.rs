@@ -174,7 +174,7 @@ impl Cluster {
         self.lock().coordinates.load(Ordering::Relaxed)
     }
 
-    /// What the nodes have measured last, in runs with sick nodes.
+    /// What the nodes have measured last, in runs with sick nodes or request names.
     pub(crate) fn measurements(&self) -> NewestMeasurements {
         self.lock().measurements.clone()
     }
@@ -182,8 +182,9 @@ impl Cluster {
     fn auditor(&self, index: u32) -> Auditor {
         let state = self.lock();
         let scribe = Scribe::new(self.world.clone(), self.history.clone(), NodeId(index + 1));
+        let is_watched = self.plan.sick.is_some() || self.plan.request_names;
         Auditor::new(&self.plan, index, state.coordinates.clone(), state.record.clone(), scribe)
-            .publishing(self.plan.sick.map(|_| state.measurements.clone()))
+            .publishing(is_watched.then(|| state.measurements.clone()))
     }
 
     /// Whether a node never comes back.

@@ -20,6 +20,7 @@ use waltz_core::io::Address;
 use waltz_core::time::{Random, Time};
 use waltz_runtime_sim::{Crash, SimRuntime, SimWorld};
 
+use crate::cluster::address;
 use crate::plan::{FaultKind, Plan};
 use crate::terminal::Terminal;
 use crate::workloads::{Stage, TIMEOUT, service_host};
@@ -55,7 +56,12 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
             }),
         );
     }
-    sleep(stage.plan.storm).await;
+    // The checks of a calm run assume that nothing fails.
+    if stage.plan.faults.is_empty() && stage.plan.calm.is_none() && stage.plan.shape.nodes >= 3 {
+        fail_over_to_stale_node(stage).await;
+    } else {
+        sleep(stage.plan.storm).await;
+    }
     (0..stage.plan.services)
         .for_each(|process| world.crash(&service_host(process), Crash::Process));
     // A cluster that does not recover is reported by the caller.
@@ -72,6 +78,30 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
         oracle.violation.take().or(stall).map(|error| format!("request names: {error:#}"));
     let committed = oracle.requests.iter().filter(|request| request.id.is_some()).count();
     (committed as u64, violation.into_iter().collect())
+}
+
+/// Pauses the server of [`RETAINED`] after it has trimmed. If the coordinator is external, the other nodes are cut off
+/// from it before that, so the successor inherits a trim whose expiry it has not heard of. Random faults rarely do that.
+async fn fail_over_to_stale_node(Stage { world, cluster, plan, .. }: &Stage) {
+    let step = plan.storm / 4;
+    sleep(step).await;
+    let server = cluster.measurements().all().into_iter().find_map(|(index, measured)| {
+        measured.partitions.iter().any(|one| one.partition == RETAINED).then_some(index)
+    });
+    let Some(server) = server else { return sleep(3 * step).await };
+    let cut_others = |is_cut: bool| {
+        let Some(coordinator) = cluster.outside() else { return };
+        for index in (0..plan.shape.nodes).filter(|index| *index != server) {
+            coordinator.cut(index, is_cut);
+        }
+    };
+    cut_others(true);
+    sleep(step).await;
+    world.pause(&address(server));
+    sleep(step).await;
+    world.resume(&address(server));
+    cut_others(false);
+    sleep(step).await;
 }
 
 #[derive(Clone, Copy)]

@@ -42,6 +42,8 @@ waltz_protocol::planted_bugs! {
     TrustSinceMark,
     /// A search for a request name skips a trimmed range although the names in it have not expired.
     SkipUnexpiredNames,
+    /// A client refuses a request name because of holds that the coordinator has not confirmed.
+    TrustStaleNameHolds,
     /// A process with an earlier definition of a worker makes that definition current again.
     RevertDefinition,
     /// A message's job id is derived from its delivery, which a restore can repeat.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use waltz_client::PartitionId;
 use waltz_core::cluster::{name_hold, name_window};
 use waltz_core::id::ClientId;
 use waltz_core::wire::Version;
@@ -21,6 +22,14 @@ fn the_consumer_for_request_names_keeps_its_format() {
         assert_eq!(name_window(consumer), Some(window));
         assert_eq!(name_hold(window), consumer);
     }
+}
+
+/// A request for consumers names the partition whose consumers the coordinator has to confirm.
+#[test]
+fn an_attached_partition_keeps_its_format() {
+    let golden: &[u8] = &[1, 172, 2, 186, 249, 178, 188, 4];
+    assert_eq!(decode(golden), Some(PartitionId(300)));
+    assert_eq!(encode(&PartitionId(300), Some(Version::NEWEST)), golden);
 }
 
 /// A flag says that retention will make request names fail, or that a client is connected.

@@ -242,6 +242,9 @@ pub enum NodeQuestion {
     NamesAtRisk(PartitionId),
     /// Whether a client of the same log is connected to the node.
     IsConnected(ClientId),
+    /// Like `Consumers`, once the coordinator has confirmed the consumers of this partition. A node of version 0.1.3
+    /// answers without that confirmation.
+    ConfirmedConsumers(PartitionId),
 }
 
 /// An action that the client's state machine asks its driver to perform.

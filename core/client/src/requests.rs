@@ -173,6 +173,9 @@ impl Requests {
                 What::AskNode { question: NodeQuestion::IsConnected(client), .. } => {
                     attachment::encode(client, Some(spoken))
                 }
+                What::AskNode { question: NodeQuestion::ConfirmedConsumers(partition), .. } => {
+                    attachment::encode(partition, Some(spoken))
+                }
                 _ => Bytes::new(),
             };
             if let Err(error) = base.ask_long(conn, message, payload) {
@@ -245,6 +248,7 @@ impl Requests {
             (NodeQuestion::Status, Answer::Status(..))
                 | (NodeQuestion::Inspection, Answer::Inspection(_))
                 | (NodeQuestion::Consumers, Answer::Consumers(_))
+                | (NodeQuestion::ConfirmedConsumers(_), Answer::Consumers(_))
                 | (NodeQuestion::Logs, Answer::Logs(_))
                 | (NodeQuestion::HotLocks, Answer::HotLocks(_))
                 | (NodeQuestion::Trend, Answer::Trend(_))
@@ -424,9 +428,10 @@ impl What {
             Self::AskNode { question: NodeQuestion::Inspection, .. } => {
                 ClientRequest::Inspect { call }
             }
-            Self::AskNode { question: NodeQuestion::Consumers, .. } => {
-                ClientRequest::Consumers { call }
-            }
+            Self::AskNode {
+                question: NodeQuestion::Consumers | NodeQuestion::ConfirmedConsumers(_),
+                ..
+            } => ClientRequest::Consumers { call },
             Self::AskNode { question: NodeQuestion::Logs, .. } => ClientRequest::Logs { call },
             Self::AskNode { question: NodeQuestion::HotLocks, .. } => {
                 ClientRequest::HotLocks { call }

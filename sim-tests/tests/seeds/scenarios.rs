@@ -200,6 +200,13 @@ fn request_names_hold_within_their_window_while_retention_trims() {
 }
 
 #[test]
+fn a_server_with_stale_metadata_causes_no_refusal_of_a_request_name() {
+    assert_passes("names=1,nodes=3,replicas=3,outside=1,faults=0,storm_ms=10000", 1, 0..30);
+    assert_passes("names=1", 1, 558_605_547..558_605_548);
+    assert_passes("names=1", 1, 558_606_049..558_606_050);
+}
+
+#[test]
 fn killed_and_rival_importers_append_each_row_once() {
     let runs = assert_passes("imports=1", 1, 0..30);
     runs.assert_commit_more_than(3_000);

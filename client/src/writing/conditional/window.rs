@@ -2,16 +2,19 @@
 //!
 //! A search for a name may skip a trimmed range only if the partition's hold says that all names in it had expired.
 //! Any other trim, such as an operator's, makes the search fail.
+//!
+//! A server that is cut off from the coordinator may know a trim, but not the expiry that has allowed it. So its copy
+//! of the metadata can prove that names have expired, but a refusal needs a linearizable read.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use waltz_core_client::{Answer, NodeQuestion};
+use waltz_core_client::{Answer, NodeQuestion, Unanswered};
 use waltz_protocol::cluster::name_window;
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::attachment;
+use waltz_protocol::wire::{Version, attachment};
 
 use super::within;
 use crate::connection::channel::call::{Call, Question, ask};
@@ -39,6 +42,14 @@ pub struct NameHolds {
     pub expired: Mark,
 }
 
+/// How a server reads a partition's holds.
+#[derive(Clone, Copy)]
+enum Read {
+    /// From its copy of the metadata, which needs no coordinator.
+    Cached,
+    Linearizable,
+}
+
 #[derive(Default)]
 struct SharedState(Mutex<State>);
 
@@ -56,17 +67,26 @@ impl SharedState {
 }
 
 impl Client {
-    /// Asks a partition's server for its holds for request names, and follows a failover meanwhile.
+    /// Returns a partition's holds for request names, confirmed by the coordinator.
     ///
     /// # Errors
-    /// When the partition has no server that answers.
+    /// When the partition has no server that answers and reaches the coordinator.
     #[doc(hidden)]
     pub async fn name_holds(&self, partition: PartitionId) -> Result<NameHolds, FeedError> {
+        self.read_name_holds(partition, Read::Linearizable).await
+    }
+
+    /// Asks a partition's server for its holds, and follows a failover meanwhile.
+    async fn read_name_holds(
+        &self,
+        partition: PartitionId,
+        read: Read,
+    ) -> Result<NameHolds, FeedError> {
         let began = self.clock().now();
         loop {
             // A dead server never answers, and a busy one needs longer with each attempt.
             let waited = self.clock().now().since(began);
-            let asking = Box::pin(self.ask_for_name_holds(partition));
+            let asking = Box::pin(self.ask_for_name_holds(partition, read));
             match within(self, waited.max(Duration::from_secs(1)), asking).await? {
                 Some(Ok(Some(holds))) => return Ok(holds),
                 Some(Ok(None) | Err(ClientError::TimedOut(_) | ClientError::UnknownNode(_)))
@@ -75,31 +95,45 @@ impl Client {
                 Some(Err(error)) => return Err(FeedError::Failed(error.to_string())),
             }
             if self.clock().now().since(began) >= TIMEOUT {
-                let reason = format!("partition {partition} has no server that answers");
+                let reason = format!(
+                    "partition {partition} has no server that answers and reaches the coordinator"
+                );
                 return Err(FeedError::TimedOut(reason));
             }
         }
     }
 
-    /// Returns `None` if the node that was asked does not serve the partition.
+    /// Returns `None` if the node that was asked does not serve the partition, or can't complete the read.
     async fn ask_for_name_holds(
         &self,
         partition: PartitionId,
+        read: Read,
     ) -> Result<Option<NameHolds>, ClientError> {
         let view = self.formed_cluster().await?;
         let view = view.partitions.iter().find(|one| one.partition == partition);
         let Some(server) = view.and_then(|view| view.owner) else { return Ok(None) };
-        let mut served = self.status(Some(server)).await?.partitions.into_iter();
+        let (node, version) = self.status_with_version(Some(server)).await?;
+        let mut served = node.partitions.into_iter();
         let Some(status) = served.find(|one| one.partition == partition && one.open) else {
             return Ok(None);
         };
         let mut holds =
             NameHolds { start: status.start, consumers: Vec::new(), expired: Mark::NONE };
-        if status.consumers.iter().all(|(name, _)| name_window(name).is_none()) {
-            return Ok(Some(holds));
-        }
+        let has_holds = status.consumers.iter().any(|(name, _)| name_window(name).is_some());
+        let question = match read {
+            Read::Linearizable if version >= Version::HOLDS => {
+                NodeQuestion::ConfirmedConsumers(partition)
+            }
+            _ if has_holds => NodeQuestion::Consumers,
+            _ => return Ok(Some(holds)),
+        };
         // Only this listing says which log a mark belongs to.
-        let mut listed = self.consumers(Some(server)).await?;
+        let mut listed = match self.ask_node(Some(server), question).await {
+            Ok(Answer::Consumers(listed)) => listed,
+            Ok(other) => unreachable!("expected consumers, got {other:?}"),
+            Err(Unanswered::Refused(_)) => return Ok(None),
+            Err(error) => return Err(error.into()),
+        };
         listed.retain(|one| one.partition == partition && name_window(&one.name).is_some());
         for hold in listed {
             let expired = match hold.other_log {
@@ -112,7 +146,7 @@ impl Client {
             holds.expired = holds.expired.max(expired);
             holds.consumers.push(hold.name);
         }
-        Ok(Some(holds).filter(|holds| !holds.consumers.is_empty()))
+        Ok(Some(holds).filter(|holds| !has_holds || !holds.consumers.is_empty()))
     }
 
     /// Returns the mark up to which a search has recently found the partition trimmed and its names expired.
@@ -129,8 +163,11 @@ impl Client {
         start: Mark,
     ) -> Result<bool, FeedError> {
         let until = self.clock().now() + SKIP_FOR;
-        let has_expired = self.name_holds(partition).await?.expired >= start
-            || self.planted.has(ClientBug::SkipUnexpiredNames);
+        let mut holds = self.read_name_holds(partition, Read::Cached).await?;
+        if holds.expired < start && !self.planted.has(ClientBug::TrustStaleNameHolds) {
+            holds = self.name_holds(partition).await?;
+        }
+        let has_expired = holds.expired >= start || self.planted.has(ClientBug::SkipUnexpiredNames);
         if has_expired {
             let state = self.shared.extensions.get::<SharedState>();
             state.lock().skipped.insert(partition, (start, until));

@@ -12,11 +12,11 @@ use waltz_protocol::id::{ClientId, Member, PartitionId};
 use waltz_protocol::locks::HotLock;
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::record::{HEADER_BYTES, said_count};
-use waltz_protocol::time::{Time, WallTime};
+use waltz_protocol::time::Time;
 use waltz_protocol::wire::stalls::REPORT_CALL;
 use waltz_protocol::wire::{
-    AppendRefusal, ClientRequest, ConsumerStatus, FetchRefusal, Lineages, Message, MountRefusal,
-    NodeStatus, OperatorRefusal, OperatorRequest, PartitionStatus, ServerReply,
+    AppendRefusal, ClientRequest, FetchRefusal, Lineages, Message, MountRefusal, NodeStatus,
+    OperatorRefusal, OperatorRequest, PartitionStatus, ServerReply,
 };
 
 use super::{Body, attachment};
@@ -127,11 +127,8 @@ impl Body {
                 self.links.send(cx, conn, &Message::Server(reply));
                 return;
             }
-            ClientRequest::Consumers { call } => {
-                let (call, consumers) = (*call, self.consumers(cx.time));
-                let reply = ServerReply::Consumers { call, consumers };
-                self.links.send(cx, conn, &Message::Server(reply));
-                return;
+            &ClientRequest::Consumers { call } => {
+                return self.on_consumers_request(cx, (conn, call), payload);
             }
             ClientRequest::HotLocks { call } => {
                 let (call, locks) = (*call, self.hot_locks(self.links.scope(conn)));
@@ -243,22 +240,6 @@ impl Body {
             call,
             lineages: Lineages { source: directory.source(), partitions },
         }
-    }
-
-    /// How far the registered consumers of all partitions are that are served here.
-    fn consumers(&self, time: Option<WallTime>) -> Vec<ConsumerStatus> {
-        let directory = self.agent.directory();
-        let served = self.partitions.iter().flat_map(|(&partition, server)| {
-            let listed = directory.listed_consumers(partition, self.config.archives);
-            listed.into_iter().map(move |one| ConsumerStatus {
-                partition,
-                name: one.name.to_string(),
-                applied: one.applied,
-                other_log: one.other_log,
-                lag: server.lag(one.consumed, time),
-            })
-        });
-        served.collect()
     }
 
     /// The locks that refused most transactions, of the partitions that are served here and seen by who asks.

@@ -9,7 +9,7 @@ use waltz_protocol::net::ConnectionId;
 use waltz_protocol::wire::{FetchRefusal, Message, ServerReply};
 
 use super::Body;
-use super::operators::{Asked, ELECTION_TIMEOUT};
+use super::operators::{Asked, ELECTION_TIMEOUT, Question};
 use crate::planted::NodeBug;
 
 impl Body {
@@ -29,7 +29,9 @@ impl Body {
         let topics = self.kafka_view(asked.0, question).topics;
         let log = topics.first().map_or(LogId::LAST, |topic| topic.log);
         match self.agent.read(Name::Group(key), log, cx.now + ELECTION_TIMEOUT) {
-            Ok(read) => _ = self.operators.questions.insert(read, (asked, question)),
+            Ok(read) => {
+                _ = self.operators.questions.insert(read, (asked, Question::Kafka(question)))
+            }
             Err(_) => self.answer_kafka_question(cx, asked, question, false),
         }
     }

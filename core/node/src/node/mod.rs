@@ -17,6 +17,7 @@ mod client_reports;
 mod clients;
 mod clock;
 mod config;
+mod consumers;
 mod directory;
 mod disk_generation;
 mod duplicate_id;

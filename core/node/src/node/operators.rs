@@ -10,7 +10,7 @@ use waltz_cluster::metadata::{Edit, EditId, Name};
 use waltz_io::Context;
 use waltz_protocol::cluster::CopyStep;
 use waltz_protocol::cluster::kafka::KafkaQuestion;
-use waltz_protocol::id::LogId;
+use waltz_protocol::id::{LogId, PartitionId};
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply, Version};
 
@@ -37,8 +37,15 @@ pub(super) struct Operators {
     edits: BTreeMap<EditId, Asked>,
     /// The connections of restores, whose requests are refused after a takeover.
     restores: BTreeSet<ConnectionId>,
-    /// The questions of Kafka listeners that wait for a read of the coordinator.
-    pub(super) questions: BTreeMap<EditId, (Asked, KafkaQuestion)>,
+    /// The questions that wait for a read of the coordinator.
+    pub(super) questions: BTreeMap<EditId, (Asked, Question)>,
+}
+
+/// A question whose answer needs a linearizable read of the metadata.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Question {
+    Kafka(KafkaQuestion),
+    Consumers(PartitionId),
 }
 
 impl Operators {
@@ -155,7 +162,14 @@ impl Body {
         result: Result<(), OperatorRefusal>,
     ) {
         if let Some((asked, question)) = self.operators.questions.remove(&edit) {
-            return self.answer_kafka_question(cx, asked, question, result.is_ok());
+            return match question {
+                Question::Kafka(question) => {
+                    self.answer_kafka_question(cx, asked, question, result.is_ok())
+                }
+                Question::Consumers(partition) => {
+                    self.on_consumers_read(cx, asked, partition, result.is_ok())
+                }
+            };
         }
         let Some(asked) = self.operators.edits.remove(&edit) else { return };
         let Some(pending) = self.operators.pending.get_mut(&asked) else { return };

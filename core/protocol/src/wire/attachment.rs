@@ -1,9 +1,10 @@
-//! Optional diagnostic data in the frame payload of a message that has no records. Version 0.1.3 ignores such a payload,
+//! Optional data in the frame payload of a message that has no records. Version 0.1.3 ignores such a payload,
 //! so an attachment needs no new protocol version. Nothing about a log's contents may depend on one.
 //!
 //! | message | attachment |
 //! |---|---|
 //! | `Open`, `Resume` and `Join`, to a replica | the server's committed mark, for the readiness of a restarted node |
+//! | `Consumers`, from a client | a partition; the node replies after a linearizable read of its consumers, or refuses |
 //! | `Lineages` of one partition, to a client | `true`, if retention will make its request names fail |
 //! | `Standing`, from a client, with the call number 0 | a node that the client can't reach; this request gets no reply |
 //! | the same, with the call number [`REPORT_CALL`](super::stalls::REPORT_CALL) | a [`StallReport`](super::stalls::StallReport); no reply either |
