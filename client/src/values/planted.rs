@@ -46,6 +46,8 @@ waltz_protocol::planted_bugs! {
     TrustStaleNameHolds,
     /// A process with an earlier definition of a worker makes that definition current again.
     RevertDefinition,
+    /// A partition that has missed a worker's creation applies the latest definition to its past events.
+    BackdateDefinition,
     /// A message's job id is derived from its delivery, which a restore can repeat.
     MessageIdFromDelivery,
     /// A job starts although the application has not applied its transaction.

@@ -63,6 +63,14 @@ impl Definitions {
         Self { original: self.original.clone(), changes }
     }
 
+    /// The definitions with which the worker was created, in its current format.
+    pub(super) fn without_changes(&self) -> Self {
+        let mut first = self.for_new_partition();
+        let unchanged = first.changes.iter().take_while(|(_, one)| *one == self.original).count();
+        first.changes.truncate(unchanged);
+        first
+    }
+
     pub(super) fn is_upgraded(&self) -> bool {
         !self.changes.is_empty()
     }

@@ -126,10 +126,12 @@ impl Store<'_> {
             return self.find_head().await?.0.map(drop).ok_or(WorkerError::StateTrimmed(partition));
         }
         // Partitions that are added later continue the worker of the first one, also in its format.
-        let (sibling, state) = self.find_sibling(engine).await?.unzip();
-        let (definitions, partitions) = match state {
-            Some(state) => (state.definitions.for_new_partition(), state.head.0.partitions),
-            None => (self.first_definitions(), client.partitions()),
+        let (sibling, definitions, partitions) = match self.find_sibling(engine).await? {
+            Some((sibling, state)) => {
+                let definitions = self.inherited_definitions(engine, sibling.partition, &state);
+                (Some(sibling), definitions, state.head.0.partitions)
+            }
+            None => (None, self.first_definitions(), client.partitions()),
         };
         let start = match self.options.start {
             WorkerStart::End if partition.0 >= partitions => WorkerStart::Beginning,
@@ -154,6 +156,33 @@ impl Store<'_> {
             true => Definitions { original: Definition { version: 0, ..own }, changes: Vec::new() },
             false => Definitions::new(own),
         }
+    }
+
+    /// The definitions that this partition takes over from the worker's `state` in another one.
+    ///
+    /// A partition that has missed the worker's creation gets the later changes from [`Self::open`], as the other
+    /// partitions did. If they applied from its beginning, its past events of an added kind would become jobs.
+    /// They do apply from the beginning in a partition that was added, or that separate processes start.
+    fn inherited_definitions(
+        &self,
+        engine: &Engine,
+        sibling: PartitionId,
+        state: &Queue,
+    ) -> Definitions {
+        let has_missed_creation =
+            self.partition.0 < state.head.0.partitions && engine.is_mounted(sibling);
+        if !has_missed_creation || self.client.planted.has(ClientBug::BackdateDefinition) {
+            return state.definitions.for_new_partition();
+        }
+        let first = state.definitions.without_changes();
+        if first.current() != state.definitions.current() {
+            tracing::warn!(
+                worker = self.name.text,
+                "partition {} has missed the worker's creation and a change of its definition; its existing transactions keep the first definition",
+                self.partition.0
+            );
+        }
+        first
     }
 
     /// Reads the worker's state in another partition, which this partition has to continue. That is partition 0 if it

@@ -277,6 +277,41 @@ async fn a_changed_worker_needs_all_partitions_until_they_have_the_change() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_partition_that_was_down_since_the_workers_creation_runs_no_past_event_of_a_change() {
+    let refund = |data| AppendRequest::new(data).event("refund").retries(10);
+    for down in [P, PartitionId(1)] {
+        let (cluster, client, node) = unreplicated(down).await;
+        client.append(down, refund("past")).await.unwrap();
+        order_in(&client, down, "order").await;
+        cluster.stop_node(node).await;
+        client.worker(options()).await.unwrap().close().await;
+        client.worker(options().event("refund")).await.unwrap_err();
+        cluster.start_node(node);
+        client.end_of(down).await.unwrap();
+        let worker = client.worker(options().event("refund")).await.unwrap();
+        client.append(down, refund("new")).await.unwrap();
+        for data in ["order", "new"] {
+            expect(&worker, data).await.complete(None).await.unwrap();
+        }
+        expect_none(&worker).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_that_has_its_own_processes_starts_with_the_current_definition() {
+    let (cluster, client, _) = unreplicated(P).await;
+    let (own, newer) = (PartitionId(1), || options().event("refund"));
+    client.append(own, AppendRequest::new("refund").event("refund")).await.unwrap();
+    client.set_partitions([P].into_iter().collect()).await.unwrap();
+    for release in [options(), newer()] {
+        client.worker(release).await.unwrap().close().await;
+    }
+    let other = cluster.client(NoDatabase::newest()).await;
+    other.set_partitions([own].into_iter().collect()).await.unwrap();
+    expect(&other.worker(newer()).await.unwrap(), "refund").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_final_failure_parks_its_job_and_is_decoded() {
     let (_cluster, client, worker) = start(options()).await;
     let id = order(&client, "a", "handler").await;

@@ -46,6 +46,8 @@ pub enum Case {
     LateResult,
     /// A process with a worker's earlier definition starts again.
     OldRelease,
+    /// A worker first runs in a partition after its definition has changed in another one.
+    LatePartition,
     /// A log of the application is deleted before the nodes have reached the store.
     LateStore,
     /// The application's archive is moved.
@@ -84,6 +86,7 @@ impl Case {
             Self::UnreadableConflict => (6, conflicts::perform(scene).await),
             Self::LateResult => (12, workers::delay_result(scene).await),
             Self::OldRelease => (12, workers::restart_old_release(scene).await),
+            Self::LatePartition => (12, workers::open_partition_late(scene).await),
             Self::LateStore => (12, product::perform_late_start(scene).await),
             Self::MoveArchive => product(product::Step::MoveArchive).await,
             Self::ForgetErasures => product(product::Step::ForgetErasures).await,

@@ -1,4 +1,4 @@
-//! Cases in which an outdated process of a worker meets a current one.
+//! Cases in which an outdated process or partition of a worker meets a current one.
 
 use std::future::pending;
 use std::slice;
@@ -7,8 +7,11 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use madsim::time::{sleep, timeout};
 use tokio::sync::oneshot;
+use waltz_admin::operate::logs::{NewLog, create_log};
 use waltz_client::workers::{Job, Worker, WorkerOptions};
-use waltz_client::{AppendRequest, Client, NoDatabase, PartitionId, Partitions, Query};
+use waltz_client::{
+    AppendRequest, Client, LogSettings, NoDatabase, PartitionId, Partitions, Query,
+};
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::io::Address;
 
@@ -71,4 +74,29 @@ pub(super) async fn restart_old_release(scene: &Scene) -> anyhow::Result<()> {
     }
     client.append(PARTITION, event("refund")).await?;
     next_job(&client.worker(newer()).await?).await.map(drop).context("the refund is lost")
+}
+
+/// A worker is created and gets another event while one partition has no process. That partition's past events of the
+/// new kind must not become jobs.
+pub(super) async fn open_partition_late(scene: &Scene) -> anyhow::Result<()> {
+    let (site, name, late) = (Site::start(scene, 1, false).await?, "shop", PartitionId(1));
+    let settings = LogSettings::default();
+    let log = NewLog { name: name.to_owned(), partitions: 2, replicas: None, settings };
+    site.terminal().run("admin log create", async |it, _| create_log(it, log).await).await?;
+    let (client, newer) = (site.connect(name).await?, || options().event("refund"));
+    client.set_partitions(Partitions::from_iter([PARTITION])).await?;
+    for release in [options(), newer()] {
+        client.worker(release).await?.close().await;
+    }
+    client.set_partitions(Partitions::All).await?;
+    client.append(late, event("refund")).await?;
+    let order = client.append(late, event("order")).await?;
+    let worker = client.worker(newer()).await?;
+    let refund = client.append(late, event("refund")).await?;
+    for expected in [order, refund] {
+        let job = next_job(&worker).await?;
+        ensure!(job.transaction().id() == expected, "{job:?} runs instead of {expected}");
+        job.complete(None).await?;
+    }
+    Ok(())
 }

@@ -190,6 +190,11 @@ fn awkward_jobs_are_parked_and_all_others_finish() {
 }
 
 #[test]
+fn a_partition_that_misses_a_workers_creation_and_change_runs_no_past_event_of_the_change() {
+    assert_passes("jobs=2", 1, 348_719_485..348_719_486);
+}
+
+#[test]
 fn carriers_deliver_every_transfer_once() {
     assert_passes("carriers=1", 1, 0..15);
 }
