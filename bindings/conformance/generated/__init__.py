@@ -1,0 +1,1 @@
+"""A seeded test that draws small services, runs them on real databases, and compares them with a serial execution."""
