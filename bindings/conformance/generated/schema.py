@@ -45,8 +45,10 @@ class Schema:
         self._parts = [*range(case.partitions), COMMON]
         self.bases = [f"t{n}_rows" if table.storage == "view" else f"t{n}" for n, table in enumerate(self.tables)]
         """The table that stores the rows of `t0`, `t1` and so on. It has another name if those are views."""
-        self.attached: list[dict[int, str]] = [{} for _ in self.tables]
+        self.attached: list[dict[int, str]] = [{0: f"{base}_first"} for base in self.bases]
         """PostgreSQL's table partitions besides the default one, by their value of `part`."""
+        self.widened: set[tuple[int, str]] = set()
+        """The tables and columns that have a larger type than at the beginning."""
         self.version = 0
         """The number of migrations so far. It makes new names, and selects the row of `settings`."""
 
@@ -108,9 +110,10 @@ class Schema:
             f"CREATE TABLE {name}_rest PARTITION OF {name} DEFAULT",
         ]
 
-    def column_type(self, number: int, column: str, name: str | None = None, is_wide: bool = False) -> str:
+    def column_type(self, number: int, column: str, name: str | None = None) -> str:
         """The type and the check of `amount` or `label`, for a column that may have another name for now."""
         name = name or column
+        is_wide = (number, column) in self.widened
         if column == "label":
             length = 60 if is_wide else 40
             # SQLite ignores the length of a type.

@@ -20,7 +20,8 @@ def replace_column(schema: Schema, number: int, variant: int) -> Plan:
 
 def change_type(schema: Schema, number: int, variant: int) -> Plan:
     column = choose(variant, "amount", "label")
-    wider = schema.column_type(number, column, is_wide=True)
+    schema.widened.add((number, column))
+    wider = schema.column_type(number, column)
     return Plan([f"ALTER TABLE {schema.bases[number]} MODIFY {column} {wider}"])
 
 
@@ -88,23 +89,20 @@ def repartition(schema: Schema, number: int, variant: int) -> Plan | None:
 
 
 def exchange_partition(schema: Schema, number: int, _: int) -> Plan | None:
-    if schema.tables[number].storage != "partitioned":
+    table = schema.tables[number]
+    # MariaDB's exchange waits for its own session if that has locked a third table, as a trigger or a sequence needs.
+    if table.storage != "partitioned" or table.trigger != "none" or table.key == "sequence":
         return None
     base = schema.bases[number]
-    exchange = [
+    # The two tables need the same physical layout, which an instant `ALTER TABLE` changes.
+    before = [f"ALTER TABLE {base} FORCE", f"CREATE TABLE spare LIKE {base}", "ALTER TABLE spare REMOVE PARTITIONING"]
+    change = [
+        f"LOCK TABLES {base} WRITE, spare WRITE",
         copy_rows(f"{base} PARTITION (p0)", "spare"),
         f"ALTER TABLE {base} EXCHANGE PARTITION p0 WITH TABLE spare",
+        "UNLOCK TABLES",
     ]
-    return Plan(
-        # The exchange needs two tables with the same physical layout, which an instant `ALTER TABLE` changes.
-        before=[
-            f"ALTER TABLE {base} FORCE",
-            f"CREATE TABLE spare LIKE {base}",
-            "ALTER TABLE spare REMOVE PARTITIONING",
-        ],
-        change=_locked(schema, exchange, "spare"),
-        after=["DROP TABLE spare"],
-    )
+    return Plan(before=before, change=change, after=["DROP TABLE spare"])
 
 
 def replace_function(schema: Schema, _number: int, _variant: int) -> Plan | None:

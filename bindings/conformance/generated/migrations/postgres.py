@@ -21,8 +21,12 @@ def replace_column(schema: Schema, number: int, variant: int) -> Plan:
 
 
 def change_type(schema: Schema, number: int, variant: int) -> Plan:
-    change = choose(variant, "amount TYPE BIGINT", "amount TYPE INTEGER USING amount + 0", "label TYPE VARCHAR(60)")
-    alter = f"ALTER TABLE {schema.bases[number]} ALTER {change}"
+    """Only the change of `amount` rewrites the table."""
+    column = choose(variant, "amount", "label")
+    schema.widened.add((number, column))
+    alter = (
+        f"ALTER TABLE {schema.bases[number]} ALTER {column} TYPE {'BIGINT' if column == 'amount' else 'VARCHAR(60)'}"
+    )
     return Plan(_locked(number, *_without_view(schema, number, [alter])))
 
 
