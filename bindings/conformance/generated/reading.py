@@ -140,6 +140,8 @@ WAYS: dict[Dialect, dict[str, Callable[[Session, str], Fetched]]] = {
         "pipeline": _pipeline,
         "set_local": _between("SET LOCAL enable_seqscan = off"),
         "show": _between("SHOW search_path"),
+        "lock": _between("LOCK t0 IN ACCESS SHARE MODE"),
+        "do": _between("DO $$BEGIN PERFORM FROM t0; END$$"),
     },
     "mysql": {
         **_EVERYWHERE,
@@ -148,6 +150,7 @@ WAYS: dict[Dialect, dict[str, Callable[[Session, str], Fetched]]] = {
         "set_variable": _between("SET @seen = 1"),
         "select_into": _between("SELECT 1 INTO @seen"),
         "show": _between("SHOW TABLES"),
+        "checksum": _between("CHECKSUM TABLE settings"),
     },
     "sqlite": {**_EVERYWHERE, "pragma": _between("PRAGMA table_info(t0)")},
 }

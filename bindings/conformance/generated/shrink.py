@@ -30,7 +30,19 @@ def shrink(case: Case, fault: Fault, find_fault: Callable[[Case], Fault | None],
                 case, fault = candidate, found
             else:
                 position += 1
-    return case, fault
+    return _without_unused_operations(case), fault
+
+
+def _without_unused_operations(case: Case) -> Case:
+    requests = [item for item in case.schedule if isinstance(item, Call | Append)]
+    used = sorted({request.operation for request in requests if request.operation is not None})
+    schedule = [
+        replace(item, operation=used.index(item.operation))
+        if isinstance(item, Call | Append) and item.operation is not None
+        else item
+        for item in case.schedule
+    ]
+    return replace(case, operations=tuple(case.operations[number] for number in used), schedule=tuple(schedule))
 
 
 def _without_a_kind_of_item(case: Case) -> Iterator[Case]:
@@ -65,12 +77,22 @@ def _with_simpler_service(case: Case) -> Iterator[Case]:
         smaller += [replace(operation, steps=steps) for steps in _each_simpler(operation.steps)]
         smaller += [replace(operation, declines="never")]
         yield from (replace(case, operations=_with(case.operations, number, one)) for one in smaller)
+    if len(case.tables) - 1 > _last_used_table(case):
+        yield replace(case, tables=case.tables[:-1])
     if len(case.instances) > 1:
         yield from (replace(case, instances=_with(case.instances, one)) for one in range(len(case.instances)))
     yield from (replace(case, tables=tables) for tables in _each_simpler(case.tables))
     yield from (replace(case, instances=instances) for instances in _each_simpler(case.instances))
     yield from (replace(case, partitions=count) for count in range(1, case.partitions))
     yield from _simpler(case)
+
+
+def _last_used_table(case: Case) -> int:
+    used = [read.table for operation in case.operations for read in operation.reads]
+    used += [step.table for operation in case.operations for step in operation.steps]
+    used += [item.table for item in case.schedule if isinstance(item, Hold | Migration)]
+    used += [item.flawed_table for item in case.schedule if isinstance(item, Call)]
+    return max(used, default=0)
 
 
 def _without_one_item(case: Case) -> Iterator[Case]:

@@ -5,7 +5,7 @@ Both drawing and shrinking end here, so neither has to know how the ingredients 
 
 from dataclasses import replace
 
-from .case import Append, Call, Case, Flaw, Item, Step, Table
+from .case import Append, Call, Case, Flaw, Hold, Item, Step, Table
 from .footprints import shares_rows
 
 
@@ -55,6 +55,8 @@ def _item(case: Case, item: Item) -> Item:
         return replace(item, operation=None)
     if isinstance(item, Call):
         item = replace(item, instance=item.instance % len(case.instances))
+        if not any(isinstance(other, Hold) for other in case.schedule):
+            item = replace(item, is_impatient=False)
         is_tried = case.instances[item.instance].has_trials and bool(case.operations[item.operation].steps)
         if not is_tried or item.flaw not in _refused_flaws(case, case.tables[item.flawed_table]):
             return replace(item, flaw=None, flawed_table=0)
