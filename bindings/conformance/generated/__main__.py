@@ -16,6 +16,8 @@ from .case import Case, Dialect
 from .draw import draw
 from .report import report
 
+_CASES_PER_LINE = 50
+
 
 def main() -> int:
     options = _parse_options()
@@ -23,9 +25,14 @@ def main() -> int:
     seeds = range(options.first_seed, options.first_seed + options.cases)
     print(f"{options.dialect}: seeds {seeds.start} to {seeds.stop - 1}", flush=True)
     began = time.monotonic()
-    failed = []
+    failed: list[int] = []
+
+    def print_summary(count: int) -> None:
+        seconds = time.monotonic() - began
+        print(f"{options.dialect}: {count} cases in {seconds:.0f} s; failed seeds: {failed or 'none'}", flush=True)
+
     with contextlib.closing(Bench(options.dialect)) as bench:
-        for seed in seeds:
+        for count, seed in enumerate(seeds, 1):
             case = _load(options.program) if options.program else draw(options.dialect, seed)
             logging.info("seed %d", seed)
             runs = (bench.find_fault(case) for _ in range(options.runs))
@@ -34,8 +41,9 @@ def main() -> int:
                 print(report(bench, seed, case, fault, options.shrink), end="\n\n", flush=True)
                 if not options.keep_going:
                     break
-    count = seed - seeds.start + 1
-    print(f"{options.dialect}: {count} cases in {time.monotonic() - began:.0f} s; failed seeds: {failed or 'none'}")
+            if count % _CASES_PER_LINE == 0 and count < options.cases:
+                print_summary(count)
+    print_summary(count)
     return 1 if failed else 0
 
 

@@ -9,7 +9,7 @@ from harness.node import Node
 
 from . import engines
 from .case import Case, Dialect
-from .history import Fault
+from .history import Fault, History
 from .oracle import judge
 from .run import run
 
@@ -34,9 +34,12 @@ class Bench:
             self._replace_node()
         partitions = self._unused[: case.partitions]
         self._unused = self._unused[case.partitions :]
+        history = History()
         try:
-            judge(case, run(case, self._engine, self._node.address, partitions), self._engine)
+            run(case, self._engine, self._node.address, partitions, history)
+            judge(case, history, self._engine)
         except Fault as fault:
+            fault.history = history
             return fault
         return None
 

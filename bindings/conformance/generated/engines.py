@@ -39,7 +39,8 @@ class Engine(abc.ABC):
         """Statements that take a lock until the connection is closed."""
 
     @abc.abstractmethod
-    def is_deadlock(self, error: Exception) -> bool: ...
+    def is_deadlock(self, error: Exception) -> bool:
+        """Whether an operator's statement has given way to the service, and can be repeated."""
 
     @abc.abstractmethod
     def imitate_commit(self, connection: Any) -> None:
@@ -100,6 +101,7 @@ class _Postgres(Engine):
 
 class _MySql(Engine):
     errors = (pymysql.Error,)
+    _LOCK_TIMEOUT = 1205
     _DEADLOCK = 1213
 
     def __init__(self) -> None:
@@ -123,6 +125,8 @@ class _MySql(Engine):
     def connect_operator(self) -> Any:
         connection = self._server.connect()
         connection.select_db("service")
+        # MySQL does not detect a deadlock that has both a table's metadata lock and a row lock in it.
+        execute(connection, "SET lock_wait_timeout = 1, innodb_lock_wait_timeout = 1")
         return connection
 
     def locking(self, hold: Hold) -> list[str]:
@@ -131,7 +135,7 @@ class _MySql(Engine):
         return [f"LOCK TABLES t{hold.table} {'WRITE' if hold.blocks_readers else 'READ'}"]
 
     def is_deadlock(self, error: Exception) -> bool:
-        return isinstance(error, pymysql.Error) and error.args[0] == self._DEADLOCK
+        return isinstance(error, pymysql.Error) and error.args[0] in (self._LOCK_TIMEOUT, self._DEADLOCK)
 
     def imitate_commit(self, connection: Any) -> None:
         """MySQL defers nothing."""

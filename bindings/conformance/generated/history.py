@@ -16,6 +16,7 @@ class Fault(Exception):
     def __init__(self, kind: str, details: str) -> None:
         super().__init__(f"{kind}: {details}")
         self.kind = kind
+        self.history: History | None = None
 
 
 @dataclass

@@ -1,11 +1,13 @@
 """Describes a failure: its seed, how to repeat it, and a reduced program."""
 
 import dataclasses
+import math
+from collections.abc import Iterator
 from typing import Any
 
 from .bench import Bench
 from .case import Case
-from .history import Fault
+from .history import Fault, History
 from .migrations import plans
 from .schema import Schema
 from .shrink import shrink
@@ -19,6 +21,8 @@ def report(bench: Bench, seed: int, case: Case, fault: Fault, shrink_seconds: fl
         f"    python -m generated {case.dialect} --first-seed {seed} --cases 1 --runs 20",
         f"The reduced program fails with: {reduced_fault}",
         program(reduced),
+        "Its requests, with times in milliseconds:",
+        *(_timeline(reduced_fault.history) if reduced_fault.history else ()),
         "Its schema:",
         *(f"    {statement};" for statement in Schema(reduced).creation()),
     ]
@@ -39,6 +43,19 @@ def program(case: Case) -> str:
         else:
             lines.append(f"    {name}={value!r},")
     return "\n".join([*lines, ")"])
+
+
+def _timeline(history: History) -> Iterator[str]:
+    start = min((outcome.began for outcome in history.outcomes.values()), default=0)
+
+    def at(time: float) -> str:
+        return "-" if math.isinf(time) else f"{1000 * (time - start):.1f}"
+
+    for number, outcome in sorted(history.outcomes.items()):
+        events = [f"began {at(outcome.began)}", f"decided {at(outcome.decided)}"]
+        events += [f"applied {at(one.began)} to {at(one.ended)}" for one in outcome.applications]
+        result = f"id {outcome.id}" if outcome.error is None else type(outcome.error).__name__
+        yield f"    {number}: {', '.join(events)}, ended {at(outcome.ended)} with {result}"
 
 
 def _expression(value: Any) -> str:

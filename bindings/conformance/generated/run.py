@@ -26,9 +26,8 @@ _LONG_TIMEOUT = 30
 _SHORT_TIMEOUT = 0.15
 
 
-def run(case: Case, engine: Engine, node: str, partitions: range) -> History:
+def run(case: Case, engine: Engine, node: str, partitions: range, history: History) -> None:
     """`partitions` are those of the node's log that stand for the case's partitions. They have to be empty."""
-    history = History()
     with contextlib.ExitStack() as stack:
         connection = stack.enter_context(contextlib.closing(engine.open_empty("service")))
         for statement in Schema(case).creation():
@@ -43,7 +42,6 @@ def run(case: Case, engine: Engine, node: str, partitions: range) -> History:
         for partition, log in zip(partitions, history.logs, strict=True):
             _wait_until_applied(services[0].client, partition, log)
         history.tables = read_tables(case, PlainSession(connection))
-    return history
 
 
 def _read_log(client: waltz.Client, partition: int) -> list[Entry]:
@@ -108,7 +106,10 @@ class _Schedule:
     def _migrate(self, number: int, is_ready: threading.Event) -> None:
         migration = self._case.schedule[number]
         assert isinstance(migration, Migration)
-        migrate(self._engine, self._plans[number], migration.pause, is_ready)
+        try:
+            migrate(self._engine, self._plans[number], migration.pause, is_ready)
+        except self._engine.errors as error:
+            raise Fault("a migration has failed", f"migration {number}: {error!r}") from None
 
     def _hold(self, number: int, is_ready: threading.Event) -> None:
         hold = self._case.schedule[number]

@@ -55,31 +55,30 @@ class _Search:
 
     def extend(self, positions: Positions, unexplained: frozenset[int], order: list[int]) -> bool:
         """Whether the transactions in `order`, which the database has applied, are the beginning of a serial order."""
-        remaining = [log[position:] for log, position in zip(self._history.logs, positions, strict=True)]
-        horizon = min((self._applied_by(entry) for log in remaining for entry in log), default=math.inf)
+        tails = [log[position:] for log, position in zip(self._history.logs, positions, strict=True)]
+        remaining = [entry for log in tails for entry in log]
         # Whatever began after the horizon has to see a transaction that is not applied yet.
+        horizon = min(map(self._applied_by, remaining), default=math.inf)
         mismatches = {
             number: self._observe(self.observations[number])
             for number in unexplained
             if self._history.outcomes[number].began < horizon
         }
         unexplained -= {number for number, mismatch in mismatches.items() if mismatch is None}
-        if not any(remaining):
-            mismatch = mismatches[min(unexplained)] if unexplained else self._compare_tables()
-            return self._accept(order, mismatch)
+        # A decision can't have seen a transaction that nobody had begun to apply.
+        next_application = min(map(self._first_applied, remaining), default=math.inf)
+        if overdue := [number for number in unexplained if self._seen_by(number) < next_application]:
+            return self._accept(order, mismatches.get(min(overdue), f"call {min(overdue)} has to come earlier"))
+        if not remaining:
+            return self._accept(order, self._compare_tables())
         dead_ends = self._dead_ends.setdefault((positions, unexplained), set())
         if dead_ends and self._database.tables() in dead_ends:
             return False
-        for entry in sorted((log[0] for log in remaining if log), key=self._last_applied):
-            outcome = self._history.outcomes[entry.event.number]
-            if outcome.began > horizon:
-                continue
-            # A decision can't have seen a transaction that nobody had begun to apply.
-            first_applied = outcome.applications[0].began if outcome.applications else math.inf
-            overdue = [number for number in unexplained if self._seen_by(number) < first_applied]
-            if overdue:
-                self._accept(order, mismatches.get(min(overdue)) or f"call {min(overdue)} has to come first")
-            elif self._extend_with(entry, positions, unexplained, order):
+        for entry in sorted((log[0] for log in tails if log), key=self._last_applied):
+            number = entry.event.number
+            is_due = self._history.outcomes[number].began < horizon
+            may_be_next = is_due and self._accept(order, mismatches.get(number))
+            if may_be_next and self._extend_with(entry, positions, unexplained, order):
                 return True
         dead_ends.add(self._database.tables())
         return False
@@ -168,6 +167,10 @@ class _Search:
         """When a call had seen the state that explains it. A failed `apply` sees it after the decision."""
         outcome = self._history.outcomes[number]
         return outcome.decided if outcome.error is None or outcome.has_timed_out else outcome.ended
+
+    def _first_applied(self, entry: Entry) -> float:
+        applications = self._history.outcomes[entry.event.number].applications
+        return applications[0].began if applications else -math.inf
 
     def _last_applied(self, entry: Entry) -> float:
         applications = self._history.outcomes[entry.event.number].applications
