@@ -56,7 +56,8 @@ class _Drawing:
         self._sharing_rate = self._one_of(0, 0.4, 0.8)
         self._way_rate = self._one_of(0, 0, 0.7)
         self._flaw_rate = self._one_of(0, 0, 0.15, 0.4)
-        self._append_rate = self._one_of(0, 0, 0.1, 0.3)
+        self._append_rate = self._one_of(0, 0, 0.15, 0.3)
+        self._crowding_rate = self._one_of(0, 0.6)
         self._actions = [*_EVERYDAY_ACTIONS, *self._random.sample(get_args(Action), 4)]
 
     def case(self) -> Case:
@@ -67,7 +68,7 @@ class _Drawing:
             instances=self._instances(),
             schedule=self._schedule(),
             partitions=self._one_of(1, 2, 2, 3, 4),
-            callers=self._one_of(2, 4, 6, 8),
+            callers=self._one_of(2, 4, 6, 8, 8),
             omits_locks=self._chance(0.5),
             declares_independence=self._chance(0.5),
         )
@@ -86,20 +87,23 @@ class _Drawing:
 
     def _operation(self, may_only_read: bool) -> Operation:
         only_reads = may_only_read and self._chance(0.25)
-        reads = self._one_of(1, 2) if only_reads else self._one_of(0, 1, 1, 2)
-        steps = 0 if only_reads else self._one_of(1, 2, 2, 3, 4)
+        reads = self._one_of(1, 2) if only_reads else self._one_of(0, 1, 1, 1, 2)
+        step_count = 0 if only_reads else self._one_of(1, 2, 2, 3, 4)
+        steps = tuple(self._step() for _ in range(step_count))
         return Operation(
-            reads=tuple(self._read() for _ in range(reads)),
-            steps=tuple(self._step() for _ in range(steps)),
+            reads=tuple(self._read(steps) for _ in range(reads)),
+            steps=steps,
             declines=self._trait(("never", "by_returning", "by_raising"), 0.4),
         )
 
-    def _read(self) -> Read:
+    def _read(self, steps: tuple[Step, ...]) -> Read:
+        """Most decisions read a table that their own events change."""
+        tables = [step.table for step in steps] if self._chance(0.7) else []
         return Read(
-            table=self._random.randrange(self._tables),
+            table=self._random.choice(tables or range(self._tables)),
             scope=self._trait(get_args(Scope), self._sharing_rate / 2),
             way=self._trait(list(WAYS[self._dialect]), self._way_rate),
-            all_slots=self._chance(0.5),
+            all_slots=self._chance(0.6),
             adds_fee=self._chance(0.2),
         )
 
@@ -135,6 +139,9 @@ class _Drawing:
         # `made_valid` reduces these to the numbers of partitions and instances, which all divide 12.
         partition = self._random.randrange(12)
         instance = self._random.randrange(12)
+        # Calls share a trial only if they wait for the same partition in the same instance.
+        if self._chance(self._crowding_rate):
+            partition = instance = 0
         if self._chance(self._append_rate):
             return Append(operation, partition, slot)
         return Call(
