@@ -53,7 +53,7 @@ struct State {
     brink: Option<oneshot::Sender<Member>>,
     /// What was trimmed anywhere, and so committed.
     trimmed: Trimmed,
-    /// The furthest start that any replica was told to trim a partition to, durably or not.
+    /// The furthest start that any replica was told to give a partition, durably or not.
     starts: BTreeMap<PartitionId, Mark>,
     violations: Vec<String>,
 }
@@ -350,6 +350,15 @@ impl State {
     }
 }
 
+/// The start that an entry gives to a partition's log. A replica that adopts a trimmed log can be the first to store it.
+fn new_start(head: &EntryHead) -> Option<(PartitionId, Mark)> {
+    match head {
+        EntryHead::Trim { partition, start } => Some((*partition, *start)),
+        EntryHead::Reset { partition, base } => Some((*partition, base.start)),
+        _ => None,
+    }
+}
+
 fn is_brink(head: &EntryHead) -> bool {
     matches!(
         head,
@@ -383,7 +392,7 @@ impl<J: JournalPort> JournalPort for Watched<J> {
             // Nobody may wait any more.
             let _ = waiting.send(self.disk);
         }
-        if let EntryHead::Trim { partition, start } = entry.head {
+        if let Some((partition, start)) = new_start(&entry.head) {
             let furthest = state.starts.entry(partition).or_default();
             *furthest = start.max(*furthest);
         }
