@@ -15,6 +15,7 @@ from harness.waiting import TIMEOUT
 import waltz
 
 from .case import Dialect, Hold, Instance
+from .migrations.mysql import limit_waits
 
 Side = Literal["service", "oracle"]
 
@@ -125,8 +126,7 @@ class _MySql(Engine):
     def connect_operator(self) -> Any:
         connection = self._server.connect()
         connection.select_db("service")
-        # MySQL does not detect a deadlock that has both a table's metadata lock and a row lock in it.
-        execute(connection, "SET lock_wait_timeout = 1, innodb_lock_wait_timeout = 1")
+        execute(connection, limit_waits())
         return connection
 
     def locking(self, hold: Hold) -> list[str]:

@@ -1,10 +1,16 @@
 """Migrations of MariaDB and MySQL. Each definition commits at once, so only `LOCK TABLES` can hide a half-done one."""
 
 from harness.servers import IS_MARIADB
+from harness.waiting import TIMEOUT
 
 from ..rows import COLUMNS
 from ..schema import ALL_COLUMNS, Schema
 from .plan import Plan, Planner, choose, copy_rows
+
+
+def limit_waits(seconds: int = 1) -> str:
+    """MySQL does not detect a deadlock that has both a table's metadata lock and a row lock in it."""
+    return f"SET lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}"
 
 
 def replace_column(schema: Schema, number: int, variant: int) -> Plan:
@@ -96,13 +102,9 @@ def exchange_partition(schema: Schema, number: int, _: int) -> Plan | None:
     base = schema.bases[number]
     # The two tables need the same physical layout, which an instant `ALTER TABLE` changes.
     before = [f"ALTER TABLE {base} FORCE", f"CREATE TABLE spare LIKE {base}", "ALTER TABLE spare REMOVE PARTITIONING"]
-    change = [
-        f"LOCK TABLES {base} WRITE, spare WRITE",
-        copy_rows(f"{base} PARTITION (p0)", "spare"),
-        f"ALTER TABLE {base} EXCHANGE PARTITION p0 WITH TABLE spare",
-        "UNLOCK TABLES",
-    ]
-    return Plan(before=before, change=change, after=["DROP TABLE spare"])
+    fill = copy_rows(f"{base} PARTITION (p0)", "spare")
+    exchange = f"ALTER TABLE {base} EXCHANGE PARTITION p0 WITH TABLE spare"
+    return Plan(before=before, change=_with_lock([base, "spare"], [fill, exchange]), after=["DROP TABLE spare"])
 
 
 def replace_function(schema: Schema, _number: int, _variant: int) -> Plan | None:
@@ -119,8 +121,13 @@ def replace_trigger(schema: Schema, number: int, _: int) -> Plan | None:
 
 def _locked(schema: Schema, statements: list[str], *others: str) -> list[str]:
     """A session with `LOCK TABLES` can use no other table, also not through a default or a trigger."""
-    tables = [*schema.bases, *schema.sequences(), "settings", *others]
-    return ["LOCK TABLES " + ", ".join(f"{table} WRITE" for table in tables), *statements, "UNLOCK TABLES"]
+    return _with_lock([*schema.bases, *schema.sequences(), "settings", *others], statements)
+
+
+def _with_lock(tables: list[str], statements: list[str]) -> list[str]:
+    """Only the wait for the lock may give way to the service. A half-done change can't start over."""
+    lock = "LOCK TABLES " + ", ".join(f"{table} WRITE" for table in tables)
+    return [lock, limit_waits(round(TIMEOUT)), *statements, limit_waits(), "UNLOCK TABLES"]
 
 
 def _can_be_shadowed(schema: Schema, number: int) -> bool:
