@@ -87,7 +87,7 @@ impl Checks {
             session: Session { marks, guard, backend },
             connection,
             client,
-            skip: table.skip.clone(),
+            skip: table.skip().clone(),
             began: Instant::now(),
             operation: Mutex::new(Some(operation)),
             deciding: Mutex::default(),

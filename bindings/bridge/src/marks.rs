@@ -35,7 +35,8 @@ use crate::value::{Arguments, Target, Value, list};
 type Error = waltz_marks::Error<i64>;
 
 /// Takes the dialect, whether the driver joins statements, the table's name, `explicit_begin`, `create_table`, the
-/// timeout, the records and imports to skip, and the service's name if it has trials.
+/// timeout, the records and imports to skip, the service's name if it has trials, and whether its partitions are
+/// independent.
 pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
     let dialect = arguments.text("a dialect")?.parse().map_err(Fault::invalid)?;
     let joins_statements = arguments.flag("whether statements can be joined")?;
@@ -52,17 +53,34 @@ pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
     let imports = arguments.each("the imports to skip", |it| it.text("the id of an import"))?;
     let skip = SkipRule { records, imports: imports.into_iter().collect() };
     let service = arguments.optional(|it| it.text("the name of the service"))?;
-    let marks = Mutex::new(
-        new_marks(options, joins_statements, service.is_some())
-            .skipping_imports(skip.imports.clone()),
-    );
-    Ok(Call::answer(Arc::new(Table { marks, skip, service, observer: Mutex::default() })))
+    let has_independent_partitions = arguments.flag("independent_partitions")?;
+    let settings = Settings { skip, service, has_independent_partitions };
+    let marks = Mutex::new(settings.new_marks(options, joins_statements));
+    Ok(Call::answer(Arc::new(Table { marks, settings, observer: Mutex::default() })))
 }
 
-fn new_marks(options: Options, joins_statements: bool, has_trials: bool) -> Marks {
-    let marks = Marks::new(options).cleaning_up();
-    let marks = if joins_statements { marks.joining_statements() } else { marks };
-    if has_trials { marks.with_trials() } else { marks }
+/// The application's choices, which don't depend on the dialect.
+struct Settings {
+    skip: SkipRule,
+    service: Option<String>,
+    has_independent_partitions: bool,
+}
+
+impl Settings {
+    fn new_marks(&self, options: Options, joins_statements: bool) -> Marks {
+        let mut marks =
+            Marks::new(options).cleaning_up().skipping_imports(self.skip.imports.clone());
+        if joins_statements {
+            marks = marks.joining_statements();
+        }
+        if self.service.is_some() {
+            marks = marks.with_trials();
+        }
+        if self.has_independent_partitions {
+            marks = marks.with_independent_partitions();
+        }
+        marks
+    }
 }
 
 pub(crate) fn take_table(arguments: &mut Arguments) -> Result<TableName, Fault> {
@@ -71,8 +89,7 @@ pub(crate) fn take_table(arguments: &mut Arguments) -> Result<TableName, Fault> 
 
 pub(crate) struct Table {
     marks: Mutex<Marks>,
-    pub(crate) skip: SkipRule,
-    service: Option<String>,
+    settings: Settings,
     observer: Mutex<Option<Observer>>,
 }
 
@@ -81,8 +98,12 @@ impl Table {
         locked(&self.marks).clone()
     }
 
+    pub(crate) fn skip(&self) -> &SkipRule {
+        &self.settings.skip
+    }
+
     pub(crate) fn trials(&self) -> Option<TrialSettings> {
-        Some(TrialSettings { service: self.service.clone()?, skip: self.skip.clone() })
+        Some(TrialSettings { service: self.settings.service.clone()?, skip: self.skip().clone() })
     }
 
     pub(crate) fn observe(&self, observer: &Observer) {
@@ -95,8 +116,7 @@ impl Table {
         let dialect = given.text("a dialect")?.parse().map_err(Fault::invalid)?;
         let options = Options { dialect, ..self.marks().options().clone() };
         let joins_statements = given.flag("whether statements can be joined")?;
-        *locked(&self.marks) = new_marks(options, joins_statements, self.service.is_some())
-            .skipping_imports(self.skip.imports.clone());
+        *locked(&self.marks) = self.settings.new_marks(options, joins_statements);
         locked(&self.observer).iter().for_each(|observer| self.marks().observe(observer));
         Ok(())
     }
@@ -115,7 +135,7 @@ impl Table {
         if groups.len() != count.get() || imports.len() != count.get() {
             return Err(Fault::invalid("the lists of a batch differ in length"));
         }
-        let (records, ids) = (self.skip.records, imports.iter().flatten().cloned().collect());
+        let (records, ids) = (self.skip().records, imports.iter().flatten().cloned().collect());
         let selected = Arc::<OnceLock<Selected>>::default();
         let result = selected.clone();
         let select = move |skipped_imports| {
@@ -370,6 +390,11 @@ impl Session {
             }
             "request_commit" => {
                 guard.request_commit();
+                Value::Nothing
+            }
+            "is_interrupted" => self.backend.is_interrupted().into(),
+            "may_have_rolled_back" => {
+                guard.may_have_rolled_back();
                 Value::Nothing
             }
             "rolled_back_to_savepoint" => {

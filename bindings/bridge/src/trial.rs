@@ -7,6 +7,8 @@
 //! | `["apply_tried", [transaction]]` | applies the transaction |
 //! | `["reject", message, exception]` | makes this the error of the latest execution |
 //! | `["append"]` | calls `wait` |
+//!
+//! While a statement waits for the database, the language asks `is_interrupted` periodically, and then makes it fail.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -50,6 +52,8 @@ impl Target for NewTrial {
             guard: operation.guard().clone(),
             backend: operation.backend().clone(),
         };
+        let backend = operation.backend().clone();
+        trial.on_interrupt(move || backend.interrupt());
         let state = Mutex::new(State { operation: Some(operation), request: None, applying: None });
         Ok(Call::answer(Arc::new(Running { session, trial, began: Instant::now(), state })))
     }

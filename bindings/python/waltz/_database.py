@@ -141,6 +141,8 @@ class Database(MarksCallbacks[_Lease]):
 
     `trials` is the name of the service, which all its instances share. With it, each decision is executed and applied
     in one database transaction before its append, so a value that the database refuses fails only its own call.
+    On PostgreSQL, the trials of all partitions take turns. `independent_partitions` lets them run in parallel: it is
+    your promise that no partition reads or writes a row that another one writes.
 
     `skip` names the records of Waltz that `apply` does not get: the "bookkeeping" of workers, all records of "workers"
     including timers and messages, or "nothing". Erasures and repairs are always applied. `skip_imports` has the ids of
@@ -161,6 +163,7 @@ class Database(MarksCallbacks[_Lease]):
         *,
         apply_together: ApplyTogether | None = None,
         trials: str | None = None,
+        independent_partitions: bool = False,
         tables: Iterable[str] = (),
         marks: str = "waltz_marks",
         dialect: str | None = None,
@@ -194,6 +197,7 @@ class Database(MarksCallbacks[_Lease]):
             lambda: _Lease(pools.get(), dispatching(apply, apply_together)),
             applies_together=apply_together is not None,
             trials=trials,
+            independent_partitions=independent_partitions,
             joins_statements=first.joins_statements,
             dialect=dialect,
             table=marks,

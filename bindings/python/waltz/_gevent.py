@@ -62,6 +62,12 @@ def let_others_run() -> None:
         sys.modules["gevent"].sleep(0)
 
 
+def psycopg2_blocks_greenlets() -> bool:
+    """Whether this is a greenlet, and psycopg2 is in use without a wait callback such as that of psycogreen."""
+    extensions = sys.modules.get("psycopg2.extensions")
+    return extensions is not None and extensions.get_wait_callback() is None and _hub() is not None
+
+
 def thread_or_greenlet() -> Hashable:
     """Identifies the caller. Without monkey-patching, all greenlets of a thread have the same thread id."""
     caller: Hashable = threading.get_ident() if _hub() is None else sys.modules["greenlet"].getcurrent()

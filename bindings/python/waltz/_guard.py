@@ -47,6 +47,12 @@ class Guard:
         """Whether a framework's fetches from this cursor have to go through `waiting`."""
         return is_server_side(cursor)
 
+    def close_at_end(self, result: Any) -> None:
+        """Notes an object that uses the connection until it is closed. Only a trial goes on using that connection."""
+
+    def require_backup_possible(self) -> None:
+        """Raises `DatabaseError` if `backup` of `sqlite3` would wait for this transaction for ever."""
+
     def begin_wait(self) -> None:
         """With `end_wait`, this replaces `waiting` for a framework that only has hooks before and after a statement."""
         self.watch.begin_wait()
@@ -73,6 +79,10 @@ class Guard:
         if failure.kind != "application" and not self.is_over and not self.is_inherited:
             self.last_error = error
             self._operation.ask("statement_failed", *failure)
+
+    def allow_hidden_savepoint(self) -> None:
+        """Reports that the driver may roll back to a savepoint with a statement that the guard does not see."""
+        self._operation.ask("may_have_rolled_back")
 
     def request_commit(self) -> None:
         """Ends the batch after the transaction that is being applied, or after its atomic group."""

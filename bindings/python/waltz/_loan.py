@@ -111,7 +111,13 @@ class LoanGuard(Guard):
     def check(self, sql: Any, cursor: Any) -> None:
         super().check(sql, cursor)
         if self.fetches_lazily(cursor):
-            self.loan.open_results.append(cursor)
+            self.close_at_end(cursor)
+
+    def close_at_end(self, result: Any) -> None:
+        self.loan.open_results.append(result)
+
+    def require_backup_possible(self) -> None:
+        raise DatabaseError("SQLite can't back up a trial's open transaction: call `backup` outside of the decision")
 
     def fetches_lazily(self, cursor: Any) -> bool:
         return self.loan.sqlite_file is not None or is_server_side(cursor)
@@ -129,7 +135,7 @@ class LoanGuard(Guard):
                 call, arguments = self.relay.call, (call, *arguments)
             result = Guard.waiting(self, call, *arguments, **named)
             if type(result) is GeneratorType:
-                loan.open_results.append(result)
+                self.close_at_end(result)
             return result
         except BaseException as error:
             loan.is_broken |= not isinstance(error, Exception)

@@ -5,8 +5,9 @@ The state machine owns the SQL, the retries and every other rule. An `Operation`
 """
 
 import copy
+import threading
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import AbstractContextManager, closing
+from contextlib import AbstractContextManager, closing, nullcontext
 from typing import Any, Generic, Literal, TypeVar
 
 from ._attempts import Unclaimed
@@ -14,6 +15,7 @@ from ._callbacks import DatabaseCallbacks
 from ._caller import Caller, current_caller
 from ._decision import Decision
 from ._errors import DatabaseError
+from ._gevent import psycopg2_blocks_greenlets
 from ._lease import L
 from ._loan import LentSnapshot
 from ._loop import Calls
@@ -55,6 +57,7 @@ class Marks(Generic[L]):
         skip_imports: Iterable[str],
         applies_together: bool,
         trials: str | None,
+        independent_partitions: bool = False,
         joins_statements: bool = False,
         has_begin_hooks: Callable[[], bool] = lambda: False,
         new_runtime: Callable[[], Runtime] = Runtime,
@@ -63,11 +66,16 @@ class Marks(Generic[L]):
             raise ValueError(
                 f'`trials` takes the name of the service, such as "bank", which all its instances share, not {trials!r}'
             )
+        # A setting from the environment is a text, and "false" would make the promise.
+        if not isinstance(independent_partitions, bool):
+            raise TypeError(f"`independent_partitions` takes True or False, not {independent_partitions!r}")
+        takes_turns = dialect == "postgresql" and trials is not None and not independent_partitions
+        self._turn = PerProcess(threading.Lock) if takes_turns else None
         self._has_trials, self._has_begin_hooks = trials is not None, has_begin_hooks
         imports = [skip_imports] if isinstance(skip_imports, str) else list(skip_imports)
         timeout = micros(min(patience, _A_CENTURY))
         settings = dialect, joins_statements, table, explicit_begin, create_table, timeout, skip, imports, trials
-        self._machine: PerProcess[Object] = PerProcess(lambda: library.ask("marks", *settings))
+        self._machine: PerProcess[Object] = PerProcess(lambda: library.ask("marks", *settings, independent_partitions))
         self._new_lease, self._unclaimed = new_lease, PerProcess(Unclaimed)
         is_watched = bool(self._machine.get().ask("is_watched"))
         self._options = Options(new_runtime, is_watched, dialect == "sqlite", applies_together)
@@ -111,7 +119,8 @@ class Marks(Generic[L]):
     def apply_some(self, ready: Sequence[Transaction]) -> int:
         events, groups = [one.event for one in ready], [one.group_continues for one in ready]
         imports = [one.import_id for one in ready]
-        count: int = self._run("apply", ready[0].partition, ready[0].id, events, groups, imports, ready=ready)
+        with self._local_turn():
+            count: int = self._run("apply", ready[0].partition, ready[0].id, events, groups, imports, ready=ready)
         return count
 
     def run_trial(self, trial: Object, wait: Wait) -> None:
@@ -119,10 +128,8 @@ class Marks(Generic[L]):
         interruption = None if caller is None else caller.interruption
         operation = TrialOperation(self._machine.get(), native, wait, self._new_lease, self._options, interruption)
         operation.watch.unclaimed = self._unclaimed.get()
-        try:
+        with self._local_turn(), closing(operation):
             operation.run()
-        finally:
-            operation.close()
 
     def snapshot(
         self, decision: Decision | None, run_validation: RunValidation | None = None
@@ -146,6 +153,10 @@ class Marks(Generic[L]):
     def run_check(self, new_operation: Callable[[Callable[[], L], Options], Operation[L]]) -> None:
         with closing(new_operation(self._new_lease, self._options)) as operation:
             operation.run()
+
+    def _local_turn(self) -> AbstractContextManager[object]:
+        """A greenlet that waits for its turn in a blocking driver would also stop the greenlet that has the turn."""
+        return self._turn.get() if self._turn is not None and psycopg2_blocks_greenlets() else nullcontext()
 
     def _pool_wait(self, seconds_left: float) -> float:
         microseconds: int = self._machine.get().ask("pool_wait", micros(min(seconds_left, _A_CENTURY)))

@@ -205,6 +205,12 @@ class _Connection(_Proxy):
     def _method(self, name: str, method: Callable[..., Any]) -> Callable[..., Any]:
         if name == "query":
             return functools.partial(self._run, method)
+        if name == "blobopen":
+            return functools.partial(self._open_blob, method)
+        if name == "backup":
+            self._guard.require_backup_possible()
+        if name == "transaction":
+            self._guard.allow_hidden_savepoint()
         if name == "cursor":
             return functools.partial(self._cursor, method)
         if name in _RUN_SQL:
@@ -214,11 +220,34 @@ class _Connection(_Proxy):
     def _cursor(self, cursor: Callable[..., Any], /, *arguments: Any, **named: Any) -> _Cursor:
         return _Cursor(self._while_open(cursor, *arguments, **named), self._guard, self)
 
+    def _open_blob(self, blobopen: Callable[..., Any], /, *arguments: Any, **named: Any) -> "_Blob":
+        blob = self._while_open(blobopen, *arguments, **named)
+        self._guard.close_at_end(blob)
+        return _Blob(blob, self._guard)
+
     def __enter__(self) -> NoReturn:
         raise refused_call("`with` on the connection")
 
     def __exit__(self, *exception: object) -> None:
         """Python looks this method up before it calls `__enter__`."""
+
+
+class _Blob(Streaming):
+    """A blob of `sqlite3`, which works only on the thread of its connection."""
+
+    def __enter__(self) -> "_Blob":
+        self._guard.waiting(self._target.__enter__)
+        return self
+
+    def __len__(self) -> int:
+        length: int = self._guard.waiting(len, self._target)
+        return length
+
+    def __getitem__(self, index: int | slice) -> Any:
+        return self._guard.waiting(self._target.__getitem__, index)
+
+    def __setitem__(self, index: int | slice, value: object) -> None:
+        self._guard.waiting(self._target.__setitem__, index, value)
 
 
 def _refuse(name: str, /, *_arguments: object, **_named: object) -> NoReturn:

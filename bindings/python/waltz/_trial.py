@@ -34,6 +34,7 @@ class TrialOperation(Operation[L]):
         super().__init__(native, new_lease, options, interruption)
         self._machine, self._wait = machine, wait
         self._sqlite_file: str | None = None
+        self.watch.call_during_waits(self._end_interrupted_statement)
 
     def _advance(self, step: list[Any], ready: Sequence[Transaction], errors: list[Exception]) -> Any:
         match step[0]:
@@ -58,6 +59,14 @@ class TrialOperation(Operation[L]):
         if step[0] == "begin" and self._options.is_sqlite:
             self._sqlite_file = sqlite_file_of(self.lease.execute(SQLITE_FILES)[1])
         return reply
+
+    def _end_interrupted_statement(self) -> None:
+        """Makes a statement of `apply` fail once the client has interrupted the trial. The watchdog calls this."""
+        # The connection is read first, because the state machine forgets the interruption before it takes another.
+        connection = self.watch.connection
+        if self._native.ask("is_interrupted"):
+            self._is_aborted = True
+            (interrupt_sqlite if self._options.is_sqlite else shut_down)(connection)
 
     def _decide(self, number: int) -> list[Any]:
         loan = self._loan = Loan(number)

@@ -51,6 +51,7 @@ class Watch:
     pool_wait: Callable[[float], float] | None = None
     """Computes from the time that a decision has left how long it may wait for a pooled connection."""
     _leaves_queue_at = math.inf
+    _on_tick: Callable[[], None] | None = None
 
     def __init__(
         self,
@@ -79,6 +80,12 @@ class Watch:
         if self._watchdog is not None:
             self._watchdog.add(self)
 
+    def call_during_waits(self, on_tick: Callable[[], None]) -> None:
+        """Has the watchdog's thread call a function in each tick of a wait, even if the watch is not active."""
+        self._on_tick = on_tick
+        self._watchdog = _watchdog.get()
+        self._watchdog.add(self)
+
     def begin_wait(self) -> None:
         self.wait = self._waits = self._waits + 1
 
@@ -102,7 +109,7 @@ class Watch:
     @property
     def is_active(self) -> bool:
         """False without `on_slow`, for a database that has no socket."""
-        return self._watchdog is not None
+        return self._on_slow is not None
 
     def abandon(self, wait: int, reason: str) -> None:
         """Gives up the connection as silent, if it is still in that wait. Any thread may call this."""
@@ -178,6 +185,7 @@ class Watch:
 
     def close(self) -> None:
         watchdog, self._watchdog, self._on_slow, self.connection = self._watchdog, None, None, None
+        self._on_tick = None
         if watchdog is not None:
             watchdog.remove(self)
             if self._hears_ctrl_c:
@@ -197,6 +205,10 @@ class Watch:
     def _inspect(self, now: float, has_ctrl_c: bool) -> None:
         """Runs on the watchdog's thread, once in each tick."""
         if not (wait := self.wait):
+            return
+        if (on_tick := self._on_tick) is not None:
+            on_tick()
+        if not self.is_active:
             return
         if wait != self._seen:
             self._seen, self._seen_at, self._wanted_at = wait, now, now

@@ -22,4 +22,5 @@ pub(crate) mod taps;
 pub(crate) mod telemetry;
 #[cfg(test)]
 mod tests;
+pub(crate) mod trial_delays;
 pub(crate) mod watches;

@@ -13,6 +13,7 @@ use crate::connection::channel::permits::{CallPermits, Taken};
 use crate::connection::lock_names::LockNames;
 use crate::connection::mark_checks::MarkChecks;
 use crate::connection::telemetry::Telemetry;
+use crate::connection::trial_delays::TrialDelays;
 use crate::connection::watches::Watches;
 use crate::values::error::ClientEnd;
 use crate::values::stall::Stalls;
@@ -33,6 +34,7 @@ pub(crate) struct Shared {
     pub(crate) marks: HighWaterMarks,
     /// The stalled partitions, with the reason for each.
     pub(crate) standstills: Stalls,
+    pub(crate) trial_delays: TrialDelays,
     /// The name that the application has chosen for its stall reports.
     pub(crate) service_name: watch::Sender<Option<String>>,
     pub(crate) lock_names: LockNames,
@@ -67,6 +69,7 @@ impl Shared {
             has_trials: AtomicBool::new(false),
             marks: HighWaterMarks::default(),
             standstills: Stalls::default(),
+            trial_delays: TrialDelays::default(),
             service_name: watch::Sender::new(None),
             lock_names: LockNames::default(),
             mark_checks: MarkChecks::default(),

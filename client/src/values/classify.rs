@@ -116,7 +116,7 @@ impl Classify for SubmitError {
                 ErrorKind::TimedOut
             }
             Self::Context(cause) => match cause.downcast_ref() {
-                Some(TrialError::TooSlow(_)) => ErrorKind::TimedOut,
+                Some(TrialError::TooSlow(_) | TrialError::ApplyTooSlow(_)) => ErrorKind::TimedOut,
                 Some(TrialError::Unavailable(_)) => ErrorKind::Unavailable,
                 Some(TrialError::Nested | TrialError::KeepsLeaving) => ErrorKind::Refused,
                 None => cause.downcast_ref().map_or(ErrorKind::Application, OnceError::kind),

@@ -126,6 +126,10 @@ waltz_protocol::planted_bugs! {
     TrialAwaitsQuietLog,
     /// A trial waits without a limit for a slow decision.
     AwaitSlowDecision,
+    /// A call gets an error that only an earlier decision of its trial has caused.
+    FailInSharedTrial,
+    /// A trial waits without a limit for an `apply` that is blocked.
+    AwaitSlowApply,
     /// A trial keeps the mark locked for as long as the log is unavailable.
     HoldMarkWithoutLog,
     /// A decision joins a trial whose snapshot is older than its submission.

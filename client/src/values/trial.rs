@@ -57,6 +57,12 @@ pub enum TrialError {
     /// The database or the log has failed.
     #[error("the decision could not be tried: {0}")]
     Unavailable(String),
+    /// The `apply` of the decision's records has held up the other decisions for this long.
+    #[error(
+        "the decision was interrupted after {} ms in its `apply`, because other decisions wait for it; check whether another database session has locked one of its rows",
+        .0.as_millis()
+    )]
+    ApplyTooSlow(Duration),
 }
 
 /// A decision was refused because it has waited so long that it would not commit before its deadline.
@@ -68,6 +74,9 @@ pub struct Overloaded;
 
 /// Whatever an integration lends to decisions, such as a connection.
 pub type Resource = Arc<dyn Any + Send + Sync>;
+
+/// See [`Trial::on_interrupt`].
+pub(crate) type OnInterrupt = Box<dyn Fn() + Send + Sync>;
 
 /// The client's side of one trial. The methods of [`Trial`] describe its own.
 pub(crate) trait Host: Send + Sync + RefUnwindSafe {
@@ -83,6 +92,7 @@ pub(crate) trait Host: Send + Sync + RefUnwindSafe {
     fn mark_as_read(&self);
     fn has_read(&self) -> bool;
     fn leave(&self);
+    fn on_interrupt(&self, interrupt: OnInterrupt);
 }
 
 /// One trial of a partition's waiting decisions. Any thread may use it, until
@@ -168,6 +178,12 @@ impl Trial {
     /// and executed again.
     pub fn leave(&self) {
         self.host.leave();
+    }
+
+    /// Sets a function that ends a running `apply`. It is called at most once, if an `apply` exceeds its time limit or its
+    /// caller has gone. It must not block or use the trial, which will append nothing any more.
+    pub fn on_interrupt(&self, interrupt: impl Fn() + Send + Sync + 'static) {
+        self.host.on_interrupt(Box::new(interrupt));
     }
 }
 

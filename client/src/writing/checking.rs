@@ -21,7 +21,7 @@ use crate::values::context::{Built, TransactionBuilder, TransactionContext};
 use crate::values::error::CallbackError;
 use crate::values::marks::Marks;
 use crate::values::transaction::{Transaction, wall_time_of};
-use crate::values::trial::{Host, Resource, Trial, TrialReply, TrialRequest};
+use crate::values::trial::{Host, OnInterrupt, Resource, Trial, TrialReply, TrialRequest};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -165,4 +165,6 @@ impl Host for Lending {
     }
 
     fn leave(&self) {}
+
+    fn on_interrupt(&self, _: OnInterrupt) {}
 }

@@ -29,10 +29,16 @@ pub enum TrialRequest {
     Suspect,
     /// Discards all decisions of the trial, which are then executed again.
     Restart,
-    /// Appends the trial's records. The reply is `Commit` or `No`.
+    /// Appends the trial's records, or goes on waiting after `Pending`. The reply is `Commit`, `Pending` or `No`.
+    ///
+    /// It is `Decided` if the log has committed the records, but the tried rows are not what applying it gives. The trial
+    /// may then undo all its rows, apply the log's records, and ask again.
     Append,
     /// Reports that the database has committed up to this mark.
     Committed(Mark),
+    /// Reports that the latest decision has failed in a transaction that it shares with others. If the reply is `Yes`, the
+    /// trial has to [restart](Self::Restart), and the decision gets one of its own. Otherwise the failure is final.
+    RetryAlone,
 }
 
 /// The client's reply to a [`TrialRequest`].
@@ -50,6 +56,8 @@ pub enum TrialReply {
     Interrupted,
     /// The trial's rows are what applying the log up to this mark would give.
     Commit(Mark),
+    /// The log has not answered yet. The trial may ask again, or roll back and leave the records to the feed.
+    Pending,
 }
 
 /// The records of a trial.

@@ -1,9 +1,12 @@
 //! The identity and settings of the database session that an operation uses.
 
+use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use crate::dialect::Dialect;
+use crate::schema::MySqlCounters;
 
 /// The database session that an operation is using. Clones share their state, so other threads can pass one to
 /// [`Marks::watch`](crate::Marks::watch) while the operation waits.
@@ -22,7 +25,10 @@ pub(crate) struct State {
     pub(crate) is_for_decision: bool,
     /// A [schema version](crate::schema) that was read before the snapshot began.
     pub(crate) schema_version: Option<u64>,
-    pub(crate) mysql_counters: [u64; 4],
+    pub(crate) mysql_counters: MySqlCounters,
+    pub(crate) is_interrupted: bool,
+    /// The task that waits for [`Backend::interrupted`].
+    pub(crate) waker: Option<Waker>,
 }
 
 /// Tells a session apart from all others. Each part is a number, so it is safe as a literal.
@@ -43,6 +49,34 @@ impl Backend {
     /// any. See [`Marks::cleaning_up`](crate::Marks::cleaning_up).
     pub fn cleanup(&self) -> Option<&'static str> {
         self.lock().cleanup
+    }
+
+    /// Interrupts a trial's `apply`, which has exceeded its time limit. The guard refuses its further statements, and the
+    /// trial is rolled back. The driver should make a running statement fail, for example by closing its connection.
+    pub fn interrupt(&self) {
+        let mut state = self.lock();
+        state.is_interrupted = true;
+        let waker = state.waker.take();
+        drop(state);
+        waker.into_iter().for_each(Waker::wake);
+    }
+
+    /// Whether [`Self::interrupt`] was called since the operation took its current connection.
+    pub fn is_interrupted(&self) -> bool {
+        self.lock().is_interrupted
+    }
+
+    /// Waits for [`Self::interrupt`]. Only one task may wait at a time.
+    pub async fn interrupted(&self) {
+        poll_fn(|context| {
+            let mut state = self.lock();
+            if state.is_interrupted {
+                return Poll::Ready(());
+            }
+            state.waker = Some(context.waker().clone());
+            Poll::Pending
+        })
+        .await;
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {

@@ -21,6 +21,11 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
+    /// The time since the first failure of the series.
+    pub(crate) fn failing_for(&self, now: Time) -> Duration {
+        self.failing_since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
     /// Records a failure. Returns the pause before the next try, or `None` after the timeout.
     pub(crate) fn failed(
         &mut self,

@@ -126,12 +126,12 @@ pub enum Error<E> {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Stale {
-    /// A migration has changed this table, which the snapshot has used.
+    /// A migration has changed this table, or another object such as a view, which the snapshot may have used.
     #[error(
-        "a migration changed the table {0:?} while it was being used, so its rows may have been invisible; try again"
+        "a migration changed {0:?} while it was being used, so rows may have been invisible; try again"
     )]
     TableChanged(String),
-    /// A migration has changed some table, which the snapshot may have used.
+    /// A migration has changed some definition, which the snapshot may have used.
     #[error(
         "a migration changed a table during the snapshot, so rows may have been invisible; try again"
     )]

@@ -115,6 +115,13 @@ impl Failure {
         self.severity(dialect) == Severity::Unavailable && !would_recur
     }
 
+    pub(crate) fn is_deadlock(&self, dialect: Dialect) -> bool {
+        match dialect {
+            Dialect::MySql => self.code == Some(1213),
+            _ => self.sqlstate.as_deref() == Some("40P01"),
+        }
+    }
+
     /// Whether the role lacks a privilege.
     pub(crate) fn is_denial(&self) -> bool {
         self.sqlstate.as_deref() == Some("42501") || matches!(self.code, Some(1142 | 1143))

@@ -13,8 +13,10 @@ use crate::collisions::Collisions;
 use crate::observer::Observer;
 use crate::options::Options;
 use crate::rows::gate::Gate;
+use crate::schema::MySqlCounters;
 use crate::sequences::Inserts;
 use crate::statement::Layout;
+use crate::triggers::Irregularities;
 
 /// What earlier operations have found out.
 #[derive(Debug)]
@@ -43,8 +45,13 @@ pub(crate) struct Known {
     /// The latest [schema version](crate::schema) of PostgreSQL, or checksum of MySQL's table names.
     pub(crate) schema_version: Option<u64>,
     /// The latest values of the counters that make up MySQL's schema version.
-    pub(crate) mysql_counters: [u64; 4],
-    /// Whether the driver has declared its transactions fresh, and joins statements.
+    pub(crate) mysql_counters: MySqlCounters,
+    /// Whether PostgreSQL has had a function with an exception handler, which can release locks.
+    pub(crate) has_exception_handler: bool,
+    pub(crate) irregular_triggers: Irregularities,
+    /// Whether trials have stopped waiting for batches, because one of them takes too long.
+    pub(crate) has_stuck_batch: bool,
+    /// Whether the partitions are independent, and the driver has declared its transactions fresh and joins statements.
     pub(crate) may_queue: bool,
     /// How many batches still skip PostgreSQL's queue, after a wait in it has failed.
     pub(crate) unqueued_batches: u32,
@@ -70,6 +77,7 @@ pub(crate) struct Instance {
     pub(crate) cleans_up: bool,
     pub(crate) imports_to_skip: Arc<BTreeSet<String>>,
     pub(crate) has_trials: bool,
+    pub(crate) has_independent_partitions: bool,
 }
 
 impl Instance {
@@ -89,7 +97,10 @@ impl Instance {
             connect_timeout: Duration::ZERO,
             decision_timeout: Duration::ZERO,
             schema_version: None,
-            mysql_counters: [0; 4],
+            mysql_counters: MySqlCounters::default(),
+            has_exception_handler: false,
+            irregular_triggers: Irregularities::default(),
+            has_stuck_batch: false,
             may_queue: false,
             unqueued_batches: 0,
             decision_pace: Pace::default(),
@@ -103,6 +114,7 @@ impl Instance {
             cleans_up: false,
             imports_to_skip: Arc::default(),
             has_trials: false,
+            has_independent_partitions: false,
         }
     }
 

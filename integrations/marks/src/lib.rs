@@ -58,7 +58,7 @@
 //! # Trials
 //!
 //! [`Marks::trial`] claims the mark in the same way, but applies the records of waiting decisions before they are
-//! appended. It commits only after the log has. `docs/contributing/trials.md` has the design.
+//! appended. It commits only after the log has. On PostgreSQL, the trials of all partitions take turns. `docs/contributing/trials.md` has the design.
 
 mod backend;
 mod backoff;
@@ -69,6 +69,7 @@ mod collisions;
 mod dialect;
 mod error;
 mod failure;
+mod generated;
 mod guard;
 mod instance;
 mod marks;
@@ -90,6 +91,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod trial;
+mod triggers;
 
 pub use backend::Backend;
 pub use dialect::{Dialect, UnknownDialect};

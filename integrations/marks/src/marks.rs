@@ -51,10 +51,18 @@ impl Marks {
         self
     }
 
-    /// Declares that the instance runs [trials](Self::trial). On PostgreSQL, all its batches then use snapshot isolation.
+    /// Declares that the instance runs [trials](Self::trial). On PostgreSQL, those of all partitions take turns.
     #[must_use]
     pub fn with_trials(mut self) -> Self {
         self.instance.has_trials = true;
+        self
+    }
+
+    /// Declares that no partition reads or writes a row that another one writes. On PostgreSQL, the trials and batches of
+    /// an instance [with trials](Self::with_trials) then run in parallel, and use snapshot isolation.
+    #[must_use]
+    pub fn with_independent_partitions(mut self) -> Self {
+        self.instance.has_independent_partitions = true;
         self
     }
 
@@ -347,7 +355,9 @@ impl Marks {
         rules: impl FnOnce(Session<E>) -> F,
     ) -> Operation<F::Output, E> {
         let writes = self.instance.known().observer.as_ref().map(|it| it.writes.clone());
-        self.start_on(Guard::new(self.options()).recording(writes), Backend::default(), rules)
+        let backend = Backend::default();
+        let guard = Guard::new(self.options()).recording(writes).of_session(backend.clone());
+        self.start_on(guard, backend, rules)
     }
 
     fn start_on<E, F: Future + Send + 'static>(

@@ -38,6 +38,24 @@ waltz_protocol::planted_bugs! {
     TryOnRewrittenTable,
     /// A decision sees a key that a sequence has generated for an earlier decision of its trial.
     DecideOnGeneratedKey,
+    /// A decision sees a value that a column's default has generated for an earlier decision of its trial.
+    DecideOnGeneratedDefault,
+    /// The trials of different partitions run at the same time, although they share rows.
+    TryWithoutTurn,
+    /// Trials use snapshot isolation, so a batch that has waited for one can miss its rows.
+    TryWithSnapshotIsolation,
+    /// A trial that another writer has overtaken lets other partitions write before its records are applied again.
+    EndTurnBeforeApplyingAgain,
+    /// Trials wait for a batch of another partition that is stuck.
+    AwaitStuckBatch,
+    /// A trial keeps its turn while its partition of the log is down.
+    HoldTurnWithoutLog,
+    /// The check for migrations misses changed columns and views.
+    WatchOnlyTables,
+    /// The check for migrations misses a table whose lock a rollback to a savepoint has released.
+    IgnoreLostLocks,
+    /// The check for migrations misses a new trigger.
+    IgnoreNewTrigger,
     /// A copy is compared although it has applied more than the snapshot of the serving database.
     CompareCopyAhead,
     /// A copy is compared before it has reached the marks in the snapshot of the serving database.

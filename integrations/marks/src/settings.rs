@@ -60,18 +60,9 @@ pub(crate) mod postgres {
         lower("lock_timeout", LOCK_TIMEOUT)
     }
 
-    /// Surrounds a `LOCK` statement with the timeouts. None of the statements is a query, which would fix the snapshot.
-    pub(crate) fn around_lock(
-        lock: String,
-        idle_timeout: Duration,
-        own_lock_timeout: &str,
-    ) -> [String; 4] {
-        [
-            format!("SET LOCAL {IDLE} = {}", idle_timeout.as_millis()),
-            format!("SET LOCAL lock_timeout = {}", LOCK_TIMEOUT.as_millis()),
-            lock,
-            format!("SET LOCAL lock_timeout = '{own_lock_timeout}'"),
-        ]
+    /// Unlike [`before_claim`], this is not a query, which would fix the snapshot.
+    pub(crate) fn set_idle_timeout(timeout: Duration) -> String {
+        format!("SET LOCAL {IDLE} = {}", timeout.as_millis())
     }
 
     /// Sets a timeout, unless the session has a shorter one.

@@ -8,9 +8,10 @@ use waltz_protocol::id::{CreationId, PartitionId, TransactionId};
 use crate::backend::postgres_micros;
 use crate::dialect::Dialect;
 use crate::options::Options;
-use crate::schema;
+use crate::schema::{self, Examined};
 use crate::settings::postgres;
 use crate::table::TableName;
+use crate::triggers;
 
 /// The kind of transaction that [`Step::Begin`](crate::Step::Begin) opens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -156,7 +157,8 @@ fn text(options: &Options, layout: Layout, purpose: &Purpose) -> String {
             if is_postgres {
                 let (has_not_ended, seqscan) = (postgres::HAS_NOT_ENDED, postgres::RESTORE_SEQSCAN);
                 sql += &format!(
-                    " AND {has_not_ended} RETURNING current_setting('waltz.changed_table'), {seqscan}"
+                    " AND {has_not_ended} RETURNING current_setting('waltz.changed_object'), \
+                     current_setting('waltz.triggers'), {seqscan}"
                 );
             }
             sql
@@ -179,13 +181,19 @@ pub(crate) fn read(
     format!("SELECT {column}{log}{further} FROM {table} WHERE partition_id = {partition}")
 }
 
-/// The statements before a [`Purpose::Finish`] on PostgreSQL, which returns the table that a migration has changed.
-/// Deferred triggers run first, because they use tables too.
-pub(crate) fn postgres_before_finish() -> [String; 2] {
-    let (table, seqscan) = (schema::postgres_changed_table(), postgres::DISABLE_SEQSCAN);
+/// The statements before a [`Purpose::Finish`] on PostgreSQL, which returns the object that a migration has changed, and
+/// a scan of the [`triggers`]. Deferred triggers run first, because they use tables too.
+pub(crate) fn postgres_before_finish(options: &Options, examined: Examined) -> [String; 3] {
+    let changed = schema::postgres_changed_object(examined, options.planted);
     [
         "SET CONSTRAINTS ALL IMMEDIATE".to_owned(),
-        format!("SELECT set_config('waltz.changed_table', concat({table}), true), {seqscan}"),
+        // A setting affects only the plans of later statements.
+        format!("SELECT {}", postgres::DISABLE_SEQSCAN),
+        format!(
+            "SELECT set_config('waltz.changed_object', concat({changed}), true), \
+             set_config('waltz.triggers', concat({}), true)",
+            triggers::scan()
+        ),
     ]
 }
 
@@ -195,7 +203,7 @@ pub(crate) fn announce_batch(Options { table, .. }: &Options, partition: Partiti
 }
 
 /// The key of the advisory lock that a batch holds on PostgreSQL, for observers to wait on. Waiting for the row lock
-/// would make them write. No result depends on this lock, so only instances with trials wait for it.
+/// would make them write. No result depends on this lock, so only the trials of independent partitions queue for it.
 fn batch_lock(table: &TableName, PartitionId(partition): PartitionId) -> String {
     format!("'{table}'::regclass::oid::int, {}", partition.cast_signed())
 }

@@ -48,7 +48,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
 
     /// Like [`Self::new`], with options.
     pub fn with_options(pool: Pool<DB>, application: A, options: SqlOptions) -> Self {
-        let marks = Marks::new(Options {
+        let mut marks = Marks::new(Options {
             table: options.table.clone(),
             explicit_begin: true,
             apply_together: true,
@@ -63,7 +63,12 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
         .joining_statements()
         .skipping_imports(options.skip.imports.clone())
         .cleaning_up();
-        let marks = if options.trials.is_some() { marks.with_trials() } else { marks };
+        if options.trials.is_some() {
+            marks = marks.with_trials();
+        }
+        if options.has_independent_partitions {
+            marks = marks.with_independent_partitions();
+        }
         let (pools, pooler_checked) = (Arc::new(Pools::new(pool)), OnceCell::new());
         let writer = DB::DIALECT.has_one_writer().then(|| Mutex::new(()));
         Self {

@@ -109,8 +109,7 @@ impl<'t, DB: SqlDatabase> Connection<'t, DB> {
     /// Gives up the database transaction if a statement is still running, so that nothing has to wait for it.
     pub(crate) async fn interrupt(&mut self, stop: &AtomicBool) {
         if std::mem::take(&mut self.is_executing) {
-            let reason =
-                "a decision's statement was still running when its turn in the trial ended";
+            let reason = "a statement was still running when its time in the trial ended";
             self.guard.statement_failed(&Failure::new(FailureKind::Connection, reason));
             self.watchdog.abandon(reason);
             stop.store(true, Ordering::Relaxed);

@@ -106,7 +106,21 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>, M: Machine<DB>> Driver<'a, DB, A, M> 
     }
 
     pub(crate) async fn run(&mut self) -> M::Output {
-        let mut next = self.resume(Reply::Done).await;
+        let first = self.resume(Reply::Done).await;
+        self.run_from(first).await
+    }
+
+    /// Runs an operation that begins inside an open snapshot, and ends that.
+    pub(crate) async fn run_in(
+        &mut self,
+        mut snapshot: sqlx::Transaction<'static, DB>,
+    ) -> M::Output {
+        let next = self.use_connection(&mut snapshot, &self.watchdog()).await;
+        drop(snapshot);
+        self.run_from(next).await
+    }
+
+    async fn run_from(&mut self, mut next: Next<M::Output>) -> M::Output {
         loop {
             let reply = match next {
                 Next::End(result) => return result,

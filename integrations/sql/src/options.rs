@@ -27,6 +27,7 @@ pub struct SqlOptions {
     pub(crate) allows_transaction_pooling: bool,
     /// The name of the service, if trials are on.
     pub(crate) trials: Option<String>,
+    pub(crate) has_independent_partitions: bool,
 }
 
 impl Default for SqlOptions {
@@ -42,6 +43,7 @@ impl Default for SqlOptions {
             skip: SkipRule::default(),
             allows_transaction_pooling: false,
             trials: None,
+            has_independent_partitions: false,
         }
     }
 }
@@ -53,8 +55,8 @@ impl SqlOptions {
     /// records are [applied](crate::SqlApply::apply) at once. If that fails, only the decision's caller gets the error,
     /// and nothing of the decision is appended. Decisions have to use [`SqlCallbacks::read`](crate::SqlCallbacks::read).
     ///
-    /// On PostgreSQL, `apply` then runs in `REPEATABLE READ`. On SQLite, a trial replaces its connection's progress
-    /// handler, to be able to interrupt a slow decision.
+    /// On PostgreSQL, the trials of all partitions take turns, unless they are [independent](Self::independent_partitions).
+    /// On SQLite, a trial replaces its connection's progress handler, to be able to interrupt a slow statement.
     ///
     /// # Panics
     /// When the name is empty.
@@ -63,6 +65,15 @@ impl SqlOptions {
         let service = service.into();
         assert!(!service.is_empty(), "`trials` needs the name of the service, such as \"bank\"");
         self.trials = Some(service);
+        self
+    }
+
+    /// Promises that no partition reads or writes a row that another one writes. On PostgreSQL, the [trials](Self::trials)
+    /// of different partitions then run in parallel, in `REPEATABLE READ`. If the promise is broken, two partitions can
+    /// miss each other's rows without any error.
+    #[must_use]
+    pub fn independent_partitions(mut self) -> Self {
+        self.has_independent_partitions = true;
         self
     }
 

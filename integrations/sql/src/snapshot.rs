@@ -3,12 +3,15 @@
 use std::error::Error;
 use std::io;
 use std::iter::successors;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use sqlx::Transaction;
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use waltz_client::errors::StaleSnapshot;
 use waltz_client::{CallbackError, TransactionBuilder};
-use waltz_marks::Guard;
+use waltz_marks::{Backend, Dialect, Guard, Stale};
 
 use crate::apply::SqlApply;
 use crate::callbacks::SqlCallbacks;
@@ -26,11 +29,18 @@ const IN_TRIAL: &str = "`SqlCallbacks::snapshot` can't be used in a trial, becau
 const HIDDEN: &str = "this database has `SqlOptions::trials`, but its client does not run trials. Callbacks that wrap \
     `SqlCallbacks` have to forward `trials` and `run_trial`";
 
+/// The check of a snapshot that has ended before its decision.
+type EarlyCheck = Mutex<Option<JoinHandle<Result<(), Stale>>>>;
+type OnEnd<DB> = Box<dyn FnOnce(Transaction<'static, DB>) + Send + Sync>;
+
 /// The open read transaction of a decision.
 pub(crate) struct Snapshot<DB: SqlDatabase> {
-    transaction: Transaction<'static, DB>,
+    /// `None` once the application has taken it.
+    transaction: Option<Transaction<'static, DB>>,
     guard: Guard,
     deadline: Deadline,
+    /// Starts the check for migrations. Inside the transaction, that examines only the tables that were used.
+    on_end: Option<OnEnd<DB>>,
 }
 
 impl<DB: SqlDatabase> Snapshot<DB> {
@@ -43,8 +53,20 @@ impl<DB: SqlDatabase> Snapshot<DB> {
             .check()
             .map_err(|late| sqlx::Error::Io(io::Error::new(io::ErrorKind::TimedOut, late)))?;
         let statement = Statement::checked(statement, &self.guard)?;
-        let executed = run::<DB>(&mut self.transaction, statement, max_rows).await;
+        let transaction = self.transaction.as_mut().expect("a reader keeps its transaction");
+        // If this future is dropped, the statement goes on, and the guard never learns its outcome.
+        let on_end = self.on_end.take();
+        let executed = run::<DB>(transaction, statement, max_rows).await;
+        self.on_end = on_end;
         Ok(executed.inspect_err(|error| self.guard.statement_failed(&describe::<DB>(error)))?.1)
+    }
+}
+
+impl<DB: SqlDatabase> Drop for Snapshot<DB> {
+    fn drop(&mut self) {
+        if let Some((on_end, transaction)) = self.on_end.take().zip(self.transaction.take()) {
+            on_end(transaction);
+        }
     }
 }
 
@@ -54,7 +76,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
     /// state that it read, even if the database fails over to a lagging replica. With
     /// [trials](crate::SqlOptions::trials), decisions have to use [`Self::read`] instead.
     ///
-    /// If a migration changes any table before the context returns, its result is discarded and it is executed again.
+    /// If a migration changes any definition before the context returns, its result is discarded and it is executed again.
+    /// On PostgreSQL that check reads the whole catalog, while [`Self::read`] examines only the tables that were used.
     /// The same happens if it returns the error of a query that a migration or a lost connection has caused. A context
     /// that still runs after [`patience`](crate::SqlOptions::patience), at least 30 s, is interrupted and executed again
     /// unless the database is working for it.
@@ -88,7 +111,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
         if self.shared().trial_of(builder).is_some() {
             return Err(IN_TRIAL.into());
         }
-        Ok(self.open_snapshot(builder).await?.transaction)
+        let mut snapshot = self.open_snapshot(builder).await?;
+        Ok(snapshot.transaction.take().expect("the snapshot was just opened"))
     }
 
     pub(crate) async fn open_snapshot(
@@ -118,7 +142,11 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
             });
         }
         let transaction = driver.into_snapshot().expect("a snapshot that succeeds stays open");
-        let snapshot = Snapshot { transaction, guard: guard.clone(), deadline };
+        let early_check = Arc::new(EarlyCheck::default());
+        let on_end = (DB::DIALECT == Dialect::Postgres)
+            .then(|| self.check_at_end(&guard, &backend, Arc::downgrade(&early_check)));
+        let snapshot =
+            Snapshot { transaction: Some(transaction), guard: guard.clone(), deadline, on_end };
         let (callbacks, opened) = (self.clone(), Instant::now());
         builder.check_afterwards(move |error| {
             let error = error.map(|error| &**error as &dyn Error);
@@ -127,6 +155,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
             {
                 guard.statement_failed(&describe::<DB>(error));
             }
+            let early_check = early_check.lock().unwrap_or_else(PoisonError::into_inner).take();
             Box::pin(async move {
                 let shared = callbacks.shared();
                 // A job's handler has no deadline, and may take far longer than any decision.
@@ -134,8 +163,13 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
                     shared.marks.decision_took(opened.elapsed());
                 }
                 deadline.check()?;
-                let ending = shared.marks.end_snapshot(&guard, &backend, false);
-                let result = Driver::new(shared, ending, &[]).run().await;
+                let result = match early_check {
+                    Some(check) => check.await?,
+                    None => {
+                        let ending = shared.marks.end_snapshot(&guard, &backend, false);
+                        Driver::new(shared, ending, &[]).run().await
+                    }
+                };
                 if result.is_err() {
                     shared.pools.statements_outdated();
                 }
@@ -143,5 +177,23 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
             })
         });
         Ok(snapshot)
+    }
+
+    /// Returns a function that starts the check for migrations in the snapshot's own transaction. The check runs in the
+    /// background, so that the connection is free soon after its reader was dropped.
+    fn check_at_end(&self, guard: &Guard, backend: &Backend, task: Weak<EarlyCheck>) -> OnEnd<DB> {
+        let callbacks = self.clone();
+        let guard = guard.clone();
+        let backend = backend.clone();
+        Box::new(move |transaction| {
+            // Nobody waits for the check of a decision that has ended.
+            let (Some(task), Ok(runtime)) = (task.upgrade(), Handle::try_current()) else { return };
+            let check = runtime.spawn(async move {
+                let shared = callbacks.shared();
+                let ending = shared.marks.end_snapshot(&guard, &backend, true);
+                Driver::new(shared, ending, &[]).run_in(transaction).await
+            });
+            *task.lock().unwrap_or_else(PoisonError::into_inner) = Some(check);
+        })
     }
 }

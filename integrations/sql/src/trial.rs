@@ -2,8 +2,10 @@
 //! applies their records.
 
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 
 use futures_util::FutureExt;
+use futures_util::future::{Either, select};
 use tokio::time::Instant;
 use waltz_client::trial::{Trial, TrialReply, TrialRequest};
 use waltz_client::{CallbackError, Transaction};
@@ -32,6 +34,8 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>> TrialMachine<'a, DB, A> {
         // `sqlx` has no hook that runs inside a transaction.
         let is_fresh = true;
         let operation = shared.marks.trial(trial.partition(), trial.applied(), is_fresh);
+        let backend = operation.backend().clone();
+        trial.on_interrupt(move || backend.interrupt());
         Self { shared, trial, operation }
     }
 
@@ -41,6 +45,22 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>> TrialMachine<'a, DB, A> {
         let reply = lender.serve_during(connection, self.trial.answer(TrialRequest::Decide)).await;
         connection.interrupt(&stop).await;
         reply
+    }
+
+    /// Applies one of the latest decision's records, unless the client interrupts that.
+    async fn apply(&mut self, index: usize, connection: &mut Connection<'_, DB>) -> Reply<Cause> {
+        let stop = connection.make_interruptible().await;
+        let record = self.trial.record(index);
+        {
+            let applying = apply_tried(&self.shared.application, &record, connection);
+            let interrupted = self.operation.backend().interrupted();
+            if let Either::Right((reply, _)) = select(pin!(interrupted), pin!(applying)).await {
+                return reply;
+            }
+        }
+        connection.interrupt(&stop).await;
+        // The state machine knows of the interruption, and ignores the reply.
+        Reply::Done
     }
 }
 
@@ -95,14 +115,13 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> Machine<DB> for TrialMachine<'_, DB, A> {
                 }
                 TrialStep::Database(Step::Apply(index)) => {
                     let lent = connection.as_mut().expect(NEEDS_CONNECTION);
-                    let reply =
-                        apply_tried(&self.shared.application, &self.trial.record(index), lent)
-                            .await;
+                    let reply = self.apply(index, lent).await;
                     self.operation.resume(now(), reply)
                 }
                 // SQLite's statement has ended, and a database in memory would end with its last connection.
                 TrialStep::Database(Step::Release { .. })
-                    if was_interrupted && !DB::DIALECT.has_server() =>
+                    if !DB::DIALECT.has_server()
+                        && (was_interrupted || self.operation.backend().is_interrupted()) =>
                 {
                     return Next::Step(Step::Release { discard: false });
                 }

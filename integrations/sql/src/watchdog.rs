@@ -45,8 +45,14 @@ impl<'a, DB: SqlDatabase> Watchdog<'a, DB> {
             Some(reason) => reason,
             None => {
                 let watch = async {
-                    sleep(WATCH_AFTER).await;
-                    self.perform(self.marks.watch(&self.backend)).await
+                    let silence = async {
+                        sleep(WATCH_AFTER).await;
+                        self.perform(self.marks.watch(&self.backend)).await
+                    };
+                    match select(pin!(silence), pin!(self.backend.interrupted())).await {
+                        Either::Left((reason, _)) => reason,
+                        Either::Right(_) => "the trial was interrupted".to_owned(),
+                    }
                 };
                 let reason = match select(Box::pin(call), pin!(watch)).await {
                     Either::Left((result, _)) => return result,

@@ -5,7 +5,7 @@
 //! commit, statements deadlock, the application fails or catches errors, and the database fails over
 //! to an older copy. In some runs the application also commits or rolls back behind the guard. In
 //! half of them, the database has too few locks for a batch of more than a few transactions, and in
-//! half of them the batches of different partitions abort each other. Migrations rewrite the application's table.
+//! half of them the batches of different partitions abort each other. Migrations change the application's table.
 //!
 //! Every commit is checked: the rows are exactly the transactions before the mark, or the partition
 //! is stopped because of the application's own commit or rollback. At the end, every other partition
@@ -23,7 +23,7 @@ mod trials;
 use std::time::Duration;
 
 pub(crate) use database::Database;
-use database::Stall;
+use database::{Migration, Stall};
 use futures_util::future::join_all;
 use madsim::time::{Instant, sleep, timeout};
 pub(crate) use service::Service;
@@ -49,6 +49,13 @@ pub(crate) enum Scenario {
     Trials,
     Waiting,
     Rebuilds,
+    Rules,
+}
+
+impl Scenario {
+    fn has_trials(self) -> bool {
+        matches!(self, Self::Trials | Self::Waiting | Self::Rules)
+    }
 }
 
 /// Makes a plan one of these runs.
@@ -62,9 +69,10 @@ pub(crate) fn prepare(plan: &mut Plan, number: u32) {
         3 => Scenario::Trials,
         4 => Scenario::Waiting,
         5 => Scenario::Rebuilds,
+        6 => Scenario::Rules,
         _ => Scenario::Apply,
     };
-    if matches!(plan.database_scenario, Scenario::Trials | Scenario::Waiting) {
+    if plan.database_scenario.has_trials() {
         trials::prepare(plan);
     } else if plan.database_scenario == Scenario::Rebuilds {
         rebuilds::prepare(plan);
@@ -73,7 +81,7 @@ pub(crate) fn prepare(plan: &mut Plan, number: u32) {
 
 /// Runs the service through the storm. Returns how many transactions it applied, and the violations.
 pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
-    if matches!(stage.plan.database_scenario, Scenario::Trials | Scenario::Waiting) {
+    if stage.plan.database_scenario.has_trials() {
         return Box::pin(trials::perform(stage)).await;
     }
     if stage.plan.database_scenario == Scenario::Rebuilds {
@@ -101,7 +109,10 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
         match random.bits() % 6 {
             0 => database.replicate(),
             1 => database.fail_over(),
-            2 | 3 => database.migrate(random.between(Duration::ZERO, PAUSE)).await,
+            2 | 3 => {
+                let migration = Migration::draw(&mut random);
+                database.migrate(migration, random.between(Duration::ZERO, PAUSE)).await
+            }
             _ => {
                 let instance = (random.bits() % u64::from(stage.plan.services)) as u32;
                 drop(start(stage, &database, instance, work));

@@ -26,6 +26,7 @@ use waltz_core::time::Random;
 use waltz_marks::Dialect;
 use waltz_runtime_sim::{Crash, SimHost};
 
+use super::database::Migration;
 use super::{Database, PARTITIONS, PAUSE, Service, imports, start};
 use crate::plan::{FaultKind, Plan};
 use crate::workloads::{Stage, TIMEOUT, late_host, service_host};
@@ -73,7 +74,7 @@ pub(super) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
         for _ in 0..=random.bits() % 30 {
             sleep(random.between(Duration::ZERO, PAUSE)).await;
             if serving.dialect() == Dialect::Postgres {
-                serving.migrate(PAUSE / 20).await;
+                serving.migrate(Migration::Table, PAUSE / 20).await;
             }
         }
         kill();
@@ -190,7 +191,7 @@ impl Deployment {
             sleep(PAUSE).await;
             self.catch_up(&mut rebuild).await
         };
-        join(self.copy.migrate(7 * PAUSE), report).await.1?;
+        join(self.copy.migrate(Migration::Table, 7 * PAUSE), report).await.1?;
         rebuild.close().await;
 
         self.copy.fail_over();

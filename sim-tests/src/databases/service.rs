@@ -31,7 +31,21 @@ pub(super) enum Application {
     /// Inserts a row for each transaction.
     Rows,
     /// Applies [postings](Posting) to accounts, and skips the records of workers.
-    Accounts { has_trials: bool },
+    Accounts(Trials),
+}
+
+/// Whether an instance has trials, and how those of different partitions run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trials {
+    Off,
+    InTurns,
+    InParallel,
+}
+
+impl From<bool> for Trials {
+    fn from(has_trials: bool) -> Self {
+        if has_trials { Self::InTurns } else { Self::Off }
+    }
 }
 
 #[derive(Clone)]
@@ -64,7 +78,10 @@ impl Service {
     ) -> Self {
         let marks = Marks::new(options).cleaning_up();
         let marks = match application {
-            Application::Accounts { has_trials: true } => marks.with_trials(),
+            Application::Accounts(Trials::InTurns) => marks.with_trials(),
+            Application::Accounts(Trials::InParallel) => {
+                marks.with_trials().with_independent_partitions()
+            }
             _ => marks,
         };
         Self { database, instance, marks, application }
@@ -77,7 +94,7 @@ impl Service {
     fn skip_rule(&self) -> SkipRule {
         let records = match self.application {
             Application::Rows => SkipRecords::Nothing,
-            Application::Accounts { .. } => SkipRecords::Workers,
+            Application::Accounts(_) => SkipRecords::Workers,
         };
         SkipRule { records, ..SkipRule::default() }
     }
@@ -149,7 +166,16 @@ impl Service {
                 let transaction = record(index);
                 let applied = match self.application {
                     Application::Rows => self.apply(open, guard, backend, &transaction).await,
-                    Application::Accounts { .. } => Posting::apply(&transaction, open, guard).await,
+                    Application::Accounts(_) => {
+                        let applying = Posting::apply(&transaction, open, guard);
+                        // Like a driver, this ends a statement but not the application's own code.
+                        let interrupting = async {
+                            backend.interrupted().await;
+                            open.close();
+                            std::future::pending().await
+                        };
+                        select(pin!(applying), pin!(interrupting)).await.factor_first().0
+                    }
                 };
                 applied.map(done)
             }
@@ -206,7 +232,7 @@ impl Service {
                 }
                 ReadStep::Query(side, query) => {
                     let snapshot = snapshots[side as usize].as_ref().expect("it is open");
-                    answer = snapshot.answer(&query.purpose).await.map_err(|it| it.message)?;
+                    answer = snapshot.answer(&query).await.map_err(|it| it.message)?;
                 }
                 ReadStep::Close(side) => snapshots[side as usize] = None,
                 ReadStep::Sleep(pause) => sleep(pause).await,
@@ -282,12 +308,15 @@ fn callback_error(error: Error<()>) -> CallbackError {
 impl ClientCallbacks for Service {
     fn trials(&self) -> Option<TrialSettings> {
         let settings = TrialSettings { service: "accounts".to_owned(), skip: self.skip_rule() };
-        (self.application == Application::Accounts { has_trials: true }).then_some(settings)
+        matches!(self.application, Application::Accounts(Trials::InTurns | Trials::InParallel))
+            .then_some(settings)
     }
 
     async fn run_trial(&self, trial: Trial) -> Result<(), CallbackError> {
         let mut operation = self.marks.trial(trial.partition(), trial.applied(), true);
         let (guard, backend) = (operation.guard().clone(), operation.backend().clone());
+        let interrupted = backend.clone();
+        trial.on_interrupt(move || interrupted.interrupt());
         let (mut connection, began) = (None, Instant::now());
         let now = || Time::ZERO + began.elapsed();
         let mut next = operation.resume(now(), Reply::Done);

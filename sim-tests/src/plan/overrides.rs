@@ -64,7 +64,7 @@ pub struct Overrides {
     pub copying: Option<u32>,
     /// Instances that share a SQL database take the place of the workload: 1 or 0. With 2, an empty database with very
     /// few locks then applies the whole log. 3 runs trials, and 4 checks the bounds on waiting without random faults.
-    /// 5 rebuilds a second database, and compares the two.
+    /// 5 rebuilds a second database, and compares the two. 6 has one directed case for each rule of trials.
     pub databases: Option<u32>,
     /// Instances that decide on entities take the place of the workload: 1 or 0.
     pub entities: Option<u32>,

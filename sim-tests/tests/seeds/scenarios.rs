@@ -65,6 +65,12 @@ fn append_only_clients_learn_each_outcome_from_receipts() {
     assert_passes("writers=1", 3, 0..100);
 }
 
+/// The server is lost before its trim reaches any replica, except for one that adopts its log.
+#[test]
+fn a_refusal_may_name_a_trim_that_a_replica_has_only_adopted() {
+    assert_passes("writers=1", 1, 268_188_818..268_188_819);
+}
+
 #[test]
 fn calls_keep_their_order_and_refusals_are_true() {
     assert_passes("answers=1", 4, 0..300);
@@ -145,6 +151,11 @@ fn a_read_error_in_the_search_of_a_tried_decision_is_reported_as_an_outage() {
 #[test]
 fn decisions_end_in_time_under_stalls_outages_and_overload() {
     assert_passes("databases=4,nodes=1", 17, 0..68);
+}
+
+#[test]
+fn trials_keep_a_serial_order_see_through_migrations_and_do_not_affect_each_other() {
+    assert_passes("databases=6,nodes=1", 16, 0..64);
 }
 
 #[test]

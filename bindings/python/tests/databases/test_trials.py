@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import contextvars
 import sqlite3
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -291,7 +292,10 @@ def test_trials_of_more_partitions_than_threads_or_connections_all_finish(postgr
 
 def test_slow_trials_leave_a_thread_for_other_partitions(postgres, cluster):
     together = threading.Barrier(3, timeout=50)
-    with service(postgres, cluster, threads=2) as (_, client), ThreadPoolExecutor(3) as callers:
+    with (
+        service(postgres, cluster, threads=2, independent_partitions=True) as (_, client),
+        ThreadPoolExecutor(3) as callers,
+    ):
         client.flush()
         turns = callers.map(lambda partition: client.submit(partition, lambda _: together.wait()).value, range(3))
         assert sorted(turns) == [0, 1, 2]
@@ -376,3 +380,54 @@ for driver, place in zip(map(importlib.import_module, ["sqlite3", "psycopg"]), s
 def test_greenlets_share_a_trial(run_program, sqlite, postgres):
     run_program(UNDER_GEVENT, TABLE, sqlite.name, postgres.conninfo)
     assert sqlite.execute(COUNT) == postgres.execute(COUNT) == [(12,)]
+
+
+WITH_BLOCKING_DRIVER = """
+from gevent import monkey
+monkey.patch_all()
+import logging, sys, gevent, psycopg2, waltz, waltz.testing
+
+def apply(transaction, rows):
+    rows.execute(f"INSERT INTO numbers VALUES ({int(transaction.data)})")
+
+def insert(number):
+    def decide(decision):
+        gevent.sleep(0.01)
+        decision.append(str(number))
+
+    client.submit(number % 4, decide)
+
+warnings = []
+logging.getLogger("waltz").addFilter(lambda record: warnings.append(record.getMessage()))
+database = waltz.Database(lambda: psycopg2.connect(sys.argv[2]), apply, tables=sys.argv[1], trials="test")
+with waltz.testing.TestCluster(partitions=4) as cluster, waltz.connect(cluster, callbacks=database) as client:
+    gevent.joinall([gevent.spawn(insert, number) for number in range(12)], raise_error=True)
+assert not [text for text in warnings if "waits for another database session" in text], warnings
+"""
+
+
+def test_greenlets_take_turns_although_their_driver_blocks(run_program, postgres):
+    run_program(WITH_BLOCKING_DRIVER, TABLE, postgres.conninfo)
+    assert postgres.execute(COUNT) == [(12,)]
+
+
+def test_a_promise_of_independent_partitions_is_not_read_from_a_text(sqlite):
+    with pytest.raises(TypeError, match="takes True or False, not 'false'"):
+        waltz.Database(sqlite.connect, insert, trials="test", independent_partitions="false")
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="`blobopen` is new in Python 3.11")
+def test_a_decision_reads_a_blob_of_sqlite_and_is_refused_a_backup(sqlite, cluster):
+    sqlite.execute("CREATE TABLE files (data BLOB)")
+    sqlite.execute("INSERT INTO files VALUES (x'0102')")
+
+    def decide(decision):
+        with database.snapshot(decision) as rows:
+            connection = rows.execute("SELECT 1").connection
+            with pytest.raises(waltz.DatabaseError, match="outside of the decision"):
+                connection.backup(None)
+            with connection.blobopen("files", "data", 1, readonly=True) as blob:
+                return len(blob), blob[1], blob.read()
+
+    with service(sqlite, cluster) as (database, client):
+        assert client.submit(0, decide).value == (2, 2, b"\x01\x02")

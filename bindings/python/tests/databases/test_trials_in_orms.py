@@ -76,7 +76,7 @@ def test_the_settings_of_begin_listeners_last_for_the_trial(service, engine):
     event.listen(engine, "begin", lambda begun: begun.exec_driver_sql("SELECT set_config('app.tenant', 'a', true)"))
     settings = text("SELECT current_setting('app.tenant'), current_setting('transaction_isolation')")
     with service:
-        assert service.submit(0, lambda _, session: session.execute(settings).one()).value == ("a", "repeatable read")
+        assert service.submit(0, lambda _, session: session.execute(settings).one()).value == ("a", "serializable")
         service.client.append(0, "5")
         with service.database.snapshot() as session:
             assert session.execute(settings).one() == ("a", "repeatable read")

@@ -35,6 +35,8 @@ class Database(MarksCallbacks[OrmLease]):
 
     `trials` is the name of the service, which all its instances share. With it, each decision is executed and applied
     in one database transaction before its append, so a value that the database refuses fails only its own call.
+    On PostgreSQL, the trials of all partitions take turns. `independent_partitions` lets them run in parallel: it is
+    your promise that no partition reads or writes a row that another one writes.
 
     `skip` names the records of Waltz that `apply` does not get: the "bookkeeping" of workers, all records of "workers"
     including timers and messages, or "nothing". Erasures and repairs are always applied. `skip_imports` has the ids of
@@ -50,6 +52,7 @@ class Database(MarksCallbacks[OrmLease]):
         *,
         apply_together: Callable[[list[Transaction]], object] | None = None,
         trials: str | None = None,
+        independent_partitions: bool = False,
         using: str = DEFAULT_DB_ALIAS,
         marks: str = DEFAULT_MARKS,
         patience: float = 10,
@@ -68,6 +71,7 @@ class Database(MarksCallbacks[OrmLease]):
             self._new_lease,
             applies_together=apply_together is not None,
             trials=trials,
+            independent_partitions=independent_partitions,
             joins_statements=True,
             dialect=vendor,
             table=marks,

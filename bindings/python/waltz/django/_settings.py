@@ -17,6 +17,7 @@ D = TypeVar("D", bound=Database)
 
 _DATABASE_ARGUMENTS = {
     "DATABASE": "using",
+    "INDEPENDENT_PARTITIONS": "independent_partitions",
     "PATIENCE": "patience",
     "POOL_SIZE": "pool_size",
     "SKIP": "skip",

@@ -41,6 +41,7 @@ class AsyncDatabase(DatabaseCallbacks):
         *,
         apply_together: Callable[[list[Transaction], AsyncSession], Awaitable[object]] | None = None,
         trials: str | None = None,
+        independent_partitions: bool = False,
         marks: str | Table = "waltz_marks",
         sessions: Callable[..., AsyncSession] | None = None,
         patience: float = 10,
@@ -62,6 +63,7 @@ class AsyncDatabase(DatabaseCallbacks):
             skip,
             skip_imports,
             trials,
+            independent_partitions,
         )
 
     @contextlib.asynccontextmanager

@@ -281,6 +281,7 @@ def new_marks(
     skip: SkipRecords,
     skip_imports: Iterable[str],
     trials: str | None,
+    independent_partitions: bool,
 ) -> Marks[SessionLease]:
     """Creates the `Marks` of an engine. A `Table` is one that the application's migrations create."""
     if (dialect := _DIALECTS.get(engine.dialect.name)) is None:
@@ -289,6 +290,7 @@ def new_marks(
         lambda: SessionLease(engine, pools.get(), apply),
         applies_together=applies_together,
         trials=trials,
+        independent_partitions=independent_partitions,
         # A trial has several statements between two decisions.
         joins_statements=trials is not None and engine.dialect.driver in ("psycopg", "psycopg2"),
         has_begin_hooks=lambda: _has_begin_listeners(engine),

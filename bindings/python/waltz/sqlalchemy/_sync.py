@@ -32,6 +32,8 @@ class Database(MarksCallbacks[SessionLease]):
 
     `trials` is the name of the service, which all its instances share. With it, each decision is executed and applied
     in one database transaction before its append, so a value that the database refuses fails only its own call.
+    On PostgreSQL, the trials of all partitions take turns. `independent_partitions` lets them run in parallel: it is
+    your promise that no partition reads or writes a row that another one writes.
 
     `skip` names the records of Waltz that `apply` does not get: the "bookkeeping" of workers, all records of "workers"
     including timers and messages, or "nothing". Erasures and repairs are always applied. `skip_imports` has the ids of
@@ -47,6 +49,7 @@ class Database(MarksCallbacks[SessionLease]):
         *,
         apply_together: Callable[[list[Transaction], Session], object] | None = None,
         trials: str | None = None,
+        independent_partitions: bool = False,
         marks: str | Table = "waltz_marks",
         sessions: Callable[..., Session] | None = None,
         patience: float = 10,
@@ -70,6 +73,7 @@ class Database(MarksCallbacks[SessionLease]):
             skip,
             skip_imports,
             trials,
+            independent_partitions,
         )
 
     @contextlib.contextmanager

@@ -166,6 +166,7 @@ impl<R: Runtime> Driver<R> {
                 queued: self.timer.now(),
                 timeout,
                 is_alone,
+                is_last: false,
                 setbacks: 0,
             };
             return queue.push(Candidate { ticket, context });

@@ -75,7 +75,10 @@ impl StallReporter {
             (Some(Obstacle::Mounting(_)), None) => {
                 (None, StallCause::Database, self.start_errors.get(&partition)?.clone())
             }
-            (None, _) => (None, StallCause::Database, shared.mark_checks.doubt(partition)?),
+            (None, _) => match shared.trial_delays.stall(partition) {
+                Some(reason) => (None, StallCause::Hanging, reason),
+                None => (None, StallCause::Database, shared.mark_checks.doubt(partition)?),
+            },
         };
         Some(PartitionStall {
             partition,

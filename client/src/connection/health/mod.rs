@@ -47,7 +47,7 @@ pub enum PartitionState {
     /// The next transaction fails to apply or is left to a newer version of the application, or one batch takes
     /// longer than [`ClientConfig::mount_timeout`](crate::ClientConfig::mount_timeout). Also if the database may have
     /// lost transactions: its [stored mark](crate::ClientCallbacks::stored_mark) can't be read, or another partition's
-    /// went back.
+    /// went back. And if decisions have been waiting for their [trial](crate::trial) for over 10 s.
     Stalled,
     /// The feed has ended permanently, for example because the log was trimmed beyond the application's mark.
     Ended,

@@ -32,8 +32,9 @@ pub(super) fn health_of(shared: &Shared) -> Health {
     let partitions = partitions.into_iter().map(|(id, progress)| {
         let applied = progress.received.and(shared.marks.of(id));
         let end = progress.received.max(applied).max(ends.get(&id).copied());
-        let doubt = || shared.mark_checks.doubt(id).map(Obstacle::Stalled);
-        (id, PartitionHealth::new(progress.obstacle.or_else(doubt), applied, end))
+        let stall = || shared.trial_delays.stall(id).or_else(|| shared.mark_checks.doubt(id));
+        let obstacle = progress.obstacle.or_else(|| stall().map(Obstacle::Stalled));
+        (id, PartitionHealth::new(obstacle, applied, end))
     });
     let connection_problem = problem.map(|problem| format!("no node is reachable: {problem}"));
     let workers = shared.monitor.problems().values().cloned().collect();

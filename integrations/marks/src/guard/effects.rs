@@ -12,6 +12,10 @@ pub(super) struct Effects<'a> {
     pub(super) changes_setting: bool,
     /// Whether the text may insert rows or draw from a sequence, other than through a trigger.
     pub(super) inserts: bool,
+    /// Whether the text creates a temporary table that the next commit drops or empties.
+    pub(super) awaits_commit: bool,
+    /// Whether the text is a block of code, whose exception handlers can roll back to a savepoint.
+    pub(super) may_roll_back: bool,
 }
 
 impl<'a> Effects<'a> {
@@ -27,26 +31,41 @@ impl<'a> Effects<'a> {
         let calls = calls_unknown_function(tokens);
         Self {
             writing_word: writing_word(dialect, tokens),
-            changes_setting: has("SET|RESET|PRAGMA|DO|CALL|EXECUTE")
+            changes_setting: has("SET|RESET|PRAGMA|DO|CALL|EXECUTE|LOCK")
+                || statements.iter().any(|(first, _)| *first == "{")
                 || calls && has("SELECT|WITH|VALUES|DECLARE")
                 || mentions(sql, "set_config"),
             inserts: calls
                 || ["insert", "replace", "copy", "default"].iter().any(|word| mentions(sql, word)),
+            awaits_commit: dialect == Dialect::Postgres
+                && has("CREATE|DO")
+                && mentions(sql, "commit"),
+            may_roll_back: has("DO"),
         }
     }
 }
 
-/// The statements of a decision in a trial. Of the others, PostgreSQL's read-only mode would allow some.
+/// The statements of a decision in a trial: all by which a snapshot can be read. Some of them run code that could write.
+/// PostgreSQL's read-only mode refuses that, and elsewhere the decision's savepoint undoes it.
 pub(super) const READING: &[&str] = &[
     "SELECT",
     "WITH",
     "VALUES",
     "TABLE",
+    "COPY",
+    "CALL",
+    "DO",
+    "LOCK",
+    "HANDLER",
+    "CHECKSUM",
+    "GET",
+    "SIGNAL",
     "SHOW",
     "EXPLAIN",
     "DESCRIBE",
     "DESC",
     "PRAGMA",
+    "ATTACH",
     "SET",
     "RESET",
     "DECLARE",
@@ -64,20 +83,40 @@ pub(super) const READING: &[&str] = &[
 /// Returns the first keyword by which the text could change rows or tables.
 fn writing_word<'a>(dialect: Dialect, tokens: &[Token<'a>]) -> Option<&'a str> {
     tokens.split(|token| *token == Token::Symbol(";")).find_map(|tokens| {
-        let is_reading = |at: usize| READING.iter().any(|word| starts_with(&tokens[at..], &[word]));
-        // The statement after a common table expression.
-        let follows_with = |at: &usize| {
-            tokens[at - 1] == Token::Symbol(")")
-                && starts_with(&tokens[*at..], &["INSERT|UPDATE|DELETE|REPLACE"])
-                && tokens.get(at + 1) != Some(&Token::Symbol("("))
-        };
-        let at = if is_reading(0) { (1..tokens.len()).find(follows_with)? } else { 0 };
-        match tokens.get(at) {
-            Some(Token::Word(word)) => Some(*word),
-            Some(Token::Symbol("{")) if dialect == Dialect::MySql => Some("CALL"),
+        let statement = after_common_table_expressions(tokens);
+        match statement.first() {
+            Some(Token::Word(word)) if !begins_reading(dialect, statement) => Some(*word),
             _ => None,
         }
     })
+}
+
+/// Skips `WITH name AS (...)`. Only PostgreSQL allows a write inside of the parentheses, and its read-only mode refuses it.
+fn after_common_table_expressions<'t, 'a>(tokens: &'t [Token<'a>]) -> &'t [Token<'a>] {
+    if !starts_with(tokens, &["WITH"]) {
+        return tokens;
+    }
+    let mut depth = 0;
+    for (at, token) in tokens.iter().enumerate() {
+        depth += i32::from(*token == Token::Symbol("(")) - i32::from(*token == Token::Symbol(")"));
+        let rest = &tokens[at + 1..];
+        let is_verb =
+            starts_with(rest, &["SELECT|VALUES|TABLE|INSERT|UPDATE|DELETE|REPLACE|MERGE"]);
+        if depth == 0 && *token == Token::Symbol(")") && is_verb {
+            return rest;
+        }
+    }
+    tokens
+}
+
+fn begins_reading(dialect: Dialect, tokens: &[Token<'_>]) -> bool {
+    // `COPY (SELECT ... FROM ...) TO` reads, while `COPY table FROM` writes.
+    let copies_in = starts_with(tokens, &["COPY"])
+        && tokens.get(1) != Some(&Token::Symbol("("))
+        && (1..tokens.len()).any(|at| starts_with(&tokens[at..], &["FROM"]));
+    let is_analysis =
+        dialect == Dialect::MySql && starts_with(tokens, &["ANALYZE", "SELECT|FORMAT"]);
+    is_analysis || !copies_in && READING.iter().any(|word| starts_with(tokens, &[word]))
 }
 
 fn mentions(sql: &str, word: &str) -> bool {

@@ -13,6 +13,7 @@ mod lexer;
 mod rules;
 #[cfg(test)]
 mod tests;
+mod traces;
 mod writes;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,14 +22,20 @@ use effects::{Effects, READING};
 use lexer::Lexer;
 use rules::Verdict;
 use thiserror::Error;
+pub(crate) use traces::{Traces, may_generate_value};
 use waltz_protocol::planted::Planted;
 pub(crate) use writes::Writes;
 
+use crate::backend::Backend;
 use crate::dialect::Dialect;
 use crate::failure::{Failure, Severity};
 use crate::options::Options;
 use crate::planted::MarksBug;
 use crate::sequences::Inserts;
+
+/// Why a statement fails after [`Backend::interrupt`].
+pub(crate) const INTERRUPTED: &str =
+    "the trial was interrupted, because its `apply` has taken too long";
 
 /// Judges the application's statements within one operation. Clones share their state.
 #[derive(Debug, Clone)]
@@ -38,6 +45,7 @@ pub struct Guard {
     planted: Planted,
     state: Arc<Mutex<State>>,
     writes: Option<Writes>,
+    backend: Backend,
 }
 
 /// What has happened in the current database transaction.
@@ -58,7 +66,10 @@ struct State {
     /// `None` outside of a trial.
     phase: Option<Phase>,
     has_changed_setting: bool,
-    has_inserted: bool,
+    /// What the `apply` of a trial's latest decision has done.
+    traces: Traces,
+    /// Whether a rollback to a savepoint may have released locks, also in an earlier phase.
+    has_lost_locks: bool,
     /// The inserts of the whole database transaction, including earlier phases.
     inserts: Inserts,
 }
@@ -112,7 +123,19 @@ pub enum Refusal {
 impl Guard {
     pub(crate) fn new(options: &Options) -> Self {
         let &Options { dialect, abort_on_error, planted, .. } = options;
-        Self { dialect, abort_on_error, planted, state: Arc::default(), writes: None }
+        Self {
+            dialect,
+            abort_on_error,
+            planted,
+            state: Arc::default(),
+            writes: None,
+            backend: Backend::default(),
+        }
+    }
+
+    /// Has the guard refuse all statements once this session is [interrupted](Backend::interrupt).
+    pub(crate) fn of_session(self, backend: Backend) -> Self {
+        Self { backend, ..self }
     }
 
     /// Has the guard record which tables the accepted statements write.
@@ -125,6 +148,9 @@ impl Guard {
     /// # Errors
     /// When any of the statements is refused. The driver then executes none of them.
     pub fn check(&self, sql: &str) -> Result<Accepted, Refusal> {
+        if self.backend.is_interrupted() {
+            return Err(Refusal::Aborted(INTERRUPTED.to_owned()));
+        }
         let tokens = Vec::from_iter(Lexer::new(self.dialect, sql));
         let statements = rules::judge(self.dialect, &tokens);
         let effects = Effects::of(self.dialect, sql, &tokens, &statements);
@@ -161,9 +187,15 @@ impl Guard {
         (state.failure, state.savepoints) = (failure.cloned(), savepoints);
         state.has_changed_setting |= state.phase.is_some() && effects.changes_setting;
         if state.phase != Some(Phase::Decision) && effects.inserts {
-            state.has_inserted = true;
             state.inserts.add(sql);
         }
+        if state.phase == Some(Phase::Apply) {
+            state.traces.record(self.dialect, &tokens, &effects);
+        }
+        // The next transaction of the log must not find the table, or its rows.
+        state.is_commit_requested |= effects.awaits_commit;
+        let rolls_back = statements.iter().any(|(_, it)| matches!(it, Verdict::RollbackTo(_)));
+        state.has_lost_locks |= rolls_back || effects.may_roll_back;
         state.is_used = true;
         self.writes.iter().for_each(|writes| writes.record(&tokens));
         state.went_on_after_failure = state.has_failed;
@@ -198,7 +230,10 @@ impl Guard {
         }
         let mut state = self.lock();
         state.has_failed = true;
-        if failure.spoils_snapshot(self.dialect) {
+        state.has_lost_locks = true;
+        // A snapshot locks no rows, so it can only deadlock with a migration. A trial restarts after any deadlock.
+        let has_met_migration = state.phase.is_none() && failure.is_deadlock(self.dialect);
+        if failure.spoils_snapshot(self.dialect) || has_met_migration {
             state.snapshot_failure.get_or_insert_with(|| failure.message.clone());
         }
         let severity = failure.severity(self.dialect);
@@ -213,7 +248,14 @@ impl Guard {
 
     /// Records a successful rollback to a savepoint through the driver's API instead of SQL.
     pub fn rolled_back_to_savepoint(&self) {
+        self.may_have_rolled_back();
         self.lock().failure.take_if(|(severity, _)| !self.ends_transaction(*severity));
+    }
+
+    /// Records that the driver can roll back to a savepoint without telling the guard. Such a rollback releases the locks
+    /// that show which tables were used.
+    pub fn may_have_rolled_back(&self) {
+        self.lock().has_lost_locks = true;
     }
 
     /// Ends the batch after the transaction that is being applied, or after its atomic group. A driver
@@ -248,8 +290,9 @@ impl Guard {
 
     /// Starts a decision of a trial, or the `apply` of its records. Earlier failures were dealt with.
     pub(crate) fn enter(&self, phase: Phase) {
-        let inserts = self.take_inserts();
-        *self.lock() = State { phase: Some(phase), inserts, ..State::default() };
+        let mut state = self.lock();
+        let State { inserts, has_lost_locks, .. } = std::mem::take(&mut *state);
+        *state = State { phase: Some(phase), inserts, has_lost_locks, ..State::default() };
     }
 
     pub(crate) fn take_inserts(&self) -> Inserts {
@@ -260,8 +303,12 @@ impl Guard {
         self.lock().has_changed_setting
     }
 
-    pub(crate) fn has_inserted(&self) -> bool {
-        self.lock().has_inserted
+    pub(crate) fn take_traces(&self) -> Traces {
+        std::mem::take(&mut self.lock().traces)
+    }
+
+    pub(crate) fn has_lost_locks(&self) -> bool {
+        self.lock().has_lost_locks
     }
 
     pub(crate) fn has_called_procedure(&self) -> bool {

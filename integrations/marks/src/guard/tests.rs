@@ -184,8 +184,10 @@ fn a_tried_decision_may_read_but_not_write() {
     {
         assert!(guard.check(sql).is_ok(), "{sql}");
     }
-    let writes =
-        ["SELECT 1; delete FROM a", "WITH b AS (SELECT 1) UPDATE a SET c = 1", "{call p()}"];
+    for sql in ["{call p()}", "HANDLER a READ FIRST", "CHECKSUM TABLE a", "ANALYZE SELECT 1"] {
+        assert!(guard.check(sql).is_ok(), "{sql}");
+    }
+    let writes = ["SELECT 1; delete FROM a", "WITH b AS (SELECT 1) UPDATE a SET c = 1"];
     for sql in writes {
         let refusal = guard.check(sql).expect_err(sql).to_string();
         assert!(refusal.contains("a decision is read-only"), "{refusal}");
@@ -202,4 +204,50 @@ fn a_tried_decision_may_read_but_not_write() {
     }
     guard.enter(super::Phase::Apply);
     assert!(writes.iter().all(|sql| guard.check(sql).is_ok()));
+}
+
+#[test]
+fn a_tried_decision_may_copy_rows_out_but_not_in() {
+    let guard = guard(Postgres);
+    guard.enter(super::Phase::Decision);
+    for (sql, is_accepted) in [
+        ("COPY a TO STDOUT", true),
+        ("COPY a (b, c) TO STDOUT (FORMAT csv)", true),
+        ("COPY (SELECT b FROM a) TO STDOUT", true),
+        ("CALL totals(NULL)", true),
+        ("WITH n (b) AS (VALUES (1)) SELECT count(*) replace FROM n", true),
+        ("EXPLAIN (FORMAT JSON) UPDATE a SET b = 1", true),
+        ("WITH n (b) AS (VALUES (1)) INSERT INTO a SELECT b FROM n", false),
+        ("COPY a (b) FROM STDIN", false),
+        ("NOTIFY a", false),
+    ] {
+        assert_eq!(guard.check(sql).is_ok(), is_accepted, "{sql}");
+    }
+}
+
+#[test]
+fn only_known_functions_and_constants_are_taken_to_generate_no_value() {
+    for (sql, generates) in [
+        ("INSERT INTO app.\"a\" (b, c) VALUES (%s, lower($2)) ON CONFLICT (b) DO NOTHING", false),
+        ("WITH n (b) AS (VALUES (1)) UPDATE a SET b = CAST(c AS numeric(4, 2))", false),
+        ("SELECT 'it is now'::character varying(9), 'random()'", false),
+        ("INSERT INTO a (b) VALUES (gen_random_uuid())", true),
+        ("INSERT INTO a SELECT * FROM app.new_rows()", true),
+        ("UPDATE a SET b = now()", true),
+        ("UPDATE a SET b = CURRENT_TIMESTAMP", true),
+        ("UPDATE a SET b = date('now')", true),
+        ("UPDATE a SET b = date()", true),
+        ("UPDATE a SET b = NEXT VALUE FOR s", true),
+    ] {
+        assert_eq!(super::may_generate_value(Postgres, sql), generates, "{sql}");
+    }
+}
+
+#[test]
+fn a_temporary_table_that_waits_for_the_commit_ends_the_batch() {
+    let guard = guard(Postgres);
+    guard.check("CREATE TEMP TABLE a (b int)").unwrap();
+    assert!(!guard.is_commit_requested());
+    guard.check("CREATE TEMP TABLE IF NOT EXISTS b (c int) ON COMMIT DROP").unwrap();
+    assert!(guard.is_commit_requested());
 }

@@ -12,7 +12,7 @@ use super::{Row, pairing};
 use crate::dialect::Dialect;
 use crate::error::Stale;
 use crate::planted::MarksBug;
-use crate::schema::postgres_changed_table;
+use crate::schema::{Examined, postgres_changed_object};
 
 /// The result of comparing a database with its copy. It displays as a summary, and a line for each difference.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -140,7 +140,8 @@ pub(super) async fn compare_snapshots(
 /// A table that PostgreSQL has rewritten since the snapshot looks empty.
 async fn refuse_migration(source: &Source) -> Result<(), RowsError> {
     if source.options.dialect == Dialect::Postgres {
-        let sql = format!("SELECT {}", postgres_changed_table());
+        let changed = postgres_changed_object(Examined::PossiblyUsed, source.options.planted);
+        let sql = format!("SELECT {changed}");
         let table = source.query(QueryPurpose::ChangedTable, sql).await;
         if !table.is_empty() && !source.options.planted.has(MarksBug::CompareRewrittenTable) {
             return Err(RowsError::Incomplete(Stale::TableChanged(table).to_string()));

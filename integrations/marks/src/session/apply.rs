@@ -8,16 +8,18 @@ use waltz_protocol::id::{PartitionId, TransactionId};
 
 use crate::backoff::Backoff;
 use crate::dialect::Dialect;
-use crate::error::{Error, Stale};
+use crate::error::Error;
 use crate::failure::Severity;
 use crate::operation::{Loaded, Reply, Step};
 use crate::options::Options;
 use crate::planted::MarksBug;
 use crate::progress::{Boundaries, Progress};
 use crate::search_path;
+use crate::session::claim::Writer;
+use crate::session::migrations::migrated;
 use crate::session::{Session, Setback, bigint, retry};
 use crate::skipped::Selection;
-use crate::statement::{self, Layout, Mode, Purpose, Statement, claim_of};
+use crate::statement::{Layout, Mode, Purpose, Statement, claim_of};
 
 /// How many transactions a driver is asked to load at a time.
 const LOADS_AT_ONCE: usize = 32;
@@ -62,10 +64,6 @@ pub(super) enum Attempt<E> {
     NotTogether(Option<String>),
     /// A commit or rollback got past the guard.
     Ended,
-}
-
-pub(super) fn migrated<E>(table: String) -> Setback<E> {
-    Setback::transient(&Stale::TableChanged(table).to_string())
 }
 
 impl<E> Session<E> {
@@ -232,7 +230,7 @@ impl<E> Session<E> {
             true => layout.encode(last + 1),
             false => claim_of(first),
         };
-        if let Err(setback) = self.begin_batch(partition).await {
+        if let Err(setback) = self.begin_batch(partition, Writer::Batch).await {
             return Err(self.not_claimed(partition, setback).await);
         }
         // A busy instance may never let this one write. It does not have to: it applies the same
@@ -309,20 +307,16 @@ impl<E> Session<E> {
                 finish.sql +=
                     &format!(", {}", search_path::written_serving_table(&self.options().table));
             }
-            for sql in statement::postgres_before_finish() {
-                self.send_with_next(FINISH, sql).await?;
-            }
+            self.prepare_finish().await?;
         }
         let finished = self.send(FINISH, finish).await?;
         if finished.count != 1 {
             return Ok(Attempt::Ended);
         }
-        if let Some(table) = finished.text(0)
-            && !planted.has(MarksBug::ApplyToRewrittenTable)
-        {
-            return Err(migrated(table.to_owned()));
+        if !planted.has(MarksBug::ApplyToRewrittenTable) {
+            self.refuse_migration(&finished).await?;
         }
-        if let Some(table) = finished.text(2) {
+        if let Some(table) = finished.text(3) {
             return Err(search_path::refusal(table).into());
         }
         self.check_for_sequence().await?;
@@ -449,7 +443,7 @@ impl<E> Session<E> {
         // The application may have failed only because it missed a row.
         if self.options().dialect == Dialect::Postgres
             && self.guard.failure().is_none()
-            && let Ok(Some(table)) = self.changed_table().await
+            && let Ok(Some(table)) = self.changed_object().await
         {
             return Err(migrated(table));
         }

@@ -1,5 +1,6 @@
 //! Opens the database transaction of a batch, and locks the partition's mark in it.
 
+use waltz_core_client::TrialRequest;
 use waltz_protocol::id::PartitionId;
 
 use crate::backend::Identity;
@@ -8,7 +9,7 @@ use crate::collisions::Collisions;
 use crate::dialect::Dialect;
 use crate::failure::Severity;
 use crate::planted::MarksBug;
-use crate::session::{Session, Setback};
+use crate::session::{Session, Setback, turn};
 use crate::settings::{self, LOCK_TIMEOUT, mysql, postgres};
 use crate::statement::{self, Layout, Mode, Purpose, Statement};
 
@@ -16,25 +17,38 @@ pub(super) const LOCK_MARK: &str = "lock the high-water mark";
 /// How many batches skip PostgreSQL's queue after a wait in it has failed. A pooler's session may have kept the lock.
 const UNQUEUED_BATCHES: u32 = 1024;
 
+/// What a database transaction that moves a mark applies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Writer {
+    Batch,
+    Trial,
+}
+
 impl<E> Session<E> {
-    /// Begins a transaction with the [settings] of a batch. After repeated collisions, it first waits
-    /// for the batches of all partitions, and holds back later ones. That does not block snapshots.
-    ///
-    /// Otherwise an instance with trials queues for the partition's mark, if its driver allows that.
-    pub(crate) async fn begin_batch(&mut self, partition: PartitionId) -> Result<(), Setback<E>> {
+    /// Begins a transaction with the [settings] of a batch, and waits for its place among the other writers. That does not
+    /// block snapshots.
+    pub(crate) async fn begin_batch(
+        &mut self,
+        partition: PartitionId,
+        writer: Writer,
+    ) -> Result<(), Setback<E>> {
         let options = self.options();
-        let (dialect, lock) = (options.dialect, statement::lock_all_marks(options));
+        let dialect = options.dialect;
         let idle_timeout = match options.planted.has(MarksBug::WaitForFrozenInstance) {
             true => settings::idle_timeout(std::time::Duration::MAX),
             false => settings::idle_timeout(self.longest_step),
         };
         let mut statements = statement::begin(options, Mode::Write);
-        if dialect == Dialect::Postgres && self.instance.has_trials {
+        // Serializable transactions would abort each other over a small table, also without a common row.
+        let is_parallel = self.instance.has_independent_partitions
+            || options.planted.has(MarksBug::TryWithSnapshotIsolation);
+        if dialect == Dialect::Postgres && self.instance.has_trials && is_parallel {
             statements[0] = statements[0].replace("SERIALIZABLE", "REPEATABLE READ");
         }
         let is_exclusive = {
             let mut known = self.instance.known();
             self.uses_optional_locks = known.may_use_optional_locks;
+            self.known_triggers = known.irregular_triggers.clone();
             known.unqueued_batches = known.unqueued_batches.saturating_sub(1);
             self.is_queued = self.uses_optional_locks
                 && known.may_queue
@@ -48,24 +62,37 @@ impl<E> Session<E> {
         self.begin_joined(Mode::Write, statements, cleanup).await?;
         self.backend.lock().idle_timeout = idle_timeout;
         if dialect == Dialect::Postgres {
-            if is_exclusive {
-                let shown = self.query(LOCK_MARK, "SHOW lock_timeout").await?;
-                let own = shown.text(0).filter(|text| text.chars().all(char::is_alphanumeric));
-                for sql in postgres::around_lock(lock, idle_timeout, own.unwrap_or("0")) {
-                    self.send_with_next(LOCK_MARK, sql).await?;
-                }
-            } else if self.is_queued {
-                self.send_with_next(
-                    LOCK_MARK,
-                    statement::queue_for_mark(self.options(), partition),
-                )
-                .await?;
-            }
+            self.await_postgres_writers(partition, writer, is_exclusive).await?;
             self.send_with_next(LOCK_MARK, postgres::before_claim(idle_timeout)).await?;
         } else if dialect == Dialect::MySql && is_exclusive {
-            self.query(LOCK_MARK, lock).await?;
+            self.query(LOCK_MARK, statement::lock_all_marks(self.options())).await?;
         }
         Ok(())
+    }
+
+    /// Takes the locks that have to precede the snapshot. A batch `is_exclusive` after repeated collisions.
+    async fn await_postgres_writers(
+        &mut self,
+        partition: PartitionId,
+        writer: Writer,
+        is_exclusive: bool,
+    ) -> Result<(), Setback<E>> {
+        let takes_turns = self.takes_turns() && self.uses_optional_locks;
+        let last_statement = if takes_turns && writer == Writer::Trial {
+            self.take_turn().await?;
+            // The client lets only those calls join that it had before this request.
+            self.port.ask_client(TrialRequest::HasNext).await;
+            return Ok(());
+        } else if is_exclusive {
+            self.lock_table(&[turn::ALONE]).await?
+        } else if takes_turns {
+            self.lock_table(&[turn::BETWEEN_TRIALS]).await?
+        } else if self.is_queued {
+            statement::queue_for_mark(self.options(), partition)
+        } else {
+            return Ok(());
+        };
+        self.send_with_next(LOCK_MARK, last_statement).await
     }
 
     /// Executes a [`Purpose::Claim`], and restores the application's settings. Returns whether the row has matched.
@@ -111,7 +138,10 @@ impl<E> Session<E> {
             && !self.options().planted.has(MarksBug::IgnoreCollisions)
         {
             let is_again = std::mem::replace(&mut self.has_conflicted, true);
-            self.instance.known().collisions.conflicted(is_again);
+            let mut known = self.instance.known();
+            known.collisions.conflicted(is_again);
+            // Batches that commit are not stuck, so trials wait for them again.
+            known.has_stuck_batch = false;
         }
     }
 
@@ -140,6 +170,10 @@ impl<E> Session<E> {
         setback: Setback<E>,
     ) -> Setback<E> {
         let setback = if self.instance.has_trials { self.leave_queue(setback) } else { setback };
+        // A trial that has the turn does not wait for the mark, but tries again.
+        let retried_for = self.backoff.failing_for(self.port.now());
+        let has_waited = self.port.longest_step() >= LOCK_TIMEOUT
+            || self.takes_turns() && retried_for >= LOCK_TIMEOUT;
         match setback {
             // A role may be allowed to update the mark's column, but not to lock the table or take advisory locks.
             Setback::Final(error) if self.was_denied && self.uses_optional_locks => {
@@ -147,28 +181,28 @@ impl<E> Session<E> {
                 Setback::transient(&error.to_string())
             }
             Setback::Transient { severity: severity @ Severity::Contention, reason, cause }
-                if self.port.longest_step() >= LOCK_TIMEOUT =>
+                if has_waited =>
             {
                 // Taking turns with a stalled partition would stall this one too.
                 self.instance.known().collisions = Collisions::default();
                 let reason = format!(
-                    "partition {partition} waits for another database session that has locked its mark; an \
-                     instance may be slow or frozen inside a batch ({reason})"
+                    "partition {partition} waits for another database session that has locked its mark, or \
+                     all marks; an instance may be slow or frozen inside a batch ({reason})"
                 );
                 if !std::mem::replace(&mut self.has_reported_wait, true) {
                     self.release().await;
                     self.warn(reason.clone()).await;
                 }
-                self.end_silent_holder(partition).await;
+                self.end_silent_holder().await;
                 Setback::Transient { severity, reason, cause }
             }
             setback => setback,
         }
     }
 
-    /// Ends a session of PostgreSQL that has locked the mark, and whose client has fallen silent in the middle of a
+    /// Ends a session of PostgreSQL that has locked a mark, and whose client has fallen silent in the middle of a
     /// statement's messages. The server's idle timeout does not run there, and asyncpg pauses there for a round trip.
-    async fn end_silent_holder(&mut self, PartitionId(partition): PartitionId) {
+    async fn end_silent_holder(&mut self) {
         if self.options().dialect != Dialect::Postgres {
             return;
         }
@@ -176,7 +210,7 @@ impl<E> Session<E> {
         // `COPY ... FROM STDIN` waits for its client in the same way.
         let sql = format!(
             "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
-             WHERE backend_xid = (SELECT xmax FROM {table} WHERE partition_id = {partition}) \
+             WHERE backend_xid IN (SELECT xmax FROM {table}) \
              AND state = 'active' AND wait_event = 'ClientRead' AND query !~* 'stdin' \
              AND state_change < now() - interval '{seconds} s'"
         );

@@ -4,14 +4,17 @@ pub(crate) mod apply;
 pub(crate) mod claim;
 mod facts;
 mod fixtures;
+mod generated;
 pub(crate) mod imports;
 pub(crate) mod migrate;
+mod migrations;
 pub(crate) mod observe;
 pub(crate) mod position;
 mod rows;
 mod sequences;
 pub(crate) mod snapshot;
 mod trial;
+mod turn;
 pub(crate) mod watch;
 
 use std::time::Duration;
@@ -31,6 +34,7 @@ use crate::options::Options;
 use crate::session::watch::WATCH_AFTER;
 use crate::settings::postgres;
 use crate::statement::{self, Layout, Mode, Purpose, Statement};
+use crate::triggers::Irregularities;
 
 /// The state of one operation.
 pub(crate) struct Session<E> {
@@ -49,6 +53,10 @@ pub(crate) struct Session<E> {
     pub(crate) uses_optional_locks: bool,
     /// Whether the current batch has waited in PostgreSQL's queue for its mark.
     pub(crate) is_queued: bool,
+    /// Whether the current trial has taken its [turn] without waiting for batches.
+    passes_batches: bool,
+    /// What the instance knew about triggers before the snapshot of the current batch.
+    known_triggers: Irregularities,
     /// Whether the latest failure was for lack of a privilege.
     pub(crate) was_denied: bool,
     /// Whether the latest failure was an answer of the server.
@@ -116,6 +124,8 @@ impl<E> Session<E> {
             longest_step: Duration::ZERO,
             uses_optional_locks: false,
             is_queued: false,
+            passes_batches: false,
+            known_triggers: Irregularities::default(),
             was_denied: false,
             was_answered: false,
             was_overtaken: false,

@@ -6,12 +6,11 @@ use crate::backend::{self, Identity};
 use crate::dialect::Dialect;
 use crate::error::{Error, Stale};
 use crate::planted::MarksBug;
-use crate::schema;
+use crate::schema::{self, MySqlCounters};
+use crate::session::migrations::CHECK;
 use crate::session::position::parse;
 use crate::session::{Session, Setback, retry};
 use crate::statement::{self, Mode, Purpose, Statement};
-
-const CHECK: &str = "check for concurrent migrations";
 
 impl<E> Session<E> {
     pub(crate) async fn snapshot(
@@ -66,7 +65,7 @@ impl<E> Session<E> {
             return if snapshot.is_for_decision { Err(Stale::Failed(reason)) } else { Ok(()) };
         }
         if is_open && dialect == Dialect::Postgres {
-            match self.changed_table().await {
+            match self.changed_object().await {
                 Ok(table) => return table.map_or(Ok(()), |table| Err(Stale::TableChanged(table))),
                 // A statement of the application has aborted the transaction, or the server has ended the session.
                 Err(_) => self.release().await,
@@ -81,12 +80,6 @@ impl<E> Session<E> {
             Ok(true) => Err(Stale::SchemaChanged),
             Err(error) => Err(Stale::Failed(error.to_string())),
         }
-    }
-
-    /// Asks PostgreSQL for a table of the open transaction that has changed since its snapshot.
-    pub(crate) async fn changed_table(&mut self) -> Result<Option<String>, Setback<E>> {
-        let sql = format!("SELECT {}", schema::postgres_changed_table());
-        Ok(self.query(CHECK, sql).await?.text(0).map(str::to_owned))
     }
 
     pub(super) async fn has_schema_changed(
@@ -105,12 +98,11 @@ impl<E> Session<E> {
                 && self.mysql_table_names().await? != snapshot.schema_version;
             is_renamed || version != before
         } else {
-            // Each sign alone would raise false alarms. The known version can be hours old, and so can `xmin`.
+            // `xmin` can be hours old, so definitions that were known before the snapshot don't count.
             let xmin = snapshot.identity.map_or(0, |identity| identity.xmin);
-            let rows = self.query(CHECK, schema::postgres_version(xmin)).await?;
-            let version = rows.number(1);
+            let version = self.query(CHECK, schema::postgres_version(xmin)).await?.number(0);
             self.instance.known().schema_version = version;
-            rows.number(0) == Some(1) && version != snapshot.schema_version
+            version.is_some() && version != snapshot.schema_version
         };
         if needs_connection {
             self.release().await;
@@ -128,7 +120,7 @@ impl<E> Session<E> {
         Ok(checksum)
     }
 
-    async fn mysql_counters(&mut self) -> Result<[u64; 4], Setback<E>> {
+    async fn mysql_counters(&mut self) -> Result<MySqlCounters, Setback<E>> {
         let known = self.instance.known().mysql_counters;
         let mut counters = known;
         // Drivers return only the first row, so the query asks for a counter that differs from its known value.

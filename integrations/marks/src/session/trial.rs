@@ -7,7 +7,10 @@
 //! ```
 //!
 //! One savepoint exists from the first decision on. It confines a decision, keeps PostgreSQL's locks after an error,
-//! and proves that the application has not ended the transaction.
+//! and proves that the application has not ended the transaction. An outer one lets the trial apply the log's records in
+//! place of its own, if the two differ.
+//!
+//! A trial appends all its decisions or none. If one fails or is interrupted, the others run again in the next trial.
 
 use std::time::Duration;
 
@@ -21,8 +24,10 @@ use crate::failure::Severity;
 use crate::guard::Phase;
 use crate::operation::Step;
 use crate::planted::MarksBug;
-use crate::session::apply::{Attempt, FINISH, migrated};
-use crate::session::claim::LOCK_MARK;
+use crate::session::apply::{Attempt, FINISH};
+use crate::session::claim::{LOCK_MARK, Writer};
+use crate::session::generated::RuledOut;
+use crate::session::migrations::migrated;
 use crate::session::position::parse;
 use crate::session::{Session, Setback, bigint};
 use crate::settings::postgres;
@@ -31,25 +36,11 @@ use crate::statement::{self, Layout, Purpose, Statement, claim_of};
 const SAVE: &str = "SAVEPOINT waltz_batch";
 const RELEASE: &str = "RELEASE SAVEPOINT waltz_batch";
 const UNDO: &str = "ROLLBACK TO SAVEPOINT waltz_batch";
+const SAVE_ALL: &str = "SAVEPOINT waltz_trial";
+const UNDO_ALL: &str = "ROLLBACK TO SAVEPOINT waltz_trial";
 const READ_ONLY: &str = "SET TRANSACTION READ ONLY";
 const CHECK_DEFERRED: &str = "SET CONSTRAINTS ALL IMMEDIATE";
 
-/// Returns null without triggers, and otherwise whether one is deferred.
-const POSTGRES_TRIGGERS: &str =
-    "SELECT bool_or(tginitdeferred)::int::text FROM pg_trigger WHERE NOT tgisinternal";
-const SQLITE_TRIGGERS: &str = "SELECT '0' FROM sqlite_master WHERE type = 'trigger' \
-    UNION SELECT '0' FROM sqlite_temp_master WHERE type = 'trigger'";
-/// MySQL restores `LAST_INSERT_ID()` after a trigger or a stored function. It also hides triggers from a user without
-/// the privilege `TRIGGER`, who therefore has to assume that there are some.
-const MYSQL_TRIGGERS: &str = "SELECT '1' FROM DUAL \
-    WHERE EXISTS (SELECT 1 FROM information_schema.triggers WHERE event_object_schema = DATABASE()) \
-    OR EXISTS (SELECT 1 FROM information_schema.routines WHERE routine_schema = DATABASE() AND routine_type = 'FUNCTION') \
-    OR NOT EXISTS (SELECT 1 FROM information_schema.user_privileges \
-        WHERE privilege_type = 'TRIGGER' AND REPLACE(grantee, '''', '') = CURRENT_USER()) \
-    AND NOT EXISTS (SELECT 1 FROM information_schema.schema_privileges \
-        WHERE privilege_type = 'TRIGGER' AND REPLACE(grantee, '''', '') = CURRENT_USER() AND DATABASE() LIKE table_schema)";
-const POSTGRES_USED_SEQUENCE: &str = "SELECT 1 FROM pg_lock_status() \
-    WHERE pid = pg_backend_pid() AND (SELECT true FROM pg_sequence WHERE seqrelid = relation) LIMIT 1";
 /// SQLite tells only a commit whether deferred foreign keys hold, so this lists the rows that violate them.
 const SQLITE_VIOLATIONS: &str = "SELECT group_concat(own.name || ' (rowid ' || ifnull(bad.rowid, '?') || ')', ', ') \
     FROM sqlite_master own CROSS JOIN pragma_foreign_key_check(own.name) bad \
@@ -65,23 +56,34 @@ struct Trial {
     start: Mark,
     /// The mark after the trial's records, if no others come in between.
     end: Mark,
-    /// How many records of the log precede the decisions, until the first decision begins.
+    /// How many records of the log are being applied. It is zero from the first decision until the append.
     missing: usize,
     /// The missing records count as one.
     decisions: usize,
     /// Whether the latest decision has changed rows, whose deferred constraints are not checked yet.
     is_unchecked: bool,
-    /// Whether the database has triggers, which may insert rows. It is known after the first decision.
-    has_triggers: bool,
+    ruled_out: RuledOut,
     /// The foreign keys of SQLite that were violated before the trial.
     violations: String,
+}
+
+/// What is left to do once the decisions have run.
+enum Tried {
+    /// The transaction has exactly the rows of the accepted decisions.
+    Complete,
+    /// The only decision has failed. Its caller gets the error, and the transaction is rolled back.
+    Rejected,
+    /// The decisions have to run again.
+    Discarded,
 }
 
 /// Why a trial can't commit.
 enum Spoiled<E> {
     /// The latest decision's `apply` has failed.
     Rejected(Error<E>),
-    /// The latest decision may still be using the connection.
+    /// The latest decision has failed, perhaps only because it shares the trial. The client will try it alone.
+    RetriedAlone,
+    /// The latest decision or its `apply` may still be using the connection.
     Interrupted,
     /// A missing record has registered a hook, which must not see the records after it.
     NeedsBatch,
@@ -104,7 +106,8 @@ impl<E> Session<E> {
         applied: Mark,
         is_fresh: bool,
     ) -> Result<(), Error<E>> {
-        self.instance.known().may_queue = is_fresh && self.instance.joins_statements;
+        self.instance.known().may_queue =
+            is_fresh && self.instance.joins_statements && !self.takes_turns();
         while self.confirm(TrialRequest::HasNext).await {
             let outcome = match self.lock_mark(partition, applied).await {
                 Ok(Some(trial)) => self.run(trial).await,
@@ -132,19 +135,22 @@ impl<E> Session<E> {
     ) -> Result<Option<Trial>, Setback<E>> {
         let (layout, joins) = (self.layout().await?, self.instance.joins_statements);
         let version = self.instance.known().schema_version;
-        self.begin_batch(partition).await?;
+        self.begin_batch(partition, Writer::Trial).await?;
         self.backend.lock().schema_version = version;
         let (dialect, waited) =
             (self.options().dialect, if self.is_queued { statement::WAITED } else { "'0'" });
         let further = joins.then(|| format!("{}, {waited}", Identity::expression(dialect)));
         let mut sql = statement::read(self.options(), layout, partition, further);
         sql.extend(dialect.has_server().then_some(" FOR UPDATE"));
+        // While the trial has the turn, its wait would hold up all partitions.
+        sql.extend((self.takes_turns() && self.uses_optional_locks).then_some(" NOWAIT"));
         let read = Statement { sql, purpose: Purpose::Read { partition }, layout };
         let rows = self.send(LOCK_MARK, read).await?;
         let position = parse(layout, partition, &rows)?;
         let missing = Error::Gap { partition, mark: Mark::NONE, id: applied.next() };
         let position = position.ok_or(missing)?;
         self.check(partition, position, applied)?;
+        self.look_for_stuck_batch().await?;
         let start = position.mark;
         let waited = Duration::from_micros(rows.number(layout.columns_read() + 1).unwrap_or(0));
         let snapshot_after = (dialect == Dialect::Postgres).then_some(waited);
@@ -180,7 +186,7 @@ impl<E> Session<E> {
             missing: count,
             decisions: 0,
             is_unchecked: false,
-            has_triggers: false,
+            ruled_out: RuledOut::default(),
             violations,
         }))
     }
@@ -190,7 +196,9 @@ impl<E> Session<E> {
         self.longest_step = self.longest_step.max(self.port.longest_step());
         self.note_collision(&outcome);
         match outcome {
-            Ok(may_commit) => self.append(&trial, may_commit).await,
+            Ok(Tried::Complete) => self.append(&mut trial, true).await?,
+            Ok(Tried::Rejected) => self.append(&mut trial, false).await?,
+            Ok(Tried::Discarded) => _ = self.port.ask_client(TrialRequest::Restart).await,
             Err(Setback::Transient { severity, reason, cause }) => {
                 if !self.confirm(TrialRequest::Suspect).await {
                     return Err(Setback::Transient { severity, reason, cause });
@@ -200,25 +208,41 @@ impl<E> Session<E> {
                     None => Error::StatementFailed(reason),
                 };
                 self.port.reject(error).await;
-                self.append(&trial, false).await;
+                self.append(&mut trial, false).await?;
             }
             Err(error) => return Err(error),
         }
         Ok(())
     }
 
-    /// If this succeeds, the accepted decisions may be appended. Returns whether the transaction has exactly their rows.
-    async fn try_decisions(&mut self, trial: &mut Trial) -> Result<bool, Setback<E>> {
-        let (planted, session) = (self.options().planted, self.backend.lock().clone());
-        let outcome = self.decide_all(trial).await;
+    async fn try_decisions(&mut self, trial: &mut Trial) -> Result<Tried, Setback<E>> {
+        let planted = self.options().planted;
+        let session = self.backend.lock().clone();
+        let mut outcome = self.decide_all(trial).await;
+        // Whatever has failed after an interruption is only its consequence.
+        if self.backend.is_interrupted() && !matches!(outcome, Err(Spoiled::Ended)) {
+            outcome = Err(Spoiled::Interrupted);
+        }
         let is_deferred = outcome.is_err() && trial.missing > 0;
         if is_deferred {
             self.port.ask_client(TrialRequest::Defer).await;
         }
         match outcome {
-            Err(Spoiled::NeedsBatch) => {}
-            Err(Spoiled::Rejected(_)) if is_deferred => {}
-            Ok(()) => return self.check_for_sequence().await.map(|()| true),
+            Ok(()) => return self.check_for_sequence().await.map(|()| Tried::Complete),
+            Err(Spoiled::NeedsBatch | Spoiled::RetriedAlone) => {}
+            Err(Spoiled::Rejected(error)) => {
+                if is_deferred || self.retries_alone(trial).await {
+                    return Ok(Tried::Discarded);
+                }
+                self.check_for_migration(&session).await?;
+                if !planted.has(MarksBug::AppendRejectedDecision) {
+                    self.port.reject(error).await;
+                }
+                let commits = planted.has(MarksBug::CommitSpoiledTrial)
+                    && self.discard.is_some()
+                    && self.finish(trial).await.is_ok();
+                return Ok(if commits { Tried::Complete } else { Tried::Rejected });
+            }
             Err(Spoiled::Setback(setback)) => {
                 // The server may still be running the statement of a connection that the driver has closed.
                 if self.guard.snapshot_failure().is_some() {
@@ -228,32 +252,24 @@ impl<E> Session<E> {
                 }
                 return Err(setback);
             }
-            Err(Spoiled::Ended) => {
-                self.release().await;
-                let first = trial.start.next();
-                let last = trial.end.id().map_or(first, |last| last.max(first));
-                return Err(self.stop(trial.partition, first, last).await.into());
-            }
-            Err(Spoiled::Interrupted) => {
-                self.discard = Some(true);
-                self.release().await;
-                self.cancel(session.clone()).await;
-                self.check_for_migration(&session).await?;
-            }
-            Err(Spoiled::Rejected(error)) => {
-                self.check_for_migration(&session).await?;
-                if !planted.has(MarksBug::AppendRejectedDecision) {
-                    self.port.reject(error).await;
-                }
-                if planted.has(MarksBug::CommitSpoiledTrial) && self.discard.is_some() {
-                    return Ok(self.finish(trial).await.is_ok());
-                }
-            }
+            Err(Spoiled::Ended) => return Err(self.stop_after(trial).await),
+            Err(Spoiled::Interrupted) => self.abandon(session).await,
         }
-        Ok(false)
+        Ok(Tried::Discarded)
+    }
+
+    /// Has the client try the latest decision again by itself, if its failure may be due to what has preceded it in the
+    /// transaction.
+    async fn retries_alone(&mut self, trial: &Trial) -> bool {
+        let planted = self.options().planted;
+        // These bugs show only if a trial appends after a failure.
+        let is_blamed = planted.has(MarksBug::CommitSpoiledTrial)
+            || planted.has(MarksBug::CheckConstraintsOnce);
+        trial.decisions > 1 && !is_blamed && self.confirm(TrialRequest::RetryAlone).await
     }
 
     async fn decide_all(&mut self, trial: &mut Trial) -> Result<(), Spoiled<E>> {
+        self.send_with_next(TRY, SAVE_ALL.to_owned()).await?;
         if trial.missing > 0 {
             self.execute_all(&[SAVE]).await?;
             self.guard.enter(Phase::Apply);
@@ -273,7 +289,10 @@ impl<E> Session<E> {
             };
             (trial.end, trial.decisions, trial.is_unchecked) =
                 (end, trial.decisions + 1, count > 0);
-            self.close_decision().await?;
+            let has_failed = self.close_decision().await?;
+            if has_failed && self.retries_alone(trial).await {
+                return Err(Spoiled::RetriedAlone);
+            }
             self.apply_records(trial, count).await?;
             if !self.takes_another(trial).await? {
                 return self.finish(trial).await;
@@ -281,6 +300,7 @@ impl<E> Session<E> {
         }
     }
 
+    /// Whether another decision is waiting, and will find what it would find in a transaction of its own.
     async fn takes_another(&mut self, trial: &mut Trial) -> Result<bool, Setback<E>> {
         if self.guard.is_commit_requested()
             || self.guard.has_changed_setting()
@@ -288,32 +308,7 @@ impl<E> Session<E> {
         {
             return Ok(false);
         }
-        let triggers = match self.options().dialect {
-            Dialect::Postgres => Some(POSTGRES_TRIGGERS),
-            Dialect::Sqlite => Some(SQLITE_TRIGGERS),
-            Dialect::MySql => Some(MYSQL_TRIGGERS),
-            Dialect::Other => None,
-        };
-        if let Some(sql) = triggers.filter(|_| trial.decisions == 1) {
-            match self.query(TRY, sql).await?.number(0) {
-                // The next decision would not see what a deferred trigger writes, or would see a key that MySQL does not report.
-                Some(1) => return Ok(false),
-                found => trial.has_triggers = found.is_some(),
-            }
-        }
-        let may_have_inserted = trial.has_triggers || self.guard.has_inserted();
-        Ok(!may_have_inserted || !self.has_generated_key().await?)
-    }
-
-    /// A key that the database generates is a guess too: it is another one if the record is applied again from the log.
-    async fn has_generated_key(&mut self) -> Result<bool, Setback<E>> {
-        let sql = match self.options().dialect {
-            Dialect::Postgres => POSTGRES_USED_SEQUENCE,
-            Dialect::MySql => "SELECT 1 FROM DUAL WHERE LAST_INSERT_ID() <> 0",
-            _ => return Ok(true),
-        };
-        Ok(self.query(TRY, sql).await?.count > 0
-            && !self.options().planted.has(MarksBug::DecideOnGeneratedKey))
+        Ok(!trial.is_unchecked || !self.may_have_generated_value(&mut trial.ruled_out).await?)
     }
 
     async fn open_decision(&mut self, trial: &Trial) -> Result<(), Spoiled<E>> {
@@ -333,8 +328,9 @@ impl<E> Session<E> {
         Ok(())
     }
 
-    /// Undoes the settings and errors of a decision, unless they call for a new transaction.
-    async fn close_decision(&mut self) -> Result<(), Setback<E>> {
+    /// Undoes the settings and errors of a decision, unless they call for a new transaction. Returns whether one of its
+    /// statements has failed.
+    async fn close_decision(&mut self) -> Result<bool, Setback<E>> {
         if let Some(reason) = self.guard.snapshot_failure() {
             return Err(self.transient(Severity::Unavailable, reason, None));
         }
@@ -349,14 +345,18 @@ impl<E> Session<E> {
         let is_clean = is_postgres && !self.guard.has_failed() && !self.guard.has_changed_setting();
         if is_clean {
             closed = self.execute_all(&[RELEASE, SAVE]).await;
-        } else if is_postgres
-            && !self.guard.has_failed()
-            && let Some(table) = self.changed_table().await?
-        {
-            return Err(migrated(table));
+        } else if is_postgres && !self.guard.has_failed() {
+            closed = match self.changed_object().await {
+                Ok(Some(object)) => return Err(migrated(object)),
+                checked => checked.map(drop),
+            };
         }
         // Not every driver sees the errors of a decision's statements.
-        if !is_clean || matches!(closed, Err(Setback::Final(_))) {
+        let has_failed = self.guard.has_failed() || matches!(closed, Err(Setback::Final(_)));
+        if has_failed {
+            self.guard.may_have_rolled_back();
+        }
+        if has_failed || !is_clean && closed.is_ok() {
             closed = self.execute_all(&[UNDO]).await;
         }
         self.guard.enter(Phase::Apply);
@@ -365,7 +365,7 @@ impl<E> Session<E> {
             Err(Setback::Final(error)) => {
                 Err(self.transient(Severity::Unavailable, error.to_string(), None))
             }
-            closed => closed,
+            closed => closed.map(|()| has_failed),
         }
     }
 
@@ -377,6 +377,9 @@ impl<E> Session<E> {
             }
             self.guard.next_transaction();
             let reply = self.port.ask(Step::Apply(index)).await;
+            if self.backend.is_interrupted() {
+                return Err(Spoiled::Interrupted);
+            }
             let error = self.judge(reply)?;
             // PostgreSQL's check is part of the next round trip.
             if is_postgres && error.is_none() && self.guard.failure().is_none() {
@@ -426,10 +429,10 @@ impl<E> Session<E> {
                 layout.encode(bigint(partition, end.next())?),
             );
             if self.options().dialect == Dialect::Postgres {
-                let first = [RELEASE, SAVE, postgres::RESTORE_ROLE].map(str::to_owned);
-                for sql in first.into_iter().chain(statement::postgres_before_finish()) {
-                    self.send_with_next(FINISH, sql).await?;
+                for sql in [RELEASE, SAVE, postgres::RESTORE_ROLE] {
+                    self.send_with_next(FINISH, sql.to_owned()).await?;
                 }
+                self.prepare_finish().await?;
             }
             self.execute(FINISH, layout, Purpose::Finish { partition, from, to }).await
         };
@@ -437,18 +440,21 @@ impl<E> Session<E> {
             Err(setback) => Err(self.check_failed(trial, setback).await),
             Ok(rows) if rows.count != 1 => Err(Spoiled::Ended),
             Ok(_) if self.options().planted.has(MarksBug::TryOnRewrittenTable) => Ok(()),
-            Ok(rows) => rows.text(0).map_or(Ok(()), |table| Err(migrated(table.to_owned()).into())),
+            Ok(rows) => Ok(self.refuse_migration(&rows).await?),
         }
     }
 
     /// Finds the cause of a failure of the statements that follow an `apply`.
     async fn check_failed(&mut self, trial: &Trial, setback: Setback<E>) -> Spoiled<E> {
         match setback {
-            Setback::Final(error) if trial.is_unchecked => match self.query(TRY, UNDO).await {
-                Ok(_) => Spoiled::Rejected(error),
-                Err(Setback::Final(_)) => Spoiled::Ended,
-                Err(transient) => transient.into(),
-            },
+            Setback::Final(error) if trial.is_unchecked => {
+                self.guard.may_have_rolled_back();
+                match self.query(TRY, UNDO).await {
+                    Ok(_) => Spoiled::Rejected(error),
+                    Err(Setback::Final(_)) => Spoiled::Ended,
+                    Err(transient) => transient.into(),
+                }
+            }
             setback => setback.into(),
         }
     }
@@ -465,7 +471,7 @@ impl<E> Session<E> {
             // Either statement fails if a framework has rolled the whole transaction back.
             let resume: &[&str] = if self.guard.has_failed() { &[UNDO] } else { &[RELEASE, SAVE] };
             if self.execute_all(resume).await.is_ok()
-                && let Ok(table) = self.changed_table().await
+                && let Ok(table) = self.changed_object().await
             {
                 return table.map_or(Ok(()), |table| Err(migrated(table)));
             }
@@ -478,17 +484,78 @@ impl<E> Session<E> {
     }
 
     /// Has the client append, and commits if possible. Otherwise the client applies the records from the log.
-    async fn append(&mut self, trial: &Trial, may_commit: bool) {
-        let partition = trial.partition;
-        if let TrialReply::Commit(mark) = self.port.ask_client(TrialRequest::Append).await
+    async fn append(&mut self, trial: &mut Trial, may_commit: bool) -> Result<(), Setback<E>> {
+        let mut reply = self.port.ask_client(TrialRequest::Append).await;
+        while reply == TrialReply::Pending && !self.holds_up_others().await {
+            reply = self.port.ask_client(TrialRequest::Append).await;
+        }
+        if let TrialReply::Decided { count, end } = reply
+            && may_commit
+            && self.apply_again(trial, count, end).await?
+        {
+            reply = self.port.ask_client(TrialRequest::Append).await;
+        }
+        if let TrialReply::Commit(mark) = reply
             && may_commit
             && self.commit_at(trial, mark).await.is_ok()
         {
             self.instance.known().collisions.committed();
             self.port.ask_client(TrialRequest::Committed(mark)).await;
         } else if trial.end > trial.start {
-            self.instance.known().observed.remove(&partition);
+            self.instance.known().observed.remove(&trial.partition);
         }
+        Ok(())
+    }
+
+    /// Replaces the tried rows by those of the log's records up to `end`. Returns whether the transaction can commit.
+    ///
+    /// A batch would write the same rows, but another partition could write before it. The records might then collide with
+    /// its rows, or give other rows than the trial's later decisions have seen.
+    async fn apply_again(
+        &mut self,
+        trial: &mut Trial,
+        count: usize,
+        end: Mark,
+    ) -> Result<bool, Setback<E>> {
+        // Only a rollback of the whole transaction makes a framework forget a hook.
+        if self.guard.is_commit_requested()
+            || self.options().planted.has(MarksBug::EndTurnBeforeApplyingAgain)
+        {
+            return Ok(false);
+        }
+        let session = self.backend.lock().clone();
+        trial.end = end;
+        trial.missing = count;
+        trial.is_unchecked = true;
+        self.guard.enter(Phase::Apply);
+        let applying = async {
+            self.execute_all(&[UNDO_ALL, SAVE]).await?;
+            self.apply_records(trial, count).await?;
+            self.finish(trial).await
+        };
+        match applying.await {
+            Err(Spoiled::Ended) => Err(self.stop_after(trial).await),
+            _ if self.backend.is_interrupted() => {
+                self.abandon(session).await;
+                Ok(false)
+            }
+            applied => Ok(applied.is_ok()),
+        }
+    }
+
+    /// Stops the partition, because a commit or rollback got past the guard.
+    async fn stop_after(&mut self, trial: &Trial) -> Setback<E> {
+        self.release().await;
+        let first = trial.start.next();
+        let last = trial.end.id().map_or(first, |last| last.max(first));
+        self.stop(trial.partition, first, last).await.into()
+    }
+
+    /// Gives up a connection whose statement may still be running.
+    async fn abandon(&mut self, session: backend::State) {
+        self.discard = Some(true);
+        self.release().await;
+        self.cancel(session).await;
     }
 
     async fn commit_at(&mut self, trial: &Trial, mark: Mark) -> Result<(), Setback<E>> {

@@ -33,7 +33,17 @@ pub(super) struct Scope {
     is_read_only: bool,
     checks_immediately: bool,
     hides_rows: bool,
-    pub(super) has_generated_key: bool,
+    has_generated_key: bool,
+    has_random_default: bool,
+    has_temporary_table: bool,
+    /// Whether the transaction has locked the application's table, which holds back migrations.
+    pub(super) has_table_lock: bool,
+    /// The set of [days](super::days) that the transaction has inserted.
+    pub(super) inserted_days: u64,
+}
+
+fn no_savepoint() -> Failure {
+    error("3B001", 1305, "the savepoint does not exist")
 }
 
 impl Database {
@@ -53,16 +63,16 @@ impl Database {
 
 impl Connection {
     /// Returns an account's digest, or `None` if a migration or a setting hides the row. It is also `None` after
-    /// the transaction has generated a key, because a replay would generate another one.
+    /// the transaction has generated a value, because a replay would generate another one.
     pub(crate) async fn select(
         &self,
         partition: PartitionId,
         account: usize,
     ) -> Result<Option<u64>, Failure> {
         self.round_trip().await?;
-        let is_visible = self.use_table().await?;
+        let is_visible = self.read_table().await?;
         let scope = self.database.lock().session(self.number)?.scope;
-        let is_hidden = scope.hides_rows || scope.has_generated_key;
+        let is_hidden = scope.hides_rows || scope.has_generated_key || scope.has_random_default;
         Ok((is_visible && !is_hidden).then_some(self.read(partition)?.accounts.digests[account]))
     }
 
@@ -70,6 +80,7 @@ impl Connection {
     pub(crate) async fn update(
         &self,
         partition: PartitionId,
+        account: usize,
         update: impl FnOnce(&mut Accounts),
     ) -> Result<(), Failure> {
         self.round_trip().await?;
@@ -79,7 +90,8 @@ impl Connection {
         if self.database.strikes(60) {
             return self.database.lock().abort(self.number, error("40P01", 1213, "deadlock"));
         }
-        if self.use_table().await? {
+        self.await_account(partition, account).await?;
+        if self.write_table().await? {
             self.database.lock().take_row_lock(self.number)?;
             self.change(partition, |stored| update(&mut stored.accounts)).await?;
         }
@@ -94,6 +106,51 @@ impl Connection {
     pub(crate) fn generate_key(&self) -> Result<(), Failure> {
         self.database.lock().session(self.number)?.scope.has_generated_key = true;
         Ok(())
+    }
+
+    /// Inserts into the table `tokens`, which has a random default.
+    pub(crate) fn use_random_default(&self) -> Result<(), Failure> {
+        self.database.lock().session(self.number)?.scope.has_random_default = true;
+        Ok(())
+    }
+
+    /// Creates a table that lasts until the commit, in a way that neither the guard nor the catalog reveals.
+    pub(crate) fn create_temporary_table(&self) -> Result<(), Failure> {
+        let mut state = self.database.lock();
+        let existed =
+            std::mem::replace(&mut state.session(self.number)?.scope.has_temporary_table, true);
+        drop(state);
+        if existed { self.fail(error("42P07", 1050, "the temporary table exists")) } else { Ok(()) }
+    }
+
+    /// Rolls back to a savepoint that the application has set before its first query.
+    pub(crate) fn release_table_lock(&self) -> Result<(), Failure> {
+        let mut state = self.database.lock();
+        let session = state.session(self.number)?;
+        session.scope.has_table_lock = session.saved.is_some_and(|(_, it)| it.has_table_lock);
+        Ok(())
+    }
+
+    /// Returns the only value of a query about generated values, or `None` if the text is another statement.
+    pub(super) fn describe_generated_values(
+        &self,
+        sql: &str,
+    ) -> Result<Option<Option<String>>, Failure> {
+        let scope = self.database.lock().session(self.number)?.scope;
+        let Scope { has_generated_key: has_key, has_random_default: has_default, .. } = scope;
+        let answer = if sql.contains("pg_sequence") || sql.contains("LAST_INSERT_ID()") {
+            has_key.then_some("1")
+        } else if sql.contains("AS footprint") {
+            Some(if has_key || has_default { "2" } else { "1" })
+        } else if sql.contains("AS definitions") {
+            let default = if has_default { "SELECT gen_random_uuid()" } else { "SELECT 0" };
+            Some(if has_key { "SELECT unknown_code()" } else { default })
+        } else if sql.contains("AS generating") {
+            sql.contains("'tokens'").then_some("1")
+        } else {
+            return Ok(None);
+        };
+        Ok(Some(answer.map(str::to_owned)))
     }
 
     /// Whether this writing transaction sees a row of another table that was committed at `time`.
@@ -114,9 +171,17 @@ impl Connection {
     pub(super) fn change_scope(&self, sql: &str) -> Result<(), Failure> {
         let mut state = self.database.lock();
         let session = state.session(self.number)?;
+        if sql == "SAVEPOINT waltz_trial" {
+            session.saved_at_start = Some((session.locked.clone(), session.scope));
+            return Ok(());
+        } else if sql == "ROLLBACK TO SAVEPOINT waltz_trial" {
+            let saved = session.saved_at_start.clone();
+            (session.locked, session.scope) = saved.ok_or_else(no_savepoint)?;
+            return Ok(());
+        }
         let accounts = session.locked.as_mut().map(|(_, stored)| &mut stored.accounts);
         let saved = session.saved.filter(|_| session.has_savepoint);
-        let saved = || saved.ok_or_else(|| error("3B001", 1305, "the savepoint does not exist"));
+        let saved = || saved.ok_or_else(no_savepoint);
         if sql.starts_with("SAVEPOINT") {
             session.saved = Some((accounts.copied().unwrap_or_default(), session.scope));
             session.has_savepoint = true;

@@ -7,6 +7,7 @@ use madsim::time::{Instant, sleep};
 use waltz_client::{PartitionId, Transaction};
 use waltz_marks::{Cell, Dialect, Failure, Mode, Purpose, Rows, Statement};
 
+use super::locks::TableLock;
 use super::{Database, Partition, ROUND_TRIP, Session, Stall, State, TAKEOVER, error, lost};
 
 /// A connection. Dropping it rolls its transaction back.
@@ -27,10 +28,11 @@ fn number_after(sql: &str, texts: &[&str]) -> Option<u64> {
 }
 
 /// The first query of a transaction fixes its snapshot.
-fn fix_snapshot(state: &mut State, number: u64) -> Result<(), Failure> {
+pub(super) fn fix_snapshot(state: &mut State, number: u64) -> Result<(), Failure> {
     let session = state.sessions.get_mut(&number).ok_or_else(lost)?;
     if session.migrations.is_none() {
-        session.migrations = Some(state.migrations);
+        session.migrations = Some(state.migrations.len());
+        session.insertions_in_snapshot = state.insertions.len();
         session.snapshot_time = Instant::now();
         session.snapshot = (session.mode == Mode::Read).then(|| state.tables.clone());
     }
@@ -40,6 +42,8 @@ fn fix_snapshot(state: &mut State, number: u64) -> Result<(), Failure> {
 impl Connection {
     /// Executes the statements that open a transaction.
     pub(crate) fn begin(&self, statements: &[String]) -> Result<(), Failure> {
+        let is_serializable = statements.iter().any(|sql| sql.contains("SERIALIZABLE"));
+        self.database.lock().session(self.number)?.is_serializable = is_serializable;
         statements.iter().try_for_each(|sql| self.set_timeouts(sql))
     }
 
@@ -64,27 +68,29 @@ impl Connection {
     async fn execute_text(&self, sql: &str) -> Result<Rows, Failure> {
         self.set_timeouts(sql)?;
         self.change_scope(sql)?;
-        if sql.ends_with("FOR UPDATE") || sql.starts_with("LOCK ") {
-            self.await_locks(|_| true).await?;
-            self.database.lock().session(self.number)?.is_exclusive = true;
+        if let Some(lock) = TableLock::of(sql) {
+            self.lock_table(lock).await?;
         }
-        if sql.contains("pg_sequence") || sql.contains("LAST_INSERT_ID()") {
-            let scope = self.database.lock().session(self.number)?.scope;
-            return Ok(row(scope.has_generated_key.then(|| "1".to_owned())));
+        if let Some(answer) = self.describe_generated_values(sql)? {
+            return Ok(row(answer));
+        }
+        if sql.contains("pid <> pg_backend_pid()") {
+            return Ok(row(self.sees_other_lock(sql).then(|| "1".to_owned())));
         }
         if sql.contains("pg_lock_status") {
-            return Ok(row(self.changed_table()?));
+            self.database.lock().session(self.number)?.check_for_migrations = sql.to_owned();
+            return Ok(row(self.changed_table(sql)?));
         }
         let mut state = self.database.lock();
-        let migrations = state.migrations;
+        let migrations = state.migrations.len();
         Ok(if sql.contains("set_config('waltz.role'") {
             fix_snapshot(&mut state, self.number)?;
             state.session(self.number)?.has_savepoint = true;
             Rows::default()
         } else if sql.starts_with("SHOW GLOBAL STATUS") {
             row(["Com_rename_table".to_owned(), migrations.to_string()])
-        } else if let Some(xmin) = number_after(sql, &["bool_or(((xmin::text::bigint - "]) {
-            row([u64::from(migrations > xmin), migrations].map(|it| it.to_string()))
+        } else if let Some(xmin) = number_after(sql, &["(SELECT age('"]) {
+            row((migrations as u64 > xmin).then(|| migrations.to_string()))
         } else if let Some(other) =
             number_after(sql, &["pg_stat_get_activity(", "processlist WHERE id = "])
         {
@@ -101,39 +107,7 @@ impl Connection {
         })
     }
 
-    /// The application's table, if this transaction has used it and a migration has changed it since the snapshot.
-    pub(super) fn changed_table(&self) -> Result<Option<String>, Failure> {
-        let mut state = self.database.lock();
-        let (migrations, session) = (state.migrations, state.session(self.number)?);
-        Ok((session.uses_table && session.migrations != Some(migrations))
-            .then(|| "applied".to_owned()))
-    }
-
-    /// Waits for a running migration, and locks the application's table. Returns whether its rows are visible.
-    pub(super) async fn use_table(&self) -> Result<bool, Failure> {
-        loop {
-            {
-                let mut state = self.database.lock();
-                fix_snapshot(&mut state, self.number)?;
-                if state.session(self.number)?.uses_table || !state.is_migrating {
-                    state.session(self.number)?.uses_table = true;
-                    break;
-                }
-            }
-            self.work_for(ROUND_TRIP).await?;
-        }
-        let has_changed = self.changed_table()?.is_some();
-        let mut state = self.database.lock();
-        match (state.dialect, state.session(self.number)?.mode) {
-            (Dialect::MySql, Mode::Write) => Ok(true),
-            (Dialect::MySql, _) if has_changed && state.migrations.is_multiple_of(2) => {
-                Err(error("HY000", 1412, "the table's definition has changed"))
-            }
-            _ => Ok(!has_changed),
-        }
-    }
-
-    async fn work_for(&self, duration: Duration) -> Result<(), Failure> {
+    pub(super) async fn work_for(&self, duration: Duration) -> Result<(), Failure> {
         self.database.lock().session(self.number)?.busy_until = Instant::now() + duration;
         sleep(duration).await;
         Ok(())
@@ -182,7 +156,10 @@ impl Connection {
         let changed = match *purpose {
             Purpose::Define(ref sql) => return self.execute_text(sql).await,
             Purpose::Read { partition } => {
-                if sql.ends_with("FOR UPDATE") {
+                if sql.ends_with("NOWAIT") {
+                    self.refuse_locked_mark(partition)?;
+                }
+                if sql.contains("FOR UPDATE") {
                     self.lock_mark(partition).await?;
                 }
                 let Partition { next_id, log, .. } = self.read(partition)?;
@@ -217,8 +194,11 @@ impl Connection {
             }
             Purpose::Finish { partition, from, to } => {
                 let changed = self.set_mark(partition, to, |row| row.next_id == Some(from)).await?;
-                let table = self.changed_table()?.filter(|_| is_postgres);
-                return Ok(Rows { count: changed.into(), ..row(table) });
+                let check = self.database.lock().session(self.number)?.check_for_migrations.clone();
+                let found = [self.changed_table(&check)?, self.scan_triggers()?];
+                let found =
+                    found.into_iter().filter(|_| is_postgres).map(Option::unwrap_or_default);
+                return Ok(Rows { count: changed.into(), ..row(found) });
             }
             Purpose::Stop { partition, claim } => {
                 self.set_mark(partition, claim, |row| row.next_id >= Some(-1)).await?
@@ -242,7 +222,7 @@ impl Connection {
 
     async fn lock_mark(&self, partition: PartitionId) -> Result<(), Failure> {
         let before = self.read(partition)?.next_id;
-        self.await_locks(|locked| locked == partition).await?;
+        self.await_mark(partition).await?;
         if self.database.dialect() == Dialect::Postgres && self.read(partition)?.next_id != before {
             return self.database.lock().abort(self.number, error("40001", 0, "concurrent update"));
         }
@@ -270,7 +250,7 @@ impl Connection {
             return self.database.lock().abort(self.number, error("40P01", 1213, "deadlock"));
         }
         // The statement also updates a row, so it does nothing in a table that looks empty.
-        if !self.use_table().await? {
+        if !self.write_table().await? {
             return Ok(());
         }
         self.database.lock().collide(self.number, transaction.partition())?;
@@ -285,7 +265,7 @@ impl Connection {
 
     pub(crate) async fn count_rows(&self, partition: PartitionId) -> Result<usize, Failure> {
         self.round_trip().await?;
-        Ok(if self.use_table().await? { self.read(partition)?.rows.len() } else { 0 })
+        Ok(if self.read_table().await? { self.read(partition)?.rows.len() } else { 0 })
     }
 
     /// The connection may be lost before or after the commit takes effect.
@@ -345,34 +325,13 @@ impl Connection {
         self.change(partition, |row| matches(row).then(|| row.next_id = Some(mark)).is_some()).await
     }
 
-    /// Waits until no other session has locked a partition that is `needed`.
-    async fn await_locks(&self, needed: impl Fn(PartitionId) -> bool) -> Result<(), Failure> {
-        let blocks = |(number, session): (&u64, &Session)| {
-            let has_needed = session.locked.as_ref().is_some_and(|it| needed(it.0));
-            *number != self.number && (session.is_exclusive || has_needed)
-        };
-        let began = Instant::now();
-        while self.database.lock().sessions.iter().any(blocks) {
-            if began.elapsed() >= self.database.lock().session(self.number)?.lock_timeout {
-                // The instance stops taking turns now, so its batches may collide again.
-                self.database.lock().collisions.clear();
-                return self
-                    .database
-                    .lock()
-                    .abort(self.number, error("55P03", 1205, "lock timeout"));
-            }
-            self.work_for(ROUND_TRIP.max(began.elapsed() / 20)).await?;
-        }
-        Ok(())
-    }
-
     /// Waits for the partition's lock, and changes it.
     pub(super) async fn change<T>(
         &self,
         partition: PartitionId,
         change: impl FnOnce(&mut Partition) -> T,
     ) -> Result<T, Failure> {
-        self.await_locks(|locked| locked == partition).await?;
+        self.await_mark(partition).await?;
         let mut state = self.database.lock();
         let committed = state.tables.get(&partition).cloned().unwrap_or_default();
         let session = state.session(self.number)?;

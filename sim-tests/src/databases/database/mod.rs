@@ -11,6 +11,9 @@
 
 mod accounts;
 mod connection;
+mod days;
+mod locks;
+mod migrations;
 mod reading;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +23,10 @@ use std::time::Duration;
 use accounts::Scope;
 pub(super) use accounts::{ACCOUNTS, Accounts, Commit};
 pub(super) use connection::Connection;
+use days::Insertion;
+use locks::TableLock;
 use madsim::time::{Instant, sleep};
+pub(super) use migrations::Migration;
 use waltz_client::{CreationId, PartitionId, ReqId, TransactionId};
 use waltz_core::time::Random;
 use waltz_marks::{Dialect, Failure, FailureKind, Mode};
@@ -65,20 +71,27 @@ struct Session {
     mode: Mode,
     /// The partition that the transaction has locked, with its changes.
     locked: Option<(PartitionId, Partition)>,
-    /// Whether the transaction has locked the marks of all partitions.
-    is_exclusive: bool,
+    /// The strongest lock that the transaction has taken on the whole marks table.
+    table_lock: Option<TableLock>,
+    awaits_table: bool,
+    is_serializable: bool,
+    insertions_in_snapshot: usize,
     has_savepoint: bool,
     scope: Scope,
     /// What a rollback to the savepoint restores.
     saved: Option<(Accounts, Scope)>,
+    /// The same for the savepoint at the beginning of a trial, which also restores the mark.
+    saved_at_start: Option<(Option<(PartitionId, Partition)>, Scope)>,
     row_locks: usize,
     /// What a read transaction sees.
     snapshot: Option<Tables>,
     snapshot_time: Instant,
     /// The number of migrations when the snapshot was fixed.
-    migrations: Option<u64>,
-    /// Whether the transaction has used the application's table, which holds back migrations.
-    uses_table: bool,
+    migrations: Option<usize>,
+    /// Whether the transaction has used the application's table, even if it has released the lock since.
+    has_used_table: bool,
+    /// The latest check for migrations, whose result the new mark's `UPDATE` returns.
+    check_for_migrations: String,
     is_aborted: bool,
     /// When the latest statement ends.
     busy_until: Instant,
@@ -88,8 +101,14 @@ struct Session {
 
 struct State {
     dialect: Dialect,
-    migrations: u64,
+    migrations: Vec<Migration>,
     is_migrating: bool,
+    /// The committed rows of the table that partitions share, and those of the standby.
+    insertions: Vec<Insertion>,
+    standby_insertions: Vec<Insertion>,
+    refused_commits: u64,
+    /// The account that another program has locked.
+    locked_account: Option<(PartitionId, usize)>,
     stall: Option<Stall>,
     slow_transaction: Option<ReqId>,
     tables: Tables,
@@ -137,7 +156,11 @@ impl Database {
     pub(crate) fn new(mut random: Random) -> Self {
         Self(Arc::new(Mutex::new(State {
             dialect: Dialect::MySql,
-            migrations: 0,
+            migrations: Vec::new(),
+            insertions: Vec::new(),
+            standby_insertions: Vec::new(),
+            refused_commits: 0,
+            locked_account: None,
             is_migrating: false,
             stall: None,
             slow_transaction: None,
@@ -179,15 +202,20 @@ impl Database {
             instance,
             mode,
             locked: None,
-            is_exclusive: false,
+            table_lock: None,
+            awaits_table: false,
+            is_serializable: false,
+            insertions_in_snapshot: 0,
             has_savepoint: false,
             scope: Scope::default(),
             saved: None,
+            saved_at_start: None,
             row_locks: 0,
             snapshot: None,
             snapshot_time: Instant::now(),
             migrations: None,
-            uses_table: false,
+            has_used_table: false,
+            check_for_migrations: String::new(),
             is_aborted: false,
             busy_until: Instant::now(),
             idle_timeout: Duration::MAX,
@@ -208,17 +236,6 @@ impl Database {
 
     pub(super) fn dialect(&self) -> Dialect {
         self.lock().dialect
-    }
-
-    /// Rewrites or replaces the application's table, in turns. Like a real migration, it waits for the table's users
-    /// while it holds back new ones.
-    pub(super) async fn migrate(&self, duration: Duration) {
-        self.lock().is_migrating = true;
-        sleep(duration).await;
-        let mut state = self.lock();
-        state.is_migrating = false;
-        // It gives up if it has not got its lock by now.
-        state.migrations += u64::from(!state.sessions.values().any(|it| it.uses_table));
     }
 
     pub(super) fn stall_soon(&self, stall: Stall) {
@@ -242,12 +259,14 @@ impl Database {
     pub(super) fn replicate(&self) {
         let mut state = self.lock();
         state.standby = state.tables.clone();
+        state.standby_insertions = state.insertions.clone();
     }
 
     /// Loses all connections, and what was committed since the last replication.
     pub(super) fn fail_over(&self) {
         let mut state = self.lock();
         (state.tables, state.failovers) = (state.standby.clone(), state.failovers + 1);
+        state.insertions = state.standby_insertions.clone();
         state.sessions.clear();
     }
 
@@ -379,9 +398,16 @@ impl State {
 
     /// Ends a session's transaction.
     fn end(&mut self, number: u64, commits: bool) -> Result<(), Failure> {
+        if commits {
+            self.commit_days(number)?;
+        }
         let session = self.session(number)?;
-        (session.is_exclusive, session.has_savepoint, session.row_locks) = (false, false, 0);
-        (session.migrations, session.uses_table) = (None, false);
+        session.saved_at_start = None;
+        session.table_lock = None;
+        session.has_savepoint = false;
+        session.row_locks = 0;
+        session.migrations = None;
+        session.has_used_table = false;
         (session.scope, session.saved) = Default::default();
         let instance = session.instance;
         let Some((partition, changed)) = session.locked.take().filter(|_| commits) else {

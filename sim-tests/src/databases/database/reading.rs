@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use waltz_marks::Failure;
-use waltz_marks::rows::QueryPurpose;
+use waltz_marks::rows::{Query, QueryPurpose};
 
 use super::{Connection, Database};
 
@@ -28,9 +28,9 @@ impl Database {
 }
 
 impl Connection {
-    pub(crate) async fn answer(&self, query: &QueryPurpose) -> Result<Option<String>, Failure> {
+    pub(crate) async fn answer(&self, query: &Query) -> Result<Option<String>, Failure> {
         self.round_trip().await?;
-        Ok(match query {
+        Ok(match &query.purpose {
             QueryPurpose::Catalog => Some(self.catalog()),
             QueryPurpose::Count { table } => Some(self.rows_of(table).await?.len().to_string()),
             QueryPurpose::Page { table, offset } => {
@@ -40,7 +40,7 @@ impl Connection {
                 let cells = page.flat_map(|row| row.iter().chain(&row[..1]));
                 Some(cells.map(|cell| pack(cell.as_deref())).collect())
             }
-            QueryPurpose::ChangedTable => self.changed_table()?,
+            QueryPurpose::ChangedTable => self.changed_table(&query.sql)?,
         })
     }
 
@@ -59,7 +59,7 @@ impl Connection {
 
     async fn rows_of(&self, table: &str) -> Result<Vec<Row>, Failure> {
         let mut rows = Vec::new();
-        if table != MARKS && !self.use_table().await? {
+        if table != MARKS && !self.read_table().await? {
             return Ok(rows);
         }
         let partitions = Vec::from_iter(self.database.lock().tables.keys().copied());

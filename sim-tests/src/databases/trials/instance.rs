@@ -16,7 +16,7 @@ use super::oracle::Oracle;
 use super::posting::{Effect, Posting, SET_TENANT, UPDATE, guarded};
 use super::request::{Action, OWN_ERROR, Request, Source};
 use crate::databases::database::{Connection, Database};
-use crate::databases::service::{Application, Lease, Service};
+use crate::databases::service::{Application, Lease, Service, Trials};
 
 /// The event of plain appends, each of which is a job.
 pub(super) const ORDER: &str = "order";
@@ -49,12 +49,11 @@ struct Decision {
 }
 
 impl Deployment {
-    pub(super) async fn connect(&self, host: &SimHost, number: u32, has_trials: bool) -> Instance {
+    pub(super) async fn connect(&self, host: &SimHost, number: u32, trials: Trials) -> Instance {
         let Self { config, database, oracle, database_timeout: timeout } = self.clone();
         let (seed, planted) = (host.random().bits(), config.planted);
         let options = Options { timeout, seed, planted, ..Options::new(database.dialect()) };
-        let service =
-            Service::running(Application::Accounts { has_trials }, database, number, options);
+        let service = Service::running(Application::Accounts(trials), database, number, options);
         let client = Client::connect_on(host.runtime(), config, service.clone()).await;
         Instance { client: client.expect("nobody gives up"), service, oracle }
     }
@@ -157,11 +156,16 @@ impl Decision {
             Action::Write => {
                 // The guard can't see that a function writes.
                 for sql in [UPDATE, "SELECT reset_accounts()"] {
-                    let reset = connection.update(partition, |accounts| accounts.digests.fill(1));
+                    let reset =
+                        connection.update(partition, account, |accounts| accounts.digests.fill(1));
                     drop(guarded(guard, sql, reset).await);
                 }
             }
             Action::Set => drop(guarded(guard, SET_TENANT, async { connection.hide_rows() }).await),
+            Action::RollBackAndDecline => {
+                let rollback = async { connection.release_table_lock() };
+                drop(guarded(guard, "SAVEPOINT own; ROLLBACK TO own", rollback).await);
+            }
             Action::Leave => {
                 self.request.action = Action::Commit;
                 trial.leave();
@@ -225,7 +229,8 @@ impl TransactionContext for Decision {
         }
         match self.request.action {
             Action::Raise => Err(OWN_ERROR.into()),
-            action => Ok(action != Action::Decline),
+            Action::Decline | Action::RollBackAndDecline => Ok(false),
+            _ => Ok(true),
         }
     }
 }

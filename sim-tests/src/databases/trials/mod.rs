@@ -1,7 +1,8 @@
 //! Runs in which instances try their decisions on the database before they append (`docs/contributing/trials.md`).
 //!
-//! `storm.rs` has random requests and faults (`--set databases=3`), and `waiting.rs` checks the bounds on waiting
-//! (`--set databases=4`). After either, `oracle.rs` replays the log and checks that:
+//! `storm.rs` has random requests and faults (`--set databases=3`), `waiting.rs` checks the bounds on waiting
+//! (`--set databases=4`), and `rules.rs` goes straight to the situations that the rules of trials are about
+//! (`--set databases=6`). After each, `oracle.rs` replays the log and checks that:
 //!
 //! - every commit of the database has the rows that the replay has at its mark;
 //! - every decision in the log has read its account as it was directly before, even if it has declared no lock;
@@ -13,6 +14,7 @@ mod instance;
 mod oracle;
 mod posting;
 mod request;
+mod rules;
 mod storm;
 mod waiting;
 
@@ -38,7 +40,7 @@ pub(super) fn prepare(plan: &mut Plan) {
     plan.storm = plan.storm.min(Duration::from_secs(3)).max(plan.storm / 4);
     // Older versions refuse groups.
     plan.faults.remove(&FaultKind::Roll);
-    if plan.database_scenario == Scenario::Waiting {
+    if plan.database_scenario != Scenario::Trials {
         plan.faults.clear();
         // A busy writer outruns a tiny lock window, and then every decision with a lock conflicts.
         plan.locks = Default::default();
@@ -60,6 +62,7 @@ pub(super) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     };
     let ended = match stage.plan.database_scenario {
         Scenario::Waiting => waiting::perform(stage, deployment.clone()).await,
+        Scenario::Rules => rules::perform(stage, deployment.clone()).await,
         _ => storm::perform(stage, &deployment).await,
     };
     (0..INSTANCES).for_each(|number| stage.world.crash(&service_host(number), Crash::Process));

@@ -71,6 +71,10 @@ impl Oracle {
         state.executions.len() - 1
     }
 
+    pub(super) fn executions(&self) -> usize {
+        self.state().executions.len()
+    }
+
     pub(super) fn answered(&self, call: usize, outcome: &Outcome) {
         let call = &mut self.state().calls[call];
         call.answer = match outcome {

@@ -1,7 +1,8 @@
 //! The application's only event, and its `apply`.
 
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
+use madsim::time::sleep;
 use serde::{Deserialize, Serialize};
 use waltz_client::Transaction;
 use waltz_core::time::Random;
@@ -14,6 +15,10 @@ pub(crate) const UNKNOWN_EVENT: &str = "the event is unknown";
 pub(super) const UPDATE: &str = "UPDATE accounts SET digest = ?";
 pub(super) const SET_TENANT: &str = "SET LOCAL app.tenant = 7";
 
+/// Decisions that are made at about the same time create the same day.
+const EXECUTIONS_A_DAY: usize = 16;
+const HANG: Duration = Duration::from_secs(15);
+
 /// What `apply` does besides changing an account.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Effect {
@@ -21,6 +26,13 @@ pub(super) enum Effect {
     StoresId,
     StoresTime,
     GeneratesKey,
+    UsesRandomDefault,
+    /// It fails if an earlier `apply` of the same database transaction has done the same.
+    CreatesTemporaryTable,
+    /// It inserts a row that all partitions share, unless the row exists.
+    CreatesDay,
+    /// Its own code waits for a long time.
+    Hangs,
     RegistersHook,
     ChangesSetting,
     /// A second statement fails.
@@ -81,7 +93,8 @@ impl Posting {
     ) -> Result<(), Failure> {
         let posting = Self::of(transaction);
         let change = |accounts: &mut Accounts| posting.change(transaction, accounts);
-        guarded(guard, UPDATE, connection.update(transaction.partition(), change)).await?;
+        let update = connection.update(transaction.partition(), posting.account, change);
+        guarded(guard, UPDATE, update).await?;
         match posting.effect {
             Effect::GeneratesKey => {
                 guarded(guard, "INSERT INTO notes VALUES (DEFAULT)", async {
@@ -89,6 +102,19 @@ impl Posting {
                 })
                 .await?
             }
+            Effect::UsesRandomDefault => {
+                let insert = async { connection.use_random_default() };
+                guarded(guard, "INSERT INTO tokens (owner) VALUES (?)", insert).await?
+            }
+            Effect::CreatesTemporaryTable => {
+                guarded(guard, UPDATE, async { connection.create_temporary_table() }).await?
+            }
+            Effect::CreatesDay => {
+                let insert =
+                    async { connection.get_or_create_day(posting.execution / EXECUTIONS_A_DAY) };
+                guarded(guard, "INSERT INTO days (day) VALUES (?)", insert).await?
+            }
+            Effect::Hangs => sleep(HANG).await,
             Effect::RegistersHook => guard.request_commit(),
             Effect::ChangesSetting => {
                 guarded(guard, SET_TENANT, async { connection.hide_rows() }).await?

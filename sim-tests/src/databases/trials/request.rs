@@ -34,6 +34,8 @@ pub(super) enum Source {
 pub(super) enum Action {
     Commit,
     Decline,
+    /// It has read inside a savepoint, to which it rolls back.
+    RollBackAndDecline,
     Raise,
     /// It tries to change a row, ignores the error, and commits.
     Write,
@@ -105,6 +107,7 @@ impl Request {
             8 => Action::Write,
             9 => Action::Set,
             10 => Action::Leave,
+            11 => Action::RollBackAndDecline,
             _ => Action::Commit,
         };
         let effect = match below(30) {
@@ -115,6 +118,9 @@ impl Request {
             6 | 7 if is_tried => Effect::InvalidValue,
             8 | 9 if is_tried && dialect == Dialect::Postgres => Effect::Orphan,
             10 => Effect::GeneratesKey,
+            11 => Effect::UsesRandomDefault,
+            12 => Effect::CreatesTemporaryTable,
+            13..17 => Effect::CreatesDay,
             _ => Effect::None,
         };
         let padding = match below(50) {

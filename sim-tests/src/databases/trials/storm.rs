@@ -19,6 +19,7 @@ use super::posting::Effect;
 use super::request::{FIRST_UNLOCKED, Request};
 use super::{INSTANCES, PARTITIONS};
 use crate::databases::PAUSE;
+use crate::databases::database::Migration;
 use crate::workloads::{Stage, TIMEOUT, service_host};
 
 const WITHOUT_TRIALS: u32 = 0;
@@ -47,7 +48,10 @@ pub(super) async fn perform(stage: &Stage, deployment: &Deployment) -> anyhow::R
                 sleep(random.between(Duration::ZERO, longest)).await;
                 world.resume(&service_host(number));
             }
-            _ => database.migrate(random.between(Duration::ZERO, PAUSE)).await,
+            _ => {
+                let migration = Migration::draw(&mut random);
+                database.migrate(migration, random.between(Duration::ZERO, PAUSE)).await
+            }
         }
     }
     database.calm();
@@ -64,7 +68,7 @@ fn start(stage: &Stage, mut deployment: Deployment, number: u32, end: Instant) -
         deployment.database_timeout = PAUSE;
     }
     stage.world.start(&service_host(number), move |host| async move {
-        let instance = deployment.connect(&host, number, number != WITHOUT_TRIALS).await;
+        let instance = deployment.connect(&host, number, (number != WITHOUT_TRIALS).into()).await;
         let calls = async {
             join_all([(); 2].map(|()| call(&instance, host.random(), dialect, end))).await;
             for partition in (0..PARTITIONS).map(PartitionId) {

@@ -66,7 +66,7 @@ pub(super) async fn perform(stage: &Stage, mut deployment: Deployment) -> anyhow
     let mut own = stage.clone();
     own.whole.wait_for(Option::is_some).await?;
     let running = stage.world.start(&service_host(0), move |host| async move {
-        let instance = deployment.connect(&host, 0, has_trials).await;
+        let instance = deployment.connect(&host, 0, has_trials.into()).await;
         instance.submit(Request::default()).await.into_result()?;
         match case {
             Case::SlowDecision => slow_decision(&instance).await,
@@ -147,7 +147,7 @@ async fn idle_observer(
     deployment: &Deployment,
 ) -> anyhow::Result<()> {
     const BATCHES: u64 = 100;
-    let observer = deployment.connect(host, 1, host.random().bits().is_multiple_of(2)).await;
+    let observer = deployment.connect(host, 1, host.random().bits().is_multiple_of(2).into()).await;
     let mut connections = [0; 2];
     // The first round lets the observer start.
     for count in &mut connections {

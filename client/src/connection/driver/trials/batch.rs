@@ -39,6 +39,7 @@ enum Confirmed {
     None,
     /// The answers that depend only on the committed rows.
     Independent,
+    /// Both the log and the database have committed the rows that the other answers depend on.
     All,
 }
 
@@ -79,7 +80,11 @@ impl Batch {
     }
 
     /// The latest decision's ticket, if that is still in the trial.
-    pub(super) fn latest(&mut self) -> Option<&mut Ticket> {
+    pub(super) fn latest(&self) -> Option<&Ticket> {
+        self.tickets().last().filter(|_| self.has_latest)
+    }
+
+    pub(super) fn latest_mut(&mut self) -> Option<&mut Ticket> {
         self.members
             .last_mut()
             .filter(|_| self.has_latest)
@@ -135,7 +140,7 @@ impl Batch {
             queue.push_again(candidate);
             return Vec::new();
         }
-        self.is_closed |= candidate.ticket.is_alone;
+        self.is_closed |= candidate.ticket.is_alone || candidate.ticket.is_last;
         self.needs_exact_ids |=
             self.guess() == Guess::Id && !queue.planted.has(ClientBug::DecideOnGuess);
         let known = self.records.len();
@@ -194,6 +199,21 @@ impl Batch {
         }
     }
 
+    /// Fails the latest decision at once, with an error that does not depend on any rows. The trial has to restart.
+    pub(super) fn fail_latest(&mut self, queue: &Queue, error: CallbackError) {
+        if std::mem::take(&mut self.has_latest)
+            && let Some(member) = self.members.pop()
+        {
+            queue.report(vec![member.candidate.ended(Ran::Failed(error))]);
+        }
+    }
+
+    /// Makes the decisions so far a trial of their own when they run again. Otherwise a stream of failing or slow calls
+    /// behind them could keep them from committing.
+    pub(super) fn protect_members(&mut self) {
+        self.members.last_mut().into_iter().for_each(|last| last.candidate.ticket.is_last = true);
+    }
+
     /// Takes out the decisions that have records, if there are any.
     pub(super) fn take_append(
         &mut self,
@@ -234,7 +254,6 @@ impl Batch {
 
     /// Handles the commit of the records up to `last`. Returns whether the rows are what applying the log would give.
     pub(super) fn committed(&mut self, queue: &Queue, last: Mark) -> bool {
-        self.confirmed = Confirmed::All;
         let mut received = queue.received_after(self.start);
         received.retain(|one| last.includes(one.id()));
         if self.start.count() + received.len() as u64 != last.count() || last < self.end() {
@@ -253,13 +272,19 @@ impl Batch {
                 || queue.planted.has(ClientBug::CommitTrialOverOthers))
     }
 
+    /// Notes that the database has committed the rows. After a rollback, `apply` might write other ones.
+    pub(super) fn rows_committed(&mut self) {
+        self.confirmed = Confirmed::All;
+    }
+
     /// Passes on the answers that hold, and queues the other decisions again.
     pub(super) fn dissolve(self, queue: &Queue) {
         let mut answers = Vec::new();
         for Member { candidate, is_dependent, result } in self.members {
             let holds = self.confirmed == Confirmed::All
                 || self.confirmed == Confirmed::Independent && !is_dependent
-                || queue.planted.has(ClientBug::AnswerBeforeAppend);
+                || queue.planted.has(ClientBug::AnswerBeforeAppend)
+                || queue.planted.has(ClientBug::FailInSharedTrial);
             match result {
                 Err(answer) if holds => answers.push(candidate.ended(answer)),
                 _ => queue.push_again(candidate),

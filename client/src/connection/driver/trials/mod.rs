@@ -130,6 +130,7 @@ impl<R: Runtime> Driver<R> {
             }
             // The trial may have stopped waiting.
             let _ = in_flight.verdict.send(verdict);
+            trials.queues[&partition].append_ended();
         }
     }
 }

@@ -2,6 +2,7 @@
 //! executing contexts bounds the queue.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ use crate::values::trial::{Overloaded, TrialError};
 
 /// A trial applies at most this many transactions from the log, because its rollback wastes that work.
 const MOST_MISSING: usize = 32;
+/// After its append, a trial applies at most as many transactions as a batch does.
+const MOST_APPLIED_AGAIN: usize = 256;
 /// Applying this many transactions again costs about as much as another database transaction.
 const FEW_MISSING: usize = 4;
 
@@ -41,6 +44,8 @@ pub(crate) struct Ticket {
     pub(crate) timeout: Option<Duration>,
     /// Whether it gets a trial of its own.
     pub(crate) is_alone: bool,
+    /// Whether its trial takes no further decision, because such a decision has made it run again before.
+    pub(crate) is_last: bool,
     /// How many trials had to restart during its turn.
     pub(crate) setbacks: u32,
 }
@@ -88,9 +93,14 @@ pub(super) struct State {
     was_without_decisions: bool,
     /// Whether another writer's record has come between the last trial and its append.
     pub(super) has_other_writers: bool,
+    /// Whether the log has not answered the append of the last trial. Another trial would only hold the database's locks.
+    pub(super) is_appending: bool,
+    /// When the trials that the database has failed in a row began, and when the last of them ended.
+    pub(super) failing: Option<Range<Time>>,
     pub(super) has_warned_of_times: bool,
     pub(super) trial_pace: Pace,
     pub(super) decision_pace: Pace,
+    pub(super) apply_pace: Pace,
 }
 
 impl Queue {
@@ -126,7 +136,19 @@ impl Queue {
 
     pub(crate) fn is_ready(&self, applied: Mark) -> bool {
         let state = self.state();
-        !state.waiting.is_empty() && state.not_before <= applied
+        !state.waiting.is_empty() && state.not_before <= applied && !state.is_appending
+    }
+
+    pub(super) fn append_ended(&self) {
+        let mut state = self.state();
+        state.is_appending = false;
+        if !state.waiting.is_empty() {
+            self.arrived.notify_one();
+        }
+    }
+
+    pub(super) fn shortest_timeout(&self) -> Option<Duration> {
+        self.state().waiting.values().filter_map(|one| one.ticket.timeout).min()
     }
 
     /// The database needs no transaction up to this mark.
@@ -139,11 +161,14 @@ impl Queue {
     }
 
     /// Decides whether a trial commits its missing transactions without any decision, which never happens twice in a
-    /// row. Beside other writers a trial is usually rolled back, and each waiting instance would apply them again.
+    /// row. Beside other writers a trial is usually rolled back, and each waiting instance would apply them again. Nor
+    /// should a decision that is to be tried alone follow them.
     pub(super) fn only_catches_up(&self, missing: usize) -> bool {
         let mut state = self.state();
+        let is_next_alone = state.waiting.values().next().is_some_and(|next| next.ticket.is_alone);
+        let is_wasteful = state.has_other_writers && missing > FEW_MISSING;
         state.was_without_decisions =
-            state.has_other_writers && missing > FEW_MISSING && !state.was_without_decisions;
+            (is_wasteful || is_next_alone && missing > 0) && !state.was_without_decisions;
         state.was_without_decisions
     }
 
@@ -174,16 +199,28 @@ impl Queue {
         let Some(last) = missing.last().filter(|_| missing.iter().any(is_needed)) else {
             return Some(Vec::new());
         };
-        if self.is_fed_data
-            && missing.len() <= MOST_MISSING
-            && !last.group_continues()
-            && missing.iter().all(|one| one.import_id().is_none())
-            && !awaits_quiet
-        {
+        if missing.len() <= MOST_MISSING && self.can_trial_apply(&missing) && !awaits_quiet {
             return Some(missing);
         }
         self.wait_for(last.id().mark());
         None
+    }
+
+    /// Returns what a trial has to apply to a database at `mark` in place of its own records, which the log has committed
+    /// up to `last`. Returns `None` if only an ordinary batch can do that.
+    pub(super) fn to_apply_again(&self, mark: Mark, last: Mark) -> Option<Vec<Transaction>> {
+        let mut received = self.received_after(mark);
+        received.retain(|one| last.includes(one.id()));
+        let is_complete = mark.count() + received.len() as u64 == last.count();
+        (is_complete && received.len() <= MOST_APPLIED_AGAIN && self.can_trial_apply(&received))
+            .then(|| self.to_apply(&received))
+    }
+
+    /// A trial loads no data, splits no group, and does not know which imports are skipped.
+    fn can_trial_apply(&self, transactions: &[Transaction]) -> bool {
+        self.is_fed_data
+            && transactions.last().is_some_and(|last| !last.group_continues())
+            && transactions.iter().all(|one| one.import_id().is_none())
     }
 
     /// Selects the transactions that the application's `apply` gets. The slice must hold whole groups.

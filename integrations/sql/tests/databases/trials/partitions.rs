@@ -9,13 +9,13 @@ use crate::scripted::{Service, with_trials};
 use crate::support::TestDatabase;
 
 crate::on_every_server!(
-    partitions_with_disjoint_rows_do_not_hold_each_other_up,
+    independent_partitions_do_not_hold_each_other_up,
     a_row_that_partitions_share_loses_no_update,
     a_deadlock_restarts_the_trial_even_if_the_decision_catches_it,
 );
 
-async fn partitions_with_disjoint_rows_do_not_hold_each_other_up<DB: TestDatabase>() {
-    let service = Service::<DB>::start(with_trials(), 3).await;
+async fn independent_partitions_do_not_hold_each_other_up<DB: TestDatabase>() {
+    let service = Service::<DB>::start(with_trials().independent_partitions(), 3).await;
     // PostgreSQL scans the whole table once it knows how small it is.
     DB::execute(
         &service.pool,
@@ -37,8 +37,9 @@ async fn partitions_with_disjoint_rows_do_not_hold_each_other_up<DB: TestDatabas
     service.finish(&[[0, 5], [1, 5]]).await;
 }
 
+/// This holds even if the promise of independence is broken.
 async fn a_row_that_partitions_share_loses_no_update<DB: TestDatabase>() {
-    let service = Service::<DB>::start(with_trials(), 3).await;
+    let service = Service::<DB>::start(with_trials().independent_partitions(), 3).await;
     let script = format!("{READ}; meet; UPDATE accounts SET cents = {{}} + 1 WHERE id = 0");
     try_join_all(Vec::from_iter((0..20).map(|call| service.submit(call % 2, "", &script))))
         .await
@@ -47,7 +48,7 @@ async fn a_row_that_partitions_share_loses_no_update<DB: TestDatabase>() {
 }
 
 async fn a_deadlock_restarts_the_trial_even_if_the_decision_catches_it<DB: TestDatabase>() {
-    let service = Service::<DB>::start(with_trials(), 3).await;
+    let service = Service::<DB>::start(with_trials().independent_partitions(), 3).await;
     let lock = |id| match DB::NAME {
         "MySQL" => format!("SELECT COUNT(*) FROM accounts WHERE id = {id} FOR UPDATE"),
         _ => format!("SELECT COUNT(*) FROM pg_advisory_xact_lock({id})"),

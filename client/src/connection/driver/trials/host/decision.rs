@@ -35,6 +35,7 @@ impl TrialHost {
     fn begin_decision(&self, trial: Trial) -> Option<()> {
         let (mut running, mut state) = (self.running(), self.state());
         let (queue, now) = (self.queue.clone(), self.queue.clock.now());
+        state.end_apply(&queue);
         state.batch.next_decision();
         self.has_next(&state, now).then_some(())?;
         let (call, Candidate { ticket, context }) = queue.state().waiting.pop_first()?;
@@ -110,7 +111,7 @@ impl TrialHost {
             }]);
         } else {
             queue.state().decision_pace.record(took);
-            state.to_apply = match executed {
+            let records = match executed {
                 Executed { call, context: Some(context), ran } if queue.is_wanted(call) => {
                     state.batch.add(queue, Candidate { ticket, context }, ran, &names, is_current)
                 }
@@ -120,7 +121,8 @@ impl TrialHost {
                     Vec::new()
                 }
             };
-            return TrialReply::Decided { count: state.to_apply.len(), end: state.batch.end() };
+            let count = state.begin_apply(records, queue.clock.now());
+            return TrialReply::Decided { count, end: state.batch.end() };
         }
         state.is_over = true;
         TrialReply::Interrupted

@@ -1,22 +1,25 @@
-//! Runs one trial: answers the database integration's requests, and bounds the time of decisions and of the append.
+//! Runs one trial: answers the database integration's requests, and bounds the time of each of its steps.
 //!
 //! The integration may call from a thread without a runtime, so only the applier's task has a timer.
 
 mod decision;
+mod limits;
 
 use std::future::poll_fn;
 use std::panic::RefUnwindSafe;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use waltz_core_client::{TrialReply, TrialRequest, TrialVerdict};
 use waltz_protocol::id::Mark;
 use waltz_protocol::time::Time;
 use waltz_runtime::Timer;
 
 use self::decision::Decided;
+use self::limits::{Appending, LONGEST_DECISION, TICK};
 use super::batch::Batch;
 use super::queue::{Queue, Ticket};
 use crate::connection::driver::Event;
@@ -27,18 +30,14 @@ use crate::values::error::CallbackError;
 use crate::values::planted::ClientBug;
 use crate::values::stall::{DatabaseWentBack, is_caused_by};
 use crate::values::transaction::{Guess, Transaction};
-use crate::values::trial::{Host, Resource, Trial};
+use crate::values::trial::{Host, OnInterrupt, Resource, Trial};
 
-const TICK: Duration = Duration::from_millis(25);
-/// The database ends a transaction that is idle for 5 s.
-const LONGEST_DECISION: Duration = Duration::from_secs(4);
-/// A decision may take this long, whatever the timeouts of other calls are.
-const SHORT_DECISION: Duration = Duration::from_millis(250);
-const LONGEST_APPEND: Duration = Duration::from_secs(2);
 /// After this many restarts a decision is tried alone. It fails at the next one once it is as old as
 /// [`LONGEST_DECISION`], and at the latest after [`MOST_SETBACKS`].
 const FEW_SETBACKS: u32 = 3;
 const MOST_SETBACKS: u32 = 20;
+/// A trial that begins this soon after a failed one continues its delay.
+const SAME_OUTAGE: Duration = Duration::from_secs(1);
 
 struct TrialHost {
     queue: Arc<Queue>,
@@ -47,6 +46,7 @@ struct TrialHost {
     running: Mutex<Option<Boxed<'static, Decided>>>,
     evicted: Interrupt,
     left: Interrupt,
+    append_is_slow: Notify,
     append_is_overdue: Interrupt,
 }
 
@@ -56,19 +56,27 @@ impl RefUnwindSafe for TrialHost {}
 #[derive(Default)]
 struct State {
     batch: Batch,
+    /// Whether the integration has locked the mark.
+    has_started: bool,
     /// The running decision, and when it began.
     deciding: Option<(Ticket, Time)>,
     has_read: bool,
     /// The mark that other connections see.
     committed: Mark,
-    /// The last transaction that the trial applies from the log.
+    /// The last transaction that the trial applies from the log, before its decisions or in place of its own records.
     caught_up_to: Option<Mark>,
     /// The time of the latest `HasNext`.
     asked: Time,
     to_apply: Vec<Transaction>,
-    appending_since: Option<Time>,
-    /// Whether the log has committed the trial, and the database has not.
+    applying_since: Option<Time>,
+    on_interrupt: Option<OnInterrupt>,
+    appending: Option<Appending>,
+    /// Kept between a reply of `Pending` and the next request.
+    verdict: Option<oneshot::Receiver<TrialVerdict>>,
+    /// Whether the log has committed the trial, and the database has not committed the tried rows.
     needs_commit: bool,
+    /// Whether the tried rows were replaced by those of the log's records.
+    is_applied_again: bool,
     resource: Option<Resource>,
     /// Whether no decision may begin any more, not even after a restart.
     is_over: bool,
@@ -85,19 +93,26 @@ impl Queue {
         applied: Mark,
         timer: &mut impl Timer,
     ) -> Done {
-        let [evicted, left, append_is_overdue] = [(); 3].map(|()| Interrupt::new());
-        let (queue, (state, running)) = (self.clone(), Default::default());
-        let host =
-            Ending(Arc::new(TrialHost { queue, state, running, evicted, left, append_is_overdue }));
+        let host = Ending(Arc::new(TrialHost {
+            queue: self.clone(),
+            state: Mutex::default(),
+            running: Mutex::default(),
+            evicted: Interrupt::new(),
+            left: Interrupt::new(),
+            append_is_slow: Notify::new(),
+            append_is_overdue: Interrupt::new(),
+        }));
         let trial =
             Trial { client: self.client, partition: self.partition, applied, host: host.0.clone() };
         let began = timer.now();
+        let failing = self.state().failing.take().filter(|it| began.since(it.end) < SAME_OUTAGE);
+        let delayed_since = failing.map_or(began, |failing| failing.start);
         let (mut running, mut tick) = (callbacks.run_trial(trial), began + TICK);
         let result = poll_fn(|cx| {
             let polled = running.as_mut().poll(cx);
             while polled.is_pending() && timer.poll_until(cx, Some(tick)).is_ready() {
                 let now = timer.now().max(tick);
-                host.0.bound_waits(now);
+                host.0.bound_waits(now, delayed_since);
                 tick = now + TICK;
             }
             polled
@@ -106,6 +121,7 @@ impl Queue {
         drop(host);
         match result {
             Err(error) if !is_caused_by::<DatabaseWentBack>(&error) => {
+                self.state().failing = Some(delayed_since..timer.now());
                 self.shared.mark_checks.check_all();
                 self.fail_since(began, &error.to_string());
                 Ok(())
@@ -124,28 +140,6 @@ impl TrialHost {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn bound_waits(&self, now: Time) {
-        let (state, queue) = (self.state(), &self.queue);
-        if state.appending_since.is_some_and(|since| now.since(since) > LONGEST_APPEND)
-            && !queue.planted.has(ClientBug::HoldMarkWithoutLog)
-        {
-            self.append_is_overdue.raise();
-        }
-        let Some((ticket, began)) = &state.deciding else { return };
-        let (is_wanted, known) = (queue.is_wanted(ticket.call), queue.state());
-        let others = known.waiting.values().map(|one| &one.ticket).chain(state.batch.tickets());
-        let limit = match is_wanted {
-            true => others.filter_map(|other| Some(SHORT_DECISION.max(other.timeout? / 2))).min(),
-            false => Some(TICK),
-        };
-        let limit = limit.unwrap_or(LONGEST_DECISION).max(4 * known.decision_pace.typical());
-        if now.since(*began) > limit.min(LONGEST_DECISION)
-            && !queue.planted.has(ClientBug::AwaitSlowDecision)
-        {
-            self.evicted.raise();
-        }
-    }
-
     fn has_next(&self, state: &State, now: Time) -> bool {
         self.queue.shed(now, !state.batch.is_empty());
         !state.is_over && state.batch.takes_next(&self.queue, now)
@@ -157,38 +151,64 @@ impl TrialHost {
         state.batch = Batch::new(mark, now, snapshot_after.map(|after| state.asked + after));
         let missing = self.has_next(&state, now).then(|| self.queue.missing_at(mark));
         let Some(missing) = missing.flatten() else { return TrialReply::No };
+        state.has_started = true;
         state.committed = mark;
         state.batch.is_closed = self.queue.only_catches_up(missing.len());
         state.caught_up_to = missing.last().map(|last| last.id().mark());
-        (state.batch.start, state.to_apply) =
-            (state.caught_up_to.unwrap_or(mark), self.queue.to_apply(&missing));
-        TrialReply::Decided { count: state.to_apply.len(), end: state.batch.start }
+        state.batch.start = state.caught_up_to.unwrap_or(mark);
+        let count = state.begin_apply(self.queue.to_apply(&missing), now);
+        TrialReply::Decided { count, end: state.batch.start }
     }
 
     /// Counts a restart against the latest decision, and returns whether that has to fail.
     fn suspect(&self, now: Time) -> bool {
         let batch = &mut self.state().batch;
         let is_only = batch.tickets().count() == 1;
-        let Some(ticket) = batch.latest() else { return false };
+        let Some(ticket) = batch.latest_mut() else { return false };
         ticket.setbacks += 1;
         ticket.is_alone |= ticket.setbacks >= FEW_SETBACKS;
         let is_old = now.since(ticket.submitted) > LONGEST_DECISION;
         is_only && ticket.setbacks > if is_old { FEW_SETBACKS } else { MOST_SETBACKS }
     }
 
-    async fn append(&self) -> TrialReply {
-        let ((sender, verdict), queue) = (oneshot::channel(), &*self.queue);
-        {
-            let mut state = self.state();
-            let Some(appending) = state.batch.take_append(queue, sender) else {
-                return state.caught_up_to.map_or(TrialReply::No, TrialReply::Commit);
-            };
-            state.appending_since = Some(queue.clock.now());
-            queue.tell(Event::AppendTrial(Box::new(appending)));
-        }
-        let verdict = self.append_is_overdue.run(pin!(verdict)).await.and_then(Result::ok);
+    /// Has the latest decision tried again by itself. Returns `false` if that has been attempted too often.
+    fn retry_alone(&self) -> bool {
         let mut state = self.state();
-        match state.appending_since.take().and(verdict) {
+        state.applying_since = None;
+        if self.queue.planted.has(ClientBug::FailInSharedTrial) {
+            return false;
+        }
+        let Some(ticket) = state.batch.latest_mut() else { return true };
+        ticket.setbacks += 1;
+        let was_alone = std::mem::replace(&mut ticket.is_alone, true);
+        !was_alone || ticket.setbacks <= MOST_SETBACKS
+    }
+
+    async fn append(&self) -> TrialReply {
+        let queue = &*self.queue;
+        let mut verdict = {
+            let mut state = self.state();
+            state.end_apply(queue);
+            match state.verdict.take().or_else(|| state.begin_append(queue)) {
+                Some(verdict) => verdict,
+                None => return state.caught_up_to.map_or(TrialReply::No, TrialReply::Commit),
+            }
+        };
+        let mut is_slow = pin!(self.append_is_slow.notified());
+        let answer = poll_fn(|cx| match Pin::new(&mut verdict).poll(cx) {
+            Poll::Ready(answer) => Poll::Ready(Some(answer)),
+            Poll::Pending => is_slow.as_mut().poll(cx).map(|()| None),
+        });
+        let answer = self.append_is_overdue.run(pin!(answer)).await;
+        let mut state = self.state();
+        let answer = match answer {
+            Some(None) => {
+                state.verdict = Some(verdict);
+                return TrialReply::Pending;
+            }
+            answer => answer.flatten().and_then(Result::ok),
+        };
+        match state.appending.take().and(answer) {
             Some(TrialVerdict::Committed(last)) => {
                 let last = last.mark();
                 {
@@ -203,11 +223,54 @@ impl TrialHost {
                 if state.batch.committed(queue, last) {
                     return TrialReply::Commit(last);
                 }
+                if let Some(records) = queue.to_apply_again(state.committed, last) {
+                    state.is_applied_again = true;
+                    state.caught_up_to = Some(last);
+                    let count = state.begin_apply(records, queue.clock.now());
+                    return TrialReply::Decided { count, end: last };
+                }
             }
             Some(TrialVerdict::Conflict(_)) => queue.state().has_other_writers = true,
             _ => {}
         }
         TrialReply::No
+    }
+}
+
+impl State {
+    /// Starts the clock for the records that the integration has to apply next.
+    fn begin_apply(&mut self, records: Vec<Transaction>, now: Time) -> usize {
+        self.applying_since = (!records.is_empty()).then_some(now);
+        self.to_apply = records;
+        self.to_apply.len()
+    }
+
+    /// Stops that clock, after the records were applied and their constraints were checked.
+    fn end_apply(&mut self, queue: &Queue) {
+        if let Some(began) = self.applying_since.take() {
+            queue.state().apply_pace.record(queue.clock.now().since(began));
+        }
+    }
+
+    /// Passes the records to the driver, unless there are none.
+    fn begin_append(&mut self, queue: &Queue) -> Option<oneshot::Receiver<TrialVerdict>> {
+        let (sender, verdict) = oneshot::channel();
+        let appending = self.batch.take_append(queue, sender)?;
+        self.appending = Some(Appending::new(queue.clock.now()));
+        queue.state().is_appending = true;
+        queue.tell(Event::AppendTrial(Box::new(appending)));
+        Some(verdict)
+    }
+
+    /// Forgets the database transaction, and queues its decisions again.
+    fn restart(&mut self, queue: &Queue) {
+        self.applying_since = None;
+        self.caught_up_to = None;
+        // After an interruption, the integration may still be running `apply`.
+        self.has_started &= self.is_over;
+        let mut batch = std::mem::take(&mut self.batch);
+        batch.protect_members();
+        batch.dissolve(queue);
     }
 }
 
@@ -223,6 +286,7 @@ impl Host for TrialHost {
                 self.has_next(&state, now)
             }
             TrialRequest::Suspect => self.suspect(now),
+            TrialRequest::RetryAlone => self.retry_alone(),
             TrialRequest::Start { mark, snapshot_after } => {
                 return Box::pin(std::future::ready(self.start(mark, snapshot_after, now)));
             }
@@ -234,12 +298,13 @@ impl Host for TrialHost {
                 true
             }
             TrialRequest::Restart => {
-                std::mem::take(&mut self.state().batch).dissolve(queue);
+                self.state().restart(queue);
                 true
             }
             TrialRequest::Committed(mark) => {
                 let mut state = self.state();
-                if std::mem::take(&mut state.needs_commit) {
+                if !state.is_applied_again && std::mem::take(&mut state.needs_commit) {
+                    state.batch.rows_committed();
                     queue.state().stored = mark;
                 } else if state.caught_up_to.is_some() {
                     queue.state().stored = mark;
@@ -257,7 +322,9 @@ impl Host for TrialHost {
     }
 
     fn reject(&self, error: CallbackError) {
-        self.state().batch.reject(error);
+        let mut state = self.state();
+        state.applying_since = None;
+        state.batch.reject(error);
     }
 
     fn offer(&self, resource: Resource) {
@@ -281,6 +348,10 @@ impl Host for TrialHost {
             self.left.raise();
         }
     }
+
+    fn on_interrupt(&self, interrupt: OnInterrupt) {
+        self.state().on_interrupt = Some(interrupt);
+    }
 }
 
 impl Drop for Ending {
@@ -290,7 +361,10 @@ impl Drop for Ending {
         host.left.raise();
         host.append_is_overdue.raise();
         let mut state = host.state();
-        (state.resource, state.appending_since, state.caught_up_to) = (None, None, None);
+        state.resource = None;
+        state.appending = None;
+        state.caught_up_to = None;
+        queue.shared.trial_delays.trial_ended(queue.partition);
         queue
             .shared
             .telemetry

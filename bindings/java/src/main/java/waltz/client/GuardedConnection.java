@@ -48,7 +48,7 @@ final class GuardedConnection {
     private final Set<Object> savepoints =
         Collections.synchronizedSet(Collections.newSetFromMap(new IdentityHashMap<>()));
     private final boolean isForTriedDecision;
-    /** The objects on which a tried decision has a call in the driver. Guarded by this object's monitor. */
+    /** The objects that run SQL, or on which a tried decision has any call. Guarded by this object's monitor. */
     private final List<Guarded> inUse = new ArrayList<>();
     private volatile boolean isOver;
     private volatile SQLException lastFailure;
@@ -94,7 +94,7 @@ final class GuardedConnection {
         return !inUse.isEmpty();
     }
 
-    /** Interrupts the calls of a tried decision in an embedded database, which has no socket to close. */
+    /** Interrupts the running statements in an embedded database, which has no socket to close. */
     void cancelStatements() {
         List<Guarded> running;
         synchronized (this) {
@@ -166,13 +166,14 @@ final class GuardedConnection {
                     parent.cancelStatement();
                 }
             } catch (SQLException | RuntimeException error) {
-                Threads.LOG.log(System.Logger.Level.DEBUG, "can't cancel an evicted decision's statement", error);
+                Threads.LOG.log(System.Logger.Level.DEBUG, "can't cancel a statement of a trial", error);
             }
         }
 
         @Override
         public Object invoke(Object self, Method method, Object[] arguments) throws Throwable {
-            boolean isTracked = isForTriedDecision && beginUse(this);
+            boolean runsSql = EXECUTE.contains(method.getName()) || RUN_SQL.contains(method.getName());
+            boolean isTracked = (isForTriedDecision || runsSql) && beginUse(this);
             try {
                 return dispatch(self, method, arguments);
             } finally {

@@ -14,6 +14,7 @@ public final class JdbcOptions {
     TransactionFramework framework;
     /** Null without trials. */
     String service;
+    boolean independentPartitions;
 
     /** Starts from the defaults. */
     public JdbcOptions() {
@@ -69,6 +70,16 @@ public final class JdbcOptions {
                 + serviceName + "\". To turn trials off, leave the option out");
         }
         service = serviceName;
+        return this;
+    }
+
+    /**
+     * Promises that no partition reads or writes a row that another one writes. On PostgreSQL, the {@link #trials} of
+     * different partitions then run in parallel. By default they take turns. If the promise is broken, two partitions
+     * can miss each other's rows without any error.
+     */
+    public JdbcOptions independentPartitions(boolean areIndependent) {
+        independentPartitions = areIndependent;
         return this;
     }
 

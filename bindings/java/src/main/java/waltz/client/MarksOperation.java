@@ -68,6 +68,7 @@ final class MarksOperation implements AutoCloseable {
             new MarksOperation(table, () -> trial.ask("start", true), Threads.currentCancellation());
         created.source = source;
         created.application = callbacks;
+        created.watchdog.duringCalls(created::endInterruptedStatement);
         return created;
     }
 
@@ -179,6 +180,18 @@ final class MarksOperation implements AutoCloseable {
                 latestLease.cancelStatements();
             }
             Watchdog.sleep(CANCEL_EVERY_NANOS, cancellation);
+        }
+    }
+
+    /** Makes a statement of {@code apply} fail once the client has interrupted the trial. */
+    private void endInterruptedStatement() {
+        if (transaction == null || operation.askNumber("is_interrupted") == 0) {
+            return;
+        }
+        if (table.isWatched()) {
+            transaction.abandon();
+        } else if (guarded != null) {
+            guarded.cancelStatements();
         }
     }
 

@@ -47,7 +47,8 @@ final class MarksTable {
         this.hasTrials = options.service != null;
         this.createTable = options.createTable;
         this.createMachine = Request.of("marks", OTHER, false, options.table, false, createTable, options.retryTimeout,
-            options.skip.name().toLowerCase(Locale.ROOT), options.skipImports, options.service);
+            options.skip.name().toLowerCase(Locale.ROOT), options.skipImports, options.service,
+            options.independentPartitions);
     }
 
     synchronized Handle machine() {

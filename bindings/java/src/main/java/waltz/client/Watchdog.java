@@ -36,6 +36,7 @@ final class Watchdog {
 
     private final Cancellation cancellation;
     private volatile RuntimeException cancelled;
+    private volatile Runnable onTick = () -> { };
 
     /** A call that may block. */
     interface Call<T> {
@@ -50,6 +51,11 @@ final class Watchdog {
 
     Watchdog(Cancellation cancellation) {
         this.cancellation = cancellation;
+    }
+
+    /** Runs an action in each tick of a call, on the watchdog's thread. The call does not return meanwhile. */
+    void duringCalls(Runnable action) {
+        onTick = action;
     }
 
     /** Sleeps, or throws the reason of the cancellation. Before Java 21, Thread.sleep rounds to milliseconds. */
@@ -125,7 +131,11 @@ final class Watchdog {
         }
 
         synchronized void tick() {
-            if (isOver || ++ticks <= TICKS_BEFORE_CANCELLING) {
+            if (isOver) {
+                return;
+            }
+            onTick.run();
+            if (++ticks <= TICKS_BEFORE_CANCELLING) {
                 return;
             }
             RuntimeException reason = cancellation.reasonFor(thread);

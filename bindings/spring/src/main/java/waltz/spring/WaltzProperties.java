@@ -117,15 +117,23 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
      * @param skipImports the ids of the imports whose rows the database has already
      * @param handlers how the handlers that are passed to WaltzClient.worker use the database
      * @param trials the name of the service, which turns trials on: a decision is applied before it is appended
+     * @param independentPartitions a promise that partitions share no rows, so that their trials can run in parallel
      */
     public record Database(@DefaultValue("waltz_marks") String table, @DefaultValue("true") boolean createTable,
         @DefaultValue("10s") Duration retryTimeout, @DefaultValue Set<String> unguardedDataSources,
         @DefaultValue("bookkeeping") SkipRecords skip, @DefaultValue Set<String> skipImports,
-        @DefaultValue("snapshot-until-write") HandlerMode handlers, String trials) {
+        @DefaultValue("snapshot-until-write") HandlerMode handlers, String trials,
+        @DefaultValue("false") boolean independentPartitions) {
 
         /** The constructor that Spring binds the properties to. */
         @ConstructorBinding
         public Database {
+        }
+
+        /** Lets the trials of all partitions take turns. */
+        public Database(String table, boolean createTable, Duration retryTimeout, Set<String> unguardedDataSources,
+            SkipRecords skip, Set<String> skipImports, HandlerMode handlers, String trials) {
+            this(table, createTable, retryTimeout, unguardedDataSources, skip, skipImports, handlers, trials, false);
         }
 
         /** Leaves trials off. */
@@ -148,7 +156,8 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
 
         JdbcOptions jdbcOptions() {
             JdbcOptions options = new JdbcOptions().table(table).createTable(createTable).retryTimeout(retryTimeout)
-                .skip(skip).skipImports(skipImports.toArray(String[]::new));
+                .skip(skip).skipImports(skipImports.toArray(String[]::new))
+                .independentPartitions(independentPartitions);
             return trials == null ? options : options.trials(trials);
         }
     }
