@@ -13,6 +13,8 @@ import waltz
 
 ALL_PARTITIONS = -1
 """A service with this partition mounts all partitions, and makes each transfer in the partition of its payer."""
+SEPARATE_PARTITIONS = -2
+"""The same, and each payee is in the partition of its payer, so partitions share no rows."""
 
 READ = "SELECT cents FROM accounts WHERE id = %s"
 POST = "UPDATE accounts SET cents = cents + %s WHERE id = %s"
@@ -59,14 +61,19 @@ def with_outbox(service: Service) -> Transfer:
 
 def with_waltz(nodes: str, service: Service) -> Transfer:
     # `mixed.py` also runs this with the previous release, which may lack the option.
-    options: dict[str, Any] = {"trials": "bank"} if service.kind == "trials" else {}
+    options: dict[str, Any] = {"trials": "bank"} if service.kind in ("trials", "independent") else {}
+    if service.kind == "independent":
+        options["independent_partitions"] = True
     database = waltz.Database(lambda: connect(service.port, service.database), apply, pool_size=service.pool, **options)
-    has_all, timeout = service.partition == ALL_PARTITIONS, service.timeout_ms / 1000 or None
+    has_all = service.partition in (ALL_PARTITIONS, SEPARATE_PARTITIONS)
+    timeout = service.timeout_ms / 1000 or None
     client = waltz.connect(nodes, callbacks=database, partitions="all" if has_all else str(service.partition))
     client.flush()
 
     def transfer(request: Request) -> int:
         decisions = 0
+        if service.partition == SEPARATE_PARTITIONS:
+            request = request._replace(payee=request.payee - (request.payee - request.payer) % client.partitions)
 
         def decide(decision: waltz.Decision) -> None:
             nonlocal decisions

@@ -4,7 +4,8 @@ An instance gets the nodes as its argument, and reads one command from each line
 
 `open NAME KIND PORT DATABASE PARTITION POOL TIMEOUT_MS`
     Opens a service with its own pool and client, and prints `ready`. KIND is `outbox`, `waltz`, `trials`, or in
-    Python `bare`. A timeout of 0 is the stack's default. One process has several services, so a JVM warms up once.
+    Python `bare` or `independent`. A timeout of 0 is the stack's default. One process has several services, so a JVM
+    warms up once.
 `run NAME CALLERS PAYERS SECONDS`
     Each caller makes one transfer after another. Prints the number of decisions, and the microseconds of each transfer.
 `call NAME ID PAYER PAYEE MILLIS`
