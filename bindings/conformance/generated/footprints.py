@@ -30,10 +30,13 @@ def is_private(case: Case, read: Read) -> bool:
     return read.scope == "own" and not any(read.table in written_tables(case, step) for step in crossing)
 
 
+def applies_to_shared_rows(case: Case) -> bool:
+    return any(step.scope != "own" for operation in case.operations for step in operation.steps)
+
+
 def shares_rows(case: Case) -> bool:
-    scopes = {step.scope for operation in case.operations for step in operation.steps}
-    scopes |= {read.scope for operation in case.operations for read in operation.reads}
-    return bool(scopes - {"own"})
+    reads_shared_rows = any(read.scope != "own" for operation in case.operations for read in operation.reads)
+    return reads_shared_rows or applies_to_shared_rows(case)
 
 
 def read_locks(operation: Operation, slot: int) -> list[waltz.Lock]:

@@ -24,6 +24,8 @@ from .sessions import hold_lock, migrate
 # Only a failing case waits for the long timeout.
 _LONG_TIMEOUT = 30
 _SHORT_TIMEOUT = 0.15
+_SLOW_MIGRATION = 2
+"""A migration holds locks too, but one that takes fewer seconds is no reason for a timeout."""
 
 
 def run(case: Case, engine: Engine, node: str, partitions: range, history: History) -> None:
@@ -106,10 +108,14 @@ class _Schedule:
     def _migrate(self, number: int, is_ready: threading.Event) -> None:
         migration = self._case.schedule[number]
         assert isinstance(migration, Migration)
+        began = time.monotonic()
         try:
             migrate(self._engine, self._plans[number], migration.pause, is_ready)
         except self._engine.errors as error:
             raise Fault("a migration has failed", f"migration {number}: {error!r}") from None
+        ended = time.monotonic()
+        if ended - began > _SLOW_MIGRATION:
+            self._history.holds.append((began, ended))
 
     def _hold(self, number: int, is_ready: threading.Event) -> None:
         hold = self._case.schedule[number]

@@ -10,7 +10,7 @@ from datetime import datetime, timezone
 
 from .case import Call, Case, Read
 from .events import conclude
-from .footprints import is_private
+from .footprints import applies_to_shared_rows, is_private
 from .history import Entry, Fault, History, Outcome
 from .rows import Rows
 from .serial import SerialDatabase
@@ -101,9 +101,17 @@ class _Search:
 
     def _observe(self, observation: _Observation) -> str | None:
         reads = self._case.operations[observation.call.operation].reads
+        if self._may_see_read_only_anomaly(observation.call):
+            reads = tuple(read for read in reads if is_private(self._case, read))
         mismatch = self._compare_reads(observation, reads)
         is_rejected = observation.outcome.error is not None and not observation.outcome.has_timed_out
         return mismatch or (self._compare_error(observation) if is_rejected else None)
+
+    def _may_see_read_only_anomaly(self, call: Call) -> bool:
+        """PostgreSQL's snapshots can show a batch without one of another partition that is serialized before it."""
+        case = self._case
+        has_concurrent_batches = case.dialect == "postgresql" and case.partitions > 1 and applies_to_shared_rows(case)
+        return has_concurrent_batches and not case.instances[call.instance].has_trials
 
     def _compare_decision(self, entry: Entry) -> str | None:
         """A decision's rows must still be the same when its transaction is applied.
