@@ -7,7 +7,7 @@ from typing import cast
 
 import pytest
 from harness.databases import Database, MySql, Postgres, Sqlite
-from harness.deployment import Deployment, Processes
+from harness.deployment import Deployment, Options, Processes
 from harness.drivers import DRIVERS, Driver
 from harness.scenario import Scenario
 from harness.waiting import IS_LONG
@@ -26,6 +26,9 @@ _MATRIX = [
 
 
 def _applies(item: pytest.Function) -> bool:
+    # The generated test has no drivers.
+    if "deployment" not in item.fixturenames:
+        return True
     driver, dialect = cast(tuple[Driver, str], item.callspec.getparam("deployment"))
     if any(dialect not in mark.args for mark in item.iter_markers("only_on")):
         return False
@@ -107,7 +110,8 @@ def scenario(
 ) -> Iterator[Scenario]:
     for consumer in deployment.running:
         consumer.forget_output()
-    deployment.has_trials = lambda _: _has_trials(request.node)
+    deployment.options = Options(has_trials=_has_trials(request.node))
+    deployment.own_options.clear()
     current = Scenario(deployment, tmp_path_factory.mktemp("switches"))
     yield current
     current.turn_off_switches()
@@ -120,3 +124,4 @@ def scenario(
             print(f"Errors of steps: {consumer.events('raised')[-3:]}\nEnd of the log:\n{consumer.log.read()[-3000:]}")
         # The next scenario must not inherit a consumer that hangs.
         deployment.kill_instances()
+    current.clean_up()

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from .consumer import Consumer
 from .scenario import Row, Scenario
 from .steps import comment, insert, sql
-from .submissions import VALUE, Submission
+from .submissions import VALUE, Submission, query
 from .waiting import until
 
 _ACCOUNTS, _OPENING_BALANCE = 3, 10
@@ -83,7 +83,7 @@ class Bank:
     def _new_transfer(self) -> Submission:
         name, amount = f"transfer-{len(self._transfers)}", self._random.randint(1, _OPENING_BALANCE)
         payer, payee = self._random.sample(range(_ACCOUNTS), 2)
-        query = f"SELECT balance - {amount} FROM bank WHERE {self._rows} AND id = {payer}"
+        left = query(f"SELECT balance - {amount} FROM bank WHERE {self._rows} AND id = {payer}")
         # A row with a generated key ends its trial, so most transfers insert none.
         reads_id = self._random.random() < 0.2
         steps = [
@@ -91,7 +91,7 @@ class Bank:
             sql(f"UPDATE bank SET balance = balance - {amount} WHERE {self._rows} AND id = {payer}"),
             sql(f"UPDATE bank SET balance = balance + {amount} WHERE {self._rows} AND id = {payee}"),
         ]
-        submission = Submission(name, self._scenario.partition, query, steps, reads_id, self._has_locks)
+        submission = Submission(name, self._scenario.partition, [left], steps, reads_id, self._has_locks)
         self._transfers[name] = _Transfer(payer, payee, amount, submission)
         return submission
 

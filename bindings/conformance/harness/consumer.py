@@ -72,6 +72,15 @@ class Consumer:
         for _ in submissions:
             self.reply()
 
+    def call(self, submission: Submission) -> str:
+        """Submits one decision, and returns its outcome."""
+        self.submit(submission)
+        return self.await_outcomes(submission)[0]
+
+    def await_pending(self, count: int) -> None:
+        """Waits until the client has this many calls that have not ended."""
+        until(lambda: int(self.ask("pending")) >= count, f"{count} pending calls")
+
     def outcomes(self) -> dict[str, str]:
         """The outcomes of the submissions that have ended, by name."""
         return dict(event.split(" ", 1) for event in self.events("outcome"))

@@ -65,6 +65,7 @@ class ServerDatabase(Database):
     """A pattern for the server's reply to a writer while it is read-only."""
     sleep_function: str
     _lock_waits: str
+    _count_row_lock_waits: str
 
     def __init__(self, server: Server) -> None:
         self._server = server
@@ -76,8 +77,33 @@ class ServerDatabase(Database):
     def read_only(self) -> contextlib.AbstractContextManager[None]:
         """Refuses the consumers' writes for the duration of the block."""
 
+    def waits_for_tables(self) -> int:
+        return len(self._server.execute(self._lock_waits))
+
     def has_wait_for_table(self) -> bool:
-        return bool(self._server.execute(self._lock_waits))
+        return self.waits_for_tables() > 0
+
+    def has_wait_for_lock(self) -> bool:
+        """Whether a session waits for a row, or on PostgreSQL for any lock."""
+        return int(self.execute(self._count_row_lock_waits)[0][-1]) > 0
+
+    @contextlib.contextmanager
+    def locking(self, table: str, id: int) -> Iterator[None]:
+        """A session that has nothing to do with Waltz locks a row for the duration of the block."""
+        with contextlib.closing(self._server.connect()) as connection:
+            execute(connection, "BEGIN")
+            assert execute(connection, f"SELECT 1 FROM {table} WHERE id = {id} FOR UPDATE")
+            yield
+
+    @contextlib.contextmanager
+    def locking_tables(self, *tables: str) -> Iterator[None]:
+        """Like `locking`, for whole tables, which MySQL locks in the order of their names. It wins any deadlock."""
+        with contextlib.closing(self._server.connect()) as connection:
+            if self.dialect == "postgresql":
+                execute(connection, f"BEGIN; SET LOCAL deadlock_timeout = '1min'; LOCK {', '.join(tables)}")
+            else:
+                execute(connection, "LOCK TABLES " + ", ".join(f"{table} WRITE" for table in tables))
+            yield
 
     def kill_and_restart(self) -> None:
         self._connection.close()
@@ -120,6 +146,7 @@ class Postgres(ServerDatabase):
     # Unlike an identity column's sequence, this one continues in a copy of the table.
     _generated_key = "BIGINT DEFAULT nextval('row_ids') PRIMARY KEY"
     _lock_waits = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'relation' AND backend_type = 'client backend'"
+    _count_row_lock_waits = "SELECT COUNT(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'"
 
     def __init__(self) -> None:
         super().__init__(PostgresServer())
@@ -151,6 +178,8 @@ class MySql(ServerDatabase):
     sleep_function = "SLEEP"
     _generated_key = "BIGINT AUTO_INCREMENT PRIMARY KEY"
     _lock_waits = "SELECT 1 FROM information_schema.processlist WHERE state = 'Waiting for table metadata lock'"
+    # `information_schema.innodb_trx` is a cache that is never refreshed while it is polled.
+    _count_row_lock_waits = "SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'"
 
     def __init__(self) -> None:
         super().__init__(MySqlServer())

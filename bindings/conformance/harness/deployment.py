@@ -3,7 +3,8 @@
 import contextlib
 import itertools
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
 import waltz
@@ -12,10 +13,24 @@ from .consumer import Consumer
 from .databases import Database, Postgres
 from .drivers import Driver
 from .node import Node
-from .waiting import IS_LONG, TIMEOUT
+from .waiting import IS_LONG, TIMEOUT, until
 
-_PARTITIONS = 192 if IS_LONG else 128
+_PARTITIONS = 384 if IS_LONG else 192
 """Each scenario takes one or a few."""
+
+
+@dataclass(frozen=True)
+class Options:
+    """What an instance is started with."""
+
+    has_trials: bool
+    has_independent_partitions: bool = False
+    mount_timeout: int = 30
+    """In seconds."""
+
+    def arguments(self) -> list[str]:
+        partitions = "independent" if self.has_independent_partitions else "shared"
+        return ["bank" if self.has_trials else "", partitions, f"{self.mount_timeout}s"]
 
 
 class Processes:
@@ -53,9 +68,11 @@ class Deployment:
     def __init__(self, driver: Driver, database: Database, processes: Processes, folder: Path) -> None:
         self.driver, self.database, self._processes = driver, database, processes
         self.running: list[Consumer] = []
-        self.has_trials: Callable[[int], bool] = lambda _: False
-        """Whether the instance with a given number should have trials. It restarts at its next use if necessary."""
-        self._started_with_trials: dict[Consumer, bool] = {}
+        self.options = Options(has_trials=False)
+        """An instance that was started with other options restarts at its next use."""
+        self.own_options: dict[int, Options] = {}
+        """The exceptions from `options`, by the number of the instance."""
+        self._started_with: dict[Consumer, Options] = {}
         self.unused_partitions = iter(range(1, _PARTITIONS))
         self._statements = "prepared"
         database.reset()
@@ -65,7 +82,7 @@ class Deployment:
     def instance(self, number: int) -> Consumer:
         while len(self.running) <= number:
             self._start_instance(len(self.running))
-        if self._started_with_trials[self.running[number]] != self.has_trials(number):
+        if self._started_with[self.running[number]] != self._options_of(number):
             self._stop_instance(number)
             self._start_instance(number)
         return self.running[number]
@@ -103,18 +120,23 @@ class Deployment:
             self.client.close()
             self.node.kill()
 
+    def _options_of(self, number: int) -> Options:
+        return self.own_options.get(number, self.options)
+
     def _start_instance(self, number: int) -> None:
         consumer = self._processes.take(self.driver)
         self.running.insert(number, consumer)
-        has_trials = self._started_with_trials[consumer] = self.has_trials(number)
+        options = self._started_with[consumer] = self._options_of(number)
         consumer.forget_output()
-        consumer.send("start", self.node.address, self.database.url, self._statements, "bank" if has_trials else "")
+        consumer.send("start", self.node.address, self.database.url, self._statements, *options.arguments())
         # Spring needs many seconds of processor time to start, and other drivers start at the same time.
         consumer.reply(5 * TIMEOUT)
         # Some drivers create the marks table when they first need it. Partition 0 always stays empty.
         consumer.ask("mount", 0)
+        # On a busy machine, `flush` alone could run into a short mount timeout.
+        until(lambda: not consumer.ask("health"), "the instance to become healthy")
         consumer.ask("flush")
-        if has_trials:
+        if options.has_trials:
             # A JVM loads classes in its first decision. That can take longer than a trial allows, so it may fail.
             consumer.begin_decision(0, outcome="decline")
             consumer.reply()

@@ -27,10 +27,21 @@ class Driver:
     """The most demanding `pool_mode` that the driver supports."""
     hooks: tuple[str, ...] = ()
     """The framework's hooks that can write, as arguments of the verb `hook`."""
+    reads: tuple[str, ...] = ()
+    """Which of the optional verbs `cursor`, `copy` and `call` its API offers to a decision."""
 
 
-def _python(name: str, dialects: tuple[str, ...], program: str, *arguments: str, hooks: tuple[str, ...] = ()) -> Driver:
-    return Driver(name, (sys.executable, str(_CONSUMERS / "python" / program), *arguments), dialects, hooks=hooks)
+def _python(
+    name: str,
+    dialects: tuple[str, ...],
+    program: str,
+    *arguments: str,
+    hooks: tuple[str, ...] = (),
+    has_callproc: bool = False,
+) -> Driver:
+    command = sys.executable, str(_CONSUMERS / "python" / program), *arguments
+    reads = ("cursor", "copy", "call") if has_callproc else ("cursor", "copy")
+    return Driver(name, command, dialects, hooks=hooks, reads=reads)
 
 
 def _java(name: str, dialects: tuple[str, ...], main: str, *arguments: str, hooks: tuple[str, ...] = ()) -> Driver:
@@ -38,7 +49,7 @@ def _java(name: str, dialects: tuple[str, ...], main: str, *arguments: str, hook
     classpath = os.environ.get("WALTZ_TEST_CLASSPATH", f"{built}/classes:{built}/dependency/*")
     options = "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-cp", classpath
     command = "java", *options, f"conformance.{main}", *arguments
-    return Driver(name, command, dialects, reuses_process=True, hooks=hooks)
+    return Driver(name, command, dialects, reuses_process=True, hooks=hooks, reads=("cursor", "call"))
 
 
 DRIVERS = [
@@ -52,14 +63,14 @@ DRIVERS = [
     ),
     _python("sqlite3", ("sqlite",), "dbapi_consumer.py", "sqlite3"),
     _python("psycopg", ("postgresql",), "dbapi_consumer.py", "psycopg"),
-    _python("psycopg2", ("postgresql",), "dbapi_consumer.py", "psycopg2"),
+    _python("psycopg2", ("postgresql",), "dbapi_consumer.py", "psycopg2", has_callproc=True),
     _python("pymysql", ("mysql",), "dbapi_consumer.py", "pymysql"),
     _python("sqlalchemy_sync", _ALL, "sqlalchemy_consumer.py", hooks=_SQLALCHEMY_HOOKS),
     _python("sqlalchemy_async", _ALL, "sqlalchemy_async_consumer.py", "asyncpg", hooks=_SQLALCHEMY_HOOKS),
     _python(
         "sqlalchemy_async_psycopg", ("postgresql",), "sqlalchemy_async_consumer.py", "psycopg", hooks=_SQLALCHEMY_HOOKS
     ),
-    _python("django", _ALL, "django_consumer.py", hooks=("on_commit", "post_save")),
+    _python("django", _ALL, "django_consumer.py", hooks=("on_commit", "post_save"), has_callproc=True),
     _java("jdbc", _ALL, "JdbcConsumer"),
     _java("spring_template", _ALL, "SpringConsumer", "template", hooks=_SPRING_HOOKS),
     _java("spring_jpa", _SERVERS, "SpringConsumer", "jpa", hooks=_SPRING_HOOKS),

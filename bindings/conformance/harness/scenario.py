@@ -10,6 +10,7 @@ from .consumer import Consumer
 from .databases import ServerDatabase
 from .deployment import Deployment
 from .steps import Step, Switch, insert, sql
+from .submissions import ANY_NUMBER, Submission
 from .waiting import TIMEOUT, until
 
 Row = tuple[int, str]
@@ -29,6 +30,7 @@ class Scenario:
         self.partition = next(deployment.unused_partitions)
         self._folder = folder
         self._switches: list[Switch] = []
+        self._cleanups: list[str] = []
         self._expected: list[Row] = []
         self._length = 0
 
@@ -49,6 +51,27 @@ class Scenario:
         for switch in self._switches:
             switch.turn_off()
 
+    def create(self, kind: str, name: str, definition: str = "") -> None:
+        """Creates an object of the database, such as a table, that is dropped after the scenario.
+
+        A function or a trigger that stayed would keep the decisions of later scenarios from sharing trials.
+        """
+        self.database.execute(f"CREATE {kind} {name} {definition}")
+        cascade = " CASCADE" if self.database.dialect == "postgresql" else ""
+        self._cleanups.append(f"DROP {kind} IF EXISTS {name.partition('(')[0]}{cascade}")
+
+    def create_table(self, prefix: str, columns: str, *rows: str) -> str:
+        """Returns the table's name, which is new, so that no driver has a prepared statement for it."""
+        name = f"{prefix}_{self.partition}"
+        self.create("TABLE", name, f"({columns})")
+        for row in rows:
+            self.database.execute(f"INSERT INTO {name} VALUES ({row})")
+        return name
+
+    def clean_up(self) -> None:
+        while self._cleanups:
+            self.database.execute(self._cleanups.pop())
+
     def append(self, count: int) -> None:
         """Appends ordinary transactions. Each inserts one row, whose note is the transaction's id."""
         self._append([([insert(str(id))], [str(id)]) for id in range(self._length, self._length + count)])
@@ -65,6 +88,20 @@ class Scenario:
         """A decision notes how many rows it saw. After ordinary transactions only, that must be its own id."""
         self._expected += [(id, str(id)) for id in range(self._length, self._length + count)]
         self._length += count
+
+    def queue(self, consumer: Consumer, *submissions: Submission) -> None:
+        """Lets the decisions wait in this order, so that one trial finds them all when it begins.
+
+        They wait behind a call whose `apply` fails, because no decision joins a trial after that.
+        """
+        gate = self.switch()
+        blocker = Submission(gate.path.name, self.partition, [ANY_NUMBER], [Step("fail")], gate=gate)
+        consumer.submit(blocker)
+        until(lambda: consumer.arrivals(gate), "the first decision to begin")
+        for count, submission in enumerate(submissions, start=2):
+            consumer.submit(submission)
+            consumer.await_pending(count)
+        gate.turn_off()
 
     def mount(self, instance: int = 0, siblings: Sequence["Scenario"] = ()) -> Consumer:
         """Has an instance consume the partition. What was appended before reaches it as one batch."""

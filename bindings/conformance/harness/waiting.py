@@ -18,3 +18,9 @@ def until(condition: Callable[[], object], what: str, timeout: float = TIMEOUT) 
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
         time.sleep(pause)
         pause = min(2 * pause, 0.1)
+
+
+def allow_time_for(condition: Callable[[], object], seconds: float) -> None:
+    """Gives a race the time to go wrong. Returns as soon as the condition holds, and does not fail if it never does."""
+    deadline = time.monotonic() + seconds
+    until(lambda: condition() or time.monotonic() > deadline, "the time to pass")

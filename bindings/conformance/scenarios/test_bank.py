@@ -5,6 +5,7 @@ import time
 
 import pytest
 from harness.bank import Bank
+from harness.deployment import Options
 from harness.scenario import Scenario
 from harness.waiting import IS_LONG, TIMEOUT, until
 
@@ -15,7 +16,7 @@ OUTAGE_SECONDS = 3
 
 
 def test_instances_with_and_without_trials_share_a_database(scenario: Scenario) -> None:
-    scenario.deployment.has_trials = lambda number: number == 0
+    scenario.deployment.own_options[1] = Options(has_trials=False)
     bank = Bank(scenario, instances=2, callers=4, has_locks=True)
 
     for _ in range(5 if IS_LONG else 1):

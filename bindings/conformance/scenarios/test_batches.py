@@ -41,13 +41,14 @@ def test_a_batch_that_exhausts_the_locks_is_split(scenario: Scenario) -> None:
 @pytest.mark.only_on("mysql")
 def test_a_swallowed_error_of_a_large_batch_loses_no_row(scenario: Scenario) -> None:
     """A real limit would need other settings of the server, so a function reports a full binary log cache."""
-    scenario.database.execute("DROP FUNCTION IF EXISTS insert_unless_full")
-    scenario.database.execute(
-        "CREATE FUNCTION insert_unless_full(part INTEGER, id BIGINT) RETURNS INTEGER BEGIN"
+    scenario.create(
+        "FUNCTION",
+        "insert_unless_full(part INTEGER, id BIGINT)",
+        "RETURNS INTEGER BEGIN"
         # While a batch is applied, `next_id` is -2 minus its first id.
         " IF id + 2 + (SELECT next_id FROM waltz_marks WHERE partition_id = part) >= 3 THEN"
         " SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1197, MESSAGE_TEXT = 'the cache is full'; END IF;"
-        " INSERT INTO applied (partition_id, transaction_id, note) VALUES (part, id, 'called'); RETURN 1; END"
+        " INSERT INTO applied (partition_id, transaction_id, note) VALUES (part, id, 'called'); RETURN 1; END",
     )
     for id in range(12):
         scenario.append_script(

@@ -140,7 +140,7 @@ def test_a_connection_falls_silent_in_a_decision(scenario: Scenario) -> None:
 
     with scenario.server.proxy.silence():
         gate.turn_off()
-        if scenario.deployment.has_trials(0):
+        if scenario.deployment.options.has_trials:
             # The time limit of a tried decision ends before a silent connection is detected.
             assert re.match("failed .*the decision was interrupted", consumer.reply())
             consumer.begin_decision(scenario.partition)

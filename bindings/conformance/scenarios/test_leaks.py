@@ -51,7 +51,7 @@ def test_no_setting_reaches_apply_or_a_decision(scenario: Scenario) -> None:
     in_decision = proxy.watch_replies(RESULT)
     consumer.decide(scenario.partition, report)
     # A tried decision runs inside the database transaction that holds the mark.
-    assert not unexpected(in_decision, OF_BATCHES if scenario.deployment.has_trials(0) else OF_DRIVERS)
+    assert not unexpected(in_decision, OF_BATCHES if scenario.deployment.options.has_trials else OF_DRIVERS)
 
 
 @pytest.mark.only_on("postgresql")

@@ -6,11 +6,13 @@ PostgreSQL shows such a table as empty, without an error. MySQL usually fails th
 import contextlib
 import re
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness.migrations import MIGRATIONS
 from harness.scenario import Scenario
-from harness.steps import Switch, wait
+from harness.steps import Switch, comment, wait
+from harness.submissions import VALUE, Submission, query
 from harness.waiting import until
 
 pytestmark = [pytest.mark.only_on("postgresql", "mysql"), pytest.mark.always_on("postgresql")]
@@ -75,3 +77,25 @@ def test_a_prepared_query_of_a_decision_survives_a_new_result_type(scenario: Sce
         assert consumer.decide(scenario.partition, query) == id
     scenario.expect_decisions(runs + 4)
     scenario.await_all_applied_once()
+
+
+@pytest.mark.also_with_trials
+def test_a_decision_that_deadlocks_with_a_migration_is_repeated(scenario: Scenario) -> None:
+    """They use two tables in opposite orders. A lock on a third table pauses the decision between the two."""
+    first, second, pause = (scenario.create_table(name, "id INTEGER", "1") for name in ("first", "second", "pause"))
+    reads = [query(f"SELECT COUNT(*) FROM {table}") for table in (second, pause, first)]
+    consumer, call = scenario.mount(), Submission("call", scenario.partition, reads, [comment(VALUE)])
+
+    def migrate() -> None:
+        with scenario.server.locking_tables(first, second):
+            pass
+
+    with ThreadPoolExecutor() as threads, scenario.server.locking_tables(pause):
+        consumer.submit(call)
+        until(scenario.server.has_wait_for_table, "the decision to pause")
+        migration = threads.submit(migrate)
+        until(lambda: scenario.server.waits_for_tables() == 2, "the migration to wait for the decision")
+
+    migration.result()
+    assert consumer.await_outcomes(call) == ["0"]
+    assert len(consumer.events("waiting")) > 1, "the decision was the victim"

@@ -8,7 +8,7 @@ from harness.consumer import Consumer
 from harness.proxy import Cut
 from harness.scenario import Scenario
 from harness.steps import Step, comment, insert, sql, wait
-from harness.submissions import UNREAD_ID, VALUE, Submission
+from harness.submissions import UNREAD_ID, VALUE, Submission, assert_failed, query
 from harness.waiting import until
 
 pytestmark = pytest.mark.with_trials
@@ -23,10 +23,10 @@ def counting(scenario: Scenario, name: object, *steps: Step, reads_id: bool = Fa
 
     Unless `apply` reads the id, the row has an explicit key, because a generated key would end the trial.
     """
-    query = f"SELECT COUNT(*) FROM applied WHERE partition_id = {scenario.partition}"
+    count = query(f"SELECT COUNT(*) FROM applied WHERE partition_id = {scenario.partition}")
     row = f"{VALUE} - 1000 * {scenario.partition}, {scenario.partition}, {UNREAD_ID}, '{VALUE}'"
     note = insert(VALUE) if reads_id else sql(f"INSERT INTO applied VALUES ({row})")
-    return Submission(str(name), scenario.partition, query, [comment(VALUE), note, *steps], reads_id)
+    return Submission(str(name), scenario.partition, [count], [comment(VALUE), note, *steps], reads_id)
 
 
 def assert_only_committed(scenario: Scenario, consumer: Consumer, submissions: list[Submission]) -> None:
@@ -37,10 +37,6 @@ def assert_only_committed(scenario: Scenario, consumer: Consumer, submissions: l
     consumer.ask("flush")
     assert scenario.rows() == [(submissions[outcomes.index(str(id))].stored_id(id), str(id)) for id in ids]
     assert not consumer.ask("stall", scenario.partition)
-
-
-def assert_failed(outcome: str, error: str) -> None:
-    assert re.match(f"(?i)failed .*({error})", outcome), outcome
 
 
 def create_orders(scenario: Scenario) -> None:
@@ -120,9 +116,8 @@ def test_a_slow_decision_fails_alone(scenario: Scenario, where: str) -> None:
     if where == "statement":
         gate.turn_off()
         # The harness gives up on the other decisions long before this statement ends.
-        slow = replace(
-            slow, query=f"SELECT COUNT(*) FROM (SELECT {scenario.server.sleep_function}(90) AS slept) AS slow"
-        )
+        sleep = query(f"SELECT COUNT(*) FROM (SELECT {scenario.server.sleep_function}(90) AS slept) AS slow")
+        slow = replace(slow, reads=[sleep])
 
     consumer.submit(*others[:2], slow)
     until(lambda: consumer.arrivals(gate), "the slow decision to begin")
@@ -139,6 +134,7 @@ def test_a_decision_cannot_write(scenario: Scenario) -> None:
     writes = [deposit]
     if scenario.database.dialect == "postgresql":
         writes.append(f"WITH changed AS ({deposit} RETURNING 1) SELECT COUNT(*) FROM changed")
+        writes.append(f"DO 'BEGIN {deposit}; END'")
     others = [counting(scenario, name) for name in range(len(writes))]
 
     for other, write in zip(others, writes, strict=True):
@@ -157,8 +153,7 @@ def test_a_decision_cannot_write_through_a_function(scenario: Scenario) -> None:
     body = f"BEGIN {scenario.open_account().argument}; RETURN 0; END"
     is_postgres = scenario.database.dialect == "postgresql"
     definition = f"LANGUAGE plpgsql AS $$ {body} $$" if is_postgres else body
-    scenario.database.execute(f"DROP FUNCTION IF EXISTS {function}")
-    scenario.database.execute(f"CREATE FUNCTION {function}() RETURNS BIGINT {definition}")
+    scenario.create("FUNCTION", f"{function}()", f"RETURNS BIGINT {definition}")
 
     consumer.begin_decision(scenario.partition, query=f"SELECT {function}()")
 

@@ -11,12 +11,12 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use waltz_client::{
     CallbackError, Client, Decided, OutcomeError, PartitionId, PartitionLocalLock, Partitions,
-    Transaction, TransactionBuilder, Utf8, read_settings,
+    SubmitOptions, Transaction, TransactionBuilder, Utf8, read_settings,
 };
 use waltz_sql::sqlx::{
     self, AssertSqlSafe, Encode, FromRow, IntoArguments, MySql, Pool, Postgres, Sqlite, Type,
 };
-use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlDatabase, SqlOptions};
+use waltz_sql::{Connection, Reader, SqlApply, SqlCallbacks, SqlDatabase, SqlOptions};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The header of transactions whose id `apply` must not read.
@@ -159,11 +159,35 @@ where
     reply_to(client.submit_fn(partition, count_rows).await)
 }
 
-/// Starts a decision that appends a script with the result of a query, and emits its outcome later.
+/// Performs the reads of a decision, and returns the last number that was read.
+async fn perform_reads<DB: SqlDatabase>(
+    reads: &str,
+    rows: &mut Reader<DB>,
+) -> Result<i64, CallbackError>
+where
+    for<'r> (i64,): FromRow<'r, DB::Row>,
+    DB::Arguments: IntoArguments<DB>,
+{
+    let mut value: i64 = 0;
+    for read in reads.split('~') {
+        let (verb, argument) = read.split_once('|').ok_or("a read needs a verb")?;
+        let statement = AssertSqlSafe(argument.to_owned());
+        match verb {
+            "query" => value = rows.fetch_one(sqlx::query_scalar(statement)).await?,
+            "sql" => rows.execute(statement).await?,
+            "fail" => return Err("scripted refusal".into()),
+            _ => return Err(format!("unknown verb {verb}").into()),
+        }
+    }
+    Ok(value)
+}
+
+/// Starts a decision that appends a script with the number that it reads, and emits its outcome
+/// later.
 fn submit<DB: SqlDatabase>(
     client: &Client,
     database: &SqlCallbacks<DB, Scripts>,
-    [name, partition, header, arguments @ ..]: [&str; 7],
+    [name, partition, timeout, header, arguments @ ..]: [&str; 8],
 ) -> anyhow::Result<()>
 where
     for<'q> String: Encode<'q, DB> + Type<DB>,
@@ -173,11 +197,11 @@ where
     let (database, header, arguments) =
         (database.clone(), header.parse()?, arguments.map(str::to_owned));
     let append_script = move |mut builder: TransactionBuilder| {
-        let (database, [lock, gate, query, script]) = (database.clone(), arguments.clone());
+        let (database, [lock, gate, reads, script]) = (database.clone(), arguments.clone());
         async move {
             let mut rows = database.read(&mut builder).await?;
             wait_at(&gate).await;
-            let value: i64 = rows.fetch_one(sqlx::query_scalar(AssertSqlSafe(query))).await?;
+            let value = perform_reads(&reads, &mut rows).await?;
             if value < 0 {
                 return Ok(builder.decline(value));
             }
@@ -189,8 +213,12 @@ where
             Ok(builder.commit(value))
         }
     };
-    let (name, call) =
-        (name.to_owned(), client.submit_fn(PartitionId(partition.parse()?), append_script));
+    let options = match timeout {
+        "" => SubmitOptions::default(),
+        seconds => SubmitOptions::default().timeout(Duration::from_secs(seconds.parse()?)),
+    };
+    let call = client.submit_fn_with(PartitionId(partition.parse()?), options, append_script);
+    let name = name.to_owned();
     tokio::spawn(async move {
         let reply = reply_to(call.await);
         emit("outcome", format!("{name} {reply}"));
@@ -211,20 +239,19 @@ fn reply_to(outcome: Result<Decided<i64>, OutcomeError>) -> String {
 
 /// Serves one application from `start` to `stop`. An error ends the process, which the harness
 /// reports.
-async fn serve<DB: SqlDatabase>(server: &str, url: &str, trials: &str) -> anyhow::Result<()>
+async fn serve<DB: SqlDatabase>(
+    url: &str,
+    options: SqlOptions,
+    settings: &[(String, String)],
+) -> anyhow::Result<()>
 where
     for<'q> String: Encode<'q, DB> + Type<DB>,
     for<'r> (i64,): FromRow<'r, DB::Row>,
     DB::Arguments: IntoArguments<DB>,
 {
-    let options = match trials {
-        "" => SqlOptions::default(),
-        service => SqlOptions::default().trials(service),
-    };
     let database = SqlCallbacks::with_options(Pool::<DB>::connect(url).await?, Scripts, options);
     database.migrate().await?;
-    let settings = [("server".into(), server.into()), ("partitions".into(), "none".into())];
-    let config = read_settings(std::iter::empty(), &settings)?;
+    let config = read_settings(std::iter::empty(), settings)?;
     let client = Client::connect(config, database.clone()).await?;
     emit("ok", "");
     for line in std::io::stdin().lines() {
@@ -241,6 +268,8 @@ where
                 let partition = PartitionId(partition.parse()?);
                 reply = client.standstills().remove(&partition).unwrap_or_default();
             }
+            ["health"] => reply = client.health().problem().unwrap_or_default(),
+            ["pending"] => reply = client.pending().to_string(),
             ["decide", partition, gate, outcome, query] => {
                 let partition = PartitionId(partition.parse()?);
                 reply = decide(&client, &database, partition, [gate, outcome, query]).await;
@@ -260,12 +289,22 @@ where
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let line = std::io::stdin().lines().next().context("there is no command")??;
-    let ["start", server, url, _, trials] = line.split('\t').collect::<Vec<_>>()[..] else {
+    let fields: Vec<_> = line.split('\t').collect();
+    let ["start", server, url, _, trials, partitions, mount_timeout] = fields[..] else {
         bail!("the first command must be `start`, not {line:?}");
     };
+    let mut options = SqlOptions::default();
+    if !trials.is_empty() {
+        options = options.trials(trials);
+    }
+    if partitions == "independent" {
+        options = options.independent_partitions();
+    }
+    let settings = [("server", server), ("partitions", "none"), ("mount_timeout", mount_timeout)]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()));
     match url.split_once(':') {
-        Some(("postgresql", _)) => serve::<Postgres>(server, url, trials).await,
-        Some(("mysql", _)) => serve::<MySql>(server, url, trials).await,
-        _ => serve::<Sqlite>(server, url, trials).await,
+        Some(("postgresql", _)) => serve::<Postgres>(url, options, &settings).await,
+        Some(("mysql", _)) => serve::<MySql>(url, options, &settings).await,
+        _ => serve::<Sqlite>(url, options, &settings).await,
     }
 }

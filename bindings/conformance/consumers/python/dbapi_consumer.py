@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
-from protocol import ENFORCE_FOREIGN_KEYS, Request, Submission, id_of, run_script, serve, wait_at
+from protocol import ENFORCE_FOREIGN_KEYS, Request, Settings, Submission, id_of, read_copy, run_script, serve, wait_at
 
 import waltz
 
@@ -64,14 +64,44 @@ class Actions:
         return self.rows.execute("SELECT 1")._target.connection
 
 
+@dataclass
+class Reads:
+    rows: waltz.Statements
+
+    def sql(self, statement: str) -> None:
+        self.rows.execute(statement)
+
+    def query(self, query: str) -> int:
+        return int(self.rows.execute(query).fetchone()[0])
+
+    def cursor(self, query: str) -> int:
+        if MODULE.__name__ == "sqlite3":
+            return int(next(self._connection().cursor().execute(query))[0])
+        kind = MODULE.cursors.SSCursor if MODULE.__name__ == "pymysql" else "streamed"
+        with self._connection().cursor(kind) as cursor:
+            cursor.execute(query)
+            return int(next(iter(cursor))[0])
+
+    def copy(self, statement: str) -> int:
+        return read_copy(self._connection().cursor(), statement)
+
+    def call(self, function: str) -> int:
+        cursor = self._connection().cursor()
+        cursor.callproc(function)
+        return int(cursor.fetchone()[0])
+
+    def _connection(self) -> Any:
+        return self.rows.execute("SELECT 1").connection
+
+
 class Application:
-    def __init__(self, server: str, url: str, prepares: bool, trials: str | None) -> None:
+    def __init__(self, settings: Settings) -> None:
         self.database = waltz.Database(
-            lambda: connect(url, prepares),
+            lambda: connect(settings.url, settings.prepares),
             lambda transaction, rows: run_script(transaction, Actions(transaction, rows)),
-            trials=trials,
+            **settings.of_database(),
         )
-        self.client = waltz.connect(server, callbacks=self.database, partitions="none")
+        self.client = waltz.connect(callbacks=self.database, **settings.of_client())
 
     def decide(self, request: Request) -> waltz.Decided[int]:
         def count_rows(decision: waltz.Decision) -> int:
@@ -85,12 +115,11 @@ class Application:
         return self.client.submit(request.partition, count_rows)
 
     def submit(self, submission: Submission) -> waltz.Decided[int]:
-        def run_query(decision: waltz.Decision) -> int:
+        def read(decision: waltz.Decision) -> int:
             with self.database.snapshot(decision) as rows:
-                wait_at(submission.gate)
-                return submission.conclude(decision, rows.execute(submission.query).fetchone()[0])
+                return submission.decide(decision, Reads(rows))
 
-        return self.client.submit(submission.partition, run_query)
+        return self.client.submit(submission.partition, read, timeout=submission.timeout)
 
     def close(self) -> None:
         self.client.close()

@@ -13,7 +13,7 @@ from django.core.management import call_command
 from django.db import connection
 from django.db.models.signals import post_save
 from django.db.transaction import atomic, commit, on_commit
-from protocol import Request, Submission, id_of, run_script, serve, wait_at
+from protocol import Request, Settings, Submission, id_of, read_copy, run_script, serve, wait_at
 
 import waltz
 import waltz.django
@@ -68,6 +68,32 @@ class Actions:
         connection.connection.rollback()
 
 
+class Reads:
+    def sql(self, statement: str) -> None:
+        with connection.cursor() as cursor:
+            cursor.execute(statement)
+
+    def query(self, query: str) -> int:
+        with connection.cursor() as cursor:
+            cursor.execute(query)
+            return int(cursor.fetchone()[0])
+
+    def cursor(self, query: str) -> int:
+        """`QuerySet.iterator` reads through this kind of cursor."""
+        with connection.chunked_cursor() as cursor:
+            cursor.execute(query)
+            return int(cursor.fetchmany(100)[0][0])
+
+    def copy(self, statement: str) -> int:
+        with connection.cursor() as cursor:
+            return read_copy(cursor, statement)
+
+    def call(self, function: str) -> int:
+        with connection.cursor() as cursor:
+            cursor.callproc(function)
+            return int(cursor.fetchone()[0])
+
+
 def database_settings(url: str) -> dict[str, object]:
     parts = urlsplit(url)
     if parts.scheme == "sqlite":
@@ -77,16 +103,16 @@ def database_settings(url: str) -> dict[str, object]:
 
 
 class Application:
-    def __init__(self, server: str, url: str, _prepares: bool, trials: str | None) -> None:
+    def __init__(self, given: Settings) -> None:
         """Django never prepares statements by default."""
         pymysql.install_as_MySQLdb()
         settings.configure(
-            DATABASES={"default": database_settings(url)},
+            DATABASES={"default": database_settings(given.url)},
             INSTALLED_APPS=["waltz.django", "django_app"],
             WALTZ={
                 "APPLY": lambda transaction: run_script(transaction, Actions(transaction)),
-                "CLIENT": {"server": server, "partitions": "none"},
-                "TRIALS": trials,
+                "CLIENT": given.of_client(),
+                **{name.upper(): value for name, value in given.of_database().items()},
             },
         )
         django.setup()
@@ -105,15 +131,12 @@ class Application:
         return waltz.django.submit(request.partition, count_rows)
 
     def submit(self, submission: Submission) -> waltz.Decided[int]:
-        def run_query(decision: waltz.Decision) -> int:
-            wait_at(submission.gate)
-            with connection.cursor() as cursor:
-                cursor.execute(submission.query)
-                return submission.conclude(decision, cursor.fetchone()[0])
+        def read(decision: waltz.Decision) -> int:
+            return submission.decide(decision, Reads())
 
         # Django closes the thread's connection at the end of a request.
         with contextlib.closing(connection):
-            return waltz.django.submit(submission.partition, run_query)
+            return waltz.django.submit(submission.partition, read, timeout=submission.timeout)
 
     def close(self) -> None:
         waltz.django.close()

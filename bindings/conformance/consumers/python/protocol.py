@@ -1,6 +1,7 @@
 """The consumer's side of the protocol, shared by all Python drivers. README.md describes it."""
 
 import contextlib
+import io
 import logging
 import os
 import sys
@@ -8,7 +9,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Any, Protocol
 
 import waltz
 
@@ -29,6 +30,43 @@ class Actions(Protocol):
     def commit(self) -> None: ...
     def raw_commit(self) -> None: ...
     def raw_rollback(self) -> None: ...
+
+
+class Reads(Protocol):
+    """The verbs of a decision, in the idiom of one driver. An instance belongs to one snapshot.
+
+    Some drivers also have `call`, which takes the name of a stored function.
+    """
+
+    def sql(self, statement: str) -> None: ...
+    def query(self, query: str) -> int: ...
+    def cursor(self, query: str) -> int: ...
+    def copy(self, statement: str) -> int: ...
+
+
+@dataclass(frozen=True)
+class Settings:
+    """The arguments of the command `start`."""
+
+    server: str
+    url: str
+    statements: str
+    trials: str
+    partitions: str
+    mount_timeout: str
+
+    @property
+    def prepares(self) -> bool:
+        return self.statements == "prepared"
+
+    def of_database(self) -> dict[str, Any]:
+        """The keyword arguments of a `Database` that differ from their defaults."""
+        options = {"trials": self.trials, "independent_partitions": self.partitions == "independent"}
+        return {name: value for name, value in options.items() if value}
+
+    def of_client(self) -> dict[str, Any]:
+        """The keyword arguments of `waltz.connect`, apart from the callbacks."""
+        return {"server": self.server, "partitions": "none", "mount_timeout": self.mount_timeout}
 
 
 @dataclass(frozen=True)
@@ -54,11 +92,34 @@ class Submission:
     """The arguments of the command `submit`, after the name."""
 
     partition: int
+    seconds: str
     header: str
     lock: str
     gate: str
-    query: str
+    reads: str
     script: str
+
+    @property
+    def timeout(self) -> int | None:
+        return int(self.seconds) if self.seconds else None
+
+    def each_read(self) -> Iterator[tuple[str, str]]:
+        """Yields each verb with its argument, and raises at `fail`."""
+        for read in self.reads.split("~"):
+            verb, _, argument = read.partition("|")
+            if verb == "fail":
+                raise LookupError("scripted refusal")
+            yield verb, argument
+
+    def decide(self, decision: waltz.Decision, reads: Reads) -> int:
+        wait_at(self.gate)
+        value = 0
+        for verb, argument in self.each_read():
+            if verb == "sql":
+                reads.sql(argument)
+            else:
+                value = getattr(reads, verb)(argument)
+        return self.conclude(decision, value)
 
     def conclude(self, decision: waltz.Decision, value: int) -> int:
         if value >= 0:
@@ -128,6 +189,16 @@ def run_script(transaction: waltz.Transaction, actions: Actions) -> None:
                     getattr(actions, step.verb)()
 
 
+def read_copy(cursor: Any, statement: str) -> int:
+    """Implements the verb `copy` on a cursor of psycopg or psycopg2."""
+    if hasattr(cursor, "copy_expert"):
+        output = io.StringIO()
+        cursor.copy_expert(statement, output)
+        return int(output.getvalue())
+    with cursor.copy(statement) as copy:
+        return int(b"".join(copy))
+
+
 def wait_at(gate: str) -> None:
     emit("waiting", gate)
     while os.path.exists(gate):
@@ -147,11 +218,10 @@ def read_command() -> list[str]:
     return (sys.stdin.readline() or "stop").rstrip("\n").split("\t")
 
 
-def serve(start: Callable[[str, str, bool, str | None], Application]) -> None:
+def serve(start: Callable[[Settings], Application]) -> None:
     """Serves one application from `start` to `stop`. An exception ends the process, which the harness reports."""
     logging.basicConfig()
-    _, server, url, statements, trials = read_command()
-    application = start(server, url, statements == "prepared", trials or None)
+    application = start(Settings(*read_command()[1:]))
     emit("ok", "")
     while (command := read_command()) != ["stop"]:
         emit("ok", _answer(application, command))
@@ -180,6 +250,10 @@ def _answer(application: Application, command: list[str]) -> object:
             application.client.flush()
         case ["stall", partition]:
             return application.client.standstills.get(int(partition), "")
+        case ["health"]:
+            return application.client.health.problem or ""
+        case ["pending"]:
+            return application.client.pending
         case ["decide", partition, *arguments]:
             return _outcome_of(lambda: application.decide(Request(int(partition), *arguments)))
         case ["submit", name, partition, *arguments]:

@@ -1,12 +1,25 @@
 """A consumer on `waltz.sqlalchemy.AsyncDatabase`. Its argument names the driver for PostgreSQL."""
 
 import asyncio
+import io
 import logging
 import os
 import sys
 from collections.abc import Awaitable
+from typing import Any
 
-from protocol import POLL_INTERVAL, Request, Step, Submission, describe, emit, read_command, reply_to, steps_of
+from protocol import (
+    POLL_INTERVAL,
+    Request,
+    Settings,
+    Step,
+    Submission,
+    describe,
+    emit,
+    read_command,
+    reply_to,
+    steps_of,
+)
 from sqlalchemy import text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
@@ -80,13 +93,43 @@ async def decide(client: waltz.AsyncClient, database: AsyncDatabase, request: Re
     return await outcome_of(client.submit(request.partition, count_rows))
 
 
+async def read_copy(session: AsyncSession, statement: str) -> int:
+    """SQLAlchemy leaves `COPY` to the driver. asyncpg takes only the query, and writes the statement itself."""
+    connection = await session.connection()
+    driver: Any = (await connection.get_raw_connection()).driver_connection
+    if DRIVERS["postgresql"] == "asyncpg":
+        output = io.BytesIO()
+        await driver.copy_from_query(statement.removeprefix("COPY (").removesuffix(") TO STDOUT"), output=output)
+        return int(output.getvalue())
+    async with driver.cursor().copy(statement) as copy:
+        return int(b"".join([block async for block in copy]))
+
+
+async def perform_reads(submission: Submission, session: AsyncSession) -> int:
+    value = 0
+    for verb, argument in submission.each_read():
+        match verb:
+            case "sql":
+                await session.execute(text(argument))
+            case "query":
+                value = (await session.scalars(text(argument))).one()
+            case "cursor":
+                value = await (await session.stream_scalars(text(argument))).one()
+            case "copy":
+                value = await read_copy(session, argument)
+            case _:
+                raise ValueError(f"unknown verb {verb}")
+    return value
+
+
 async def submit(client: waltz.AsyncClient, database: AsyncDatabase, name: str, submission: Submission) -> None:
-    async def run_query(decision: waltz.Decision) -> int:
+    async def read(decision: waltz.Decision) -> int:
         async with database.snapshot(decision) as session:
             await wait_at(submission.gate)
-            return submission.conclude(decision, (await session.scalars(text(submission.query))).one())
+            return submission.conclude(decision, await perform_reads(submission, session))
 
-    emit("outcome", f"{name} {await outcome_of(client.submit(submission.partition, run_query))}")
+    outcome = await outcome_of(client.submit(submission.partition, read, timeout=submission.timeout))
+    emit("outcome", f"{name} {outcome}")
 
 
 async def outcome_of(call: Awaitable[waltz.Decided[int]]) -> str:
@@ -106,6 +149,10 @@ async def answer(client: waltz.AsyncClient, database: AsyncDatabase, command: li
             await client.flush()
         case ["stall", partition]:
             return client.standstills.get(int(partition), "")
+        case ["health"]:
+            return client.health.problem or ""
+        case ["pending"]:
+            return client.pending
         case ["decide", partition, *arguments]:
             return await decide(client, database, Request(int(partition), *arguments))
         case ["submit", name, partition, *arguments]:
@@ -117,12 +164,12 @@ async def answer(client: waltz.AsyncClient, database: AsyncDatabase, command: li
 
 
 async def serve() -> None:
-    _, server, url, statements, trials = read_command()
-    arguments = {} if statements == "prepared" else UNPREPARED[DRIVERS["postgresql"]]
-    engine = create_async_engine(url_with_driver(url, DRIVERS), connect_args=arguments)
+    settings = Settings(*read_command()[1:])
+    arguments = {} if settings.prepares else UNPREPARED[DRIVERS["postgresql"]]
+    engine = create_async_engine(url_with_driver(settings.url, DRIVERS), connect_args=arguments)
     enforce_foreign_keys(engine.sync_engine)
-    database = AsyncDatabase(engine, apply, trials=trials or None)
-    async with await waltz.connect_async(server, callbacks=database, partitions="none") as client:
+    database = AsyncDatabase(engine, apply, **settings.of_database())
+    async with await waltz.connect_async(callbacks=database, **settings.of_client()) as client:
         emit("ok", "")
         while (command := await asyncio.to_thread(read_command)) != ["stop"]:
             emit("ok", await answer(client, database, command))

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Any
 
-from protocol import Request, Submission, run_script, serve, wait_at
+from protocol import Request, Settings, Submission, read_copy, run_script, serve, wait_at
 from sqlalchemy import create_engine, text
 from sqlalchemy.orm import Session
 from sqlalchemy_model import UNPREPARED, add_with_hook, count_of, enforce_foreign_keys, row_of, url_with_driver
@@ -51,12 +51,35 @@ class Actions:
         return self.session.connection().connection.dbapi_connection
 
 
+@dataclass
+class Reads:
+    session: Session
+
+    def sql(self, statement: str) -> None:
+        self.session.execute(text(statement))
+
+    def query(self, query: str) -> int:
+        return int(self.session.scalars(text(query)).one())
+
+    def cursor(self, query: str) -> int:
+        return int(self.session.scalars(text(query), execution_options={"stream_results": True}).one())
+
+    def copy(self, statement: str) -> int:
+        """SQLAlchemy leaves `COPY` to the driver."""
+        return read_copy(self.session.connection().connection.cursor(), statement)
+
+
+def apply(transaction: waltz.Transaction, session: Session) -> None:
+    run_script(transaction, Actions(transaction, session))
+
+
 class Application:
-    def __init__(self, server: str, url: str, prepares: bool, trials: str | None) -> None:
-        engine = create_engine(url_with_driver(url, DRIVERS), connect_args={} if prepares else UNPREPARED["psycopg"])
+    def __init__(self, settings: Settings) -> None:
+        arguments = {} if settings.prepares else UNPREPARED["psycopg"]
+        engine = create_engine(url_with_driver(settings.url, DRIVERS), connect_args=arguments)
         enforce_foreign_keys(engine)
-        self.database = Database(engine, lambda one, session: run_script(one, Actions(one, session)), trials=trials)
-        self.client = waltz.connect(server, callbacks=self.database, partitions="none")
+        self.database = Database(engine, apply, **settings.of_database())
+        self.client = waltz.connect(callbacks=self.database, **settings.of_client())
 
     def decide(self, request: Request) -> waltz.Decided[int]:
         def count_rows(decision: waltz.Decision) -> int:
@@ -69,12 +92,11 @@ class Application:
         return self.client.submit(request.partition, count_rows)
 
     def submit(self, submission: Submission) -> waltz.Decided[int]:
-        def run_query(decision: waltz.Decision) -> int:
+        def read(decision: waltz.Decision) -> int:
             with self.database.snapshot(decision) as session:
-                wait_at(submission.gate)
-                return submission.conclude(decision, session.scalars(text(submission.query)).one())
+                return submission.decide(decision, Reads(session))
 
-        return self.client.submit(submission.partition, run_query)
+        return self.client.submit(submission.partition, read, timeout=submission.timeout)
 
     def close(self) -> None:
         self.client.close()

@@ -10,7 +10,7 @@ interface Application {
     /** Submits a decision that counts the partition's rows in a snapshot. */
     Decided<Long> decide(Request request);
 
-    /** Submits a decision that appends a script with the result of a query. */
+    /** Submits a decision that appends a script with the number that it reads. */
     Decided<Long> submit(Submit request);
 
     void close();

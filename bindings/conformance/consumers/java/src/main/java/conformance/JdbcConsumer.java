@@ -22,17 +22,21 @@ public final class JdbcConsumer implements Application {
     private final AbstractClientCallbacksForJDBC callbacks;
     private final WaltzClient client;
 
-    private JdbcConsumer(String server, Pool pool, String trials) {
+    private JdbcConsumer(Settings settings, Pool pool) {
         this.pool = pool;
-        JdbcOptions options = trials.isEmpty() ? new JdbcOptions() : new JdbcOptions().trials(trials);
+        JdbcOptions options = new JdbcOptions().independentPartitions(settings.hasIndependentPartitions());
+        if (!settings.trials().isEmpty()) {
+            options.trials(settings.trials());
+        }
         callbacks = new AbstractClientCallbacksForJDBC(pool, options) {
             @Override
             protected void applyTransaction(Transaction transaction, Connection connection) throws SQLException {
                 Protocol.runScript(transaction, new JdbcActions(transaction, connection));
             }
         };
-        Map<String, String> settings = Map.of("client.server", server, "client.partitions", "none");
-        client = new WaltzClient(callbacks, new WaltzClientConfig(settings));
+        Map<String, String> config = Map.of("client.server", settings.server(), "client.partitions", "none",
+            "client.mount_timeout", settings.mountTimeout());
+        client = new WaltzClient(callbacks, new WaltzClientConfig(config));
     }
 
     public static void main(String[] arguments) {
@@ -51,12 +55,10 @@ public final class JdbcConsumer implements Application {
 
     @Override
     public Decided<Long> submit(Submit request) {
-        return client.submit(request.partition(), builder -> {
-            try (Connection snapshot = callbacks.snapshot(builder); Statement query = snapshot.createStatement()) {
+        return client.submit(request.partition(), request.limits(), builder -> {
+            try (Connection snapshot = callbacks.snapshot(builder)) {
                 Protocol.waitAt(request.gate());
-                ResultSet row = query.executeQuery(request.query());
-                row.next();
-                return request.conclude(builder, row.getLong(1));
+                return request.conclude(builder, Reads.perform(request.reads(), snapshot));
             }
         }).join();
     }

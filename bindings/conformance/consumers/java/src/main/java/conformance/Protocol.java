@@ -12,8 +12,10 @@ import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import waltz.client.Decided;
+import waltz.client.Metric;
 import waltz.client.Serializer;
 import waltz.client.Transaction;
+import waltz.client.WaltzClient;
 
 /** The consumer's side of the protocol, shared by all Java drivers. README.md describes it. */
 final class Protocol {
@@ -24,8 +26,7 @@ final class Protocol {
     private static final Duration POLL_INTERVAL = Duration.ofMillis(5);
 
     interface Starter {
-        /** {@code trials} is the name of the service, or empty without trials. */
-        Application start(String server, Pool pool, String trials);
+        Application start(Settings settings, Pool pool);
     }
 
     private Protocol() {
@@ -41,7 +42,8 @@ final class Protocol {
                 String[] command = lines.nextLine().split("\t", -1);
                 if (command[0].equals("start")) {
                     Pool pool = new Pool(command[2], command[3].equals("prepared"));
-                    application = starter.start(command[1], pool, command[4]);
+                    boolean isIndependent = command[5].equals("independent");
+                    application = starter.start(new Settings(command[1], command[4], isIndependent, command[6]), pool);
                     emit("ok", "");
                 } else {
                     emit("ok", answer(application, command));
@@ -131,19 +133,29 @@ final class Protocol {
             case "stall" -> {
                 return application.client().getStandstills().getOrDefault(Integer.valueOf(command[1]), "");
             }
+            case "health" -> {
+                return Objects.requireNonNullElse(application.client().getHealth().problem(), "");
+            }
+            case "pending" -> {
+                return pendingCalls(application.client());
+            }
             case "decide" -> {
                 int partition = Integer.parseInt(command[1]);
                 return outcomeOf(() -> application.decide(new Request(partition, command[2], command[3], command[4])));
             }
             case "submit" -> {
-                Submit request = new Submit(Integer.parseInt(command[2]), Integer.parseInt(command[3]),
-                    command[4].equals("locked"), command[5], command[6], command[7]);
+                Submit request = Submit.of(command);
                 new Thread(() -> emit("outcome", command[1] + " " + outcomeOf(() -> application.submit(request))))
                     .start();
             }
             default -> throw new IllegalArgumentException("unknown command " + command[0]);
         }
         return "";
+    }
+
+    private static long pendingCalls(WaltzClient client) {
+        return client.getMetrics().stream().filter(metric -> metric.name().equals("waltz_client_pending_calls"))
+            .flatMap(metric -> metric.samples().stream()).mapToLong(Metric.Sample::value).sum();
     }
 
     static void emit(String name, Object value) {

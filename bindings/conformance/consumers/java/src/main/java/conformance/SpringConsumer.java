@@ -4,6 +4,7 @@ import java.sql.CallableStatement;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
+import java.util.HashMap;
 import java.util.Map;
 import javax.sql.DataSource;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
@@ -25,17 +26,17 @@ public final class SpringConsumer implements Application {
     private final ConfigurableApplicationContext context;
     private final WaltzTemplate waltz;
 
-    private SpringConsumer(String profile, String server, Pool pool, String trials) {
+    private SpringConsumer(String profile, Settings settings, Pool pool) {
         context = new SpringApplicationBuilder(Beans.class).profiles(profile)
-            .properties(trials.isEmpty() ? Map.of() : Map.of("waltz.database.trials", trials))
+            .properties(propertiesOf(settings))
             .initializers((GenericApplicationContext beans) -> beans.registerBean(DataSource.class, () -> pool))
             // As with the other drivers, the harness gives up on a decision before the client does.
-            .run("--waltz.client.server=" + server, "--waltz.timeout=10m");
+            .run("--waltz.client.server=" + settings.server(), "--waltz.timeout=10m");
         waltz = context.getBean(WaltzTemplate.class);
     }
 
     public static void main(String[] arguments) {
-        Protocol.serve((server, pool, trials) -> new SpringConsumer(arguments[0], server, pool, trials));
+        Protocol.serve((settings, pool) -> new SpringConsumer(arguments[0], settings, pool));
     }
 
     @Override
@@ -58,15 +59,26 @@ public final class SpringConsumer implements Application {
     @Override
     public Decided<Long> submit(Submit request) {
         JdbcTemplate jdbc = context.getBean(JdbcTemplate.class);
-        return waltz.submit(request.partition(), builder -> {
+        return waltz.submit(request.partition(), request.limits(), builder -> {
             Protocol.waitAt(request.gate());
-            return request.conclude(builder, jdbc.queryForObject(request.query(), Long.class));
+            long value = jdbc.execute((Connection connection) -> Reads.perform(request.reads(), connection));
+            return request.conclude(builder, value);
         });
     }
 
     @Override
     public void close() {
         context.close();
+    }
+
+    private static Map<String, Object> propertiesOf(Settings settings) {
+        Map<String, Object> properties = new HashMap<>();
+        properties.put("waltz.client.mount-timeout", settings.mountTimeout());
+        properties.put("waltz.database.independent-partitions", settings.hasIndependentPartitions());
+        if (!settings.trials().isEmpty()) {
+            properties.put("waltz.database.trials", settings.trials());
+        }
+        return properties;
     }
 
     @Configuration(proxyBeanMethods = false)

@@ -1,0 +1,104 @@
+"""Scenarios in which a migration redirects a statement after Waltz has taken its snapshot. No table is rewritten."""
+
+from collections.abc import Sequence
+
+import pytest
+from harness.redirections import PRICE, REDIRECTIONS, Redirection
+from harness.scenario import Scenario
+from harness.steps import Step, Switch, comment, sql, wait
+from harness.submissions import ANY_NUMBER, NEGATIVE_NUMBER, VALUE, Read, Submission, query, statement
+from harness.waiting import until
+
+FOR_EVERY_DRIVER = "replaced_column", "repointed_view"
+"""The check is the same for all drivers, so a short run has the other kinds only for those that are on PostgreSQL."""
+VARIANTS = "added_column", "recreated_view"
+
+
+def cases(kinds: Sequence[str], dialects: Sequence[str] = tuple(REDIRECTIONS)) -> pytest.MarkDecorator:
+    """Runs a scenario for each kind of migration, with and without trials."""
+    parameters = []
+    for kind in kinds:
+        marks = [pytest.mark.only_on(*(dialect for dialect in dialects if kind in REDIRECTIONS[dialect]))]
+        if kind in FOR_EVERY_DRIVER:
+            marks.append(pytest.mark.always_on("postgresql"))
+        is_long = {"plain": kind in VARIANTS, "trials": kind not in FOR_EVERY_DRIVER}
+        for mode, of_mode in ("plain", []), ("trials", [pytest.mark.with_trials]):
+            long = [pytest.mark.long] if is_long[mode] else []
+            parameters.append(pytest.param(kind, mode, marks=[*marks, *of_mode, *long], id=f"{kind}-{mode}"))
+    return pytest.mark.parametrize(("kind", "scenario"), parameters, indirect=["scenario"])
+
+
+def prepare(scenario: Scenario, kind: str) -> Redirection:
+    redirection = REDIRECTIONS[scenario.database.dialect][kind]
+    redirection.prepare(scenario)
+    # This shows the new tables to the instance. Otherwise their creation alone might repeat the next decision.
+    reads = query(redirection.text(scenario, "SELECT COUNT(*) FROM sales_{n}")), NEGATIVE_NUMBER
+    assert scenario.mount().call(Submission("first", scenario.partition, reads, [])).startswith("declined")
+    return redirection
+
+
+def migrate_at(gate: Switch, scenario: Scenario, redirection: Redirection) -> None:
+    until(lambda: scenario.deployment.instance(0).arrivals(gate), "the database transaction to begin")
+    redirection.migrate(scenario)
+    gate.turn_off()
+
+
+def apply_across(scenario: Scenario, redirection: Redirection, *steps: Step) -> None:
+    """Applies the steps in a trial, or without trials in a batch."""
+    consumer, gate = scenario.deployment.instance(0), scenario.switch()
+    if scenario.deployment.options.has_trials:
+        call = Submission("call", scenario.partition, [ANY_NUMBER], [wait(gate), *steps])
+        consumer.submit(call)
+        migrate_at(gate, scenario, redirection)
+        assert consumer.await_outcomes(call) == ["0"]
+    else:
+        scenario.append_script(wait(gate), *steps, notes=[])
+        migrate_at(gate, scenario, redirection)
+    until(lambda: scenario.stored("next_id") == 1, "the transaction to be applied")
+
+
+def assert_reads_price_across(scenario: Scenario, redirection: Redirection, *reads: Read) -> None:
+    consumer, gate = scenario.deployment.instance(0), scenario.switch()
+    call = Submission("call", scenario.partition, reads, [comment(VALUE)], gate=gate)
+    consumer.submit(call)
+    migrate_at(gate, scenario, redirection)
+    assert consumer.await_outcomes(call) == ["0"]
+    assert scenario.logged_notes() == [(0, str(PRICE))]
+
+
+@cases(list(REDIRECTIONS["postgresql"]))
+def test_a_redirected_apply_loses_nothing(scenario: Scenario, kind: str) -> None:
+    redirection = prepare(scenario, kind)
+
+    apply_across(scenario, redirection, sql(redirection.text(scenario, redirection.write)))
+
+    assert scenario.database.execute(redirection.text(scenario, redirection.written)) == [(PRICE,)]
+
+
+@cases([kind for kind in REDIRECTIONS["postgresql"] if kind != "new_trigger"])
+def test_a_redirected_decision_sees_all_rows(scenario: Scenario, kind: str) -> None:
+    redirection = prepare(scenario, kind)
+
+    assert_reads_price_across(scenario, redirection, query(redirection.price_query(scenario)))
+
+
+@cases(FOR_EVERY_DRIVER, ["postgresql"])
+def test_a_redirected_apply_is_noticed_after_a_rollback_to_a_savepoint(scenario: Scenario, kind: str) -> None:
+    """The rollback releases the table's lock. The sequence stands for a variable, which keeps what was read."""
+    redirection, variable = prepare(scenario, kind), f"variable_{scenario.partition}"
+    scenario.create("SEQUENCE", variable, "MINVALUE 0")
+    read = sql(f"SELECT setval('{variable}', ({redirection.price_query(scenario)}))")
+
+    apply_across(scenario, redirection, sql("SAVEPOINT own"), read, sql("ROLLBACK TO SAVEPOINT own"))
+
+    assert scenario.database.execute(f"SELECT last_value FROM {variable}") == [(PRICE,)]
+
+
+@cases(FOR_EVERY_DRIVER)
+def test_a_redirected_decision_is_noticed_after_a_rollback_to_a_savepoint(scenario: Scenario, kind: str) -> None:
+    redirection = prepare(scenario, kind)
+    read = query(redirection.price_query(scenario))
+
+    assert_reads_price_across(
+        scenario, redirection, statement("SAVEPOINT own"), read, statement("ROLLBACK TO SAVEPOINT own")
+    )
