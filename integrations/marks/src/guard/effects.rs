@@ -84,8 +84,10 @@ pub(super) const READING: &[&str] = &[
 fn writing_word<'a>(dialect: Dialect, tokens: &[Token<'a>]) -> Option<&'a str> {
     tokens.split(|token| *token == Token::Symbol(";")).find_map(|tokens| {
         let statement = after_common_table_expressions(tokens);
-        match statement.first() {
-            Some(Token::Word(word)) if !begins_reading(dialect, statement) => Some(*word),
+        match statement {
+            [Token::Word(word), ..] if !begins_reading(dialect, statement) => Some(*word),
+            // Unlike a function, a procedure of MySQL can commit the trial with rows that the log does not have yet.
+            [Token::Symbol("{"), Token::Word(_), ..] if dialect == Dialect::MySql => Some("CALL"),
             _ => None,
         }
     })

@@ -184,10 +184,11 @@ fn a_tried_decision_may_read_but_not_write() {
     {
         assert!(guard.check(sql).is_ok(), "{sql}");
     }
-    for sql in ["{call p()}", "HANDLER a READ FIRST", "CHECKSUM TABLE a", "ANALYZE SELECT 1"] {
+    for sql in ["{? = call f()}", "HANDLER a READ FIRST", "CHECKSUM TABLE a", "ANALYZE SELECT 1"] {
         assert!(guard.check(sql).is_ok(), "{sql}");
     }
-    let writes = ["SELECT 1; delete FROM a", "WITH b AS (SELECT 1) UPDATE a SET c = 1"];
+    let writes =
+        ["SELECT 1; delete FROM a", "WITH b AS (SELECT 1) UPDATE a SET c = 1", "{call p()}"];
     for sql in writes {
         let refusal = guard.check(sql).expect_err(sql).to_string();
         assert!(refusal.contains("a decision is read-only"), "{refusal}");
