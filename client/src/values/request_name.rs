@@ -29,6 +29,12 @@ impl RequestName {
     pub fn since(self, since: Mark) -> Self {
         Self { since, ..self }
     }
+
+    /// The lock under which the log stores the name.
+    #[doc(hidden)]
+    pub fn lock(self) -> PartitionLocalLock {
+        self.lock
+    }
 }
 
 /// A decision was discarded, because its request is already in the log.

@@ -1,5 +1,7 @@
 //! Parses and validates an append request: either a JSON body, or raw data with the other fields in the query string.
 
+use std::collections::BTreeMap;
+
 use axum::http::{HeaderMap, Uri};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -7,7 +9,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer};
 use waltz_admin::values::log_mark::LogMark;
 use waltz_client::{
-    AppendRequest, Batch, Limits, LockId, LockKind, PartitionId, Query as LogQuery, Tag,
+    AppendRequest, Batch, Limits, LockId, LockKind, PartitionId, PartitionLocalLock,
+    Query as LogQuery, Tag, Transaction,
 };
 
 use super::bounds::{ADDRESS_BYTES, REPEATS, REQUEST_NAME_BYTES};
@@ -22,14 +25,16 @@ use super::request_names::{RequestName, idempotency_key};
 
 /// The bytes that a record spends on the lengths of a label's name and text.
 const LABEL_OVERHEAD: usize = 8;
+/// Each attempt of a request may have a trace of its own.
+const TRACE_LABELS: [&str; 2] = ["traceparent", "tracestate"];
 
 /// What to append, and under which conditions.
 #[derive(Debug, Clone)]
 pub(super) struct Wanted {
     header: u32,
-    pub(super) event: String,
+    event: String,
     labels: TextMap,
-    pub(super) data: Bytes,
+    data: Bytes,
     pub(super) locks: Vec<(LockKind, LockId)>,
     /// The write, read and append locks as the caller wrote them, in the order of `locks`.
     lock_names: [Texts; 3],
@@ -215,19 +220,51 @@ impl Wanted {
     pub(super) fn to_request(&self) -> AppendRequest {
         let mut request =
             AppendRequest::new(self.data.clone()).header(self.header).event(&self.event);
-        for (name, text) in self.labels.iter() {
+        for (name, text) in self.stored_labels() {
             request = request.label(name, text);
         }
-        if let Some(worker) = self.unlabelled_worker() {
-            request = request.label("worker", worker);
-        }
-        for ((kind, _), name) in self.locks.iter().zip(self.lock_names.iter().flat_map(Texts::iter))
-        {
-            let tag: Tag = name.parse().expect("`new` has parsed it");
+        for (kind, tag) in self.lock_tags() {
             request =
-                if self.tags { request.tag(*kind, &tag) } else { request.lock(*kind, tag.lock()) };
+                if self.tags { request.tag(kind, &tag) } else { request.lock(kind, tag.lock()) };
         }
-        request
+        match self.request.and_then(|name| name.list) {
+            Some(list) => request.append_lock(list.lock()),
+            None => request,
+        }
+    }
+
+    /// Names the first part in which a committed attempt of the request `name` differs from this transaction. The mark,
+    /// the condition and the trace belong to an attempt, and may differ.
+    pub(super) fn difference_from(
+        &self,
+        committed: &Transaction,
+        data: &[u8],
+        name: RequestName,
+    ) -> Option<&'static str> {
+        let record = committed.view();
+        let locks: Vec<_> = self.lock_tags().map(|(kind, tag)| (kind, tag.lock())).collect();
+        let stored: Vec<_> = record.exact_locks().collect();
+        let comparisons = [
+            ("another event", committed.event().unwrap_or_default() == self.event),
+            ("another header", committed.header() == self.header),
+            ("other data", data == self.data),
+            ("other locks", includes(&stored, &locks, name) && includes(&locks, &stored, name)),
+            (
+                "other labels",
+                without_trace(record.labels().iter()) == without_trace(self.stored_labels()),
+            ),
+        ];
+        comparisons.into_iter().find(|(_, is_equal)| !is_equal).map(|(part, _)| part)
+    }
+
+    fn stored_labels(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.labels.iter().chain(self.unlabelled_worker().map(|worker| ("worker", worker)))
+    }
+
+    fn lock_tags(&self) -> impl Iterator<Item = (LockKind, Tag)> {
+        let names = self.lock_names.iter().flat_map(Texts::iter);
+        let tags = names.map(|name| name.parse().expect("`new` has parsed it"));
+        self.locks.iter().map(|(kind, _)| *kind).zip(tags)
     }
 
     /// The worker of a timer or message that names it only in its lock. With the label `worker`, the client has the
@@ -249,6 +286,23 @@ impl Wanted {
         let in_condition = || Some(self.unless.as_ref()?.1.name_of(lock)?.as_str());
         written.or_else(in_condition)
     }
+}
+
+/// Whether `all` has each of the locks in `some`, apart from those of the request's name.
+fn includes(
+    all: &[(LockKind, PartitionLocalLock)],
+    some: &[(LockKind, PartitionLocalLock)],
+    name: RequestName,
+) -> bool {
+    some.iter().filter(|(_, lock)| !name.owns(*lock)).all(|(kind, lock)| {
+        all.iter().any(|(other_kind, other)| other_kind == kind && other.has_key_of(*lock))
+    })
+}
+
+fn without_trace<'a>(
+    labels: impl Iterator<Item = (&'a str, &'a str)>,
+) -> BTreeMap<&'a str, &'a str> {
+    labels.filter(|(name, _)| !TRACE_LABELS.contains(name)).collect()
 }
 
 fn labels(query: &mut Query<'_>) -> Result<TextMap, Refusal> {
@@ -288,7 +342,7 @@ fn bytes(text: Option<String>, base64: Option<String>) -> Result<Bytes, Refusal>
 #[cfg(test)]
 mod tests {
     use axum::http::header::CONTENT_TYPE;
-    use waltz_client::{BatchRecord, Mark, PartitionLocalLock, TransactionId};
+    use waltz_client::{BatchRecord, Mark, TransactionId};
 
     use super::*;
 

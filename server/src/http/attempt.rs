@@ -6,14 +6,15 @@ use axum::http::StatusCode;
 use serde::Serialize;
 use tokio::time::Instant;
 use waltz_client::{
-    AppendError, AppendRequest, AppendedOnce, ClientError, ConditionalAppend, LockId, OnceError,
-    PartitionId, Query, Resolution, TransactionId,
+    AppendError, AppendRequest, AppendedOnce, ClientError, ConditionalAppend, FetchError, LockId,
+    OnceError, PartitionId, Query, Resolution, TransactionId,
 };
 
 use super::append_request::Wanted;
 use super::callers::Caller;
 use super::history::PartitionReader;
 use super::refusal::{Conflict, Refusal};
+use super::request_names::RequestName;
 
 /// How long to try. Who asks is told after that, so that they can ask again.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
@@ -136,7 +137,7 @@ impl<'a> Attempt<'a> {
         };
         let warning = match self.members.iter().find_map(|wanted| wanted.request) {
             Some(name) if !is_repeated => self.caller.recent_keys.note(self.partition, name),
-            Some(name) if name.is_header => self.compare_with_first_attempt(id).await?,
+            Some(name) if name.is_header => self.compare_with_first_attempt(id, name).await?,
             _ => None,
         };
         Ok(InLog {
@@ -148,29 +149,49 @@ impl<'a> Attempt<'a> {
         })
     }
 
-    /// Refuses a reused key, whose transaction would be dropped. A group is compared by its last member, which has the
-    /// given id. Returns a warning if the first attempt can't be read.
+    /// Refuses a reused key, whose transaction would be dropped. Returns a warning if the first attempt was trimmed.
     async fn compare_with_first_attempt(
         &self,
         id: TransactionId,
+        name: RequestName,
     ) -> Result<Option<String>, Refusal> {
-        let last = self.members.last().expect("there is a member");
-        let is_equal = async {
-            let first = self.caller.client.fetch(self.partition, id).await?;
-            anyhow::Ok(
-                first.event().unwrap_or_default() == last.event
-                    && first.bytes().await? == last.data,
-            )
-        };
-        match is_equal.await {
-            Ok(true) => Ok(None),
-            Ok(false) => Err(Refusal::wrong(format_args!(
-                "this Idempotency-Key is already committed as transaction {}, with another event or other data, so nothing \
+        match self.difference_from(id, name).await {
+            Ok(None) => Ok(None),
+            Ok(Some(difference)) => Err(Refusal::wrong(format_args!(
+                "this Idempotency-Key is already committed as transaction {}, with {difference}, so nothing \
                  was appended; give each append its own key, or use `request` if retries may differ",
                 id.0
             ))),
-            Err(error) => Ok(Some(format!("could not compare with the first attempt: {error}"))),
+            Err(error @ FetchError::Trimmed { .. }) => {
+                Ok(Some(format!("could not compare with the first attempt: {error}")))
+            }
+            Err(error) => Err(Refusal::later(format_args!(
+                "this Idempotency-Key is already committed as transaction {}, which could not be compared with \
+                 this request: {error}; send it again",
+                id.0
+            ))),
         }
+    }
+
+    /// Names a part in which the members differ from the committed transaction or group that ends with `last`.
+    async fn difference_from(
+        &self,
+        last: TransactionId,
+        name: RequestName,
+    ) -> Result<Option<&'static str>, FetchError> {
+        let fetch = |id| self.caller.client.fetch(self.partition, TransactionId(id));
+        let first = fetch(last.0).await?.group().map_or(last, |ids| *ids.start());
+        if last.0 - first.0 + 1 != self.members.len() as u64 {
+            return Ok(Some("another number of transactions"));
+        }
+        for (wanted, id) in self.members.iter().zip(first.0..) {
+            let committed = fetch(id).await?;
+            let data = committed.bytes().await?;
+            if let Some(difference) = wanted.difference_from(&committed, &data, name) {
+                return Ok(Some(difference));
+            }
+        }
+        Ok(None)
     }
 
     /// Like [`Self::settle`], with a result for each member. A repeated group gets the members of its first attempt,

@@ -71,11 +71,8 @@ pub(super) fn read(request: &Parts, body: &[u8]) -> Result<Vec<Unit>, Refusal> {
     let mut units = read_body(body)?;
     for (index, (_, members)) in units.iter_mut().enumerate() {
         if members[0].request.is_none() {
-            // Independent transactions need a name each. No header has a line feed, so these names are nobody's key.
-            members[0].request = idempotency_key(&request.headers)?.map(|key| match index {
-                0 => RequestName::of_header(key),
-                _ => RequestName::of_header(&format!("{key}\n{index}")),
-            });
+            let key = idempotency_key(&request.headers)?;
+            members[0].request = key.map(|key| RequestName::of_position(key, index));
         }
     }
     Ok(units)

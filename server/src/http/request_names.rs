@@ -33,12 +33,29 @@ pub(super) struct RequestName {
     marked: Option<(LogMark, LockId)>,
     /// Whether the name came in the header, which a proxy may copy to different appends.
     pub(super) is_header: bool,
+    /// The [`list_name`] of a transaction that is named by its position.
+    pub(super) list: Option<waltz_client::RequestName>,
 }
 
 impl RequestName {
     /// A name from the header `Idempotency-Key`.
     pub(super) fn of_header(text: &str) -> Self {
-        Self { name: waltz_client::RequestName::new(text), marked: None, is_header: true }
+        let name = waltz_client::RequestName::new(text);
+        Self { name, marked: None, is_header: true, list: None }
+    }
+
+    /// The name that the header gives to one of several independent transactions. No header has a line feed, so the
+    /// names after the first are nobody's key.
+    pub(super) fn of_position(key: &str, index: usize) -> Self {
+        match index {
+            0 => Self::of_header(key),
+            _ => Self { list: Some(list_name(key)), ..Self::of_header(&format!("{key}\n{index}")) },
+        }
+    }
+
+    /// Whether a lock of a committed transaction is there because of this name.
+    pub(super) fn owns(self, lock: PartitionLocalLock) -> bool {
+        self.list.into_iter().chain([self.name]).any(|name| name.lock().has_key_of(lock))
     }
 
     /// Reads the field `request`.
@@ -49,13 +66,24 @@ impl RequestName {
             check_name("the key after the mark in `request`", key, REQUEST_NAME_BYTES)?;
         }
         let marked = marked.map(|(mark, key)| (mark, PartitionLocalLock::keyed("key", key).id()));
-        Ok(Self { name: waltz_client::RequestName::new(text), marked, is_header: false })
+        let name = waltz_client::RequestName::new(text);
+        Ok(Self { name, marked, is_header: false, list: None })
     }
 
     /// The mark that the caller had seen when it created the name, if the name says so.
     pub(super) fn made_at(self) -> Option<LogMark> {
         self.marked.map(|(mark, _)| mark)
     }
+}
+
+/// The name that a list's transactions after the first have in common, as an append lock. It lets a lookup of the key
+/// find any of them with one search, because the first may be in another partition, or may have been refused.
+fn list_name(key: &str) -> waltz_client::RequestName {
+    waltz_client::RequestName::new(&format!("{key}\n"))
+}
+
+fn unquoted(text: &str) -> &str {
+    text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(text)
 }
 
 fn check_name(what: &str, name: &str, longest: usize) -> Result<(), Refusal> {
@@ -76,7 +104,7 @@ pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, Refus
     }
     let text = std::str::from_utf8(value.as_bytes())
         .map_err(|_| Refusal::wrong(format_args!("{HEADER} is not valid UTF-8")))?;
-    let key = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(text);
+    let key = unquoted(text);
     check_name(HEADER, key, IDEMPOTENCY_KEY_BYTES)?;
     Ok(Some(key))
 }
@@ -121,7 +149,7 @@ impl RecentKeys {
 #[derive(Serialize)]
 struct Lookup {
     committed: bool,
-    /// The request's transaction, or the last one of its group.
+    /// The request's transaction, or the last one of its group. Of a list, it is one of the committed transactions.
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -144,8 +172,20 @@ pub(super) async fn look_up(
     check_name("`name`", &name, IDEMPOTENCY_KEY_BYTES)?;
     let mut reader =
         PartitionReader::new(caller, partition, caller.log_of(partition).await?, false);
-    let name = waltz_client::RequestName::new(&name).since(reader.take(since).await?);
-    let search = caller.client.find_request(partition, name);
+    let since = reader.take(since).await?;
+    // Quotes are a part of a `request`, but not of a header's key.
+    let key = unquoted(&name);
+    let mut names = vec![waltz_client::RequestName::new(&name)];
+    names.extend((key != name).then(|| waltz_client::RequestName::new(key)));
+    names.push(list_name(key));
+    let search = async {
+        for name in names {
+            if let Some(id) = caller.client.find_request(partition, name.since(since)).await? {
+                return Ok(Some(id));
+            }
+        }
+        Ok::<_, Refusal>(None)
+    };
     let id = timeout(TIMEOUT, search)
         .await
         .map_err(|_| Refusal::later("the log could not be searched in time; try again"))??;

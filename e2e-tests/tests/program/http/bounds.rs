@@ -19,6 +19,9 @@ const BODY_BYTES: usize = 2_100_000;
 
 fn assert_bounded(schema: &Value, place: &str) {
     let schema = resolved(schema);
+    if let Some(choices) = schema["oneOf"].as_array() {
+        return choices.iter().for_each(|choice| assert_bounded(choice, place));
+    }
     let has = |keyword: &str| schema.get(keyword).is_some();
     let is_bounded = match schema["type"].as_str() {
         Some("string") => has("maxLength") || has("enum"),
@@ -152,6 +155,9 @@ fn repeated(item: &str, bytes: usize) -> String {
 /// of its place. Everything around that place is taken from the `valid` value.
 fn expensive_values(schema: &Value, valid: &Value, bytes: usize) -> Vec<(String, String)> {
     let schema = resolved(schema);
+    if let Some(choices) = schema["oneOf"].as_array() {
+        return choices.iter().flat_map(|choice| expensive_values(choice, valid, bytes)).collect();
+    }
     let mut all = vec![(" as numbers".to_owned(), format!("[{}]", repeated("0", bytes)))];
     if schema["type"] == "string" && bytes > BODY_BYTES / 100 {
         // An error that quotes this character takes six bytes for it.

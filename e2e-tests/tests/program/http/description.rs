@@ -142,6 +142,8 @@ fn check_value(description: &Value, schema: &Value, value: &Value, place: &str) 
         Value::Array(_) => "array",
         Value::Object(_) => "object",
     };
+    let mut choices = schema["oneOf"].as_array().into_iter().flatten();
+    let schema = choices.find(|choice| choice["type"] == kind).unwrap_or(schema);
     let known = &schema["type"];
     let fits = known == kind
         || (known == "number" && kind == "integer")
@@ -182,4 +184,17 @@ fn the_description_has_every_route_and_no_other() {
         assert_eq!(allowed, described, "{path}");
     }
     assert_eq!(get(address, "/v1/nothing").status, 404);
+}
+
+#[test]
+fn the_transactions_in_the_guide_fit_the_description() {
+    let guide = include_str!("../../../../docs/http.md");
+    let bodies = guide.lines().filter_map(|line| line.strip_prefix("$ post '")?.split_once('\''));
+    let bodies = bodies.filter_map(|(body, _)| serde_json::from_str::<Value>(body).ok());
+    let transactions: Vec<_> = bodies.filter(|body| body.get("data").is_some()).collect();
+    assert!(transactions.iter().any(|transaction| transaction["at"].is_u64()));
+    let schema = &description()["components"]["schemas"]["NewTransaction"];
+    for transaction in transactions {
+        check_value(description(), schema, &transaction, "docs/http.md");
+    }
 }

@@ -130,3 +130,78 @@ fn a_key_that_comes_again_with_other_content_is_refused() {
     }
     assert!(pay(&node, "k").status < 300);
 }
+
+#[test]
+fn a_key_is_compared_in_every_part_but_the_mark_and_the_trace() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--http=0", "--partitions=1"]);
+    let first = json!({
+        "at": "none", "header": 1, "write": ["account:7"], "append": ["a:1", "user=ada"],
+        "labels": {"currency": "EUR", "note": "", "traceparent": "one"}, "data": "25",
+    });
+    let with = |field: &str, value: &Value| {
+        let mut body = first.clone();
+        body[field] = value.clone();
+        body
+    };
+    send(&node, APPEND, "k", &first).of_status(201);
+    for (field, value, part) in [
+        ("write", json!(["account:8"]), "other locks"),
+        ("write", json!([]), "other locks"),
+        ("read", json!(["a:1"]), "other locks"),
+        ("header", json!(2), "another header"),
+        ("labels", json!({"currency": "USD", "note": ""}), "other labels"),
+        ("labels", json!({"currency": "EUR"}), "other labels"),
+    ] {
+        let refusal = send(&node, APPEND, "k", &with(field, &value)).of_status(400);
+        assert!(refusal["error"].as_str().unwrap().contains(part), "{field}: {refusal}");
+        let mut named = with(field, &value);
+        named["request"] = json!("k");
+        assert_eq!(send(&node, APPEND, "k", &named).of_status(201)["repeated"], true);
+    }
+    for (field, value) in [
+        ("at", json!(0)),
+        ("append", json!(["user=ada", "a:1"])),
+        (
+            "labels",
+            json!({"currency": "EUR", "note": "", "traceparent": "two", "tracestate": "a=b"}),
+        ),
+    ] {
+        assert_eq!(send(&node, APPEND, "k", &with(field, &value)).of_status(201)["repeated"], true);
+    }
+
+    let status_of_group = |members: &[&str]| {
+        let members = members.iter().map(|data| json!({"partition": 0, "data": data}));
+        let body = json!({"atomic": true, "transactions": Vec::from_iter(members)});
+        send(&node, "POST /v1/transactions", "g", &body).of_status(200)["results"][0]["status"]
+            .clone()
+    };
+    let groups = [&["a", "b"][..], &["a", "b"], &["x", "b"], &["b"], &["x", "a", "b"]];
+    assert_eq!(groups.map(status_of_group), [201, 201, 400, 400, 400]);
+}
+
+#[test]
+fn a_lookup_finds_a_key_in_each_partition_where_its_list_has_committed() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--http=0", "--partitions=3"]);
+    let address = node.http.as_ref().unwrap();
+    post(address, 0, &json!({"append": ["a:1"], "data": "earlier"})).of_status(201);
+    let list = json!({"transactions": [
+        {"partition": 0, "at": "none", "write": ["a:1"], "data": "conflicts"},
+        {"partition": 0, "data": "x"},
+        {"partition": 1, "data": "y"},
+        {"partition": 1, "data": "z"},
+    ]});
+    for _attempt in 0..2 {
+        let answer = send(&node, "POST /v1/transactions", "\"k\"", &list).of_status(200);
+        let statuses = [0, 1, 2, 3].map(|index| answer["results"][index]["status"].clone());
+        assert_eq!(statuses, [409, 201, 201, 201]);
+    }
+    for name in ["k", "%22k%22"] {
+        let find = |partition| {
+            let path = format!("/v1/partitions/{partition}/requests?name={name}");
+            get(address, &path).of_status(200)["id"].as_u64()
+        };
+        assert_eq!([0, 1, 2].map(find), [Some(1), Some(1), None], "{name}");
+    }
+}
