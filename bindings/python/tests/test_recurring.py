@@ -127,6 +127,13 @@ def test_a_new_worker_gets_one_run_a_night_when_the_clocks_change(cluster, clien
     assert charged == {f"2100-{time}:00+00:00" for time in expected}
 
 
+@pytest.mark.parametrize("zone", ["UTC+2", timezone(2 * HOUR), timezone(2 * HOUR, "EET")])
+def test_a_fixed_offset_is_ahead_of_utc_in_summer_and_winter(client, zone):
+    for month in 1, 7:
+        client.recur(f"yearly-{month}", f"0 6 1 {month} *", zone=zone)
+        assert [deadline.hour for deadline in deadlines(client, f"yearly-{month}")] == [4]
+
+
 def test_a_cancelled_timer_is_reported_and_a_delay_resumes_the_schedule(client, until, caplog):
     timer = waltz.Timer("rare", "next")
     client.recur("rare", timedelta(days=365 * 500))

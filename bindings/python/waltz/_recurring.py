@@ -18,8 +18,15 @@ if TYPE_CHECKING:
 
 Every: TypeAlias = timedelta | str | Callable[[datetime], datetime]
 """An interval counted from 1970 in UTC, a cron expression, or a function that returns the deadline after a time."""
-Zone: TypeAlias = str | ZoneInfo | None
+Zone: TypeAlias = str | ZoneInfo | timezone | None
 """The time zone of a cron expression, such as "Europe/Berlin". `None` means UTC."""
+
+
+def _zone_text(zone: Zone) -> str | None:
+    if isinstance(zone, timezone):
+        # Its name is only a label. "CET", for one, also names a zone that has summer time.
+        zone = timezone(zone.utcoffset(None))
+    return None if zone is None else str(zone)
 
 
 class Schedule:
@@ -39,7 +46,7 @@ class Schedule:
                 f"the schedule {name!r} needs a `timedelta`, a cron expression or a function, not {every!r}"
             )
         self.name = name
-        self._options = [name, rule, False, None if zone is None else str(zone), bool(make_up), partition, False]
+        self._options = [name, rule, False, _zone_text(zone), bool(make_up), partition, False]
         if rule is not None:
             # A framework declares schedules at import, where a mistake is easiest to find.
             library.ask("next_deadline", since_1970(datetime.now(timezone.utc)), None, self._options)

@@ -81,6 +81,27 @@ impl Pattern {
     }
 }
 
+/// Rewrites a zone such as `UTC+2` as the offset `+02:00`, and returns any other zone unchanged.
+///
+/// [`Calendar`] reads `UTC+2` as POSIX does: two hours *behind* UTC. It has to keep doing so, because version 0.1.4 reads
+/// stored definitions in that way. So the correction is made before a definition is stored.
+pub(super) fn portable_zone(zone: String) -> String {
+    let offset = |zone: &str| {
+        let (name, rest) = zone.split_at(zone.find(['+', '-'])?);
+        let (sign, amount) = rest.split_at(1);
+        let is_utc = ["UTC", "GMT", "UT"].iter().any(|utc| utc.eq_ignore_ascii_case(name));
+        let is_number =
+            |part: &str| matches!(part.as_bytes(), [b'0'..=b'9'] | [b'0'..=b'9', b'0'..=b'9']);
+        let padded = |part| is_number(part).then(|| format!("{part:0>2}"));
+        let mut parts: Vec<_> = amount.split(':').map(padded).collect::<Option<_>>()?;
+        parts.resize(parts.len().max(2), "00".to_owned());
+        // Without an offset both readings agree, and the definition stays the same.
+        let is_ambiguous = is_utc && parts.iter().any(|part| part != "00");
+        is_ambiguous.then(|| format!("{sign}{}", parts.join(":")))
+    };
+    offset(&zone).unwrap_or(zone)
+}
+
 /// Translates an expression of Spring into one pattern for each combination of the items in its two day fields.
 fn spring_patterns(expression: &str) -> Result<Vec<Pattern>, String> {
     let expression = expression.to_uppercase();

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::time::WallTime;
 
-use super::calendar::Dialect;
+use super::calendar::{Dialect, portable_zone};
 use super::format::{Name, TimeFormat, deadline_of};
 use super::rule::{Definition, Rule};
 use crate::values::transaction::wall_time_of;
@@ -86,10 +86,11 @@ impl ScheduleOptions {
         Self { function: Some(Arc::new(following)), ..Self::new(name.into(), Rule::Function) }
     }
 
-    /// Sets the time zone of a cron expression, such as `Europe/Berlin` or `+05:30`; UTC by default.
+    /// Sets the time zone of a cron expression, such as `Europe/Berlin`, `+05:30` or `UTC+2`, which is two hours ahead of
+    /// UTC. The default is UTC.
     pub fn zone(mut self, name: impl Into<String>) -> Self {
         match &mut self.definition.rule {
-            Rule::Cron { zone, .. } => *zone = name.into(),
+            Rule::Cron { zone, .. } => *zone = portable_zone(name.into()),
             _ => self.has_unused_zone = true,
         }
         self

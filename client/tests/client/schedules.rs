@@ -105,6 +105,47 @@ async fn a_time_of_day_occurs_once_when_summer_time_begins_or_ends() {
     }
 }
 
+#[tokio::test]
+async fn an_offset_after_utc_has_its_usual_sign() {
+    for (zones, expected) in [
+        (
+            &["UTC+2", "UTC+02:00", "GMT+2", "utc+2", "UT+2", "+02:00", "Etc/GMT-2", "EET-2"][..],
+            "04:00",
+        ),
+        (&["UTC-3:30", "GMT-03:30:00"], "09:30"),
+        (&["UTC", "UTC+0", "GMT-0"], "06:00"),
+    ] {
+        for zone in zones {
+            let options = ScheduleOptions::cron("s", "0 6 * * *").zone(*zone);
+            let expected = time(&format!("2100-01-01T{expected}Z"));
+            assert_eq!(options.next_after(hour(0)).await, Ok(expected), "{zone}");
+        }
+    }
+    for zone in ["UTC+", "UTC+0020", "UTC+5.5", "UTC+26", "UTC+2:60"] {
+        let options = ScheduleOptions::cron("s", "0 6 * * *").zone(zone);
+        assert!(options.next_after(hour(0)).await.is_err(), "{zone}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_corrected_zone_is_a_new_definition_and_the_stored_one_keeps_its_meaning() {
+    let log = Log::new(1).await;
+    let definition = r#"{"rule":{"cron":{"expression":"0 6 * * *","zone":"UTC+2","dialect":"unix"}},"skips_missed":false}"#;
+    let state = format!(
+        r#"{{"v1":{{"definition":{definition},"time_format":"zulu","phase":"active","after":4102444800000000,"author":0,"deployed":[],"owed":[],"challenge":null}}}}"#
+    );
+    log.client.worker(WorkerOptions::new("s")).await.unwrap().close().await;
+    let timer = Timer::new("s", "next").at(hour(8), "").label("schedule", state);
+    let timer = timer.append_lock(PartitionLocalLock::keyed("waltz-schedule", "s"));
+    log.client.append(P, timer).await.unwrap();
+    log.pass(40).await;
+    let options = ScheduleOptions::cron("s", "0 6 * * *").zone("UTC+2");
+    let _schedule = log.client.schedule(options).await.unwrap();
+    log.pass(24).await;
+    assert_eq!(log.runs().await, [8, 24 + 8, 48 + 4]);
+    assert_eq!(log.status().await.definition, "0 6 * * * in +02:00");
+}
+
 #[tokio::test(start_paused = true)]
 async fn invalid_options_append_nothing() {
     let log = Log::new(1).await;
