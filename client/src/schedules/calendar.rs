@@ -102,6 +102,37 @@ pub(super) fn portable_zone(zone: String) -> String {
     offset(&zone).unwrap_or(zone)
 }
 
+/// Returns the text to store for an expression. It avoids the forms that [`Calendar`] misreads as version 0.1.4 does, so
+/// that both compute the same, correct times from it.
+pub(super) fn portable_expression(expression: &str, dialect: Dialect) -> String {
+    let mut fields: Vec<_> = expression.split_whitespace().map(str::to_owned).collect();
+    if let [_, _, .., days, _, weekdays] = &mut fields[..] {
+        *weekdays = match dialect {
+            Dialect::Unix => portable_unix_weekdays(days, weekdays),
+            Dialect::Spring => portable_spring_weekdays(weekdays),
+        };
+    }
+    fields.join(" ")
+}
+
+/// In Vixie cron, both day fields have to match if either begins with `*`, as `*/7` does. `croner` makes that exception
+/// only for a plain `*`, and otherwise needs a `+` before the weekdays.
+fn portable_unix_weekdays(days: &str, weekdays: &str) -> String {
+    let is_unrestricted = |field: &str| matches!(field.split(',').next(), Some("*" | "?"));
+    let has_star = days.starts_with('*') || weekdays.starts_with('*');
+    let matches_both =
+        is_unrestricted(days) || is_unrestricted(weekdays) || weekdays.starts_with('+');
+    if has_star && !matches_both { format!("+{weekdays}") } else { weekdays.to_owned() }
+}
+
+/// The range from Sunday to Sunday is one day, but [`spring_weekday`] makes it the whole week.
+fn portable_spring_weekdays(weekdays: &str) -> String {
+    let is_sunday =
+        |item: &str| item.to_uppercase().replace("SUN", "7").split('/').next() == Some("7-7");
+    let items = weekdays.split(',').map(|item| if is_sunday(item) { "SUN" } else { item });
+    items.collect::<Vec<_>>().join(",")
+}
+
 /// Translates an expression of Spring into one pattern for each combination of the items in its two day fields.
 fn spring_patterns(expression: &str) -> Result<Vec<Pattern>, String> {
     let expression = expression.to_uppercase();

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::time::WallTime;
 
-use super::calendar::{Dialect, portable_zone};
+use super::calendar::{Dialect, portable_expression, portable_zone};
 use super::format::{Name, TimeFormat, deadline_of};
 use super::rule::{Definition, Rule};
 use crate::values::transaction::wall_time_of;
@@ -52,7 +52,8 @@ impl ScheduleOptions {
     }
 
     /// Runs at the times of a cron expression: five fields, six with the seconds first, or a name such as `@daily`. If it
-    /// sets both the day of the month and the day of the week, either has to match.
+    /// sets both the day of the month and the day of the week, either has to match. As in Vixie cron, both have to match
+    /// if one of them begins with `*`.
     pub fn cron(name: impl Into<String>, expression: &str) -> Self {
         Self::in_dialect(name.into(), expression, Dialect::Unix)
     }
@@ -64,7 +65,7 @@ impl ScheduleOptions {
     }
 
     fn in_dialect(name: String, expression: &str, dialect: Dialect) -> Self {
-        let expression = expression.split_whitespace().collect::<Vec<_>>().join(" ");
+        let expression = portable_expression(expression, dialect);
         Self::new(name, Rule::Cron { expression, zone: "UTC".to_owned(), dialect })
     }
 

@@ -9,6 +9,7 @@ mod closures;
 mod combined;
 mod combined_jobs;
 mod constructed;
+mod cron_syntax;
 mod deadlines;
 mod entities;
 mod entity_faults;

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import java.time.Instant;
 import java.time.ZoneId;
 import java.time.ZonedDateTime;
+import java.util.List;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.springframework.scheduling.support.CronExpression;
@@ -34,6 +35,17 @@ class CronSyntaxTest {
             "@HOURLY", "*/7 * * * * *", "0 0/30 8-10 * * *", "5,10  1-50/20 3/5 * * *", "0 */60 * * * *",
             "0 */90 */24 * * *", "00 05 06 * * *");
         assertAll(Stream.concat(days.map(day -> "0 0 6 " + day), others)
+            .map(cron -> () -> assertSameTimes(cron, "UTC")));
+    }
+
+    @Test
+    void everyPairOfDayFieldsMeansWhatItMeansInSpring() {
+        List<String> days = List.of("*", "?", "*/1", "*/2", "*/10,5", "5,*", "13", "1-7", "3/9", "2-30/9,31", "L",
+            "L-2", "10,L");
+        List<String> weekdays = List.of("*", "?", "*/1", "*/2", "*/7", "1,*/3", "0", "7", "0/3", "2/2", "7/2", "1-5",
+            "5-7", "0-7", "7-7", "7-3/2", "SUN-SAT", "1-7/3");
+        assertAll(days.stream()
+            .flatMap(day -> weekdays.stream().map(weekday -> "0 0 6 " + day + " * " + weekday))
             .map(cron -> () -> assertSameTimes(cron, "UTC")));
     }
 
