@@ -235,6 +235,25 @@ impl Client {
         for store in &stores {
             store.remove().await?;
         }
-        self.remove_worker(name).await
+        self.remove_worker_holds(name).await
+    }
+
+    /// Removes the consumers of a worker whose processes have all stopped, so that retention can trim its state. If the
+    /// worker has ever run, this appends a roll call to each partition and waits 3 s for answers. The partitions need
+    /// not be mounted. For the worker of a schedule, this is [`Self::remove_schedule`].
+    ///
+    /// # Errors
+    /// [`WorkerError::Running`] if a process is alive. Also when there is no such worker, or the cluster does not
+    /// answer in time.
+    pub async fn remove_worker(&self, worker: &str) -> Result<(), WorkerError> {
+        match self.schedule_status(worker).await {
+            // If its timer stayed, the schedule would make up all runs since then when it is declared again.
+            Ok(partitions) if !partitions.is_empty() => self.remove_schedule(worker).await,
+            // A worker whose state is damaged must still be removable.
+            Ok(_) | Err(WorkerError::Unreadable { .. } | WorkerError::StateTrimmed(_)) => {
+                self.remove_worker_holds(worker).await
+            }
+            Err(error) => Err(error),
+        }
     }
 }

@@ -24,14 +24,8 @@ use crate::values::transaction::Transaction;
 const ANSWER_TIME: Duration = Duration::from_secs(3);
 
 impl Client {
-    /// Removes the consumers of a worker whose processes have all stopped, so that retention can trim its state. If the
-    /// worker has ever run, this appends a roll call to each partition and waits 3 s for answers. The partitions need
-    /// not be mounted.
-    ///
-    /// # Errors
-    /// [`WorkerError::Running`] if a process is alive. Also when there is no such worker, or the cluster does not
-    /// answer in time.
-    pub async fn remove_worker(&self, worker: &str) -> Result<(), WorkerError> {
+    /// The part of [`Self::remove_worker`] that workers and schedules have in common.
+    pub(crate) async fn remove_worker_holds(&self, worker: &str) -> Result<(), WorkerError> {
         let mut holds = Vec::new();
         for prefix in [STATE_CONSUMER, BACKLOG_CONSUMER] {
             let consumer = format!("{prefix}{worker}");

@@ -351,6 +351,20 @@ async fn a_removed_schedule_retains_nothing_and_begins_anew() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_schedule_that_is_removed_as_a_worker_makes_nothing_up() {
+    let log @ Log { client, .. } = &Log::new(2).await;
+    let schedule = client.schedule(every(1)).await.unwrap();
+    assert!(matches!(client.remove_worker("s").await, Err(WorkerError::Running(_))));
+    schedule.close().await;
+    client.remove_worker("s").await.unwrap();
+    assert!(client.workers().await.unwrap().is_empty());
+    log.pass(6).await;
+    let _schedule = client.schedule(every(1)).await.unwrap();
+    log.pass(1).await;
+    assert_eq!(log.runs().await, [7]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_worker_that_starts_at_the_end_gets_the_next_run() -> Result<(), WorkerError> {
     let log @ Log { client, .. } = &Log::new(1).await;
     let _earlier = client.schedule(ScheduleOptions::cron("nightly", "@daily")).await?;
