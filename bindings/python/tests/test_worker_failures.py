@@ -39,6 +39,52 @@ def test_a_close_that_gives_up_a_job_hands_it_over_at_once(cluster, client):
         finish.set()
 
 
+SHUTDOWN = """
+    import asyncio, contextlib, signal, sys
+    import waltz
+
+    address, ending, closing = sys.argv[1:]
+    jobs = []
+
+    async def handle(job):
+        jobs.append(job)
+        if len(jobs) == 4:
+            if ending == "cancel":
+                for task in asyncio.all_tasks():
+                    task.cancel()
+            else:
+                signal.raise_signal(signal.SIGTERM)
+        await asyncio.Event().wait()
+
+    async def main():
+        if ending == "exit in the loop":
+            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, sys.exit)
+        else:
+            signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+        client = await waltz.connect_async(address)
+        async with client if closing == "closed" else contextlib.nullcontext():
+            await client.worker("charge", events=["placed"], attempts=1, lease=3600)(handle)
+            await asyncio.Event().wait()
+
+    with contextlib.suppress(asyncio.CancelledError):
+        asyncio.run(main())
+"""
+
+
+@pytest.mark.parametrize("closing", ["closed", "left open"])
+@pytest.mark.parametrize("ending", ["cancel", "exit in the loop", "exit in a handler"])
+def test_the_shutdown_of_an_event_loop_uses_up_no_attempt(node, run_program, ending, closing):
+    with waltz.connect(node) as client:
+        for _ in range(4):
+            client.append(0, "", event="placed")
+        run_program(SHUTDOWN, node, ending, closing)
+        attempts = []
+        # After a crash, this process would wait for the lease.
+        client.worker("charge", events=["placed"], attempts=1, lease=3600)(lambda job: attempts.append(job.attempt))
+        client.wait_for_jobs(timeout=30)
+        assert attempts == [1] * 4
+
+
 def test_another_process_tries_a_job_before_it_is_parked(client, until):
     options, handled = {"events": ["placed"], "attempts": 2, "backoff": 0, "lease": 60}, []
     client.worker("charge", **options)(lambda job: handled.append(job.attempt))

@@ -373,6 +373,8 @@ class AsyncClient(Connection):
         if self._native.inherited:
             return
         if self._calls.is_in_loop():
+            for worker in list(self._async_workers):
+                worker._give_up()
             await self._ask("close")
             for worker in list(self._async_workers):
                 worker._cancel()

@@ -6,8 +6,10 @@ for each, and more to replace those that are stuck in a handler that has timed o
 
 import asyncio
 import contextlib
+import signal
 import threading
 import time
+import traceback
 from collections.abc import Callable, Coroutine, Generator, Iterable
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar
@@ -88,6 +90,15 @@ def _log_close(has_finished_jobs: bool) -> None:
     if not has_finished_jobs:
         with contextlib.suppress(Exception):
             logger.warning("a worker was closed before all its jobs were committed; its unfinished jobs will run again")
+
+
+def _is_exit_by_signal(error: BaseException) -> bool:
+    """Whether a signal handler has ended the program. Python raises that in whichever code is running."""
+    if not isinstance(error, SystemExit | KeyboardInterrupt):
+        return False
+    handlers = [signal.getsignal(number) for number in signal.valid_signals()]
+    codes = [getattr(getattr(handler, "func", handler), "__code__", None) for handler in handlers]
+    return any(frame.f_code in codes for frame, _ in traceback.walk_tb(error.__traceback__))
 
 
 class Worker:
@@ -179,6 +190,10 @@ class AsyncWorker:
         self.handler, self._client, self._name = handler, client, name
         self._native: Object | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
+        self._has_closed = False
+        # Cancelling a task cancels the future that it awaits at once. So this shows that all tasks were cancelled, as
+        # at the end of `asyncio.run`, before any handler has seen its own cancellation.
+        self._shutdown: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._starting = asyncio.create_task(self._start(_parse(name, options)))
         client._async_workers.add(self)
 
@@ -215,7 +230,17 @@ class AsyncWorker:
             try:
                 has_finished_jobs = await self._client._calls.ask(self._native, "close", (_close_micros(timeout),))
             finally:
+                self._has_closed = True
                 _log_close(has_finished_jobs)
+
+    def _give_up(self) -> None:
+        """Closes without waiting for the jobs, so that a shutdown counts as neither their failure nor a crash.
+
+        The event loop may be about to end, so this blocks until the cluster has recorded it, for a second at most.
+        """
+        if self._native is not None and not self._has_closed and not self._native.inherited:
+            self._has_closed = True
+            _log_close(self._native.ask("close", 0))
 
     def _cancel(self) -> None:
         self._client._async_workers.discard(self)
@@ -239,8 +264,16 @@ class AsyncWorker:
             logger.error("worker %r could not start: %s", arguments[0], error)
             raise
         self._native = native
+        self._spawn(self._give_up_at_shutdown())
         self._spawn(self._supervise(native, timeout / 1e6))
         return self
+
+    async def _give_up_at_shutdown(self) -> None:
+        try:
+            await self._shutdown
+        except asyncio.CancelledError:
+            self._give_up()
+            raise
 
     async def _supervise(self, native: Object, timeout: float) -> None:
         while (runner := await self._client._calls.ask(native, "next_runner")) is not None:
@@ -268,9 +301,8 @@ class AsyncWorker:
                     await awaited(self.handler(job), "handler")
                 trace = current_labels()
             return None if (decide := job._complete(trace)) is None else (decide, trace)
-        # `SystemExit` and `KeyboardInterrupt` would otherwise stop the event loop.
         except BaseException as error:
-            job._fail(error)
+            self._fail(job, error)
             return None
 
     async def _decide(self, job: Job, decide: Callable[[Decision], Any], trace: dict[str, str]) -> None:
@@ -278,4 +310,13 @@ class AsyncWorker:
             with continuing(trace), contextlib.suppress(*_DISCARDED):
                 await self._client._submit(job._asker, job.partition, decide, job._decision_timeout(), None)
         except BaseException as error:
-            job._fail(error)
+            self._fail(job, error)
+
+    def _fail(self, job: Job, error: BaseException) -> None:
+        """Fails an attempt, unless a shutdown has ended it. A handler's own `SystemExit` does not stop the loop."""
+        if _is_exit_by_signal(error):
+            self._give_up()
+            raise error
+        if self._shutdown.cancelled():
+            self._give_up()
+        job._fail(error)

@@ -36,6 +36,8 @@ pub(super) struct AttemptHandle {
     /// When the handler started.
     began: Option<Time>,
     has_ended: bool,
+    /// Whether a drop gives the job back. It still fails the attempt if the handler has panicked.
+    pub(super) is_cancellable: bool,
 }
 
 /// Returns the job for a handler, or `None` if the attempt has ended without one.
@@ -47,8 +49,17 @@ pub(super) async fn start(
     let Assignment { ticket, job, attempt, cached, definitions, runs_alone, lacks_key, verdict } =
         assignment;
     let (engine, began, has_ended) = (engine.clone(), None, false);
-    let mut handle =
-        AttemptHandle { engine, partition, job, tap, ticket, timeout, began, has_ended };
+    let mut handle = AttemptHandle {
+        engine,
+        partition,
+        job,
+        tap,
+        ticket,
+        timeout,
+        began,
+        has_ended,
+        is_cancellable: false,
+    };
     if let Some(outcome) = verdict {
         drop(handle.finish(outcome));
         return None;
@@ -290,7 +301,8 @@ impl Drop for RunningDecision<'_> {
 
 impl Drop for AttemptHandle {
     fn drop(&mut self) {
-        if self.began.is_some() && !self.has_ended {
+        let is_cancelled = self.is_cancellable && !std::thread::panicking();
+        if self.began.is_some() && !self.has_ended && !is_cancelled {
             drop(self.finish(Outcome::Failed("the handler ended without a result".to_owned())));
         }
         self.end(|loaded, ticket| loaded.member.put_back(ticket));

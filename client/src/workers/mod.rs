@@ -200,6 +200,8 @@ impl Worker {
 
     /// Runs up to `concurrency` handlers at a time in the calling task, until the worker or its client is closed. A
     /// handler returns the result for [`Job::complete`], or an error for [`Job::fail_with`]. It is dropped at its timeout.
+    ///
+    /// Dropping this future, as a shutdown does, gives up the running jobs. They run again, and no attempt is counted.
     pub async fn run(
         &self,
         concurrency: usize,
@@ -207,12 +209,13 @@ impl Worker {
     ) {
         let client = &self.engine().client;
         let work = |_| async {
-            while let Some(job) = self.next().await {
+            while let Some(mut job) = self.next().await {
+                job.handle.is_cancellable = true;
                 let handled = handler(&job).instrument(job.span());
+                let ended = client.clock().timeout(self.timeout(), handled).await;
+                job.handle.is_cancellable = false;
                 // The member fails and logs an attempt that has timed out.
-                let Some(ended) = client.clock().timeout(self.timeout(), handled).await else {
-                    continue;
-                };
+                let Some(ended) = ended else { continue };
                 match ended {
                     Ok(result) => drop(job.complete(result)),
                     Err(error) => {

@@ -227,3 +227,21 @@ async fn a_backlog_that_exceeds_the_window_is_finished_across_restarts() {
     }
     assert_eq!(results(&client).await, 200);
 }
+
+#[tokio::test(start_paused = true)]
+async fn dropping_the_future_of_run_uses_up_no_attempt() {
+    let (_cluster, client, worker) = start(options().attempts(1)).await;
+    order(&client, "a", "a1").await;
+    let started = tokio::sync::Notify::new();
+    let handler = async |_: &Job| {
+        started.notify_one();
+        std::future::pending().await
+    };
+    tokio::select! {
+        () = worker.run(4, handler) => panic!("the worker has closed"),
+        () = started.notified() => {}
+    }
+    worker.close().await;
+    let worker = client.worker(options().attempts(1)).await.unwrap();
+    assert_eq!(expect(&worker, "a1").await.attempt(), 1);
+}
