@@ -47,13 +47,14 @@ impl HttpListener {
     ) -> io::Result<Self> {
         let address = listener.local_addr()?;
         let (let_in, guests) = mpsc::channel(WAITING);
-        tokio::spawn(welcome(
-            listener,
-            Arc::new(Semaphore::new(places as usize)),
-            silence,
-            tls,
-            let_in,
-        ));
+        let free = Arc::new(Semaphore::new(places as usize));
+        tokio::spawn(async move {
+            // The socket closes when this listener is dropped, so that new clients turn to another node.
+            tokio::select! {
+                () = let_in.closed() => {}
+                () = welcome(listener, free, silence, tls, let_in.clone()) => {}
+            }
+        });
         Ok(Self { guests, address })
     }
 }
@@ -120,6 +121,7 @@ mod tests {
     use tokio::net::TcpSocket;
 
     use super::*;
+    use crate::endpoint::Listeners;
 
     const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -138,6 +140,24 @@ mod tests {
         assert_eq!(timeout(TIMEOUT, guest.read(&mut [0])).await.unwrap().unwrap(), 0);
         drop(guest);
         assert_eq!(http_listener.accept().await.1, next.local_addr().unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_shutdown_ends_the_input_and_lets_the_answer_through() {
+        let listeners = Listeners::default();
+        let (shutdown, open) = listeners.add();
+        let mut http_listener = http_listener().await;
+        let mut caller = TcpStream::connect(http_listener.address).await.unwrap();
+        let mut guest = http_listener.accept().await.0.reading_until(shutdown);
+        caller.write_all(b"ab").await.unwrap();
+        assert_eq!(guest.read_u8().await.unwrap(), b'a');
+        let answer = async {
+            assert_eq!(guest.read(&mut [0]).await.unwrap(), 0);
+            guest.write_all(b"c").await.unwrap();
+            drop(open);
+        };
+        tokio::join!(biased; listeners.shut_down(), answer);
+        assert_eq!(caller.read_u8().await.unwrap(), b'c');
     }
 
     #[tokio::test]

@@ -2,12 +2,16 @@
 //! that requests don't delay the node's event loop.
 
 mod placed;
+mod shutdown;
 
 use std::net::{SocketAddr, TcpListener};
 use std::{io, thread};
 
 use anyhow::Context;
 pub(crate) use placed::Placed;
+#[cfg(feature = "http")]
+pub(crate) use shutdown::SHUTDOWN_TIME;
+pub(crate) use shutdown::{Listeners, Shutdown};
 
 /// A bound socket that will be served on its own thread.
 #[derive(Debug)]

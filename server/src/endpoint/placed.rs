@@ -10,6 +10,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, sleep};
 
+use super::Shutdown;
+
 /// After the last answer, what the client still sends is read and discarded: up to this many bytes, for at most
 /// [`DRAIN_TIME`], and until it pauses for [`DRAIN_PAUSE`].
 const DRAIN_BYTES: usize = 256 << 20;
@@ -26,7 +28,15 @@ pub(crate) struct Placed<S> {
     drain: Option<Drain>,
     timeout: Duration,
     silence: Pin<Box<Sleep>>,
+    input: Input,
     _place: OwnedSemaphorePermit,
+}
+
+/// Whether the client's bytes are still read.
+enum Input {
+    Open,
+    OpenUntil(Pin<Box<dyn Future<Output = ()> + Send>>),
+    Ended,
 }
 
 /// What is left of the budget for discarding input.
@@ -39,7 +49,12 @@ impl<S> Placed<S> {
     /// Gives a connection its place. It may say and take nothing for so long.
     pub(crate) fn new(stream: S, place: OwnedSemaphorePermit, timeout: Duration) -> Self {
         let silence = Box::pin(sleep(timeout));
-        Self { stream, drain: None, timeout, silence, _place: place }
+        Self { stream, drain: None, timeout, silence, input: Input::Open, _place: place }
+    }
+
+    /// Reports the end of the input once the node is stopping. Answers can still be written.
+    pub(crate) fn reading_until(self, shutdown: Shutdown) -> Self {
+        Self { input: Input::OpenUntil(Box::pin(shutdown.begun())), ..self }
     }
 
     /// What came of reading or writing, or what silence makes of it.
@@ -63,6 +78,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for Placed<S> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if let Input::OpenUntil(shutdown) = &mut self.input
+            && shutdown.as_mut().poll(cx).is_ready()
+        {
+            self.input = Input::Ended;
+        }
+        if matches!(self.input, Input::Ended) {
+            return Poll::Ready(Ok(()));
+        }
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
         // Nothing read: that is the end.
         self.heed(cx, read, || Ok(()))

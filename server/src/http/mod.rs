@@ -43,6 +43,7 @@ mod refusal;
 mod request_names;
 mod routes;
 mod search;
+mod shutdown;
 mod timeline;
 mod transaction_json;
 mod trend;
@@ -60,7 +61,7 @@ use waltz_client::{ClientConfig, FeedMode, Limits};
 use waltz_runtime_tokio::Tls;
 
 use crate::config::Settings;
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, Listeners};
 use crate::listener::HttpListener;
 use crate::own_client;
 
@@ -82,6 +83,7 @@ pub(crate) fn start(
     node: SocketAddr,
     places: u32,
     tls: Option<Tls>,
+    listeners: &Listeners,
 ) -> anyhow::Result<()> {
     let record = settings.limits.record.0;
     let longest = bounds::append_bytes(record);
@@ -90,11 +92,16 @@ pub(crate) fn start(
         advertised.and_then(|address| address.rsplit_once(':')).map(|(host, _)| host.to_owned());
     let guard = Guard::new(settings.http.hosts.0.iter().cloned().chain(hosts));
     let config = client_config(settings, node, record);
+    let (shutdown, open) = listeners.add();
     endpoint.serve("http", move |listener| async move {
         let feeds = places as usize * 3 / 4;
-        let front = Front::new(Callers::new(config), guard, longest, feeds);
+        let front = Front::new(Callers::new(config), guard, longest, feeds, shutdown.clone());
+        let router = router(Arc::new(front));
         let http_listener = HttpListener::open(listener, places, SILENCE, tls)?;
-        axum::serve(http_listener, router(Arc::new(front))).await
+        axum::serve(http_listener, router.clone()).with_graceful_shutdown(shutdown.begun()).await?;
+        drop(open);
+        // Dropping the router would fail the attempts of the jobs that callers have taken.
+        std::future::pending().await
     })
 }
 

@@ -36,6 +36,7 @@ use super::{
     attempt, console, consumers, hot_locks, many, overview, reading, request_names, search,
     timeline, trend, workers,
 };
+use crate::endpoint::Shutdown;
 
 /// The description of this interface for programs; tests compare the two.
 const DESCRIPTION: &str = include_str!("openapi.json");
@@ -56,16 +57,23 @@ pub(super) struct Front {
     body_permits: Arc<Semaphore>,
     /// For the partitions of feeds. There are more connections, so that feeds leave some to others.
     feeds: Arc<Semaphore>,
+    shutdown: Shutdown,
 }
 
 type Answer = Result<Response, Refusal>;
 type Shared = State<Arc<Front>>;
 
 impl Front {
-    pub(super) fn new(callers: Callers, guard: Guard, longest: usize, feeds: usize) -> Self {
+    pub(super) fn new(
+        callers: Callers,
+        guard: Guard,
+        longest: usize,
+        feeds: usize,
+        shutdown: Shutdown,
+    ) -> Self {
         let (permits, feeds) = (Semaphore::new(BODY_PERMITS as usize), Semaphore::new(feeds));
         let (body_permits, feeds) = (Arc::new(permits), Arc::new(feeds));
-        Self { callers, guard, workers: Workers::start(), longest, body_permits, feeds }
+        Self { callers, guard, workers: Workers::start(), longest, body_permits, feeds, shutdown }
     }
 
     /// The client of who asks about a log.
@@ -181,7 +189,11 @@ async fn pass(State(front): Shared, request: Request, next: Next) -> Answer {
     front.guard.check(&parts)?;
     let (token, log) = (guard::token(&parts)?, log_of(parts.uri.path()).to_owned());
     let is_read = parts.method.is_safe();
-    let answer = next.run(Request::from_parts(parts, body)).await;
+    let answer = next.run(Request::from_parts(parts, body));
+    let answer = match is_read {
+        true => answer.await.map(|body| front.shutdown.cut_stream(body)),
+        false => front.shutdown.bound_change(answer).await?,
+    };
     if answer.status().is_server_error() {
         let was_spent = front.callers.forget(token.clone(), log.clone());
         // The token was revoked or the log deleted during the request, and a new connection tells which. A write
@@ -266,7 +278,7 @@ async fn append_many(State(front): Shared, place: Place, request: Request) -> An
 async fn read_page(State(front): Shared, place: Place, request: Request) -> Answer {
     let (request, _) = request.into_parts();
     let caller = front.caller(&request, place.log()?).await?;
-    reading::page(&caller, place.partition()?, &request).await
+    front.shutdown.cut_wait(reading::page(&caller, place.partition()?, &request)).await
 }
 
 async fn find_request(State(front): Shared, place: Place, request: Parts) -> Answer {
@@ -310,7 +322,7 @@ async fn list_workers(State(front): Shared, place: Place, request: Parts) -> Ans
 
 async fn take_jobs(State(front): Shared, place: Place, request: Parts) -> Answer {
     let caller = front.caller(&request, place.log()?).await?;
-    front.workers.take(&caller, place.name, &request).await
+    front.workers.take(&caller, place.name, &request, &front.shutdown).await
 }
 
 async fn list_jobs(State(front): Shared, place: Place, request: Parts) -> Answer {

@@ -9,6 +9,8 @@ use waltz_runtime_tokio::Tls;
 use super::{Conflict, security};
 use crate::config::{Listen, Settings, TlsClients};
 use crate::endpoint::Endpoint;
+#[cfg(not(feature = "http"))]
+use crate::endpoint::Listeners;
 #[cfg(feature = "http")]
 pub(super) use crate::http::start;
 
@@ -51,6 +53,7 @@ pub(super) fn start(
     _: SocketAddr,
     _: u32,
     _: Option<Tls>,
+    _: &Listeners,
 ) -> anyhow::Result<()> {
     Ok(())
 }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::serve::Listener;
+use tokio::task::JoinSet;
 use waltz_client::{Address, Client, ClientConfig, Limits, NoDatabase, NodeId, Version};
 use waltz_kafka::{Broker, BrokerConfig};
 use waltz_runtime_tokio::{Tls, TokioRuntime};
 
 use super::{Conflict, security};
 use crate::config::{Listen, Period, Settings, TlsClients};
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, Listeners};
 use crate::listener::HttpListener;
 use crate::own_client;
 
@@ -67,6 +68,7 @@ pub(super) fn start(
     node: SocketAddr,
     connections: u32,
     tls: Option<Tls>,
+    listeners: &Listeners,
 ) -> anyhow::Result<()> {
     if settings.node.protocol_version.is_some_and(|held| held.0 < Version::HOLDS) {
         tracing::warn!(
@@ -89,6 +91,7 @@ pub(super) fn start(
         read_memory: settings.kafka.read_memory.0,
         feeds: feeds_of_token as usize * 4 / 3,
     };
+    let (shutdown, open) = listeners.add();
     endpoint.serve("kafka", move |listener| async move {
         // Consumers fetch from a partition's server, so most records come from this very process.
         let connect = |config| {
@@ -102,9 +105,22 @@ pub(super) fn start(
             tokio::spawn(async move { broker.expire_offsets(own, retention).await });
         }
         let mut listener = HttpListener::open(listener, limit, IDLE, tls)?;
+        let mut connections = JoinSet::new();
         loop {
-            let ((stream, from), broker) = (listener.accept().await, broker.clone());
-            tokio::spawn(async move { broker.serve(stream, from.ip()).await });
+            tokio::select! {
+                (stream, from) = listener.accept() => {
+                    let stream = stream.reading_until(shutdown.clone());
+                    let broker = broker.clone();
+                    connections.spawn(async move { broker.serve(stream, from.ip()).await });
+                }
+                Some(_) = connections.join_next() => {}
+                () = shutdown.clone().begun() => break,
+            }
         }
+        drop(listener);
+        while connections.join_next().await.is_some() {}
+        drop(open);
+        // The broker's clients run on this thread until the process ends.
+        std::future::pending().await
     })
 }

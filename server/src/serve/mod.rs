@@ -49,7 +49,7 @@ use waltz_admin::command::exit::Exit;
 use waltz_runtime_tokio::Dispatcher;
 
 use crate::config::{Flags, Listen, LogFormat, Protocol, environment, load};
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, Listeners};
 use crate::health::HealthListener;
 
 #[derive(Debug, Args)]
@@ -154,11 +154,13 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
             certificates.clone(),
         )?;
     }
+    let listeners = Listeners::default();
     if let Some(endpoint) = http {
-        http::start(endpoint, &settings, listen, shares.http, http_tls.or(tls.clone()))?;
+        let tls = http_tls.or(tls.clone());
+        http::start(endpoint, &settings, listen, shares.http, tls, &listeners)?;
     }
     if let Some(kafka) = kafka {
-        kafka::start(kafka, &settings, listen, shares.kafka, tls.clone())?;
+        kafka::start(kafka, &settings, listen, shares.kafka, tls.clone(), &listeners)?;
     }
     let (rules, new_rules): (Vec<_>, Vec<_>) = shards.iter().map(|_| NewRules::way()).unzip();
     let common = Common { shares, tls: tls.clone() };
@@ -193,7 +195,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
             let common = common.clone();
             threads.start(move |stop| shard.run(way_in, common, rules, stop))?;
         }
-        threads.supervise(signals).await
+        threads.supervise(signals, listeners).await
     });
     runtime.shutdown_background();
     match outcome? {

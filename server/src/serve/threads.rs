@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use waltz_core::node::STOPS_TO_UPGRADE;
 
 use super::stop::StopSignals;
+use crate::endpoint::Listeners;
 
 /// How a shard ended: by its loop, for a reason, or with a panic.
 type Outcome = thread::Result<anyhow::Result<String>>;
@@ -62,18 +63,23 @@ impl Threads {
         Ok(())
     }
 
-    /// Waits until the process is to stop, and stops all shards.
+    /// Waits until the process is to stop, lets the listeners finish, and stops all shards.
     ///
     /// # Errors
     /// Why a shard could not go on.
     ///
     /// # Panics
     /// When a shard has.
-    pub(super) async fn supervise(mut self, signals: StopSignals) -> anyhow::Result<End> {
+    pub(super) async fn supervise(
+        mut self,
+        signals: StopSignals,
+        listeners: Listeners,
+    ) -> anyhow::Result<End> {
         let failed = tokio::select! {
             () = signals.next() => None,
             ended = self.next_end() => Some(ended),
         };
+        listeners.shut_down().await;
         // The first shard may coordinate, and the others take their leave of it.
         self.stop(1).await;
         self.stop(0).await;

@@ -16,4 +16,5 @@ mod logs;
 mod names;
 mod request_names;
 mod roles;
+mod shutdown;
 pub(crate) mod workers;

@@ -34,6 +34,7 @@ use super::query::Query;
 use super::reading::read_wait;
 use super::refusal::Refusal;
 use super::transaction_json::{Form, Shown};
+use crate::endpoint::Shutdown;
 
 const EVENTS: usize = 64;
 const NAME_BYTES: usize = 256;
@@ -108,7 +109,13 @@ impl Workers {
         Self { hosting: Hosting::start(), receipts: Receipts::default() }
     }
 
-    pub(super) async fn take(&self, caller: &Caller, name: String, request: &Parts) -> Answer {
+    pub(super) async fn take(
+        &self,
+        caller: &Caller,
+        name: String,
+        request: &Parts,
+        shutdown: &Shutdown,
+    ) -> Answer {
         let take = TakeRequest::read(name, request)?;
         let hosted = self.hosting.worker(caller, &take.worker).await?;
         if !self.receipts.has_room(&caller.name) {
@@ -117,7 +124,7 @@ impl Workers {
             ));
         }
         let (mut jobs, mut bytes) = (Vec::new(), 0);
-        let mut next = self.first_job(caller, &hosted, &take).await?;
+        let mut next = shutdown.cut_wait(self.first_job(caller, &hosted, &take)).await?;
         while let Some(job) = next.take() {
             bytes += job.data().len();
             let running = RunningJob { job, hosted: hosted.clone() };
