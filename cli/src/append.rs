@@ -22,7 +22,7 @@ use lines::{Line, Lines};
 use serde::Serialize;
 use tally::{Fate, Tally};
 use tokio::io::BufReader;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use waltz_admin::command::connect::{ServerArgs, connect, require_partition};
 use waltz_admin::command::exit::{Exit, is_denied_append};
 use waltz_admin::command::output::{Output, complain, complain_in_lines};
@@ -35,6 +35,8 @@ use waltz_client::{
 };
 use waltz_core::limits::Limits;
 use waltz_core::record::{HEADER_BYTES, RecordError};
+
+use crate::signals::DeferredSignal;
 
 /// Lines of standard input that are in flight at once.
 const PIPELINE: usize = 1024;
@@ -109,7 +111,8 @@ pub struct AppendArgs {
     ///
     /// Many lines are in flight at once, and results are printed in order. A refused line does not
     /// hold up the next ones. If the cluster does not answer within --timeout, no more lines are
-    /// read.
+    /// read. Ctrl-C and SIGTERM also stop the reading. The lines in flight still get their results,
+    /// and standard error names the line to resume with.
     ///
     /// The exit status is 0 only if every line is committed. Otherwise standard error names the
     /// first line that is not, and summarizes the others.
@@ -171,11 +174,13 @@ pub async fn run(mut args: AppendArgs) -> anyhow::Result<Exit> {
     }
     let output = Some(Output::aside());
     let mut appender = Appender { client, args, output, exit: Exit::Success, unanswered: None };
+    let mut signal = DeferredSignal::listen()?;
     match single {
-        Some(data) => appender.append_one(data, end).await,
-        None => appender.append_lines().await,
+        Some(data) => appender.append_one(data, end, &mut signal).await,
+        None => appender.append_lines(&mut signal).await,
     }
     appender.client.close().await;
+    signal.deliver();
     Ok(appender.exit)
 }
 
@@ -203,6 +208,14 @@ fn read_file(path: &Path, limit: u32) -> anyhow::Result<Line> {
         })
     };
     read().with_context(|| format!("could not read {}", path.display()))
+}
+
+fn say_settling(appends: usize) {
+    if appends > 0 {
+        complain(format_args!(
+            "waiting for the appends in flight ({appends}); another signal leaves them in doubt"
+        ));
+    }
 }
 
 struct Appender {
@@ -233,21 +246,27 @@ impl Future for Sent {
 }
 
 impl Appender {
-    async fn append_one(&mut self, data: Line, end: Instant) {
+    async fn append_one(&mut self, data: Line, end: Instant, signal: &mut DeferredSignal) {
         let left = end.saturating_duration_since(Instant::now());
-        let mut answer = self.send(data, |request| request.timeout(left));
-        let answer = match timeout(QUIET, &mut answer).await {
-            Ok(answer) => answer,
-            Err(_) => {
-                self.say_waiting();
-                answer.await
+        let mut sent = self.send(data, |request| request.timeout(left));
+        let mut quiet = pin!(sleep(QUIET));
+        let mut is_waiting = false;
+        let answer = loop {
+            tokio::select! {
+                biased;
+                answer = &mut sent => break answer,
+                () = signal.wait() => say_settling(1),
+                () = &mut quiet, if !is_waiting => {
+                    is_waiting = true;
+                    self.say_waiting();
+                }
             }
         };
         self.on_answer(answer).await;
         self.flush();
     }
 
-    async fn append_lines(&mut self) {
+    async fn append_lines(&mut self, signal: &mut DeferredSignal) {
         let input = BufReader::new(tokio::io::stdin());
         let mut lines = Lines::new(input, self.args.max_record as usize);
         let (mut window, mut tally) = (Window::new(), Tally::default());
@@ -259,6 +278,12 @@ impl Appender {
         while is_open || !window.is_empty() {
             tokio::select! {
                 biased;
+                () = signal.wait() => {
+                    say_settling(window.len());
+                    if std::mem::take(&mut is_open) {
+                        tally.interrupt();
+                    }
+                }
                 (line, answer) = window.next(), if !window.is_empty() => {
                     tally.add(line, self.on_answer(answer).await);
                     while let Some((line, answer)) = window.next_ready().await {
@@ -279,6 +304,11 @@ impl Appender {
                     self.say_waiting();
                 }
                 line = lines.next(), if is_open && window.len() < PIPELINE => match line {
+                    // The same Ctrl-C ends the program that writes the input, perhaps in the middle of this line.
+                    _ if signal.has_come() => {
+                        is_open = false;
+                        tally.interrupt();
+                    }
                     Ok(Some(line)) => {
                         if window.is_empty() {
                             timer.as_mut().reset(Instant::now() + timeout);

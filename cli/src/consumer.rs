@@ -39,6 +39,13 @@ pub enum ConsumerCommand {
     Hold(HoldArgs),
 }
 
+impl ConsumerCommand {
+    /// What to tell a user who interrupts the command, unless it changes nothing.
+    pub fn advice_if_interrupted(&self) -> Option<&'static str> {
+        (!matches!(self, Self::List(_))).then_some(crate::signals::RUN_AGAIN)
+    }
+}
+
 #[derive(Debug, Args)]
 #[command(after_help = "\
 This registers the consumer kafka-hold.NAME in all partitions of the log. It starts at the group's offsets, and follows

@@ -27,6 +27,19 @@ pub enum ScheduleCommand {
     Remove(RemoveArgs),
 }
 
+impl ScheduleCommand {
+    /// What to tell a user who interrupts the command, unless it changes nothing.
+    pub fn advice_if_interrupted(&self) -> Option<&'static str> {
+        match self {
+            Self::List(_) => None,
+            Self::Trigger(_) => Some(
+                "the run may have been appended. Look for it with `waltz feed` before you trigger another one",
+            ),
+            _ => Some(crate::signals::RUN_AGAIN),
+        }
+    }
+}
+
 #[derive(Debug, Args)]
 pub struct ActionArgs {
     #[command(flatten)]

@@ -38,6 +38,16 @@ pub enum WorkerCommand {
     Remove(ChangeArgs),
 }
 
+impl WorkerCommand {
+    /// What to tell a user who interrupts the command, unless it changes nothing.
+    pub fn advice_if_interrupted(&self) -> Option<&'static str> {
+        match self {
+            Self::List(_) | Self::Jobs(_) | Self::Parked(_) => None,
+            _ => Some(crate::signals::RUN_AGAIN),
+        }
+    }
+}
+
 #[derive(Debug, Args)]
 pub struct NameArgs {
     #[command(flatten)]

@@ -40,6 +40,24 @@ pub enum AdminCommand {
     Connectivity(connectivity::ConnectivityArgs),
 }
 
+impl AdminCommand {
+    /// What to tell a user who interrupts the command, unless it changes nothing.
+    pub fn advice_if_interrupted(&self) -> Option<&'static str> {
+        use cluster::ClusterCommand as Cluster;
+        use log::LogCommand as Log;
+        use partition::PartitionCommand as Partition;
+        match self {
+            Self::Cluster(Cluster::Describe(_) | Cluster::Verify(_))
+            | Self::Storage(storage::StorageCommand::List(_))
+            | Self::Server(server::ServerCommand::List(_))
+            | Self::Log(Log::List(_) | Log::Describe(_))
+            | Self::Partition(Partition::List(_) | Partition::Describe(_))
+            | Self::Connectivity(_) => None,
+            _ => Some(crate::signals::RUN_AGAIN),
+        }
+    }
+}
+
 pub async fn run(command: AdminCommand) -> anyhow::Result<Exit> {
     match command {
         AdminCommand::Cluster(command) => cluster::run(command).await,

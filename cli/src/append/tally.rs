@@ -88,6 +88,14 @@ impl Tally {
         self.broken_off = Some(format!("line {line} of standard input can't be read: {error}"));
     }
 
+    /// A signal has stopped the reading.
+    pub(super) fn interrupt(&mut self) {
+        let line = self.read + 1;
+        self.broken_off = Some(format!(
+            "interrupted; resume with line {line} of the input, as `tail -n +{line}` does"
+        ));
+    }
+
     /// Counts what became of a line.
     pub(super) fn add(&mut self, line: u64, fate: Fate) {
         match fate {

@@ -1,12 +1,13 @@
 //! Tests `waltz append` with lines from standard input, and how commands react to a closed standard output.
 
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, Stdio};
 
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::support::{Node, WALTZ, assert_fails, fed, json_lines};
+use super::support::{Node, WALTZ, assert_fails, fed, json_lines, signal};
 
 /// Starts `waltz append -`, with everything piped.
 fn appending(node: &Node, flags: &[&str]) -> Child {
@@ -124,4 +125,65 @@ fn a_partition_without_a_server_is_said_to_have_none() {
     let lines = ["append", "--partition=0", "--timeout=2s", "-"];
     let output = node.run_with_input(lines, "a\n");
     assert_fails(&output, 1, "line 1 is not committed: partition 0 has no server");
+}
+
+#[test]
+fn an_interrupted_append_prints_every_committed_line_and_says_where_to_resume() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--partitions=1"]);
+    let mut append = appending(&node, &["--timeout=60s"]);
+    let mut input = append.stdin.take().unwrap();
+    let writer =
+        std::thread::spawn(move || while input.write_all(&b"line\n".repeat(100)).is_ok() {});
+    let mut answers = BufReader::new(append.stdout.take().unwrap()).lines();
+    assert_eq!(answers.by_ref().take(2000).count(), 2000);
+    signal(&append, Signal::INT);
+    let printed = 2000 + answers.count();
+    let output = append.wait_with_output().unwrap();
+    writer.join().unwrap();
+    let next = node.run(["append", "--partition=0", "--data=next", "--json"]);
+    assert_eq!(json_lines(&next)[0]["id"], printed);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains(&format!("resume with line {} ", printed + 1)), "{said}");
+    assert_eq!(output.status.signal(), Some(Signal::INT.as_raw()));
+}
+
+#[test]
+fn a_line_that_an_interruption_has_cut_off_is_not_appended() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--partitions=1"]);
+    let mut append = appending(&node, &[]);
+    let mut input = append.stdin.take().unwrap();
+    input.write_all(b"whole\nhal").unwrap();
+    BufReader::new(append.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+    signal(&append, Signal::INT);
+    drop(input);
+    let said = append.wait_with_output().unwrap().stderr;
+    assert!(String::from_utf8_lossy(&said).contains("resume with line 2 "), "{said:?}");
+    assert_eq!(fed(&node.run(["feed", "--partition=0", "--json"])).len(), 1);
+}
+
+#[test]
+fn an_interrupted_change_says_how_to_go_on() {
+    for (command, advice) in [
+        ("admin log create orders", "run the command again"),
+        ("consumer remove --partition=0 --name=audit", "run the command again"),
+        ("worker remove mail", "run the command again"),
+        ("schedule trigger nightly", "may have been appended"),
+    ] {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = silent.local_addr().unwrap();
+        let child = Command::new(WALTZ)
+            .args(command.split(' '))
+            .args([format!("--server={address}"), "--timeout=60s".to_owned()])
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("the program starts");
+        silent.set_nonblocking(true).unwrap();
+        crate::archive_follow::wait_until(|| silent.accept().is_ok(), command);
+        signal(&child, Signal::TERM);
+        let output = child.wait_with_output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stderr).contains(advice), "{command}: {output:?}");
+        assert_eq!(output.status.signal(), Some(Signal::TERM.as_raw()));
+    }
 }

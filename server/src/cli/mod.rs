@@ -21,7 +21,7 @@ use waltz_bench::{bench, demo};
 #[doc(hidden)]
 pub use waltz_cli::replay;
 
-use waltz_cli::signals::{interruptible, until_stopped};
+use waltz_cli::signals::{RUN_AGAIN, advising, interruptible, until_stopped};
 // The paths that these modules had in 0.1.1.
 #[doc(hidden)]
 pub use waltz_cli::{
@@ -43,10 +43,20 @@ pub fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Feed(args) => beside_its_client(feed::run(args)),
         Command::History(args) => beside_its_client(waltz_cli::history::run(args)),
         Command::Status(args) => beside_its_client(status::run(args)),
-        Command::Admin(command) => beside_its_client(admin::run(command)),
-        Command::Consumer(command) => beside_its_client(consumer::run(command)),
-        Command::Worker(command) => beside_its_client(waltz_cli::worker::run(command)),
-        Command::Schedule(command) => beside_its_client(waltz_cli::schedule::run(command)),
+        Command::Admin(command) => {
+            beside_its_client(advising(command.advice_if_interrupted(), admin::run(command)))
+        }
+        Command::Consumer(command) => {
+            beside_its_client(advising(command.advice_if_interrupted(), consumer::run(command)))
+        }
+        Command::Worker(command) => beside_its_client(advising(
+            command.advice_if_interrupted(),
+            waltz_cli::worker::run(command),
+        )),
+        Command::Schedule(command) => beside_its_client(advising(
+            command.advice_if_interrupted(),
+            waltz_cli::schedule::run(command),
+        )),
         Command::Backup(command) => on_this_thread(backup::run(command)),
         Command::Restore(args) if args.follow => {
             beside_its_client(until_stopped(restore::run(args)))
@@ -55,7 +65,9 @@ pub fn run(command: Command) -> anyhow::Result<Exit> {
             restore::confirm(&args)?;
             beside_its_client(interruptible(restore::run(args)))
         }
-        Command::Recover(args) => beside_its_client(admin::recover::run(args)),
+        Command::Recover(args) => {
+            beside_its_client(advising(Some(RUN_AGAIN), admin::recover::run(args)))
+        }
         Command::Archive(command) if command.goes_on() => {
             beside_its_client(until_stopped(archive::run(command)))
         }
