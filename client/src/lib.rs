@@ -176,6 +176,8 @@ pub use connection::client::Client;
 pub use connection::health::{Health, PartitionHealth, PartitionState};
 #[doc(hidden)]
 pub use connection::lock_names::{LockNames, NumericLock};
+#[doc(hidden)]
+pub use connection::standard_error;
 #[cfg(feature = "json")]
 #[doc(hidden)]
 pub use entities::untyped_entities;

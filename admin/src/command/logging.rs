@@ -1,4 +1,5 @@
-//! Sets up diagnostic logging to standard error, as text or JSON, with a filter that can be reloaded.
+//! Sets up diagnostic logging to standard error, as text or JSON, with a filter that can be reloaded. Logging
+//! never blocks: if standard error is not read, lines are dropped and counted.
 
 mod escaping;
 mod once;
@@ -6,12 +7,13 @@ mod once;
 use std::io::IsTerminal;
 use std::sync::OnceLock;
 
-use escaping::{EscapedFields, EscapedJson};
+use escaping::{EscapedFields, EventWriter};
 use once::Once;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, registry, reload};
+pub use waltz_client::standard_error::flush;
 
 /// A store's client tells of each attempt; what came of all of them is told by who asked.
 const QUIET: &str = "object_store=warn";
@@ -31,12 +33,10 @@ pub fn start_with(filter: &str, json: bool) {
     let (filter, handle) = reload::Layer::new(quieted(filter));
     let log = registry().with(filter).with(Once::new());
     let lines = fmt::layer().with_target(false).with_ansi(std::io::stderr().is_terminal());
+    let lines = lines.with_writer(move || EventWriter { is_json: json });
     let started = match json {
-        true => {
-            let lines = lines.json().flatten_event(true).with_span_list(false);
-            log.with(lines.with_writer(|| EscapedJson)).try_init()
-        }
-        false => log.with(lines.fmt_fields(EscapedFields).with_writer(std::io::stderr)).try_init(),
+        true => log.with(lines.json().flatten_event(true).with_span_list(false)).try_init(),
+        false => log.with(lines.fmt_fields(EscapedFields)).try_init(),
     };
     // Only a second start could fail, and the first one's settings stay then.
     if started.is_ok() {

@@ -17,6 +17,7 @@ pub(crate) mod notices;
 mod service_name;
 pub(crate) mod shared;
 pub(crate) mod skipped_imports;
+pub mod standard_error;
 #[cfg(feature = "workers")]
 pub(crate) mod taps;
 pub(crate) mod telemetry;

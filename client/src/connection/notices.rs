@@ -3,10 +3,11 @@
 //! print them, because other runtimes are used for simulations and tests.
 
 use std::collections::BTreeSet;
-use std::io::Write;
 use std::sync::{Mutex, PoisonError};
 
 use waltz_protocol::text::escape::Escaped;
+
+use super::standard_error;
 
 /// The maximum number of notices that a process prints.
 const MOST: usize = 100;
@@ -16,8 +17,7 @@ static SAID: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 /// Prints a notice, unless a `tracing` subscriber is installed or the same text was already printed.
 pub(crate) fn say(text: &str) {
     if !tracing::dispatcher::has_been_set() && is_new(&SAID, text) {
-        // A failed write to standard error can't be reported anywhere.
-        let _ = writeln!(std::io::stderr(), "waltz: {}", Escaped(text));
+        standard_error::write_line(format!("waltz: {}\n", Escaped(text)).into_bytes());
     }
 }
 

@@ -15,6 +15,7 @@ mod awkward_text;
 mod backup;
 mod backup_whole;
 mod bad_input;
+mod blocked_log;
 mod boundaries;
 mod commands;
 mod config;

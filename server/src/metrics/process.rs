@@ -19,6 +19,11 @@ pub(super) fn metrics(certificate: Option<Validity>) -> Vec<Metric> {
             .value(process::resident_memory(own)),
         Metric::gauge("process_open_fds", "Open files and sockets.")
             .value(process::open_files(own)),
+        Metric::counter(
+            "waltz_log_lines_dropped",
+            "Log lines that were dropped because standard error was not read.",
+        )
+        .value(Some(waltz_client::standard_error::dropped_lines())),
         Metric::gauge(
             "waltz_certificate_issued_timestamp_seconds",
             "Start of the validity of the node's certificate, in seconds since 1970.",

@@ -24,6 +24,7 @@ mod shards;
 mod stop;
 mod threads;
 mod validation;
+mod watchdog;
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -40,13 +41,14 @@ use recording::refuse_requests;
 use rereading::{NewRules, Rereading, outlive_hangups};
 use shard::{Common, Opened, Prepared, WayIn, connections};
 pub use shards::fit_memory;
-use stop::{StopSignals, end_with_stdin};
+use stop::{StopSignals, end_with_stdin, report_panics};
 use threads::{End, Threads};
 use tokio::runtime::{Builder, Handle};
 pub use validation::check;
 use validation::{Validated, validate};
 use waltz_admin::command::exit::Exit;
 use waltz_runtime_tokio::Dispatcher;
+use watchdog::Watchdog;
 
 use crate::config::{Flags, Listen, LogFormat, Protocol, environment, load};
 use crate::endpoint::{Endpoint, Listeners};
@@ -92,6 +94,8 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
         &settings.log.filter.0,
         settings.log.format == LogFormat::Json,
     );
+    report_panics();
+    let watchdog = Watchdog::start()?;
     if has_empty_file {
         tracing::warn!("the configuration file is empty; was it truncated?");
     }
@@ -143,9 +147,13 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     if args.restarted_on.is_none() {
         announce(&settings, addresses, args.json)?;
     }
-    let ready = opened.into_iter().map(|shard| shard.ready(listen, health.is_some()));
+    let is_watched = health.is_some() || watchdog.is_some();
+    let ready = opened.into_iter().map(|shard| shard.ready(listen, is_watched));
     let (shards, watched): (Vec<_>, Vec<_>) =
         ready.collect::<anyhow::Result<Vec<_>>>()?.into_iter().unzip();
+    if let Some(watchdog) = watchdog {
+        watchdog.watch(watched.iter().flatten().map(|shard| shard.watcher.clone()).collect());
+    }
     if let Some(health) = health {
         health.check_timers(security::own_reader(&settings, listen)?).start(
             &settings,

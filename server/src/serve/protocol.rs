@@ -140,6 +140,7 @@ pub(super) fn restart(data: &Path, listen: SocketAddr) -> anyhow::Error {
         .ok()
         .filter(|path| path.exists())
         .unwrap_or_else(|| name.clone().into());
+    waltz_admin::command::logging::flush(super::stop::FLUSH_TIME);
     let error =
         Command::new(program).arg0(name).args(arguments).arg(format!("{RESTARTED}{listen}")).exec();
     anyhow::Error::from(error)

@@ -1,9 +1,15 @@
 //! Stops the node on SIGTERM or SIGINT, or optionally when standard input closes.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::Read;
+use std::time::Duration;
 
 use anyhow::Context;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use waltz_client::standard_error;
+
+/// How long the process waits for its log lines before it ends abruptly.
+pub(super) const FLUSH_TIME: Duration = Duration::from_secs(1);
 
 /// The signals by which an operator wants the process to stop.
 #[derive(Debug)]
@@ -42,4 +48,19 @@ pub(super) fn end_with_stdin() {
         while stdin.read(&mut buffer).is_ok_and(|bytes| bytes > 0) {}
         std::process::exit(1);
     });
+}
+
+/// Reports panics without blocking. The default report waits for standard error, and so could keep a node that has
+/// panicked from stopping.
+pub(super) fn report_panics() {
+    std::panic::set_hook(Box::new(|panic| {
+        let thread = std::thread::current();
+        let mut report = format!("thread '{}' {panic}\n", thread.name().unwrap_or("<unnamed>"));
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            report += &backtrace.to_string();
+        }
+        standard_error::write_line(report.into_bytes());
+        standard_error::flush(FLUSH_TIME);
+    }));
 }

@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
+use waltz_client::standard_error;
 use waltz_core::text::escape::{Escaped, escape_json};
 
 /// Formats the message and the fields of events and spans for the text format.
@@ -20,19 +21,23 @@ impl<'writer> FormatFields<'writer> for EscapedFields {
     }
 }
 
-/// Standard error for the JSON format. The formatter passes each event in a single write.
+/// Standard error, without blocking. The formatter passes each event in a single write.
 #[derive(Debug)]
-pub(super) struct EscapedJson;
+pub(super) struct EventWriter {
+    pub(super) is_json: bool,
+}
 
-impl Write for EscapedJson {
+impl Write for EventWriter {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         let mut line = event.to_vec();
-        escape_json(&mut line, 0);
-        io::stderr().write_all(&line)?;
+        if self.is_json {
+            escape_json(&mut line, 0);
+        }
+        standard_error::write_line(line);
         Ok(event.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
+        Ok(())
     }
 }
