@@ -46,7 +46,7 @@ use crate::values::callbacks::ClientCallbacks;
 use crate::values::classify::{Classify, ErrorKind};
 use crate::values::context::AppendRequest;
 use crate::values::envelope::is_valid_name;
-use crate::values::error::{AppendError, ClientError, RefusedAppend};
+use crate::values::error::{AppendError, ClientError};
 use crate::values::planted::ClientBug;
 use crate::workers::OldWorkers;
 
@@ -440,7 +440,7 @@ impl Import {
         let outcomes = join_all(appends).await;
         let (mut conflicts, mut is_busy) = (Vec::new(), false);
         for ((&partition, rows), (length, outcome)) in batch.iter_mut().zip(outcomes) {
-            match outcome.map_err(|error| (kind_of(&error), error)) {
+            match outcome.map_err(|error| (error.kind(), error)) {
                 Ok(last) => {
                     self.stored.appended(partition, &rows[..length], last);
                     self.appended += length as u64;
@@ -479,14 +479,6 @@ impl Import {
         let append =
             self.stored.client.append_when_ready(partition, group.at(mark).retries(u32::MAX));
         (length, append.await.await)
-    }
-}
-
-fn kind_of(error: &AppendError) -> ErrorKind {
-    match error {
-        // The append has waited for room, so the group alone exceeds the client's limit.
-        AppendError::Refused(RefusedAppend::TooManyPending(_)) => ErrorKind::TooLarge,
-        other => other.kind(),
     }
 }
 

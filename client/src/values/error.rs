@@ -286,9 +286,19 @@ pub enum RefusedAppend {
     /// The record exceeds one of the client's limits.
     #[error("{0}")]
     Record(RecordError),
-    /// The client has reached its limit of pending calls or bytes. The value is the number of pending calls.
-    #[error("too many calls are pending ({0}); await some of them first")]
+    /// The client has reached its limit of pending calls or bytes. The value is the number of pending calls, or 0 if
+    /// the append alone exceeds the limit.
+    #[error("{}", no_room(*.0))]
     TooManyPending(usize),
+}
+
+fn no_room(pending: usize) -> String {
+    match pending {
+        0 => "the append alone is over this client's `max_pending_bytes` or `max_pending`; a retry can't help, so send \
+              less or raise the limit"
+            .to_owned(),
+        _ => format!("too many calls are pending ({pending}); await some of them first"),
+    }
 }
 
 impl AppendError {

@@ -2,6 +2,7 @@
 
 use waltz_core_client::{Answer, InDoubt, Resolution, Unanswered};
 use waltz_protocol::id::PartitionId;
+use waltz_protocol::limits::Limits;
 
 use crate::connection::channel::call::{Appended, Call, Question, ask};
 use crate::connection::channel::permits::Admitted;
@@ -63,8 +64,7 @@ impl Client {
             Ok(ends) => ends,
             Err(pending) => {
                 self.shared.telemetry.turned_away(Count::Appends);
-                let refused = RefusedAppend::TooManyPending(pending);
-                return Append::ended(AppendError::Refused(refused));
+                return Append::ended(self.no_room(request.draft.data_bytes(), pending));
             }
         };
         // The mark is taken now: a later one could hide a change the caller has not seen.
@@ -77,6 +77,21 @@ impl Client {
             Ok(()) => Append::waiting(end),
             Err(_) => Append::ended(AppendError::Closed),
         }
+    }
+
+    /// The error for an append of `bytes` bytes that was not admitted.
+    #[cold]
+    fn no_room(&self, bytes: usize, pending: usize) -> AppendError {
+        let record_limit = Limits::WIDEST.record as usize;
+        if bytes > record_limit {
+            // A reason that begins with a digit is classified as a refusal for size.
+            return AppendError::invalid(format_args!(
+                "{bytes} bytes of data are over the highest limit of a record, {record_limit} bytes; a retry can't \
+                 help, so send less"
+            ));
+        }
+        let could_fit = bytes <= self.shared.permits.most_bytes();
+        AppendError::Refused(RefusedAppend::TooManyPending(if could_fit { pending } else { 0 }))
     }
 
     /// Determines whether an attempt that ended in doubt was committed. The attempt may come from this client, another

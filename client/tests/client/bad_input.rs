@@ -252,3 +252,30 @@ async fn a_call_that_waits_for_a_permit_is_not_refused() {
         "{ended:?}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_append_that_can_never_be_admitted_says_that_a_retry_cannot_help() {
+    use waltz_client::classify::{Classify, ErrorKind};
+
+    let cluster = TestCluster::start();
+    for (limit, bytes, expected) in [
+        (
+            64 << 20,
+            70 << 20,
+            "73400320 bytes of data are over the highest limit of a record, 8388600",
+        ),
+        (1000, 1001, "`max_pending_bytes`"),
+    ] {
+        let config = ClientConfig { max_pending_bytes: limit, ..cluster.client_config() };
+        let client = cluster.connect(config, NoDatabase::newest()).await.expect("it runs");
+        let _pending = client.append(P, AppendRequest::new("x"));
+        let request = AppendRequest::new(vec![0; bytes]);
+        let at_once = client.append(P, request.clone());
+        for append in [at_once, client.append_when_ready(P, request).await] {
+            let error = append.await.unwrap_err();
+            let text = error.to_string();
+            assert!(text.contains(expected) && text.contains("a retry can't help"), "{text}");
+            assert!(matches!(error.kind(), ErrorKind::TooLarge));
+        }
+    }
+}

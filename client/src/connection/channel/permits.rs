@@ -127,6 +127,11 @@ impl CallPermits {
         }
     }
 
+    /// The limit on the bytes of all pending calls, and so of any one.
+    pub(crate) fn most_bytes(&self) -> usize {
+        self.most.bytes
+    }
+
     /// How many calls have not ended.
     pub(crate) fn pending(&self) -> usize {
         self.state().taken.calls
