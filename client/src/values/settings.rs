@@ -18,6 +18,8 @@ const PREFIX: &str = "WALTZ_CLIENT_";
 const FILE: &str = "CONFIG";
 /// Keys whose variables may leave `CLIENT_` out: the program `waltz` reads these, too.
 const SHARED: [&str; 5] = ["server", "tls_ca", "tls_cert", "tls_key", "token_file"];
+/// Keys whose values a file may write as TOML arrays.
+const LISTS: [&str; 2] = ["server", "partitions"];
 
 /// Reads a [`ClientConfig`] from environment variables or a file. Missing settings keep their defaults.
 ///
@@ -200,9 +202,9 @@ impl Settings {
             let Some((key, value)) = line.split_once('=') else {
                 return Err(SettingsError::new(origin, "write KEY = VALUE, or # before a comment"));
             };
-            let value =
-                unquoted(value.trim()).map_err(|error| SettingsError::new(&origin, error))?;
-            self.set(&origin, key.trim(), value)?;
+            let key = key.trim();
+            let value = value_of(key, value).map_err(|error| SettingsError::new(&origin, error))?;
+            self.set(&origin, key, &value)?;
         }
         Ok(())
     }
@@ -238,6 +240,30 @@ fn read(path: &Path) -> Result<String, String> {
     text::decode(&bytes).map_err(|error| error.to_string())
 }
 
+/// Reads what follows the `=` of a line in a file.
+fn value_of(key: &str, text: &str) -> Result<String, &'static str> {
+    let value = without_comment(text).trim();
+    let items = value.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    match items.filter(|_| LISTS.contains(&key)) {
+        None => unquoted(value).map(str::to_owned),
+        Some(items) if key == "partitions" && items.trim().is_empty() => Ok("none".to_owned()),
+        Some(items) => {
+            let items = items.split(',').map(str::trim).filter(|item| !item.is_empty());
+            Ok(items.map(unquoted).collect::<Result<Vec<_>, _>>()?.join(","))
+        }
+    }
+}
+
+/// A `#` starts a comment after whitespace, unless it is inside a quoted value.
+fn without_comment(text: &str) -> &str {
+    let is_comment = |start: &usize| {
+        let before = &text[..*start];
+        before.ends_with(char::is_whitespace) && unquoted(before.trim()).is_ok()
+    };
+    let start = text.match_indices('#').map(|(start, _)| start).find(is_comment);
+    &text[..start.unwrap_or(text.len())]
+}
+
 fn unquoted(value: &str) -> Result<&str, &'static str> {
     let Some(quote) = value.chars().next().filter(|first| ['"', '\''].contains(first)) else {
         return Ok(value);
@@ -251,7 +277,7 @@ fn put<T>(place: &mut T, value: Result<T, String>) -> Result<(), String> {
 }
 
 fn count(text: &str) -> Result<usize, String> {
-    text.parse().map_err(|_| format!("write a number, not {text:?}"))
+    text.replace('_', "").parse().map_err(|_| format!("write a number, not {text:?}"))
 }
 
 fn partitions(text: &str) -> Result<Partitions, String> {
@@ -324,6 +350,35 @@ mod tests {
         let expected = ClientConfig::new(["a:1"]).log("orders");
         for bytes in [text.as_bytes(), format!("\u{feff}{text}").as_bytes(), &utf16] {
             assert_eq!(of_file(bytes).as_ref(), Ok(&expected));
+        }
+    }
+
+    #[test]
+    fn a_comment_begins_after_whitespace_and_outside_of_quotes() {
+        for (value, log) in [
+            ("default  # main", "default"),
+            ("default\t#main", "default"),
+            ("\"default\" # the \"main\" log", "default"),
+            ("'a # b' # it's quoted", "a # b"),
+            ("\"a # b\"", "a # b"),
+            ("a#b", "a#b"),
+            ("it's # a comment", "it's"),
+            ("[a]", "[a]"),
+        ] {
+            let config = of_file(format!("log = {value}").as_bytes());
+            assert_eq!(config, Ok(ClientConfig::default().log(log)), "{value}");
+        }
+    }
+
+    #[test]
+    fn lists_and_numbers_may_be_written_as_in_toml() {
+        for (toml, plain) in [
+            (r#"server = ["a:1", '[::1]:2',] # both"#, "server = a:1,[::1]:2"),
+            ("partitions = [0, 3]", "partitions = 0,3"),
+            ("partitions = []", "partitions = none"),
+            ("max_pending = 10_000", "max_pending = 10000"),
+        ] {
+            assert_eq!(of_file(toml.as_bytes()), Ok(of_file(plain.as_bytes()).unwrap()), "{toml}");
         }
     }
 
