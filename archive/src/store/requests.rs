@@ -5,7 +5,8 @@ use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::ops::Range;
 
 use bytes::Bytes;
-use futures_util::TryStreamExt;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 use object_store::{GetOptions, GetResult, GetResultPayload, ObjectMeta, ObjectStoreExt, PutMode};
 
@@ -18,6 +19,10 @@ use crate::stream::StreamError;
 const PAGE_BYTES: u64 = 512 << 10;
 
 impl Archive {
+    /// The folder that `mkfs` creates in the root of a volume, and that only root may read. It is no part of an archive,
+    /// and a directory that has nothing else counts as empty.
+    pub const LOST_AND_FOUND: &str = "lost+found";
+
     /// Lists a folder, and returns the first `limit` values that `pick` makes of its objects.
     pub(crate) async fn select<T>(
         &self,
@@ -30,6 +35,7 @@ impl Archive {
         let listed = self.requests.send("list", self.shown(folder), |attempt| async move {
             let mut objects = match after {
                 Some(after) => self.store.list_with_offset(Some(folder), after),
+                None if self.directory.is_some() && *folder == self.folder => self.list_directory(),
                 None => self.store.list(Some(folder)),
             };
             let mut picked = Vec::new();
@@ -46,6 +52,18 @@ impl Archive {
         // The listing of a directory counts only if the directory is still mounted at its end.
         self.in_place()?;
         listed.map_err(|source| self.failed("list", folder, source))
+    }
+
+    /// Lists all of a local archive, without entering [`Self::LOST_AND_FOUND`].
+    fn list_directory(&self) -> BoxStream<'_, object_store::Result<ObjectMeta>> {
+        let top = stream::once(self.store.list_with_delimiter(Some(&self.folder)));
+        let all = top.map_ok(|mut top| {
+            top.common_prefixes.retain(|folder| folder.filename() != Some(Self::LOST_AND_FOUND));
+            let nested =
+                stream::iter(top.common_prefixes).flat_map(|folder| self.store.list(Some(&folder)));
+            stream::iter(top.objects).map(Ok).chain(nested)
+        });
+        all.try_flatten().boxed()
     }
 
     pub(super) async fn put_object(

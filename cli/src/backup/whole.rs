@@ -61,7 +61,8 @@ async fn open_empty(to: &Path) -> anyhow::Result<Archive> {
         archive.identity().await?.is_none() && archive.logs().await?.is_empty()
     } else {
         fs::create_dir_all(to).with_context(|| format!("can't create {}", to.display()))?;
-        fs::read_dir(to).is_ok_and(|mut entries| entries.next().is_none())
+        let is_of_volume = |entry: fs::DirEntry| entry.file_name() == Archive::LOST_AND_FOUND;
+        fs::read_dir(to).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(is_of_volume)))
     };
     ensure!(is_empty, "{} is not empty: name a new folder", redact(&to.to_string_lossy()));
     open(to)

@@ -88,4 +88,5 @@ mod small_disk;
 mod support;
 mod upgrade;
 mod versions;
+mod volume_roots;
 mod warnings;
