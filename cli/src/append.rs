@@ -120,7 +120,7 @@ pub struct AppendArgs {
     lines: Option<String>,
 
     /// Maximum record size in bytes, including header and locks
-    #[arg(long, value_name = "BYTES", default_value_t = Limits::WIDEST.record)]
+    #[arg(long, value_name = "N", default_value_t = Limits::WIDEST.record)]
     max_record: u32,
 }
 

@@ -12,9 +12,15 @@ use address::parse_node_address;
 pub use timestamp::{TIME_FORMS, parse_moment};
 pub use waltz_client::tools::shown_moment;
 use waltz_coordinators::{AddressError, CoordinatorAddress};
+use waltz_core::text::duration::parse_duration;
 use waltz_core::text::secret::{has_user_info, redact};
 use waltz_core::time::WallTime;
 use waltz_core::wire::Version;
+
+/// The units of sizes, for help and errors.
+pub const SIZE_UNITS: &str = "K, M, G or T (powers of 1024, also written as KiB, MiB and so on), or KB, MB, GB or TB (powers of 1000)";
+/// The units of durations, for help.
+pub const TIME_UNITS: &str = "ns, us, ms, s, m (minutes), h, d, w, M (months) and y";
 
 /// Reads a version of the protocol; one that is no longer spoken stands for the oldest that is.
 ///
@@ -76,7 +82,8 @@ pub fn wall_time(time: SystemTime) -> WallTime {
     WallTime(since.as_micros().try_into().unwrap_or(u64::MAX))
 }
 
-/// Reads a number of bytes such as `1500`, `64M` or `10G`; the units are powers of 1024.
+/// Reads a number of bytes such as `1500`, `64M`, `2MiB` or `1.5G`. As in GNU's tools, `M` and `MiB` are powers of 1024,
+/// and `MB` is a power of 1000. A fraction of a byte is dropped.
 ///
 /// # Errors
 /// When it is none.
@@ -84,16 +91,32 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
     let text = text.trim();
     let unit = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
     let (number, unit) = text.split_at(unit);
-    let factor: u64 = match unit {
-        "" => 1,
-        "K" => 1 << 10,
-        "M" => 1 << 20,
-        "G" => 1 << 30,
-        "T" => 1 << 40,
-        _ => return Err(format!("{unit:?} is not a size unit; use K, M, G or T")),
+    let factor: u128 = match unit {
+        "" | "B" => 1,
+        "K" | "KiB" => 1 << 10,
+        "M" | "MiB" => 1 << 20,
+        "G" | "GiB" => 1 << 30,
+        "T" | "TiB" => 1 << 40,
+        "KB" | "kB" => 1_000,
+        "MB" => 1_000_000,
+        "GB" => 1_000_000_000,
+        "TB" => 1_000_000_000_000,
+        _ => return Err(format!("{unit:?} is not a size unit; use {SIZE_UNITS}")),
     };
-    let number: u64 = number.parse().map_err(|_| "write a size such as 1500 or 64M".to_owned())?;
-    number.checked_mul(factor).ok_or_else(|| "the size is too large".to_owned())
+    let (whole, fraction) = number.split_once('.').filter(|_| factor > 1).unwrap_or((number, ""));
+    let digits = format!("{whole}{fraction}").parse::<u64>().ok();
+    let scale = 10_u128.checked_pow(fraction.len() as u32);
+    let (digits, scale) = digits.zip(scale).ok_or("write a size such as 1500, 64M or 1.5G")?;
+    (u128::from(digits) * factor / scale).try_into().map_err(|_| "the size is too large".to_owned())
+}
+
+/// Returns a warning if a duration has the unit `M`, which is easily taken for minutes.
+pub fn warning_of_months(text: &str) -> Option<String> {
+    let has_months = text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M");
+    let days = parse_duration(text).ok().filter(|_| has_months)?.as_secs() / 86_400;
+    Some(format!(
+        "{text:?} is {days} days, because M means months; write m for minutes, or months to avoid this warning"
+    ))
 }
 
 #[cfg(test)]
@@ -105,7 +128,12 @@ mod tests {
         for (text, bytes) in [("0", 0), ("1500", 1500), ("64M", 64 << 20), ("2T", 2 << 40)] {
             assert_eq!(parse_bytes(text), Ok(bytes), "{text}");
         }
-        for text in ["", "M", "1.5G", "3x", "-1", "99999999T"] {
+        for (text, bytes) in
+            [("2MiB", 2 << 20), ("2MB", 2_000_000), ("1.5G", 3 << 29), ("0.1K", 102), ("7B", 7)]
+        {
+            assert_eq!(parse_bytes(text), Ok(bytes), "{text}");
+        }
+        for text in ["", "M", "1.5", ".G", "1.2.3G", "30m", "3x", "-1", "99999999T"] {
             assert!(parse_bytes(text).is_err(), "{text}");
         }
     }

@@ -86,6 +86,7 @@ mod shards;
 #[path = "../shared/small_disk.rs"]
 mod small_disk;
 mod support;
+mod units;
 mod upgrade;
 mod versions;
 mod volume_roots;

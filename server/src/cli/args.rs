@@ -1,24 +1,39 @@
 //! The top-level `clap` definition of the `waltz` command line.
 
 use clap::error::ContextValue;
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use waltz_admin::command::output::complain;
 use waltz_bench::{bench, demo};
 #[cfg(feature = "replay")]
 use waltz_cli::replay;
 use waltz_cli::{admin, append, archive, backup, consumer, disk, feed, restore, status, token};
 use waltz_core::text::secret::redact;
 
-use crate::cli::{completions, config, man, overview};
+use crate::cli::{completions, config, man, overview, units};
 use crate::serve;
 
 /// A quorum-replicated, partitioned write-ahead log with optimistic locking.
 #[derive(Debug, Parser)]
 #[command(name = "waltz", bin_name = "waltz", version)]
 #[command(max_term_width = 100, help_template = overview::template())]
+#[command(mut_subcommands = units::explain)]
 pub struct Cli {
     /// What to do.
     #[command(subcommand)]
     pub command: Command,
+}
+
+impl Cli {
+    /// Parses the process's arguments, and warns of those that are probably not what was meant.
+    ///
+    /// # Errors
+    /// When the arguments are wrong, or ask for help.
+    pub fn parse_with_warnings() -> Result<Self, clap::Error> {
+        let mut command = Self::command();
+        let matches = command.try_get_matches_from_mut(std::env::args_os())?;
+        units::warnings(&command, &matches).into_iter().for_each(complain);
+        Self::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
+    }
 }
 
 /// Masks credentials in the arguments that a usage error quotes.
@@ -100,7 +115,6 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent() {
-        use clap::CommandFactory;
         Cli::command().debug_assert();
     }
 

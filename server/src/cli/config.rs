@@ -64,7 +64,9 @@ pub fn run(command: ConfigCommand) -> anyhow::Result<Exit> {
 fn check(args: &CheckArgs, output: &mut Output) -> anyhow::Result<Exit> {
     logging::start("warn");
     let file = args.file.display();
-    match load(Some(&args.file), std::iter::empty(), &Flags::default()) {
+    let loaded = load(Some(&args.file), std::iter::empty(), &Flags::default());
+    loaded.iter().flat_map(Loaded::warnings).for_each(complain);
+    match loaded {
         Ok(Loaded { has_empty_file: true, .. }) => {
             output.line(format_args!(
                 "{file}: the file is empty; `waltz config example` prints a complete one"
@@ -100,6 +102,7 @@ fn show(args: &ShowArgs, output: &mut Output) -> anyhow::Result<Exit> {
     let mut loaded = load(args.config.as_deref(), environment(), &args.flags)
         .context("the configuration can't be used")?;
     serve::fit_memory(&mut loaded);
+    loaded.warnings().into_iter().for_each(complain);
     if loaded.has_empty_file {
         complain("the configuration file is empty");
     }

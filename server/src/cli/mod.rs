@@ -6,6 +6,7 @@ pub mod completions;
 pub mod config;
 pub mod man;
 mod overview;
+mod units;
 pub mod usage;
 
 use std::pin::Pin;

@@ -44,6 +44,7 @@ pub use values::{
     Protocol, RecordBytes, Role, Roles, TlsClients, UnknownsRole,
 };
 pub use waltz_admin::node::config_problem::{Problem, Problems};
+use waltz_admin::values::warning_of_months;
 use waltz_core::text::secret::redact;
 
 /// A node's settings, and where each of them was set.
@@ -88,6 +89,18 @@ impl Loaded {
             Effective { key: key.path(), value, origin }
         };
         keys().map(effective).collect()
+    }
+
+    /// Describes the values that are valid, but probably not what was meant.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let keeps_size = matches!(self.settings.archive.keep, Some(Keep::Bytes(_)));
+        let warning = |key: &Key| {
+            let is_size = keeps_size && key.path() == "archive.keep";
+            let text = layers::at(&self.layered.cache, key)?.kind.to_string();
+            let warning = warning_of_months(&text).filter(|_| key.is_duration() && !is_size)?;
+            Some(format!("{}: {warning}", key.path()))
+        };
+        keys().filter_map(warning).collect()
     }
 }
 

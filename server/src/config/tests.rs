@@ -125,7 +125,8 @@ fn all_problems_are_told_with_their_lines_and_what_was_meant() {
             "waltz.toml:3: unknown key node.lisen; did you mean node.listen?",
             "waltz.toml:2: node.listen: \"here\" has no port; write an address as HOST:PORT, such as \
              127.0.0.1:7400",
-            "waltz.toml:6: retention.bytes: \"x\" is not a size unit; use K, M, G or T",
+            "waltz.toml:6: retention.bytes: \"x\" is not a size unit; use K, M, G or T (powers of 1024, also \
+             written as KiB, MiB and so on), or KB, MB, GB or TB (powers of 1000)",
         ]
     );
 }

@@ -95,6 +95,8 @@ impl Keep {
     fn read(text: &str) -> Result<Self, String> {
         match (text.trim(), parse_bytes(text), parse_duration(text)) {
             ("all", ..) => Ok(Self::All),
+            // `1.5M` was a number of months before sizes could have fractions.
+            (text, _, Ok(age)) if text.contains('.') => Ok(Self::Age(age)),
             (_, Ok(bytes), _) => Ok(Self::Bytes(bytes)),
             (.., Ok(age)) => Ok(Self::Age(age)),
             _ => Err(format!("{text:?} is neither a size such as 50G, a time such as 7d, nor all")),
@@ -102,7 +104,7 @@ impl Keep {
     }
 }
 
-/// A number of bytes, written as `1500`, `64M` or `10G`; the units are powers of 1024.
+/// A number of bytes, written as `1500`, `64M` or `1.5GiB`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bytes(pub u64);
 

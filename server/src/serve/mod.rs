@@ -89,6 +89,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     let mut loaded = load(args.config.as_deref(), environment(), &args.flags)?;
     fit_memory(&mut loaded);
     let memory = loaded.describe_memory();
+    let warnings = loaded.warnings();
     let (mut settings, has_empty_file) = (loaded.settings, loaded.has_empty_file);
     waltz_admin::command::logging::start_with(
         &settings.log.filter.0,
@@ -96,6 +97,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     );
     report_panics();
     let watchdog = Watchdog::start()?;
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     if has_empty_file {
         tracing::warn!("the configuration file is empty; was it truncated?");
     }

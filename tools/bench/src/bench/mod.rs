@@ -76,7 +76,7 @@ pub fn run(command: BenchCommand) -> Running {
 #[derive(Debug, Clone, Args)]
 pub struct BenchArgs {
     /// Bytes of data in each record
-    #[arg(long, value_name = "BYTES", default_value_t = 100)]
+    #[arg(long, value_name = "N", default_value_t = 100)]
     payload: usize,
 
     /// Appends in flight, over all connections

@@ -50,7 +50,7 @@ pub struct ArchiveBench {
     keep: u64,
 
     /// Bytes of data in each record
-    #[arg(long, value_name = "BYTES", default_value_t = 4000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(long, value_name = "N", default_value_t = 4000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     payload: u32,
 
     /// Where the node keeps its data [default: the current directory]
