@@ -33,15 +33,23 @@ install -Dm644 "$root/LICENSE" "$tree/usr/share/doc/waltz/copyright"
 install -Dm644 "$root/deploy/README.md" "$tree/usr/share/doc/waltz/deploy/README.md"
 install -Dm644 -t "$tree/usr/share/doc/waltz/docs" "$root"/docs/*.md
 
+# dpkg-shlibdeps finds the oldest versions of the libraries that have the program's symbols. It insists on this file.
+mkdir "$tree/debian"
+touch "$tree/debian/control"
+libraries=$(cd "$tree" && dpkg-shlibdeps -O usr/bin/waltz)
+rm -r "$tree/debian"
+
 install -Dm755 -t "$tree/DEBIAN" "$root"/deploy/debian/{postinst,prerm}
 echo /etc/waltz/waltz.toml >"$tree/DEBIAN/conffiles"
+# postinst runs useradd (passwd), and the unit runs /bin/kill (procps). An archive in S3 needs the CA certificates.
 cat >"$tree/DEBIAN/control" <<END
 Package: waltz
 Version: $version
 Architecture: $architecture
 Maintainer: Waltz maintainers <maintainers@waltz.invalid>
 Installed-Size: $(du -sk --exclude=DEBIAN "$tree" | cut -f1)
-Depends: libc6, passwd
+Depends: ${libraries#shlibs:Depends=}, passwd, procps
+Recommends: ca-certificates
 Section: database
 Priority: optional
 Description: replicated log with optimistic locking

@@ -48,7 +48,7 @@ packages=$work/packages
 mkdir "$packages"
 
 prepare_tools() {
-  local tool tools=(dpkg-deb objdump python3 strip)
+  local tool tools=(dpkg-deb dpkg-shlibdeps objdump python3 strip)
   [ -n "$program" ] || tools+=(cargo cc)
   $built_clients || tools+=(cargo cc javac mvn)
   for tool in "${tools[@]}"; do

@@ -32,7 +32,7 @@ fn a_day_of_operations_fails_no_submission() {
 /// The package brings all that the unit names, and its program plays the bank in an empty directory.
 #[test]
 fn a_debian_package_has_a_program_that_runs() {
-    needs!(&[("dpkg-deb", "dpkg"), ("strip", "binutils")]);
+    needs!(&[("dpkg-deb", "dpkg"), ("dpkg-shlibdeps", "dpkg-dev"), ("strip", "binutils")]);
     let directory = tempfile::tempdir().unwrap();
     let build = Command::new("bash")
         .arg(deploy("debian/build.sh"))
@@ -48,6 +48,9 @@ fn a_debian_package_has_a_program_that_runs() {
         let version = concat!("waltz_", env!("CARGO_PKG_VERSION"), "+20");
         assert!(package.contains(version), "apt has to see that it is newer: {package}");
     }
+    let depends = Command::new("dpkg-deb").args(["--field", package.trim(), "Depends"]).output();
+    let depends = stdout(&depends.unwrap());
+    assert!(depends.contains("libc6 (>= ") && depends.contains("procps"), "{depends}");
     let (root, empty) = (directory.path().join("root"), directory.path().join("empty"));
     let unpacked = Command::new("dpkg-deb").args(["-x", package.trim()]).arg(&root).status();
     assert!(unpacked.unwrap().success());
