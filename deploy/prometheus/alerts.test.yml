@@ -161,6 +161,28 @@ tests:
         exp_samples:
           - { labels: '{alertname="WaltzNodeDown", cluster="a", instance="a:2"}', value: 1 }
 
+  - name: a node whose target disappears pages within three minutes, unless it has moved or was removed
+    interval: 15s
+    input_series:
+      - { series: 'up{job="waltz", instance="a:1"}', values: "1x80" }
+      - { series: 'waltz_node_info{job="waltz", instance="a:1", node="1", cluster="a"}', values: "1x80" }
+      - { series: 'up{job="waltz", instance="a:2"}', values: "1x10 stale" }
+      - { series: 'waltz_node_info{job="waltz", instance="a:2", node="2", cluster="a"}', values: "1x10 stale" }
+      - { series: 'waltz_replica_joined{job="waltz", instance="a:1", partition="0", replica="2"}', values: "1x10 0x70" }
+      - { series: 'up{job="waltz", instance="a:3"}', values: "1x10 stale" }
+      - { series: 'waltz_node_info{job="waltz", instance="a:3", node="3", cluster="a"}', values: "1x10 stale" }
+      - { series: 'up{job="waltz", instance="moved:3"}', values: "_x12 1x68" }
+      - { series: 'waltz_node_info{job="waltz", instance="moved:3", node="3", cluster="a"}', values: "_x12 1x68" }
+      - { series: 'waltz_replica_joined{job="waltz", instance="a:1", partition="0", replica="3"}', values: "1x80" }
+      - { series: 'up{job="waltz", instance="a:4"}', values: "1x10 stale" }
+      - { series: 'waltz_node_info{job="waltz", instance="a:4", node="4", cluster="a"}', values: "1x10 stale" }
+      - { series: 'waltz_replica_joined{job="waltz", instance="a:1", partition="0", replica="4"}', values: "1x5 stale" }
+    promql_expr_test:
+      - expr: count by (alertname, cluster, instance) (ALERTS{alertstate="firing"})
+        eval_time: 5m30s
+        exp_samples:
+          - { labels: '{alertname="WaltzNodeDown", cluster="a", instance="a:2"}', value: 1 }
+
   - name: nodes that start again and again, and certificates that end, are told of
     interval: 15s
     input_series:

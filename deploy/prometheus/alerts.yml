@@ -32,9 +32,14 @@ groups:
       # Nodes that can be scraped.
       - record: waltz:nodes
         expr: count by (cluster) (waltz_node_info)
-      # Nodes that are down but were scraped within the last day, with their node ids.
+      # Nodes that have replicas, also if they are down.
+      - record: waltz:nodes_with_replicas
+        expr: count by (cluster, node) (label_replace(waltz_replica_joined * on (job, instance, shard) group_left (cluster) waltz_node_info, "node", "$1", "replica", "(.*)"))
+      # Nodes that are down but were scraped within the last day, with their node ids. Discovery may have dropped a node's
+      # target, as for a pod that can't be scheduled. Such a node is down unless it has a new address, or has no replicas
+      # because it was removed on purpose.
       - record: waltz:nodes_down
-        expr: last_over_time(waltz_node_info[1d]) and on (job, instance) up == 0
+        expr: (last_over_time(waltz_node_info[1d]) and on (job, instance) up == 0) or (last_over_time(waltz_node_info[1d]) unless on (job, instance) up unless on (cluster, node) waltz_node_info and on (cluster, node) waltz:nodes_with_replicas)
       # Partitions that take no appends: no node serves them, or most of their replicas are missing.
       - record: waltz:partitions_closed
         expr: max by (cluster) (waltz_cluster_partitions * on (job, instance, shard) group_left (cluster) waltz_node_info) - (sum by (cluster) (waltz_partition_quorum * on (job, instance, shard) group_left (cluster) waltz_node_info) or 0 * waltz:nodes)
