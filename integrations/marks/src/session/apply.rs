@@ -257,7 +257,12 @@ impl<E> Session<E> {
             self.warn(warning).await;
         }
         self.note_collision(&outcome);
-        self.split_after_failure(batch, outcome)
+        let outcome = self.split_after_failure(batch, outcome);
+        let is_refused = matches!(outcome, Ok(Attempt::Rejected(..) | Attempt::NotCommitted(_)));
+        if is_refused && dialect == Dialect::Postgres && self.guard.has_failed() {
+            self.blame_migration().await?;
+        }
+        outcome
     }
 
     /// Remembers the longest step of an attempt, from which the next one gets its idle timeout. Returns a warning if the

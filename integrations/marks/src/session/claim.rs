@@ -59,8 +59,13 @@ impl<E> Session<E> {
         let cleanup =
             (dialect == Dialect::MySql && self.instance.cleans_up).then_some(mysql::CLEANUP);
         statements.extend(cleanup.map(|_| mysql::before_claim(idle_timeout)));
+        let schema_version = self.instance.known().schema_version;
         self.begin_joined(Mode::Write, statements, cleanup).await?;
-        self.backend.lock().idle_timeout = idle_timeout;
+        {
+            let mut backend = self.backend.lock();
+            backend.idle_timeout = idle_timeout;
+            backend.schema_version = schema_version;
+        }
         if dialect == Dialect::Postgres {
             self.await_postgres_writers(partition, writer, is_exclusive).await?;
             self.send_with_next(LOCK_MARK, postgres::before_claim(idle_timeout)).await?;

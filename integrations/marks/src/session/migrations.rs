@@ -43,6 +43,18 @@ impl<E> Session<E> {
         Ok(())
     }
 
+    /// Fails if a migration may be why a statement has failed, as an insert does whose row looked missing. PostgreSQL
+    /// answers no query in that transaction any more, so this ends it.
+    pub(super) async fn blame_migration(&mut self) -> Result<(), Setback<E>> {
+        let session = self.backend.lock().clone();
+        self.release().await;
+        match self.has_schema_changed(&session).await {
+            Ok(true) => Err(Setback::transient(&Stale::SchemaChanged.to_string())),
+            // If the check fails too, the statement's own error says more.
+            Ok(false) | Err(_) => Ok(()),
+        }
+    }
+
     fn examined(&self) -> Examined {
         let may_lack_locks =
             self.guard.has_lost_locks() || self.instance.known().has_exception_handler;

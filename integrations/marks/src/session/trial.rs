@@ -134,9 +134,7 @@ impl<E> Session<E> {
         applied: Mark,
     ) -> Result<Option<Trial>, Setback<E>> {
         let (layout, joins) = (self.layout().await?, self.instance.joins_statements);
-        let version = self.instance.known().schema_version;
         self.begin_batch(partition, Writer::Trial).await?;
-        self.backend.lock().schema_version = version;
         let (dialect, waited) =
             (self.options().dialect, if self.is_queued { statement::WAITED } else { "'0'" });
         let further = joins.then(|| format!("{}, {waited}", Identity::expression(dialect)));
