@@ -4,7 +4,7 @@ import pytest
 from harness.scenario import Scenario
 from harness.servers import IS_MARIADB
 from harness.steps import comment
-from harness.submissions import ANY_NUMBER, VALUE, Read, Submission, query, statement
+from harness.submissions import ANY_NUMBER, VALUE, Read, Submission, assert_failed, query, statement
 
 
 def postgres_reads(scenario: Scenario, balance: str) -> dict[str, list[Read]]:
@@ -22,6 +22,8 @@ def postgres_reads(scenario: Scenario, balance: str) -> dict[str, list[Read]]:
 
 
 def mysql_reads(scenario: Scenario, balance: str) -> dict[str, list[Read]]:
+    # JDBC's consumer calls the function, and Django's calls the procedure.
+    scenario.create("FUNCTION", "read_balance()", f"RETURNS BIGINT READS SQL DATA RETURN ({balance})")
     scenario.create("PROCEDURE", "read_balance()", balance)
     reads = {
         "call": [Read("call", "read_balance")],
@@ -71,20 +73,18 @@ def test_a_decision_reads_in_every_way_that_its_driver_offers(scenario: Scenario
 
 @pytest.mark.with_trials
 @pytest.mark.only_on("mysql")
-@pytest.mark.long
-@pytest.mark.xfail(reason="the procedure commits the trial, which stops the partition")
-def test_a_procedure_that_commits_in_a_decision_does_not_stop_the_partition(scenario: Scenario) -> None:
-    """Its call may fail, but it must not commit the trial. In a snapshot, there is nothing for it to commit."""
-    if "call" not in scenario.driver.reads:
-        pytest.skip("the guard refuses CALL, and this driver has no other way to call a procedure")
+def test_a_tried_decision_cannot_call_a_procedure(scenario: Scenario) -> None:
+    """It could commit the trial, which would stop the partition. In a snapshot, there is nothing for it to commit."""
+    if scenario.driver.command[0] != "java":
+        pytest.skip("the guard refuses CALL, and only JDBC has an escape for it")
     scenario.create("PROCEDURE", "read_and_commit()", "BEGIN START TRANSACTION; SELECT -1; COMMIT; END")
     deposit, consumer = scenario.open_account(), scenario.mount()
     before, after = (Submission(name, scenario.partition, [ANY_NUMBER], [deposit]) for name in ("before", "after"))
-    committing = Submission("committing", scenario.partition, [Read("call", "read_and_commit")], [])
+    committing = Submission("committing", scenario.partition, [query("{call read_and_commit()}")], [])
 
     scenario.queue(consumer, before, committing, after)
 
     assert consumer.await_outcomes(before, after) == ["0", "1"]
-    consumer.await_outcomes(committing)
+    assert_failed(consumer.await_outcomes(committing)[0], "is refused")
     consumer.ask("flush")
     assert (scenario.stored("next_id"), scenario.balance()) == (2, 2)

@@ -5,6 +5,7 @@ import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.sql.Types;
 
 /** The verbs of a decision. */
 final class Reads {
@@ -38,18 +39,17 @@ final class Reads {
     private static long query(Connection connection, String text, int fetchSize) throws SQLException {
         try (Statement statement = connection.createStatement()) {
             statement.setFetchSize(fetchSize);
-            return numberOf(statement.executeQuery(text));
+            ResultSet rows = statement.executeQuery(text);
+            rows.next();
+            return rows.getLong(1);
         }
     }
 
     private static long call(Connection connection, String name) throws SQLException {
-        try (CallableStatement call = connection.prepareCall("{call " + name + "()}")) {
-            return numberOf(call.executeQuery());
+        try (CallableStatement call = connection.prepareCall("{? = call " + name + "()}")) {
+            call.registerOutParameter(1, Types.BIGINT);
+            call.execute();
+            return call.getLong(1);
         }
-    }
-
-    private static long numberOf(ResultSet rows) throws SQLException {
-        rows.next();
-        return rows.getLong(1);
     }
 }
