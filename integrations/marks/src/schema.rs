@@ -162,11 +162,12 @@ pub(crate) fn postgres_version(xmin: u64) -> String {
 /// ever sees, such as an emptied table. MariaDB's `Innodb_instant_alter_column` counts a new column when it exists.
 /// The last one moves after any such change, but also for harmless reasons, so it only calls for a look at the
 /// [names](MYSQL_TABLE_NAMES).
-pub(crate) const MYSQL_COUNTERS: [&str; 7] = [
+pub(crate) const MYSQL_COUNTERS: [&str; 8] = [
     "Com_alter_table",
     "Com_rename_table",
     "Com_create_view",
     "Com_create_function",
+    "Com_create_procedure",
     "Com_unlock_tables",
     "Innodb_instant_alter_column",
     "Opened_table_definitions",

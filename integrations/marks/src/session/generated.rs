@@ -26,6 +26,15 @@ impl<E> Session<E> {
         &mut self,
         ruled_out: &mut RuledOut,
     ) -> Result<bool, Setback<E>> {
+        match self.examine_apply(ruled_out).await {
+            // The snapshot's definition of a view may name a table that a migration has dropped since. If the query keeps
+            // failing, the decision ends up in a trial of its own, which does not need it.
+            Err(Setback::Final(error)) => Err(Setback::transient(&error.to_string())),
+            examined => examined,
+        }
+    }
+
+    async fn examine_apply(&mut self, ruled_out: &mut RuledOut) -> Result<bool, Setback<E>> {
         let traces = self.guard.take_traces();
         if self.options().planted.has(MarksBug::DecideOnGeneratedKey) {
             return Ok(false);
