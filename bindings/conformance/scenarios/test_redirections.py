@@ -1,6 +1,7 @@
 """Scenarios in which a migration redirects a statement after Waltz has taken its snapshot. No table is rewritten."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import pytest
 from harness.redirections import PRICE, REDIRECTIONS, Redirection
@@ -102,3 +103,21 @@ def test_a_redirected_decision_is_noticed_after_a_rollback_to_a_savepoint(scenar
     assert_reads_price_across(
         scenario, redirection, statement("SAVEPOINT own"), read, statement("ROLLBACK TO SAVEPOINT own")
     )
+
+
+@pytest.mark.with_trials
+@pytest.mark.only_on("postgresql")
+def test_calls_share_a_trial_across_the_removal_of_a_views_table(scenario: Scenario) -> None:
+    """Before the second decision, Waltz reads the view's definition in the snapshot, which names the dropped table."""
+    repointed = prepare(scenario, "repointed_view")
+    redirection = replace(repointed, migration=[*repointed.migration, "DROP TABLE products_{n}"])
+    consumer, gate = scenario.deployment.instance(0), scenario.switch()
+    sell = sql(redirection.text(scenario, "INSERT INTO sales_{n} SELECT price FROM {source}"))
+    first = Submission("sell", scenario.partition, [ANY_NUMBER], [wait(gate), sell])
+    second = Submission("read", scenario.partition, [query(redirection.price_query(scenario))], [comment(VALUE)])
+
+    scenario.queue(consumer, first, second)
+    migrate_at(gate, scenario, redirection)
+
+    assert consumer.await_outcomes(first, second) == ["0", "1"]
+    assert scenario.logged_notes()[1] == (1, str(PRICE))
