@@ -6,7 +6,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use crate::dialect::Dialect;
-use crate::schema::MySqlCounters;
+use crate::schema::{MySqlCounters, POSTGRES_XMIN};
 
 /// The database session that an operation is using. Clones share their state, so other threads can pass one to
 /// [`Marks::watch`](crate::Marks::watch) while the operation waits.
@@ -103,8 +103,6 @@ impl Identity {
         Some(Self { server: next()?, session: next()?, began: next()?, xmin: next()? })
     }
 }
-
-pub(crate) const POSTGRES_XMIN: &str = "txid_snapshot_xmin(txid_current_snapshot())";
 
 /// A number that differs between the servers behind one address.
 pub(crate) fn server_expression(dialect: Dialect) -> String {

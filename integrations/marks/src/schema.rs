@@ -12,8 +12,10 @@
 
 use waltz_protocol::planted::Planted;
 
-use crate::backend::POSTGRES_XMIN;
 use crate::planted::MarksBug;
+
+/// The oldest transaction that PostgreSQL's snapshot may not see.
+pub(crate) const POSTGRES_XMIN: &str = "txid_snapshot_xmin(txid_current_snapshot())";
 
 /// PostgreSQL's own objects have lower ids.
 const FIRST_USER_OID: u32 = 16384;
