@@ -159,7 +159,7 @@ pub(crate) fn postgres_version(xmin: u64) -> String {
 
 /// Counters of the whole server. Nothing narrower is both cheap and open to every role.
 ///
-/// All but the last are MySQL's schema version. Those that begin with `Com_` count statements when they begin, and so
+/// All but the last are MySQL's schema version. The `Com_` counters count statements when they begin, and so
 /// miss one that already waits for its lock. Under `LOCK TABLES`, a migration can commit a state that only a snapshot
 /// ever sees, such as an emptied table. MariaDB's `Innodb_instant_alter_column` counts a new column when it exists.
 /// The last one moves after any such change, but also for harmless reasons, so it only calls for a look at the

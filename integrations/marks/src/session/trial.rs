@@ -67,7 +67,7 @@ struct Trial {
     violations: String,
 }
 
-/// What is left to do once the decisions have run.
+/// The state of a trial after its decisions have run.
 enum Tried {
     /// The transaction has exactly the rows of the accepted decisions.
     Complete,

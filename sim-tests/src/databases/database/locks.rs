@@ -8,6 +8,7 @@ use super::{Connection, Database, ROUND_TRIP, Session, error};
 
 /// A mode of PostgreSQL's `LOCK` on the marks table. MySQL's lock on all rows is like the last one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(clippy::enum_variant_names, reason = "these are PostgreSQL's names")]
 pub(super) enum TableLock {
     RowExclusive,
     ShareUpdateExclusive,
