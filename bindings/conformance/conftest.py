@@ -34,10 +34,16 @@ def _applies(item: pytest.Function) -> bool:
         return False
     if IS_LONG:
         return True
-    # In a short run, the drivers take their databases in turn.
-    dialects = [driver.dialects[DRIVERS.index(driver) % len(driver.dialects)]]
-    dialects += [mark.args[0] for mark in item.iter_markers("always_on")]
-    return dialect in dialects and not item.get_closest_marker("long")
+    if item.get_closest_marker("long"):
+        return False
+    if item.get_closest_marker("variant"):
+        return driver == next(first for first in DRIVERS if _short_run_dialect(first) == dialect)
+    return dialect in [_short_run_dialect(driver), *(mark.args[0] for mark in item.iter_markers("always_on"))]
+
+
+def _short_run_dialect(driver: Driver) -> str:
+    """In a short run, the drivers take their databases in turn."""
+    return driver.dialects[DRIVERS.index(driver) % len(driver.dialects)]
 
 
 def _has_trials(item: pytest.Item) -> bool:

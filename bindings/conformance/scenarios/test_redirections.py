@@ -11,8 +11,8 @@ from harness.submissions import ANY_NUMBER, NEGATIVE_NUMBER, VALUE, Read, Submis
 from harness.waiting import until
 
 FOR_EVERY_DRIVER = "replaced_column", "repointed_view"
-"""The check is the same for all drivers, so a short run has the other kinds only for those that are on PostgreSQL."""
-VARIANTS = "added_column", "recreated_view"
+"""The check is the same for all drivers, so a short run has the other kinds for one driver of each database."""
+LONG_ONLY = "added_column", "recreated_view"
 
 
 def cases(kinds: Sequence[str], dialects: Sequence[str] = tuple(REDIRECTIONS)) -> pytest.MarkDecorator:
@@ -20,9 +20,8 @@ def cases(kinds: Sequence[str], dialects: Sequence[str] = tuple(REDIRECTIONS)) -
     parameters = []
     for kind in kinds:
         marks = [pytest.mark.only_on(*(dialect for dialect in dialects if kind in REDIRECTIONS[dialect]))]
-        if kind in FOR_EVERY_DRIVER:
-            marks.append(pytest.mark.always_on("postgresql"))
-        is_long = {"plain": kind in VARIANTS, "trials": kind not in FOR_EVERY_DRIVER}
+        marks.append(pytest.mark.always_on("postgresql") if kind in FOR_EVERY_DRIVER else pytest.mark.variant)
+        is_long = {"plain": kind in LONG_ONLY, "trials": kind not in FOR_EVERY_DRIVER}
         for mode, of_mode in ("plain", []), ("trials", [pytest.mark.with_trials]):
             long = [pytest.mark.long] if is_long[mode] else []
             parameters.append(pytest.param(kind, mode, marks=[*marks, *of_mode, *long], id=f"{kind}-{mode}"))
@@ -83,6 +82,7 @@ def test_a_redirected_decision_sees_all_rows(scenario: Scenario, kind: str) -> N
     assert_reads_price_across(scenario, redirection, query(redirection.price_query(scenario)))
 
 
+@pytest.mark.variant
 @cases(FOR_EVERY_DRIVER, ["postgresql"])
 def test_a_redirected_apply_is_noticed_after_a_rollback_to_a_savepoint(scenario: Scenario, kind: str) -> None:
     """The rollback releases the table's lock. The sequence stands for a variable, which keeps what was read."""
@@ -95,6 +95,7 @@ def test_a_redirected_apply_is_noticed_after_a_rollback_to_a_savepoint(scenario:
     assert scenario.database.execute(f"SELECT last_value FROM {variable}") == [(PRICE,)]
 
 
+@pytest.mark.variant
 @cases(FOR_EVERY_DRIVER)
 def test_a_redirected_decision_is_noticed_after_a_rollback_to_a_savepoint(scenario: Scenario, kind: str) -> None:
     redirection = prepare(scenario, kind)

@@ -117,7 +117,10 @@ def race(scenario: Scenario, program: Program, kinds: tuple[str, str], *, is_fir
 
 
 @always_on_postgres
-@pytest.mark.parametrize("program", [get_or_create, get_or_create_unique, copy_and_rename])
+@pytest.mark.parametrize(
+    "program",
+    [get_or_create, *(pytest.param(one, marks=pytest.mark.variant) for one in (get_or_create_unique, copy_and_rename))],
+)
 def test_trials_of_two_partitions_are_serial(scenario: Scenario, program: Callable[[Scenario], Program]) -> None:
     race(scenario, program(scenario), ("trial", "trial"))
 
@@ -129,6 +132,7 @@ each_program = pytest.mark.parametrize(
 
 
 @on_servers
+@pytest.mark.variant
 @each_program
 @pytest.mark.parametrize(
     "kinds",
