@@ -104,6 +104,8 @@ class _MySql(Engine):
     errors = (pymysql.Error,)
     _LOCK_TIMEOUT = 1205
     _DEADLOCK = 1213
+    _DEADLOCK_IN_ENGINE = "errno: 149 "
+    """MariaDB reports a deadlock at the end of a copying `ALTER TABLE` as a failed rename, with this cause."""
 
     def __init__(self) -> None:
         self._server = MySqlServer()
@@ -135,7 +137,9 @@ class _MySql(Engine):
         return [f"LOCK TABLES t{hold.table} {'WRITE' if hold.blocks_readers else 'READ'}"]
 
     def is_deadlock(self, error: Exception) -> bool:
-        return isinstance(error, pymysql.Error) and error.args[0] in (self._LOCK_TIMEOUT, self._DEADLOCK)
+        if not isinstance(error, pymysql.Error):
+            return False
+        return error.args[0] in (self._LOCK_TIMEOUT, self._DEADLOCK) or self._DEADLOCK_IN_ENGINE in str(error)
 
     def imitate_commit(self, connection: Any) -> None:
         """MySQL defers nothing."""
