@@ -152,7 +152,7 @@
           <sourceDirectories>
             <sourceDirectory>src</sourceDirectory>
             <sourceDirectory>../conformance/consumers/java/src</sourceDirectory>
-            <sourceDirectory>../measure</sourceDirectory>
+            <sourceDirectory>../../tests/measure</sourceDirectory>
             <sourceDirectory>../../examples/inventory</sourceDirectory>
           </sourceDirectories>
         </configuration>

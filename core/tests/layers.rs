@@ -10,9 +10,8 @@ use std::path::{Path, PathBuf};
 /// For each top-level module, the other top-level modules that it names.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
-/// The folders at the repository's root that contain no product code.
-const NOT_PRODUCT: [&str; 6] =
-    ["e2e-tests", "examples", "runtime-sim", "sim-tests", "target", "testkit"];
+/// The names of the folders that contain no product code, at any depth.
+const NOT_PRODUCT: [&str; 5] = ["examples", "runtime-sim", "sim-tests", "target", "tests"];
 
 /// The layers of `client/src`, from the bottom up. ARCHITECTURE.md has the same as a diagram.
 const CLIENT_LAYERS: [&[&str]; 8] = [
@@ -28,13 +27,10 @@ const CLIENT_LAYERS: [&[&str]; 8] = [
 
 #[test]
 fn top_level_modules_form_no_cycle() {
-    let is_product =
-        |path: &PathBuf| path.is_dir() && !NOT_PRODUCT.iter().any(|name| path.ends_with(name));
-    let folders = entries(&repository()).into_iter().filter(is_product);
-    let crates = folders.flat_map(|folder| entries(&folder).into_iter().chain([folder]));
-    let sources = crates.flat_map(|folder| [folder.join("src"), folder.join("native/src")]);
-    let sources: Vec<_> = sources.filter(|folder| folder.join("lib.rs").exists()).collect();
-    assert!(sources.len() >= 25, "the crates have moved: {sources:?}");
+    let sources = product_libraries_in(&repository());
+    for deep in ["bindings/java/native/src", "server/tools/bank/src"] {
+        assert!(sources.contains(&repository().join(deep)), "{deep} is not among {sources:?}");
+    }
     for folder in sources {
         assert_eq!(
             in_cycles(imports_in(&folder)),
@@ -76,6 +72,23 @@ fn a_cycle_is_reported_without_the_modules_around_it() {
 
 fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// Returns the `src` folder of each library in `folder`, however deep it lies.
+fn product_libraries_in(folder: &Path) -> Vec<PathBuf> {
+    let mut sources = Vec::new();
+    for path in entries(folder) {
+        let name = path.file_name().unwrap().to_str().unwrap();
+        if !path.is_dir() || name.starts_with('.') || NOT_PRODUCT.contains(&name) {
+            continue;
+        }
+        if name != "src" {
+            sources.extend(product_libraries_in(&path));
+        } else if path.join("lib.rs").exists() {
+            sources.push(path);
+        }
+    }
+    sources
 }
 
 fn entries(folder: &Path) -> Vec<PathBuf> {

@@ -1,6 +1,6 @@
 //! Runs each example to completion against a real node and real databases.
 
-#[path = "../../integrations/sql/tests/databases/node.rs"]
+#[path = "../../client/sql/tests/databases/node.rs"]
 mod node;
 
 use std::io::{BufRead, BufReader};

@@ -1,4 +1,4 @@
-//! Smoke test: runs the bank demo while it kills nodes. The program's other tests are in `e2e-tests/`.
+//! Smoke test: runs the bank demo while it kills nodes. The program's other tests are in `tests/e2e/`.
 
 use std::process::Command;
 
