@@ -80,10 +80,12 @@ impl Bench {
     /// The time runs from the workers' start until the last job of the backlog is committed.
     async fn rate(&self) -> Result<(), CallbackError> {
         self.append(JOBS, |number| self.job(number)).await?;
-        let (began, handled) = (Instant::now(), Arc::new(AtomicU32::new(0)));
+        let began = Instant::now();
+        let handled = Arc::new(AtomicU32::new(0));
         let workers = try_join_all((0..WORKERS).map(|_| self.worker())).await?;
         let tasks = workers.iter().cloned().map(|worker| {
-            let (all, handled) = (workers.clone(), handled.clone());
+            let all = workers.clone();
+            let handled = handled.clone();
             tokio::spawn(async move {
                 while let Some(job) = worker.next().await {
                     drop(job.complete(None));
@@ -102,7 +104,8 @@ impl Bench {
 
     /// A commit time is taken before the transaction is replicated, so these delays include that.
     async fn latency(&self) -> Result<(), CallbackError> {
-        let (worker, mut delays) = (self.worker().await?, Vec::new());
+        let worker = self.worker().await?;
+        let mut delays = Vec::new();
         for number in 0..SAMPLES {
             self.producer.append(PartitionId(0), self.job(number)).detach();
             let job = worker.next().await.ok_or("the worker has stopped")?;
@@ -119,7 +122,8 @@ impl Bench {
 
     /// Fires a timer every 5 ms while a million others are pending.
     async fn timers(&self) -> Result<(), CallbackError> {
-        let (worker, mut delays) = (self.worker().await?, Vec::new());
+        let worker = self.worker().await?;
+        let mut delays = Vec::new();
         let timer = |number: u32| Timer::new(&self.name, number.to_string());
         tokio::select! {
             appended = self.append(TIMERS, |number| timer(number).after(Duration::from_secs(86_400), "")) => appended?,

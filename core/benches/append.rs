@@ -169,7 +169,8 @@ impl Rig {
         for input in host.inputs.drain(..).chain([Input::EndOfTurn]) {
             host.node.step(self.now, input, &mut effects);
         }
-        let (mut durable, mut places) = (None, Vec::new());
+        let mut durable = None;
+        let mut places = Vec::new();
         for effect in effects {
             match effect {
                 Effect::Append { entry, ticket } => {

@@ -35,13 +35,15 @@ fn record(data: &[u8], out: &mut BytesMut) {
 }
 
 fn run(data_bytes: usize) -> Run {
-    let (mut encoded, mut run) = (BytesMut::new(), BytesMut::new());
+    let mut encoded = BytesMut::new();
+    let mut run = BytesMut::new();
     record(&vec![7; data_bytes], &mut encoded);
     let (view, _) = RecordView::parse(&encoded).expect("just encoded");
     for id in 0..RECORDS {
         append_with_id(&view, TransactionId(id), None, &mut run);
     }
-    let (first, count) = (TransactionId::FIRST, RECORDS as u32);
+    let first = TransactionId::FIRST;
+    let count = RECORDS as u32;
     Run::verify(SESSION, first, count, run.freeze()).expect("just made")
 }
 
@@ -52,7 +54,8 @@ fn frame(payload: Bytes) -> Frame {
         count: RECORDS as u32,
         committed: Mark::before(TransactionId(999_900)),
     };
-    let (partition, creation) = (PartitionId(0), CreationId(0x0123_4567_89ab_cdef));
+    let partition = PartitionId(0);
+    let creation = CreationId(0x0123_4567_89ab_cdef);
     let request = ToReplica { partition, creation, session: SESSION, request };
     Message::ToReplica(request).with(payload)
 }
@@ -61,7 +64,8 @@ fn encode_records(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("codec/encode a record");
     group.throughput(Throughput::Elements(1));
     for (name, data_bytes) in SIZES {
-        let (data, mut out) = (vec![7; data_bytes], BytesMut::new());
+        let data = vec![7; data_bytes];
+        let mut out = BytesMut::new();
         group.bench_function(name, |bencher| {
             bencher.iter(|| {
                 out.clear();
@@ -99,7 +103,8 @@ fn split_frames(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("codec/split 64 frames and decode");
     group.throughput(Throughput::Elements(RECORDS));
     for (name, data_bytes) in SIZES {
-        let (mut payload, mut wire) = (BytesMut::new(), BytesMut::new());
+        let mut payload = BytesMut::new();
+        let mut wire = BytesMut::new();
         record(&vec![7; data_bytes], &mut payload);
         let frame = frame(payload.freeze());
         (0..RECORDS).for_each(|_| frame.encode(&mut wire));

@@ -71,7 +71,9 @@ fn encode(criterion: &mut Criterion) {
 /// A full segment of such batches, and how many entries it has.
 fn segment(body_bytes: usize) -> (Bytes, u64) {
     let mut segment = vec![0; DEFAULT_SEGMENT_BYTES as usize];
-    let (entries, mut writer, mut count) = (entries(body_bytes), SegmentWriter::new(&header()), 0);
+    let entries = entries(body_bytes);
+    let mut writer = SegmentWriter::new(&header());
+    let mut count = 0;
     while let Ok(encoded) = writer.place(batch(&entries)) {
         let bytes = encoded.slices.concat();
         segment[encoded.offset as usize..][..bytes.len()].copy_from_slice(&bytes);

@@ -52,7 +52,8 @@ fn check_and_note(criterion: &mut Criterion) {
         group.bench_function(name, |bencher| {
             bencher.iter(|| {
                 // Servers take many records of a partition in a row.
-                let (partition, round) = (appends / 256 % PARTITIONS, appends / 256 / PARTITIONS);
+                let partition = appends / 256 % PARTITIONS;
+                let round = appends / 256 / PARTITIONS;
                 let id = TransactionId((round * 256 + appends % 256) as u64);
                 let record = &records[(id.0 as usize + partition * 999) % KINDS_OF_RECORDS];
                 black_box(tables[partition].check(record)).expect("computed at the end of the log");

@@ -103,7 +103,8 @@ async fn answer(client: &Client, database: &Database, line: Arc<str>) -> anyhow:
         let free: Vec<_> = free.iter().map(|(product, free)| format!("{product}={free}")).collect();
         return Ok(free.join(","));
     }
-    let (partition, database) = (partition_of(warehouse, PARTITIONS), database.clone());
+    let partition = partition_of(warehouse, PARTITIONS);
+    let database = database.clone();
     let decide = move |builder| decide(builder, database.clone(), line.clone());
     Ok(client.submit_fn(partition, decide).await?.value)
 }

@@ -28,7 +28,8 @@ pub async fn own_log(node: &str, name: &str) -> anyhow::Result<ClientConfig> {
     let operator = Client::connect(operator, NoDatabase::newest()).await?;
     if operator.logs().await?.iter().all(|(_, log)| log.name != name) {
         let cluster = operator.inspect(None).await?.cluster.context("there is no cluster yet")?;
-        let (name, settings) = (name.to_owned(), LogSettings::default());
+        let name = name.to_owned();
+        let settings = LogSettings::default();
         let log = Log { name, partitions: PARTITIONS, replicas: cluster.replicas, settings };
         match operator.operate(OperatorRequest::CreateLog { log }).await {
             Ok(()) | Err(OperateError::Refused(OperatorRefusal::LogExists { .. })) => {}

@@ -107,7 +107,8 @@ fn has(tokens: &[String], code: &str, language: Language) -> bool {
 }
 
 fn definitions(mut lines: &[Line], inherited: &[String], language: Language) -> Vec<Definition> {
-    let (mut found, mut attributes) = (Vec::new(), inherited.to_vec());
+    let mut found = Vec::new();
+    let mut attributes = inherited.to_vec();
     while let [first, rest @ ..] = lines {
         let continues = |line: &&Line| {
             line.indent > first.indent
@@ -167,7 +168,9 @@ impl Definition {
     /// Returns its code, followed by that of all helpers that it reaches. Calls of helpers are left out, so that a
     /// helper is not mistaken for a call of the same name in the client.
     fn reach(&self, helpers: &[Definition]) -> Vec<String> {
-        let (mut reached, mut unread, mut seen) = (Vec::new(), vec![self], vec![&self.name]);
+        let mut reached = Vec::new();
+        let mut unread = vec![self];
+        let mut seen = vec![&self.name];
         while let Some(Definition { tokens, .. }) = unread.pop() {
             for (at, token) in tokens.iter().enumerate() {
                 let is_member = at > 0 && tokens[at - 1] == ".";
@@ -219,7 +222,8 @@ fn doctest(files: Files, page: &str, anchor: &str) -> Result<String, String> {
     let inclusion = format!("#[doc = include_str!(\"../../{page}\")]");
     let is_included = read(files, DOCTESTS)?.lines().any(|line| line == inclusion);
     require(is_included, "the page is not in a suite that CI runs")?;
-    let (text, mut is_in_section) = (read(files, page)?, false);
+    let text = read(files, page)?;
+    let mut is_in_section = false;
     for (at, part) in text.split("```").enumerate() {
         if at % 2 == 0 {
             if let Some(heading) = part.lines().rfind(|line| line.starts_with('#')) {
@@ -254,7 +258,8 @@ fn check_link(files: Files, text: &str, target: &str, language: Language) -> Res
     let at = all.iter().position(|it| it.name == title.trim_matches('"'));
     let at = at.ok_or("the function is missing")?;
     all.extend(imported(files, &path, &code));
-    let (test, reached) = (&all[at], all[at].reach(&all));
+    let test = &all[at];
+    let reached = all[at].reach(&all);
     let is_test = if section.is_some() { test.name == "main" } else { test.is_test(language) };
     require(is_test, "the function is not a test")?;
 

@@ -79,7 +79,8 @@ fn all_examples_run_on_one_node_at_once() {
         [(BANK, &bank), (BRANCHES, &[]), (ORDERS, &[]), (REBUILD, &[]), (READ_MODEL, &[])];
     std::thread::scope(|scope| {
         for (program, arguments) in examples {
-            let (node, directory) = (&node, directory.path());
+            let node = &node;
+            let directory = directory.path();
             scope.spawn(move || run(program, node, directory, arguments));
         }
     });

@@ -11,7 +11,9 @@ const ORDERS: u64 = 600;
 
 #[tokio::test(start_paused = true)]
 async fn no_seat_is_sold_twice_while_nodes_and_instances_are_killed() {
-    let (nodes, replicas, latency) = (3, 3, Duration::from_millis(1));
+    let nodes = 3;
+    let replicas = 3;
+    let latency = Duration::from_millis(1);
     let config = TestClusterConfig { nodes, replicas, latency, ..TestClusterConfig::default() };
     let cluster = TestCluster::start_with(config).expect("it can be");
     let start = async || {

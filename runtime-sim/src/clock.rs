@@ -44,7 +44,8 @@ impl Clock {
     }
 
     fn anchor(&mut self, now: Time) {
-        (self.anchor_local, self.anchor_true) = (self.local(now), now);
+        self.anchor_local = self.local(now);
+        self.anchor_true = now;
     }
 }
 
@@ -243,10 +244,12 @@ mod tests {
     /// Sleeps a second by the host's clock while `fault` strikes, and returns the true time taken.
     fn second_with(fault: impl FnOnce(&Clocks, &Address) + Send + 'static) -> Duration {
         simulate(1, HOUR, |world| async move {
-            let (clocks, host) = (world.clocks().clone(), Address("a".into()));
+            let clocks = world.clocks().clone();
+            let host = Address("a".into());
             clocks.boot(&host);
             let mut timer = clocks.timer(&host);
-            let (begun, deadline) = (clocks.time.now(), timer.now() + Duration::from_secs(1));
+            let begun = clocks.time.now();
+            let deadline = timer.now() + Duration::from_secs(1);
             let sleeper = madsim::task::spawn(async move {
                 poll_fn(|cx| timer.poll_until(cx, Some(deadline))).await;
                 assert!(timer.now() >= deadline);
@@ -261,13 +264,16 @@ mod tests {
     #[test]
     fn the_rate_of_a_clock_outlives_boots() {
         simulate(1, HOUR, |world| async move {
-            let (clocks, host) = (world.clocks().clone(), Address("a".into()));
+            let clocks = world.clocks().clone();
+            let host = Address("a".into());
             clocks.drift(&host, 500_000);
             clocks.boot(&host);
-            let (timer, begun) = (clocks.timer(&host), clocks.time.now());
+            let timer = clocks.timer(&host);
+            let begun = clocks.time.now();
             let local = timer.now();
             madsim::time::sleep(Duration::from_secs(10)).await;
-            let (elapsed, true_time) = (timer.now().since(local), clocks.time.now().since(begun));
+            let elapsed = timer.now().since(local);
+            let true_time = clocks.time.now().since(begun);
             assert!(elapsed.abs_diff(true_time * 3 / 2) < Duration::from_micros(1));
         });
     }

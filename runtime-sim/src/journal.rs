@@ -76,7 +76,8 @@ impl SimJournal {
         fold: &mut dyn Fold,
     ) -> Result<(Self, Recovery), JournalError> {
         let (journal, recovery) = Journal::open(disks.disk(host), config, random.bits(), fold)?;
-        let (entries, from) = (recovery.entries, recovery.replayed_from.unwrap_or(0));
+        let entries = recovery.entries;
+        let from = recovery.replayed_from.unwrap_or(0);
         let text = format_args!("recovers {entries} journal entries from segment {from} on");
         trace.record(time.now(), Event::on(host, text));
         let port = Self {
@@ -268,7 +269,8 @@ impl JournalPort for SimJournal {
 
     fn poll(&mut self, cx: &mut Context<'_>, events: &mut Vec<JournalEvent>) -> Poll<()> {
         self.register(cx);
-        let (now, told) = (self.time.now(), events.len());
+        let now = self.time.now();
+        let told = events.len();
         if self.sync_ends.is_some_and(|ends| ends <= now) {
             self.end_sync(events);
         }

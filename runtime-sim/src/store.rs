@@ -96,7 +96,8 @@ impl fmt::Debug for SimStore {
 
 impl SimStore {
     pub(crate) fn new(time: VirtualTime, random: Random, trace: Trace) -> Self {
-        let (quality, objects) = (StoreQuality::default(), BTreeMap::new());
+        let quality = StoreQuality::default();
+        let objects = BTreeMap::new();
         let state = State { random, quality, objects, late: Vec::new() };
         Self { time, trace, state: Arc::new(Mutex::new(state)) }
     }
@@ -123,7 +124,8 @@ impl SimStore {
             Err(StoreError::Failed) => Chance::percent(50).strikes(&mut state.random),
             Err(_) => false,
         };
-        let (now, tardy) = (self.time.now(), state.quality.tardy);
+        let now = self.time.now();
+        let tardy = state.quality.tardy;
         let later = tardy.map(|tardy| now + tardy.draw(&mut state.random));
         match later {
             _ if is_written => self.store(&mut state, name, (bytes, later.unwrap_or(now))),
@@ -197,7 +199,8 @@ impl SimStore {
             latency.draw(&mut state.random)
         };
         madsim::time::sleep(latency).await;
-        let (state, now) = (&mut *self.lock(), self.time.now());
+        let state = &mut *self.lock();
+        let now = self.time.now();
         for (_, name, bytes) in state.late.extract_if(.., |late| late.0 <= now).collect::<Vec<_>>()
         {
             self.store(state, &name, (bytes, now));

@@ -147,7 +147,8 @@ impl Disk for FileDisk {
     }
 
     fn create_zeroed(&mut self, name: &str, length: u64) -> io::Result<File> {
-        let (entries, unfinished) = (&self.directory.entries, format!("{name}{UNFINISHED}"));
+        let entries = &self.directory.entries;
+        let unfinished = format!("{name}{UNFINISHED}");
         let created = entries.create(&unfinished).and_then(|file| {
             self.reserver.reserve(&file, length)?;
             entries.rename(&unfinished, name)?;

@@ -132,7 +132,8 @@ impl<T> Shared<T> {
     fn disconnect(&self) {
         let mut state = self.lock();
         state.disconnected = true;
-        let (sender, receiver) = (state.sender.end(), state.receiver.end());
+        let sender = state.sender.end();
+        let receiver = state.receiver.end();
         drop(state);
         sender.wake(&self.room_came);
         receiver.wake(&self.items_came);

@@ -40,7 +40,8 @@ impl Clock {
 
     /// Runs `work`, and drops it with the result `None` once `limit` has passed.
     pub async fn timeout<F: Future>(&self, limit: Duration, work: F) -> Option<F::Output> {
-        let (mut work, mut end) = (pin!(work), pin!(self.sleep(limit)));
+        let mut work = pin!(work);
+        let mut end = pin!(self.sleep(limit));
         poll_fn(|cx| match work.as_mut().poll(cx) {
             Poll::Ready(output) => Poll::Ready(Some(output)),
             Poll::Pending => end.as_mut().poll(cx).map(|()| None),

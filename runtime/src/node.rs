@@ -74,9 +74,12 @@ pub async fn run_recorded_node<N: Net, J: JournalPort, T: Timer>(
     let mut node = RecordedNode { node, recorder };
     let mut shutdown = pin!(shutdown);
     let mut asked_to_stop = false;
-    let (mut inputs, mut effects) = (Vec::new(), Vec::new());
-    let (mut net_events, mut journal_events) = (Vec::new(), Vec::new());
-    let (mut coordinator_events, mut archive_events) = (Vec::new(), Vec::new());
+    let mut inputs = Vec::new();
+    let mut effects = Vec::new();
+    let mut net_events = Vec::new();
+    let mut journal_events = Vec::new();
+    let mut coordinator_events = Vec::new();
+    let mut archive_events = Vec::new();
     let mut deadline: Option<Time> = Some(Time::ZERO);
     let mut clock_at = Time::ZERO;
     loop {

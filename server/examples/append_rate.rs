@@ -58,10 +58,12 @@ fn main() -> anyhow::Result<()> {
         server.map(|server| (*server, one.partition, one.generation))
     });
     let places: Vec<_> = places.collect::<Option<_>>().context("a partition has no server")?;
-    let (ready, count) = (Barrier::new(places.len() + 1), places.len());
+    let ready = Barrier::new(places.len() + 1);
+    let count = places.len();
     let seconds = thread::scope(|scope| {
         let append = |(server, partition, generation)| {
-            let (ready, data) = (&ready, &data);
+            let ready = &ready;
+            let data = &data;
             scope.spawn(move || {
                 let place = (server, partition, generation);
                 let prepared = Load::prepare(place, records, data, locks, in_flight);
@@ -102,7 +104,9 @@ impl Peer {
             stream.write_all(&preface(shard))?;
         }
         let mut peer = Self { stream, received: BytesMut::new() };
-        let (oldest, newest, who) = (Version::OLDEST, Version::NEWEST, Who::Client(client));
+        let oldest = Version::OLDEST;
+        let newest = Version::NEWEST;
+        let who = Who::Client(client);
         peer.send(&Message::Hello(Hello { oldest, newest, cluster: None, who }))?;
         match peer.receive()? {
             Message::Welcome(_) => Ok(peer),
@@ -198,7 +202,9 @@ impl Load {
                 let locks =
                     (0..locks).map(|lock| (LockKind::Write, LockId(sequence * locks + lock)));
                 let locks = &locks.collect::<Vec<_>>();
-                let (header, computed_at, labels) = (0, seen, Labels::NONE);
+                let header = 0;
+                let computed_at = seen;
+                let labels = Labels::NONE;
                 let record = NewRecord { req_id, header, computed_at, locks, labels, data };
                 run.push_new(&record, &Limits::default())?;
             }
@@ -215,7 +221,9 @@ impl Load {
     fn mount(self) -> anyhow::Result<Mounted> {
         let Self { server, partition, generation, client, after, payloads } = self;
         let mut peer = Peer::connect(&server, client)?;
-        let (mount, mode, credit) = (MountId(1), FeedMode::Headers, u32::MAX);
+        let mount = MountId(1);
+        let mode = FeedMode::Headers;
+        let credit = u32::MAX;
         let request = ClientRequest::Mount { partition, generation, mount, after, mode, credit };
         peer.send(&Message::Client(request))?;
         let session = loop {
@@ -245,7 +253,8 @@ struct Mounted {
 impl Mounted {
     /// Sends it all, and waits until it is committed.
     fn replay(mut self, in_flight: usize) -> anyhow::Result<()> {
-        let (mut undecided, mut messages) = (0, self.messages.iter());
+        let mut undecided = 0;
+        let mut messages = self.messages.iter();
         loop {
             while undecided < in_flight
                 && let Some((message, count)) = messages.next()

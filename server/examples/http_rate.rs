@@ -23,7 +23,8 @@ const APPEND: &str = "POST /v1/partitions/0/transactions HTTP/1.1";
 fn main() -> anyhow::Result<()> {
     let address = std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:7480".to_owned());
     let until = Instant::now() + DURATION;
-    let (mut latencies, mut output) = (Vec::new(), Output::new());
+    let mut latencies = Vec::new();
+    let mut output = Output::new();
     thread::scope(|scope| {
         let append = || scope.spawn(|| append_until(&address, until));
         let connections: Vec<_> = (0..CONNECTIONS).map(|_| append()).collect();
@@ -40,7 +41,8 @@ fn main() -> anyhow::Result<()> {
         at(50),
         at(99)
     ))?;
-    let (began, count) = (Instant::now(), latencies.len());
+    let began = Instant::now();
+    let count = latencies.len();
     let bytes = read(&address, count)?;
     let seconds = began.elapsed().as_secs_f64();
     output.line(format_args!(
@@ -55,12 +57,14 @@ fn main() -> anyhow::Result<()> {
 fn append_until(address: &str, until: Instant) -> io::Result<Vec<Duration>> {
     let stream = TcpStream::connect(address)?;
     stream.set_nodelay(true)?;
-    let (mut requests, mut answers) = (stream.try_clone()?, BufReader::new(stream));
+    let mut requests = stream.try_clone()?;
+    let mut answers = BufReader::new(stream);
     let kind = "Content-Type: application/octet-stream";
     let head =
         format!("{APPEND}\r\nHost: {address}\r\n{kind}\r\nContent-Length: {}", PAYLOAD.len());
     let request = [head.as_bytes(), b"\r\n\r\n", &PAYLOAD].concat();
-    let (mut latencies, mut line) = (Vec::new(), String::new());
+    let mut latencies = Vec::new();
+    let mut line = String::new();
     while Instant::now() < until {
         let began = Instant::now();
         requests.write_all(&request)?;
@@ -88,7 +92,9 @@ fn read(address: &str, count: usize) -> io::Result<usize> {
     let mut stream = TcpStream::connect(address)?;
     write!(stream, "GET /v1/partitions/0/feed HTTP/1.0\r\nHost: {address}\r\n\r\n")?;
     let mut events = BufReader::with_capacity(1 << 20, stream);
-    let (mut read, mut bytes, mut line) = (0, 0, Vec::new());
+    let mut read = 0;
+    let mut bytes = 0;
+    let mut line = Vec::new();
     while read < count {
         line.clear();
         bytes += events.read_until(b'\n', &mut line)?;

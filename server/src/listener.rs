@@ -74,7 +74,8 @@ async fn welcome(
         let _ = stream.set_nodelay(true);
         // A feed is never silent: without this, a reader that is gone keeps its place for a quarter of an hour.
         let _ = set_unacknowledged_timeout(&stream, silence * 2 / 5);
-        let (tls, let_in) = (tls.clone(), let_in.clone());
+        let tls = tls.clone();
+        let let_in = let_in.clone();
         tokio::spawn(async move {
             if let Some(stream) = greet(stream, tls, from).await {
                 // Sending fails only if the listener was dropped.

@@ -255,7 +255,8 @@ impl<S: IndexSource> SimArchivePort<S> {
 
 impl<S: IndexSource + fmt::Debug> ArchivePort for SimArchivePort<S> {
     fn read(&mut self, ticket: ArchiveTicket, read: ArchiveRead) {
-        let (used, reader) = (self.used.clone(), self.reader.clone());
+        let used = self.used.clone();
+        let reader = self.reader.clone();
         let answers = self.answers.clone();
         {
             let mut used = used.lock();
@@ -272,7 +273,8 @@ impl<S: IndexSource + fmt::Debug> ArchivePort for SimArchivePort<S> {
     }
 
     fn search(&mut self, ticket: ArchiveTicket, creation: CreationId, search: Search) {
-        let (reader, answers) = (self.reader.clone(), self.answers.clone());
+        let reader = self.reader.clone();
+        let answers = self.answers.clone();
         drop(madsim::task::spawn(async move {
             let result = reader.search(ticket.partition, creation, search).await;
             // A node that is gone needs no answer.

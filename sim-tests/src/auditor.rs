@@ -64,10 +64,8 @@ impl Auditor {
         record: RecordHistory,
         scribe: Scribe,
     ) -> Self {
-        let (calm_lease, recorded) = (
-            plan.calm.filter(|calm| *calm != Calm::Lossy).map(|_| plan.lease),
-            Revision::default(),
-        );
+        let calm_lease = plan.calm.filter(|calm| *calm != Calm::Lossy).map(|_| plan.lease);
+        let recorded = Revision::default();
         let every = match plan.disasters {
             Some(Pace::Hours(_)) => EVERY_IN_HOURS,
             _ if plan.sick.is_some() => EVERY_WITH_SICK_NODES,

@@ -58,12 +58,17 @@ pub(crate) fn prepare(plan: &mut Plan, calm: Option<Calm>) {
     }
     plan.faults.clear();
     plan.heal_after = None;
-    (plan.old, plan.archive, plan.retention) = (false, false, RetentionConfig::default());
+    plan.old = false;
+    plan.archive = false;
+    plan.retention = RetentionConfig::default();
     if calm == Some(Calm::Busy) {
         plan.workload = WorkloadKind::Flood;
         // Spread over more partitions, or with one replica, appends would leave pauses.
         plan.shape = Shape { nodes: 3, storages: 3, servers: 3, replicas: 3, partitions: 1 };
-        (plan.services, plan.workers, plan.operations) = (2, 1, 2);
-        (plan.storm, plan.tight) = (Duration::from_millis(50), false);
+        plan.services = 2;
+        plan.workers = 1;
+        plan.operations = 2;
+        plan.storm = Duration::from_millis(50);
+        plan.tight = false;
     }
 }

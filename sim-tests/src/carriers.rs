@@ -97,16 +97,20 @@ impl Recipient for Database {
 /// Makes a plan one of these runs.
 pub(crate) fn prepare(plan: &mut Plan) {
     crate::jobs::prepare(plan);
-    (plan.jobs, plan.carriers, plan.retention) = (false, true, Default::default());
+    plan.jobs = false;
+    plan.carriers = true;
+    plan.retention = Default::default();
 }
 
 /// Runs the carriers through the storm. Returns the number of transfers, and the violations.
 pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     let databases: Vec<_> = (0..stage.plan.services).map(|_| Database::default()).collect();
-    let (mut random, end) = (stage.world.random(), stage.world.now() + stage.plan.storm);
+    let mut random = stage.world.random();
+    let end = stage.world.now() + stage.plan.storm;
     let start = |process: usize| {
-        let (config, database, world) =
-            (stage.client_config(), databases[process].clone(), stage.world.clone());
+        let config = stage.client_config();
+        let database = databases[process].clone();
+        let world = stage.world.clone();
         drop(stage.world.start(&service_host(process as u32), move |host| async move {
             let client = Client::connect_on(host.runtime(), config, database.clone())
                 .await

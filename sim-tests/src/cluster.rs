@@ -160,7 +160,8 @@ impl Cluster {
     }
 
     fn on_disk(&self, disk: Member, place: Place) -> Option<Bytes> {
-        let (name, length) = (segment_name(place.segment), place.length as usize);
+        let name = segment_name(place.segment);
+        let length = place.length as usize;
         self.world.disks().peek(&host_of(disk.node), &name, place.offset.into(), length)
     }
 
@@ -355,7 +356,8 @@ impl Cluster {
     fn stopped(&self, index: u32, failure: Failure) {
         if matches!(&failure, Failure::Disk(reason) if reason == STOPS_TO_UPGRADE) {
             // The restart kills this task, so it needs a process of its own.
-            let (cluster, init) = (self.clone(), Address(format!("{}-init", address(index))));
+            let cluster = self.clone();
+            let init = Address(format!("{}-init", address(index)));
             return drop(self.world.start(&init, |_| async move { cluster.upgrade(index) }));
         }
         let mut state = self.lock();
@@ -420,7 +422,8 @@ impl Cluster {
         }
         let (journal, recovered, disk) = self.open(index, host)?;
         let node = Node::new(self.config(index), recovered, disk.storage, host.random().bits());
-        let (name, booted_ms) = (disk.node.short(), self.world.now().0 / 1_000_000);
+        let name = disk.node.short();
+        let booted_ms = self.world.now().0 / 1_000_000;
         let name = format!("{name}-from-{booted_ms}ms.recording");
         let recorder = self.remains.recordings.recorder(&node, name);
         let coordinator = self.outside.as_ref().map(|outside| {
@@ -442,12 +445,13 @@ impl Cluster {
         };
         let report = reporter(&self.world, host);
         if let Some(store) = self.archive.clone().filter(|_| self.plan.archiving) {
-            let (config, report) =
-                (archiving::config(self.plan.planted, disk.node), report.clone());
+            let config = archiving::config(self.plan.planted, disk.node);
+            let report = report.clone();
             let archiver = archiving::work(config, host.runtime(), address(index), store, report);
             drop(madsim::task::spawn(archiver));
         }
-        let (report, stop) = (Box::new(report), std::future::pending());
+        let report = Box::new(report);
+        let stop = std::future::pending();
         Err(Failure::Disk(run_recorded_node(node, recorder, world, report, stop).await))
     }
 
@@ -462,7 +466,8 @@ pub(crate) fn reporter(
     world: &SimWorld,
     host: &SimHost,
 ) -> impl Fn(Report, &LogNames) + Clone + Send + Sync + use<> {
-    let (trace, sim) = (world.trace().clone(), world.clone());
+    let trace = world.trace().clone();
+    let sim = world.clone();
     let name = host.address().clone();
     move |Report { level, partition, text, .. }: Report, _: &LogNames| {
         let text = format_args!("{level:?}: {text}");

@@ -45,7 +45,8 @@ impl Outside {
     /// A coordinator that knows nothing, in a simulation that runs.
     pub(crate) fn start(world: SimWorld) -> Self {
         let machine = MemoryCoordinator::new();
-        let (mut port, mut events) = (machine.open(world.timer()), Vec::new());
+        let mut port = machine.open(world.timer());
+        let mut events = Vec::new();
         // It looks after its leases whoever is alive.
         drop(madsim::task::spawn(async move {
             loop {
@@ -64,7 +65,8 @@ impl Outside {
         if lines.cut.contains(&index) {
             self.machine.cut(port.id(), true);
         }
-        let (random, timer) = (self.world.random(), self.world.timer());
+        let random = self.world.random();
+        let timer = self.world.timer();
         SimPort {
             outside: self.clone(),
             port,
@@ -154,7 +156,8 @@ impl SimPort {
         let is_slow =
             self.random.bits().is_multiple_of(SLOW_ONES) && !self.outside.lock().is_prompt;
         let (low, high) = if is_slow { SLOW } else { USUAL };
-        let (low, high) = (Duration::from_micros(low), Duration::from_micros(high));
+        let low = Duration::from_micros(low);
+        let high = Duration::from_micros(high);
         self.timer.now() + self.random.between(low, high)
     }
 }

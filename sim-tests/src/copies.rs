@@ -154,7 +154,8 @@ fn share_sectors(one: Place, other: Place) -> bool {
         let end = place.offset + place.length.max(1) - 1;
         (place.offset / SECTOR_BYTES, end / SECTOR_BYTES)
     };
-    let ((from, to), (other_from, other_to)) = (sectors(one), sectors(other));
+    let (from, to) = sectors(one);
+    let (other_from, other_to) = sectors(other);
     from <= other_to && other_from <= to
 }
 
@@ -259,7 +260,8 @@ mod tests {
 
     /// Which places are picked, when it is tried for long.
     fn picked(history: &JournalHistory) -> Vec<(Member, Place)> {
-        let (harmed, mut random) = (RefCell::new(BTreeSet::new()), Random::new(1));
+        let harmed = RefCell::new(BTreeSet::new());
+        let mut random = Random::new(1);
         let logs = history.logs();
         let read = |disk: Member, place: Place| {
             let is_intact = !harmed.borrow().contains(&(disk, place));

@@ -28,8 +28,11 @@ const ORIGINAL: CreationId = CreationId(0x0071_6117);
 /// Makes a plan one of these runs.
 pub(crate) fn prepare(plan: &mut Plan) {
     use FaultKind::{ArchiveOutage, Grow, Roll, Trim};
-    (plan.copying, plan.archive, plan.old) = (true, false, false);
-    (plan.shape.partitions, plan.retention) = (PARTITIONS, RetentionConfig::default());
+    plan.copying = true;
+    plan.archive = false;
+    plan.old = false;
+    plan.shape.partitions = PARTITIONS;
+    plan.retention = RetentionConfig::default();
     plan.faults.retain(|fault, _| ![ArchiveOutage, Grow, Roll, Trim].contains(fault));
 }
 
@@ -74,7 +77,8 @@ impl Original {
 
     /// Ends when the partition is this log, and never if it is its rival.
     async fn copy(self, client: &Client, mut random: Random) {
-        let (partition, mut after) = (self.partition, self.start);
+        let partition = self.partition;
+        let mut after = self.start;
         loop {
             sleep(random.between(Duration::ZERO, PAUSE)).await;
             let upto = Mark::before(TransactionId(after.count() + 1 + random.bits() % 5));
@@ -97,7 +101,8 @@ impl Original {
 /// Copies all partitions, and tells how many records that were and what is wrong with them.
 pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     let config = stage.client_config().partitions(Partitions::none());
-    let (mut random, storm) = (stage.world.random(), stage.plan.storm);
+    let mut random = stage.world.random();
+    let storm = stage.plan.storm;
     let work = stage.world.start(&service_host(0), move |host| async move {
         let client = Client::connect_on(host.runtime(), config, NoDatabase::newest()).await;
         let client = client.expect("nobody gives up");

@@ -111,7 +111,8 @@ impl DiskLog {
             EntryHead::Change { change, .. } => self.sets.push(change.clone()),
             EntryHead::Trim { start, .. } => return self.trim(*start),
             EntryHead::Reset { base, .. } => {
-                let (start, sets) = (base.start, base.sets.clone());
+                let start = base.start;
+                let sets = base.sets.clone();
                 *self = Self { start, first: start.count(), slots: Vec::new(), sets };
             }
             EntryHead::Promise { .. }

@@ -82,7 +82,8 @@ impl JournalHistory {
     /// beginning, and of a suspect journal anything.
     pub(crate) fn recovered(&self, disk: Member, opened: &Opened) -> Result<(), String> {
         let state = &mut *self.lock();
-        let (host, history) = (disk.node, state.disks.entry(disk).or_default());
+        let host = disk.node;
+        let history = state.disks.entry(disk).or_default();
         let pending: Vec<_> = history.pending.drain(..).map(|(_, entry)| entry).collect();
         if opened.suspect {
             return Ok(());
@@ -235,7 +236,8 @@ impl JournalHistory {
 
     /// All logs that any disk has had, by the names that clients know them by.
     pub(crate) fn identities(&self) -> BTreeMap<CreationId, Identity> {
-        let (state, mut identities) = (self.lock(), BTreeMap::new());
+        let state = self.lock();
+        let mut identities = BTreeMap::new();
         for history in state.disks.values() {
             let mut creations = BTreeMap::new();
             for head in &history.durable {

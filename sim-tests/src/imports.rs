@@ -42,17 +42,21 @@ const NEWEST_ROWS: u64 = 30;
 /// Makes a plan one of these runs.
 pub(crate) fn prepare(plan: &mut Plan) {
     crate::jobs::prepare(plan);
-    (plan.jobs, plan.imports, plan.retention) = (false, true, Default::default());
+    plan.jobs = false;
+    plan.imports = true;
+    plan.retention = Default::default();
 }
 
 /// Runs the importers through the storm. Returns the number of rows, and the first violation.
 pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
-    let (world, config) = (stage.world.clone(), stage.client_config());
+    let world = stage.world.clone();
+    let config = stage.client_config();
     let importers = Importers { world, config, acknowledged: Arc::default() };
     importers.disturb(&stage.plan).await;
     // A cluster that does not recover is reported by the caller.
     let _ = stage.whole.clone().wait_for(Option::is_some).await;
-    let (rows, has_archive) = (rows_at(Time::ZERO + stage.plan.storm), stage.plan.archive);
+    let rows = rows_at(Time::ZERO + stage.plan.storm);
+    let has_archive = stage.plan.archive;
     let audit = stage.world.start(&Address("auditor".to_owned()), move |host| async move {
         let config = importers.config.clone();
         let client = Client::connect_on(host.runtime(), config, NoDatabase::newest()).await?;
@@ -137,7 +141,8 @@ struct Importers {
 impl Importers {
     /// Runs the processes, and kills and pauses them. Kills all of them at the end.
     async fn disturb(&self, plan: &Plan) {
-        let (world, mut random) = (&self.world, self.world.random());
+        let world = &self.world;
+        let mut random = self.world.random();
         (0..plan.services).for_each(|process| self.start(process));
         let end = world.now() + plan.storm;
         while world.now() < end {
@@ -157,7 +162,8 @@ impl Importers {
     fn start(&self, process: u32) {
         let this = self.clone();
         drop(self.world.start(&service_host(process), move |host| async move {
-            let (mut config, mut random) = (this.config.clone(), host.random());
+            let mut config = this.config.clone();
+            let mut random = host.random();
             if random.bits().is_multiple_of(2) {
                 // Groups then end in doubt during an outage.
                 config = config.mount_timeout(2 * PAUSE).request_timeout(5 * PAUSE);

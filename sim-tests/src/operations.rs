@@ -229,7 +229,8 @@ impl Operations {
 
     /// An operation begins.
     pub(crate) fn begin(&self, number: Number, partition: PartitionId, life: Life) {
-        let (invoked, sent) = (self.world.now(), BTreeSet::new());
+        let invoked = self.world.now();
+        let sent = BTreeSet::new();
         let text = format_args!("operation {} begins, of client {}", number.0, life.0);
         self.trace(Event::world(text).of(partition));
         let operation = Operation { partition, life, invoked, ended: None, sent };
@@ -320,7 +321,8 @@ impl Operations {
         };
         self.change(number, &ending, |ended, now| match ended {
             Some((at, before @ Ending::InDoubt)) => {
-                (*at, *before) = (now, ending.clone());
+                *at = now;
+                *before = ending.clone();
                 true
             }
             _ => false,
@@ -401,7 +403,8 @@ mod tests {
     /// The ending and the contradictions of one operation that was told this.
     fn told(tell: impl Fn(&Operations, Number) + Send + 'static) -> (Option<Ending>, usize) {
         simulate(0, Duration::from_secs(1), |world| async move {
-            let (operations, number) = (Operations::new(world), Number(1));
+            let operations = Operations::new(world);
+            let number = Number(1);
             operations.begin(number, P0, operations.live());
             tell(&operations, number);
             let history = operations.history();

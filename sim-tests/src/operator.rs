@@ -80,7 +80,8 @@ impl Operator {
 
     /// Comes to work, on a host of its own. Without a client there is nothing that it can do.
     pub(crate) fn start(&self, config: ClientConfig) {
-        let (state, config) = (self.state.clone(), config.partitions(Partitions::none()));
+        let state = self.state.clone();
+        let config = config.partitions(Partitions::none());
         let work = self.world.start(&Address("operator".to_owned()), move |host| async move {
             let client = Client::connect_on(host.runtime(), config, NoDatabase::newest()).await;
             lock(&state).client = Some(client.expect("nobody gives up"));
@@ -153,7 +154,8 @@ impl Operator {
     pub(crate) async fn move_replicas(&self, random: &mut Random) {
         let mut below = |bound: usize| (random.bits() % bound as u64) as usize;
         let partition = PartitionId(below(self.plan.shape.partitions as usize) as u32);
-        let (storages, usual) = (self.plan.shape.storages, self.plan.shape.replicas as usize);
+        let storages = self.plan.shape.storages;
+        let usual = self.plan.shape.replicas as usize;
         let mut nodes: Vec<_> =
             (0..storages).filter(|index| !self.cluster.is_dead(*index)).collect();
         let count = match below(6) {
@@ -164,7 +166,8 @@ impl Operator {
         let count = count.clamp(1, nodes.len().min(7));
         let nodes: Vec<_> = (0..count).map(|_| nodes.remove(below(nodes.len()))).collect();
         // New replicas copy what is valid before others go.
-        let (now, wanted) = (self.committed(partition), self.members(&nodes));
+        let now = self.committed(partition);
+        let wanted = self.members(&nodes);
         let adds = now.is_some_and(|now| wanted.0.iter().any(|member| !now.contains(*member)));
         let is_safe = adds || self.copies(|copies| copies.is_safe_on(partition, &wanted));
         if is_safe && self.keeps_majority(partition, None, Some(wanted)) {
@@ -405,7 +408,8 @@ impl Operator {
 
     fn note(&self, partition: PartitionId, text: fmt::Arguments<'_>) {
         let host = Address("operator".to_owned());
-        let (now, trace) = (self.world.now(), self.world.trace());
+        let now = self.world.now();
+        let trace = self.world.trace();
         trace.record(now, Event::on(&host, format_args!("wants {text}")).of(partition));
     }
 

@@ -58,10 +58,12 @@ impl Peaks {
 }
 
 fn look(peaks: &Mutex<Peaks>, world: &SimWorld, history: &JournalHistory) {
-    let (connection, journal) = (world.network().most_in_flight(), history.most_pending_bytes());
+    let connection = world.network().most_in_flight();
+    let journal = history.most_pending_bytes();
     let mut peaks = peaks.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((bytes, from, to)) = connection.filter(|found| found.0 > peaks.connection_bytes) {
-        (peaks.connection_bytes, peaks.connection) = (bytes, Some((from, to)));
+        peaks.connection_bytes = bytes;
+        peaks.connection = Some((from, to));
     }
     peaks.journal_bytes = peaks.journal_bytes.max(journal);
 }

@@ -48,7 +48,8 @@ impl SeedProof {
         let Some(seed) = (self.first_seed..self.first_seed + count).find(fails) else {
             return Ok(None);
         };
-        let (violations, replay) = (violations_without_bug(request(seed)), request(seed).replay());
+        let violations = violations_without_bug(request(seed));
+        let replay = request(seed).replay();
         match violations.is_empty() {
             true => Ok(Some(seed)),
             false => Err(format!("even without {bug:?}: {violations:#?}\nreplay with: {replay}")),

@@ -39,7 +39,8 @@ impl Recordings {
         let save = move |_, bytes| {
             files.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), bytes);
         };
-        let (is_asked, mut has_answered) = (self.is_asked.clone(), false);
+        let is_asked = self.is_asked.clone();
+        let mut has_answered = false;
         let asked = move |_: &mut std::task::Context<'_>| {
             if !is_asked.load(Ordering::Relaxed) || has_answered {
                 return Poll::Pending;

@@ -37,16 +37,19 @@ const RECENT: usize = 64;
 /// Makes a plan one of these runs.
 pub(crate) fn prepare(plan: &mut Plan) {
     crate::jobs::prepare(plan);
-    (plan.jobs, plan.request_names) = (false, true);
+    plan.jobs = false;
+    plan.request_names = true;
     // The nodes' clocks measure the window, and the checks use the true time.
     plan.faults.retain(|fault, _| ![FaultKind::Jump, FaultKind::Drift].contains(fault));
 }
 
 /// Runs the processes through the storm. Returns the number of committed requests, and the first violation.
 pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
-    let (world, config) = (stage.world.clone(), stage.client_config());
+    let world = stage.world.clone();
+    let config = stage.client_config();
     let scene = Scene { world: world.clone(), config, oracle: Arc::default() };
-    let (operator, this) = (Address("names-operator".to_owned()), scene.clone());
+    let operator = Address("names-operator".to_owned());
+    let this = scene.clone();
     drop(world.start(&operator, move |host| this.operate(host.runtime(), host.random())));
     for process in 0..stage.plan.services {
         let this = scene.clone();
@@ -221,7 +224,8 @@ impl Scene {
                 continue;
             }
             let (index, request) = self.oracle().pick(self.world.now(), &mut random);
-            let (partition, name) = (request.partition, RequestName::new(&index.to_string()));
+            let partition = request.partition;
+            let name = RequestName::new(&index.to_string());
             let result = match random.bits() % 4 {
                 0 => Box::pin(client.find_request(partition, name)).await,
                 _ => append(&client, partition, name).await.map(Some),

@@ -32,16 +32,23 @@ const LONGEST_CUT: Duration = Duration::from_secs(4);
 
 /// Makes a plan one of these runs. The cluster must be able to replace any one node.
 pub(crate) fn prepare(plan: &mut Plan) {
-    let (nodes, shape) = (plan.shape.nodes.max(3), &mut plan.shape);
-    (shape.nodes, shape.storages, shape.servers, shape.replicas) = (nodes, nodes, nodes, 3);
-    (plan.logs, plan.reused_names) = (false, true);
+    let nodes = plan.shape.nodes.max(3);
+    let shape = &mut plan.shape;
+    shape.nodes = nodes;
+    shape.storages = nodes;
+    shape.servers = nodes;
+    shape.replicas = 3;
+    plan.logs = false;
+    plan.reused_names = true;
 }
 
 /// Runs the scenario after the fault phase. Returns the number of transactions, and the first violation.
 pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     // A cluster that does not recover is reported by the caller.
     let _ = stage.whole.clone().wait_for(Option::is_some).await;
-    let (world, random, stage) = (&stage.world, stage.world.random(), stage.clone());
+    let world = &stage.world;
+    let random = stage.world.random();
+    let stage = stage.clone();
     let run = world.start(&Address("renamer".to_owned()), move |host| async move {
         let scenario = Scenario { runtime: host.runtime(), stage };
         timeout(TIMEOUT, Box::pin(scenario.run(random)))
@@ -70,7 +77,8 @@ impl<R: Runtime + Clone> Scenario<R> {
         let view = early.cluster().await?;
         let server = view.partitions[0].owner.filter(|_| !random.bits().is_multiple_of(4));
         let stale = server.map_or((random.bits() % u64::from(nodes)) as u32, |node| node.0 - 1);
-        let (other, is_isolated) = ((stale + 1) % nodes, random.bits().is_multiple_of(3));
+        let other = (stale + 1) % nodes;
+        let is_isolated = random.bits().is_multiple_of(3);
         self.cut_off(stale, is_isolated);
         self.rename(other).await;
         // If no log gets the name, all nodes behave like one that has not learned of the new log yet.
@@ -128,7 +136,8 @@ impl<R: Runtime + Clone> Scenario<R> {
             client.feed(P, Mark::NONE).next().await?.ok()?.bytes().await.ok()
         };
         let register = async {
-            let (consumer, mark) = ("late".to_owned(), Mark::NONE);
+            let consumer = "late".to_owned();
+            let mark = Mark::NONE;
             let request = OperatorRequest::AdvanceConsumer { partition: P, consumer, mark };
             self.connect(config.clone()).await.operate(request).await.ok()
         };
@@ -155,7 +164,8 @@ impl<R: Runtime + Clone> Scenario<R> {
 
     /// Creates the log through a node, so that there are `count` named logs, and returns a client of it.
     async fn create(&self, node: u32, count: usize) -> Client {
-        let (name, settings) = (NAME.to_owned(), LogSettings::default());
+        let name = NAME.to_owned();
+        let settings = LogSettings::default();
         let log = Log { name, partitions: 1, replicas: 3, settings };
         self.operate(node, OperatorRequest::CreateLog { log }, |names| names.len() == count).await;
         self.connect(self.config(node).log(NAME).partitions(Partitions::All)).await
@@ -213,7 +223,8 @@ impl<R: Runtime + Clone> Scenario<R> {
 
     async fn connect(&self, config: ClientConfig) -> Client {
         loop {
-            let (runtime, config) = (self.runtime.clone(), config.clone());
+            let runtime = self.runtime.clone();
+            let config = config.clone();
             match Client::connect_on(runtime, config, NoDatabase::newest()).await {
                 Ok(client) => return client,
                 Err(_) => sleep(RETRY_PAUSE).await,

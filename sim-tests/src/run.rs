@@ -66,7 +66,9 @@ pub struct Request {
 impl Request {
     /// A short run of a seed, as it is.
     pub fn new(seed: u64) -> Self {
-        let (size, planted, overrides) = (Size::Short, Planted::NONE, Overrides::default());
+        let size = Size::Short;
+        let planted = Planted::NONE;
+        let overrides = Overrides::default();
         Self { seed, size, planted, overrides, is_told: false, is_recorded: false }
     }
 
@@ -172,7 +174,8 @@ pub fn run(request: Request) -> Outcome {
         (Summary::default(), vec![text])
     });
     let timeline = remains.timeline(&violations);
-    let (struck, recordings) = (remains.struck(), remains.recordings.take());
+    let struck = remains.struck();
+    let recordings = remains.recordings.take();
     Outcome { summary, violations, struck, timeline, recordings }
 }
 
@@ -225,7 +228,8 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         let mut violations = cluster.violations();
         violations.extend(history.violations());
         violations.extend(aftermath.violations);
-        let (committed, operations) = (aftermath.acknowledged, aftermath.acknowledged);
+        let committed = aftermath.acknowledged;
+        let operations = aftermath.acknowledged;
         let archive = cluster.archive().map(Archive::used).unwrap_or_default();
         let summary =
             Summary { committed, operations, archive, ..Summary::of(&world, cluster.boots()) };
@@ -261,16 +265,19 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         async move { operator.keep_quotas().await }
     });
     let newcomers = (plan.archive && !plan.kafka_readers && !plan.imports).then(|| {
-        let (stage, random) = (stage.clone(), world.random());
+        let stage = stage.clone();
+        let random = world.random();
         madsim::task::spawn(async move { workloads::newcomers::come(&stage, random).await })
     });
     let keeper = plan.logs.then(|| {
-        let (stage, random) = (stage.clone(), world.random());
+        let stage = stage.clone();
+        let random = world.random();
         madsim::task::spawn(async move { workloads::logs::keep(&stage, random).await })
     });
     let clerk = operator.clone();
     let chaos = madsim::task::spawn({
-        let (cluster, plan) = (cluster.clone(), plan.clone());
+        let cluster = cluster.clone();
+        let plan = plan.clone();
         async move {
             let mut unsettled = storm(&operator, &hosts).await;
             unsettled.extend(repaired(&cluster).await);

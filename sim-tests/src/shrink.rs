@@ -92,7 +92,8 @@ fn candidates(Failing { request, struck, .. }: &Failing) -> Vec<Overrides> {
             nodes < plan.shape.nodes || nodes == plan.shape.nodes && replicas < plan.shape.replicas;
         if is_smaller && replicas <= plan.shape.replicas {
             change(&|overrides| {
-                (overrides.nodes, overrides.replicas) = (Some(nodes), Some(replicas));
+                overrides.nodes = Some(nodes);
+                overrides.replicas = Some(replicas);
             });
         }
     }

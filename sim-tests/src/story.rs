@@ -17,12 +17,17 @@ const CHAPTER: Duration = Duration::from_secs(2);
 /// partition is added, which nobody would move off the nodes that are lost.
 pub(crate) fn prepare(plan: &mut Plan) {
     let shape = &mut plan.shape;
-    (shape.nodes, shape.storages, shape.servers) = (7, 7, 7);
-    (shape.replicas, shape.partitions) = (5, 1);
+    shape.nodes = 7;
+    shape.storages = 7;
+    shape.servers = 7;
+    shape.replicas = 5;
+    shape.partitions = 1;
     use FaultKind::{Death, Grow, Misdirect, Move, Operate, Rot, SetBack, Smear, Wipe};
     let others = [Rot, Misdirect, Smear, SetBack, Wipe, Death, Move, Grow, Operate];
     plan.faults.retain(|fault, _| !others.contains(fault));
-    (plan.story, plan.calm, plan.retention) = (true, None, RetentionConfig::default());
+    plan.story = true;
+    plan.calm = None;
+    plan.retention = RetentionConfig::default();
     plan.heal_after = None;
 }
 

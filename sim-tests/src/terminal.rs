@@ -47,7 +47,8 @@ impl Terminal {
         let open = move |addresses: &[String], log: &str| {
             let bootstrap = addresses.iter().cloned().map(Address).collect();
             let config = ClientConfig { bootstrap, ..config.clone() };
-            let (runtime, config) = (runtime.clone(), config.log(log).request_timeout(timeout));
+            let runtime = runtime.clone();
+            let config = config.log(log).request_timeout(timeout);
             async move { Ok(Client::connect_on(runtime, config, NoDatabase::newest()).await?) }
         };
         Self { world: world.clone(), connector: Connector::new(addresses, open), timeout }

@@ -23,7 +23,8 @@ pub(crate) fn record(sequence: u64, id: u64, data: &[u8]) -> Bytes {
         labels: Labels::NONE,
         data,
     };
-    let (mut draft, mut bytes) = (BytesMut::new(), BytesMut::new());
+    let mut draft = BytesMut::new();
+    let mut bytes = BytesMut::new();
     record.encode(&Limits::default(), &mut draft).expect("it is small");
     let view = RecordView::parse(&draft).expect("it is valid").0;
     append_with_id(&view, TransactionId(id), None, &mut bytes);

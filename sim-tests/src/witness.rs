@@ -72,7 +72,8 @@ impl Witness {
     /// A client is shown a record: nobody may have been shown another one in its place, and a
     /// quorum of disks must hold it now.
     pub(crate) fn see(&self, host: &Address, transaction: &Transaction, data: &[u8]) {
-        let (partition, id) = (transaction.partition(), transaction.id());
+        let partition = transaction.partition();
+        let id = transaction.id();
         let text = format_args!("is shown {partition} {id}, {}", transaction.req_id());
         let event = Event::on(host, text).of_transaction(partition, id).kind(Kind::Client);
         self.world.trace().record(self.world.now(), event);

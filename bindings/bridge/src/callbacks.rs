@@ -126,7 +126,8 @@ impl ClientCallbacks for Callbacks {
     async fn apply_batch(&self, batch: &[Transaction]) -> (usize, Result<(), CallbackError>) {
         let mut applied = 0;
         while let Some(mut count) = NonZeroUsize::new(batch.len() - applied) {
-            let (partition, first) = (batch[applied].partition(), batch[applied].id());
+            let partition = batch[applied].partition();
+            let first = batch[applied].id();
             if let Some(table) = &self.table {
                 count = table.marks().admit(partition, first, count).await;
             }
@@ -152,7 +153,8 @@ impl ClientCallbacks for Callbacks {
 
     async fn run_trial(&self, trial: Trial) -> Result<(), CallbackError> {
         let marks = self.table.as_ref().expect("only a marks table turns trials on").marks();
-        let (partition, trial) = (trial.partition(), Arc::new(NewTrial { marks, trial }));
+        let partition = trial.partition();
+        let trial = Arc::new(NewTrial { marks, trial });
         self.asking.ask(|asker| list!["trial", partition, asker, trial]).await.into_result()
     }
 

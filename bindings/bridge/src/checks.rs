@@ -80,9 +80,11 @@ impl Checks {
             may_be_empty,
             now: checking::system_time(),
         };
-        let (client, marks) = (connection.client()?.clone(), table.marks());
+        let client = connection.client()?.clone();
+        let marks = table.marks();
         let operation = marks.check(client.partitions(), test);
-        let (guard, backend) = (operation.guard().clone(), operation.backend().clone());
+        let guard = operation.guard().clone();
+        let backend = operation.backend().clone();
         Ok(Running {
             session: Session { marks, guard, backend },
             connection,
@@ -106,8 +108,8 @@ impl Target for Checks {
             }
             "record" => {
                 let submitted: Arc<Submitted> = given.object("a submission")?;
-                let (name, number) =
-                    (given.text("a name")?, self.count.fetch_add(1, Ordering::Relaxed));
+                let name = given.text("a name")?;
+                let number = self.count.fetch_add(1, Ordering::Relaxed);
                 locked(&self.decisions).push((number, name, submitted.last_execution.clone()));
                 Call::answer(number as u64)
             }

@@ -77,13 +77,15 @@ impl Draft {
 impl Member {
     /// Its condition is added to `unless`.
     fn take(arguments: &mut Arguments, unless: &mut Option<Query>) -> Result<Self, Fault> {
-        let (data, header) = (arguments.bytes("data")?, arguments.number("a header")?);
+        let data = arguments.bytes("data")?;
+        let header = arguments.number("a header")?;
         let event = arguments.optional(|it| it.text("the name of an event"))?;
         let labels = arguments.pairs("a label")?;
         for (name, _) in &labels {
             ReservedLabel::check(name).map_err(Fault::invalid)?;
         }
-        let (mut locks, mut numeric_locks) = (Vec::new(), Vec::new());
+        let mut locks = Vec::new();
+        let mut numeric_locks = Vec::new();
         for kind in LockKind::ALL {
             locks.extend(arguments.each("locks", |it| {
                 let (lock, numeric) = take_lock_with_name(it)?;
@@ -122,7 +124,8 @@ impl Member {
     }
 
     fn set_content(&mut self, builder: &mut TransactionBuilder) {
-        let (data, event) = (std::mem::take(&mut self.data), self.event.take());
+        let data = std::mem::take(&mut self.data);
+        let event = self.event.take();
         builder.data_bytes(data).header(self.header).event(event.unwrap_or_default());
     }
 
@@ -171,7 +174,8 @@ pub(crate) fn take_request_name(arguments: &mut Arguments) -> Result<RequestName
 fn take_name_and_key(arguments: &mut Arguments) -> Result<(String, Value), Fault> {
     let wrong = |_| Fault::invalid("locks come in a list, and each has a name and a number or key");
     let mut lock = arguments.pair("a lock").map_err(wrong)?;
-    let (name, key) = (lock.text("the name of a lock")?, lock.value());
+    let name = lock.text("the name of a lock")?;
+    let key = lock.value();
     crate::lock_texts::report(&name, &key);
     Ok((name, key))
 }

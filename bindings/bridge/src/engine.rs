@@ -74,8 +74,10 @@ impl Engine {
     ) -> Result<Self, Fault> {
         let failed = |error| Fault::failed(format!("the thread {name} can't be started: {error}"));
         let runtime = Builder::new_current_thread().enable_all().build().map_err(failed)?;
-        let (stop, stopped) = (Signal::new(), Signal::new());
-        let (handle, stopping) = (runtime.handle().clone(), stop.listener());
+        let stop = Signal::new();
+        let stopped = Signal::new();
+        let handle = runtime.handle().clone();
+        let stopping = stop.listener();
         let engine = Self { handle, stop, stopped: stopped.listener() };
         let run = move || {
             let work = || runtime.block_on(stopping.happened());
@@ -127,7 +129,8 @@ impl Engine {
 
     /// Stops after some last work, whether or not anybody waits for the call.
     pub(crate) fn stop_after(&self, work: impl Future<Output = ()> + Send + 'static) -> Call {
-        let (stop, stopped) = (self.stop.clone(), self.stopped.clone());
+        let stop = self.stop.clone();
+        let stopped = self.stopped.clone();
         self.handle.spawn(async move {
             work.await;
             stop.give();

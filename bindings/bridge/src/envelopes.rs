@@ -28,7 +28,8 @@ pub(crate) fn cancellation(mut arguments: Arguments) -> Result<Envelope, Fault> 
 
 /// Takes a worker's name, a key and the destination.
 pub(crate) fn message(mut arguments: Arguments) -> Result<Envelope, Fault> {
-    let (worker, key) = (arguments.text("a worker's name")?, arguments.text("a message's key")?);
+    let worker = arguments.text("a worker's name")?;
+    let key = arguments.text("a message's key")?;
     Ok(Envelope::message(&worker, arguments.partition()?, key))
 }
 

@@ -143,7 +143,8 @@ impl State {
 
     /// What is ready; nothing once it has ended.
     fn poll_batch(&mut self, cx: &mut Context<'_>) -> Poll<Ended> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         while batch.len() < BATCH && bytes < BATCH_BYTES {
             if self.poll_ready(cx).is_pending() && batch.is_empty() {
                 return Poll::Pending;

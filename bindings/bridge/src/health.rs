@@ -8,9 +8,11 @@ use crate::value::{Value, list};
 /// has one.
 impl From<Health> for Value {
     fn from(health: Health) -> Self {
-        let (problem, is_connected) = (health.problem(), health.is_connected());
+        let problem = health.problem();
+        let is_connected = health.is_connected();
         let partitions = health.partitions.into_iter().map(|(id, partition)| {
-            let (state, lag) = (partition.state.to_string(), partition.lag());
+            let state = partition.state.to_string();
+            let lag = partition.lag();
             list![id, state, partition.applied, partition.end, lag, partition.problem]
         });
         let workers: Self =

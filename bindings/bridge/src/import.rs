@@ -61,7 +61,8 @@ pub(crate) async fn open(
     copy: Option<Callbacks>,
     given: Arguments,
 ) -> Result<Value, Fault> {
-    let (options, runtime) = (take_options(given)?, Handle::current());
+    let options = take_options(given)?;
+    let runtime = Handle::current();
     let import = match copy {
         Some(copy) => client.rehearse_import(options, copy).await?,
         None => client.import(options).await?,

@@ -47,8 +47,8 @@ impl Target for Library {
             },
             "newest_layout" => Call::answer(u32::from(take_layouts(&mut arguments)?.newest().0)),
             "layout_partition" => {
-                let (layouts, layout) =
-                    (take_layouts(&mut arguments)?, arguments.number("a layout")?);
+                let layouts = take_layouts(&mut arguments)?;
+                let layout = arguments.number("a layout")?;
                 let partition = layouts.partition(Layout(layout), arguments.bytes("a key")?);
                 Call::answer(partition.map_err(Fault::invalid)?)
             }
@@ -58,7 +58,8 @@ impl Target for Library {
                 Call::answer(Value::from_iter(candidates))
             }
             "json_of" => {
-                let (data, labels) = (arguments.bytes("data")?, arguments.pairs("a label")?);
+                let data = arguments.bytes("data")?;
+                let labels = arguments.pairs("a label")?;
                 let label = |wanted: &str| {
                     labels.iter().find(|(name, _)| name == wanted).map(|(_, text)| &**text)
                 };
@@ -111,7 +112,8 @@ fn appended_or_found(mut arguments: Arguments) -> Result<Value, Fault> {
 
 /// Makes a transaction for an application's tests. Takes its partition, id, time and mark, and a draft.
 fn make_transaction(mut arguments: Arguments) -> Result<Transaction, Fault> {
-    let (partition, id) = (arguments.partition()?, TransactionId(arguments.number("an id")?));
+    let partition = arguments.partition()?;
+    let id = TransactionId(arguments.number("an id")?);
     let time = arguments.optional(|it| Ok(SystemTime::UNIX_EPOCH + it.duration("a time")?))?;
     let computed_at = arguments.optional(Arguments::mark)?;
     let request = Draft::take(&mut arguments)?.into_request();

@@ -124,7 +124,8 @@ impl Table {
     /// Takes the partition, the first id, and three lists with an item for each transaction: its event, whether its
     /// group continues, and the id of its import.
     fn apply(&self, mut given: Arguments) -> Result<Call, Fault> {
-        let (partition, first) = (given.partition()?, TransactionId(given.number("an id")?));
+        let partition = given.partition()?;
+        let first = TransactionId(given.number("an id")?);
         let events = given.each("events", |it| it.optional(|it| it.text("an event")))?;
         let count = NonZeroUsize::new(events.len());
         let count = count.ok_or_else(|| Fault::invalid("a batch can't be empty"))?;
@@ -135,12 +136,15 @@ impl Table {
         if groups.len() != count.get() || imports.len() != count.get() {
             return Err(Fault::invalid("the lists of a batch differ in length"));
         }
-        let (records, ids) = (self.skip().records, imports.iter().flatten().cloned().collect());
+        let records = self.skip().records;
+        let ids = imports.iter().flatten().cloned().collect();
         let selected = Arc::<OnceLock<Selected>>::default();
         let result = selected.clone();
         let select = move |skipped_imports| {
             let skip = SkipRule { records, imports: skipped_imports };
-            let (mut positions, mut skipped, mut continuing) = (Vec::new(), Vec::new(), Vec::new());
+            let mut positions = Vec::new();
+            let mut skipped = Vec::new();
+            let mut continuing = Vec::new();
             for (offset, group_continues) in groups.into_iter().enumerate() {
                 let import = imports[offset].as_deref();
                 continuing.push(group_continues && import.is_none());
@@ -166,7 +170,8 @@ impl Table {
 
     /// Takes the key of a fact and its new value, or the name of an `ImportStep`, the import's id and the step's rows.
     fn fact(&self, mut request: Arguments) -> Result<Call, Fault> {
-        let (marks, key) = (&self.marks(), request.text("a fact")?);
+        let marks = &self.marks();
+        let key = request.text("a fact")?;
         if let Some(fact) = DatabaseFact::from_key(&key) {
             let operation = marks.fact(fact, request.log()?.map(|value| value.0));
             return Ok(start(marks, operation.map(|stored| stored.map(encode_fact))));
@@ -211,11 +216,13 @@ impl Target for Table {
             "stored_mark" => start(marks, marks.stored_mark(given.partition()?)),
             "fact" => self.fact(given.list("a request")?)?,
             "follow" => {
-                let (partition, log) = (given.partition()?, take_log(&mut given)?);
+                let partition = given.partition()?;
+                let log = take_log(&mut given)?;
                 match given.optional(|it| it.list("the former position"))? {
                     None => start(marks, marks.follow(partition, log)),
                     Some(mut position) => {
-                        let (shared, former) = (position.mark()?, take_log(&mut position)?);
+                        let shared = position.mark()?;
+                        let former = take_log(&mut position)?;
                         start(marks, marks.follow_fork(partition, LogFork { former, log, shared }))
                     }
                 }
@@ -269,7 +276,8 @@ fn start_with(
     operation: Operation<Value, i64>,
     selected: Arc<OnceLock<Selected>>,
 ) -> Call {
-    let (guard, backend) = (operation.guard().clone(), operation.backend().clone());
+    let guard = operation.guard().clone();
+    let backend = operation.backend().clone();
     Call::answer(Arc::new(Running {
         session: Session { marks: marks.clone(), guard, backend },
         operation: Mutex::new(Some(operation)),

@@ -79,8 +79,8 @@ pub(crate) fn next_deadline(mut given: Arguments) -> Result<Call, Fault> {
 
 /// Takes the labels and the commit time of a timer, and a schedule. Returns the timer's deadline and the data of its run.
 pub(crate) fn run_of(mut given: Arguments) -> Result<Value, Fault> {
-    let (labels, committed) =
-        (given.pairs("a label")?, given.optional(take_time)?.unwrap_or(SystemTime::UNIX_EPOCH));
+    let labels = given.pairs("a label")?;
+    let committed = given.optional(take_time)?.unwrap_or(SystemTime::UNIX_EPOCH);
     let options = take_options(&mut given, |name| answering(name, Ok(committed)))?;
     let label =
         |wanted: &str| labels.iter().find(|(name, _)| name == wanted).map(|(_, text)| &**text);
@@ -104,7 +104,8 @@ pub(crate) fn start(client: Client, mut given: Arguments) -> Result<Value, Fault
             })
         })
     })?;
-    let (runs, inner) = (given.flag("whether it runs")?, Arc::new(OnceLock::new()));
+    let runs = given.flag("whether it runs")?;
+    let inner = Arc::new(OnceLock::new());
     let opened = inner.clone();
     let opening = Call::spawned(tokio::spawn(async move {
         match runs {

@@ -62,7 +62,8 @@ impl Submitted {
         reporter: Option<Reporter>,
     ) -> Self {
         Self::start(partition, closing, client.lock_names(), reporter, |decision| {
-            let (submission, client) = (client.submit_with(decision, options), client.clone());
+            let submission = client.submit_with(decision, options);
+            let client = client.clone();
             async move {
                 match submission.await {
                     Outcome::Failed(error @ SubmitError::Deadline) => {
@@ -83,7 +84,8 @@ impl Submitted {
         submit: impl FnOnce(Decision) -> F,
     ) -> Self {
         let (tasks, steps) = mpsc::unbounded_channel();
-        let (asking, is_applied) = (Asking { tasks, closing }, Arc::<AtomicBool>::default());
+        let asking = Asking { tasks, closing };
+        let is_applied = Arc::<AtomicBool>::default();
         let last_execution = LastExecution::default();
         let decision = Decision {
             partition,
@@ -181,7 +183,8 @@ impl TransactionContext for Decision {
     }
 
     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
-        let (mark, number) = (builder.high_water_mark(), builder.trial().and_then(decision_number));
+        let mark = builder.high_water_mark();
+        let number = builder.trial().and_then(decision_number);
         let task = |asker| list![EXECUTE, asker, mark, number];
         let answer = match number {
             // After its caller has left, a tried decision still uses the connection until it returns or is evicted.

@@ -45,7 +45,8 @@ impl Target for NewTrial {
         if name != "start" {
             return Err(Fault::unknown(name));
         }
-        let (marks, trial) = (self.marks.clone(), self.trial.clone());
+        let marks = self.marks.clone();
+        let trial = self.trial.clone();
         let operation = marks.trial(trial.partition(), trial.applied(), given.flag("is_fresh")?);
         let session = Session {
             marks,
@@ -81,7 +82,8 @@ impl Running {
         resume: impl FnOnce(&mut TrialOperation<i64>, Time) -> TrialStep<i64>,
     ) -> Result<Value, Fault> {
         static DECISIONS: AtomicU64 = AtomicU64::new(1);
-        let (mut state, now) = (locked(&self.state), Time::ZERO + self.began.elapsed());
+        let mut state = locked(&self.state);
+        let now = Time::ZERO + self.began.elapsed();
         let mut operation =
             state.operation.take().ok_or_else(|| Fault::invalid("the trial has ended"))?;
         let mut step = resume(&mut operation, now);

@@ -85,7 +85,8 @@ pub(crate) async fn open(
     let inner = client.worker(options).await?;
     let lock_names = client.lock_names().clone();
     let timeout = inner.timeout().as_micros() as u64;
-    let (runners, log) = (watch::Sender::new(0), Log::of_this_thread());
+    let runners = watch::Sender::new(0);
+    let log = Log::of_this_thread();
     Ok(list![
         Arc::new(Worker { lock_names, inner, concurrency, runners, jobs, closing, log }),
         timeout
@@ -209,8 +210,8 @@ impl Target for Runner {
         let worker = self.worker.clone();
         Ok(self.worker.log.clone().polled(async move {
             let described = worker.inner.next().await.map(|job| {
-                let (transaction, key) =
-                    (vec![job.transaction().clone()], job.key().map(String::from));
+                let transaction = vec![job.transaction().clone()];
+                let key = job.key().map(String::from);
                 list![
                     transaction,
                     job.mark(),
@@ -244,8 +245,9 @@ struct Job {
 
 impl Job {
     fn new(job: workers::Job, worker: &Worker) -> Self {
-        let (jobs, closing, log) =
-            (worker.jobs.clone(), worker.closing.clone(), worker.log.clone());
+        let jobs = worker.jobs.clone();
+        let closing = worker.closing.clone();
+        let log = worker.log.clone();
         Self {
             lock_names: worker.lock_names.clone(),
             inner: Mutex::new(Some(job)),
@@ -293,8 +295,9 @@ impl Target for Job {
                 "submit" => {
                     // The final decision may use entities.
                     self.number()?;
-                    let (partition, closing, job) =
-                        (given.partition()?, self.closing.clone(), job()?);
+                    let partition = given.partition()?;
+                    let closing = self.closing.clone();
+                    let job = job()?;
                     let submitted =
                         Submitted::start(partition, closing, &self.lock_names, None, |it| {
                             job.submit(it)
@@ -303,7 +306,8 @@ impl Target for Job {
                 }
                 "done" => job()?.complete(None),
                 "append" => {
-                    let (at, mut draft) = (given.mark()?, Draft::take(&mut given)?);
+                    let at = given.mark()?;
+                    let mut draft = Draft::take(&mut given)?;
                     draft.declare_locks(&self.lock_names);
                     match (draft.unless.take(), draft.into_request().at(at)) {
                         (Some(unless), result) => job()?.complete_unless(result, unless),

@@ -223,7 +223,8 @@ fn arguments_that_would_be_dropped_or_misread_are_refused() {
 
 #[test]
 fn each_client_reports_its_own_metrics_under_the_documented_names() {
-    let (busy, idle) = (Fixture::connect(false), Fixture::connect(false));
+    let busy = Fixture::connect(false);
+    let idle = Fixture::connect(false);
     for _ in 0..3 {
         busy.ask("append", append_arguments(NONE, NONE, NONE));
     }

@@ -26,7 +26,8 @@ struct State {
 impl Completions {
     #[new]
     fn new() -> PyResult<Self> {
-        let (calls, notifier) = (waltz_bridge::Completions::default(), Notifier::new()?);
+        let calls = waltz_bridge::Completions::default();
+        let notifier = Notifier::new()?;
         let waker = notifier.clone().into();
         // This registers the waker.
         calls.take(&waker);

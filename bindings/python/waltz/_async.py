@@ -422,7 +422,8 @@ class AsyncClient(Connection):
 
 async def _until_deadline(deciding: Awaitable[Any], submission: Submission) -> Any:
     """Awaits a decision in the current task, and cancels it at the deadline. Python 3.10 has no `asyncio.timeout`."""
-    seconds, task = submission.seconds_left(), asyncio.current_task()
+    seconds = submission.seconds_left()
+    task = asyncio.current_task()
     if seconds is None or task is None:
         return await resolved(deciding)
     has_expired = False

@@ -17,7 +17,8 @@ _SECONDS_WORTH_WAITING = 4
 class Attempt(Generic[T]):
     def __init__(self, take: Callable[[], T], put_back: Callable[[T], object], runtime: Runtime) -> None:
         self.result: Future[T] = Future()
-        self.began_at, self._put_back = time.monotonic(), put_back
+        self.began_at = time.monotonic()
+        self._put_back = put_back
         self.join = runtime.start(lambda: self._run(take))
 
     def drop(self) -> None:

@@ -136,7 +136,8 @@ class CallbackThreads:
     """The threads of one client. They end when the native client has closed."""
 
     def __init__(self, new_worker: "Callable[[CallbackThreads], Worker]", count: int, has_database: bool) -> None:
-        self._new_worker, self._count = new_worker, count
+        self._new_worker = new_worker
+        self._count = count
         self._stopped = threading.Event()
         self._threads: list[threading.Thread] = []
         self._trials: set[int] = set()
@@ -191,8 +192,14 @@ class Worker:
         turns: Turns,
         threads: CallbackThreads,
     ) -> None:
-        self._native, self._callbacks, self._loop, self._deadlocks = native, callbacks, loop, deadlocks
-        self._calls, self._closer, self._turns, self._threads = calls, closer, turns, threads
+        self._native = native
+        self._callbacks = callbacks
+        self._loop = loop
+        self._deadlocks = deadlocks
+        self._calls = calls
+        self._closer = closer
+        self._turns = turns
+        self._threads = threads
         self._blocked_partition: int | None = None
 
     def run(self) -> None:

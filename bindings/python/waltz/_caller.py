@@ -41,7 +41,9 @@ class Caller:
         is_submitted: bool = False,
         loan: "Loan | None" = None,
     ) -> None:
-        self._closer, self.deadline, self.has_ended = closer, deadline, False
+        self._closer = closer
+        self.deadline = deadline
+        self.has_ended = False
         self.is_submitted = is_submitted
         """True for a decision that a client executes, unlike a job's handler or a test's constructed decision."""
         self.loan = loan

@@ -20,7 +20,9 @@ class _CheckLoan(Loan):
 
     def __init__(self, machines: Sequence[Object], operation: Object, lease: Lease, is_sqlite: bool) -> None:
         super().__init__(0)
-        self._machines, self.operation, self.lease = machines, operation, lease
+        self._machines = machines
+        self.operation = operation
+        self.lease = lease
         # This name matches no key store's file, so a decision that stores a key does not try to end the check.
         self.sqlite_file = "" if is_sqlite else None
         self.is_revoked = self.is_evicted = False
@@ -39,7 +41,8 @@ class CheckOperation(Operation[Lease]):
         options: Options,
     ) -> None:
         super().__init__(native, new_lease, options, None)
-        self._machines, self._decisions = machines, decisions
+        self._machines = machines
+        self._decisions = decisions
 
     def _advance(self, step: list[Any], ready: Sequence[Transaction], errors: list[Exception]) -> Any:
         match step:

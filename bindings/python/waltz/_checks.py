@@ -54,5 +54,6 @@ class Recording:
         """Raises `AssertionError` if a check fails or can't run."""
         # The log may be empty, because one fixture usually turns the checks on for all tests.
         native = self._native.ask("run", client, True)
-        decisions, self._decisions = self._decisions, {}
+        decisions = self._decisions
+        self._decisions = {}
         database._marks.run_check(partial(CheckOperation, native, self._machines, decisions))

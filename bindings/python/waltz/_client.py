@@ -448,7 +448,8 @@ class Client(Connection):
         if self._native.inherited:
             return
         if self._deadlocks.is_in_callback():
-            timeout, self._recording = 0, None
+            timeout = 0
+            self._recording = None
         timeout = self._closer.timeout if timeout is None else timeout
         try:
             if run_checks := self._take_checks():

@@ -41,14 +41,18 @@ class Failures:
 
     def log(self) -> None:
         """Logs the failures that were added since the last log line."""
-        count, self._unlogged = self._unlogged, 0
+        count = self._unlogged
+        self._unlogged = 0
         if count:
             self._next_log = time.monotonic() + _SECONDS_BETWEEN_LOGS
             _log_failures(count, self._latest)
 
     def take_error(self) -> AppendsFailed | None:
         """An exception for the failures since the last call, if there were any."""
-        count, errors, self._count, self._errors = self._count, self._errors, 0, []
+        count = self._count
+        errors = self._errors
+        self._count = 0
+        self._errors = []
         return AppendsFailed(_describe(count, errors[0]), count, errors) if errors else None
 
 
@@ -77,7 +81,8 @@ class Closer:
     """What has to outlive a client that is garbage-collected: its native object and its unfinished appends."""
 
     def __init__(self, native: Object, timeout: float, before_wait: Callable[[int], None]) -> None:
-        self._native, self.timeout = native, timeout
+        self._native = native
+        self.timeout = timeout
         self.has_closed = False
         self.failures = Failures()
         self.workers: set[Worker] = set()

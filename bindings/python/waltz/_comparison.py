@@ -70,7 +70,8 @@ def compare(
         at_end.callback(native.ask, "close")
         row = None
         while True:
-            step, row = native.ask("next", row), None
+            step = native.ask("next", row)
+            row = None
             match step:
                 case ["open", side]:
                     leases[side] = snapshots[side].enter_context((original, copy)[side].snapshot(None))

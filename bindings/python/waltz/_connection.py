@@ -55,13 +55,15 @@ class Connection:
         if checks:
             if not (isinstance(server, TestCluster) and isinstance(callbacks, DatabaseCallbacks) and self._marks):
                 raise TypeError("`checks` needs a `TestCluster` as the server, and a `Database` as the callbacks")
-            self._recording, self._checked_database = server._recording_for(checks, self._marks), callbacks
+            self._recording = server._recording_for(checks, self._marks)
+            self._checked_database = callbacks
             self._recording.attach(self._marks)
         opener = server._native if isinstance(server, TestCluster) else library
         given = {**settings, "server": None if isinstance(server, TestCluster) else server}
         pairs = [(key, _setting(key, value)) for key, value in given.items() if value is not None]
         self._native: Object = opener.ask("open", pairs, callbacks is not None, bool(lazy))
-        calls, turns = None, Turns(partial(_pending, self._native))
+        calls = None
+        turns = Turns(partial(_pending, self._native))
         if loop is not None:
             calls = self._calls = Calls(self._native, loop)
         self._deadlocks = Deadlocks(loop, callbacks is not None and threads == 1, turns.admit_all)
@@ -71,7 +73,8 @@ class Connection:
         weakref.finalize(self, self._closer.close_forgotten).atexit = False
         if callbacks is None:
             # One thread is enough for the lines of the log.
-            callbacks, threads = Callbacks(), 1
+            callbacks = Callbacks()
+            threads = 1
         new_worker = partial(Worker, self._native, callbacks, loop, calls, self._deadlocks, self._closer, turns)
         self._threads = CallbackThreads(new_worker, threads, has_database=self._marks is not None)
 
@@ -104,7 +107,8 @@ class Connection:
 
     def _take_checks(self) -> Callable[[], None] | None:
         """Returns the function that runs the checks before the client closes, at most once."""
-        recording, self._recording = self._recording, None
+        recording = self._recording
+        self._recording = None
         if recording is None or recording.is_run_by_framework or self._native.inherited:
             return None
         return partial(recording.run, self._native, self._checked_database)

@@ -75,7 +75,8 @@ class _Lease(Lease):
     statements: Statements
 
     def __init__(self, pool: Pool[_Connection], apply: Callable[[Applied, Statements], object]) -> None:
-        self._pool, self._apply = pool, apply
+        self._pool = pool
+        self._apply = apply
         self._pooled: Pooled[_Connection] | None = None
 
     def bypass_pool(self) -> None:
@@ -83,7 +84,8 @@ class _Lease(Lease):
 
     def begin(self, mode: Mode) -> None:
         self._pooled = self._pool.take(for_snapshot=mode == "read")
-        self._connection, self._mode = self._pooled.connection.outer, mode
+        self._connection = self._pooled.connection.outer
+        self._mode = mode
         self.guard.watch.connection = self._pooled.connection.driver
         self._is_psycopg = self._pooled.connection.is_psycopg
         self.may_be_tied_to_thread = self._pooled.connection.dialect == "sqlite"
@@ -99,7 +101,8 @@ class _Lease(Lease):
         finished(self._apply(transaction, self.statements), "apply")
 
     def borrow(self, guard: LoanGuard) -> "_Lease":
-        borrowed, connection = _Lease(self._pool, self._apply), self._connection
+        borrowed = _Lease(self._pool, self._apply)
+        connection = self._connection
         if self.may_be_tied_to_thread and not is_usable_here(connection, "sqlite"):
             guard.relay = guard.loan.relay
             connection = SimpleNamespace(cursor=lambda: guard.waiting(self._connection.cursor))

@@ -18,7 +18,8 @@ class Deadlocks:
     def __init__(
         self, loop: asyncio.AbstractEventLoop | None, has_one_worker: bool, before_callback_waits: Callable[[], None]
     ) -> None:
-        self._loop, self._has_one_worker = loop, has_one_worker
+        self._loop = loop
+        self._has_one_worker = has_one_worker
         self._before_callback_waits = before_callback_waits
         self.callbacks: dict[Hashable, int | None] = {}
         """The callers inside a callback, with the partition that waits for it, if one does."""

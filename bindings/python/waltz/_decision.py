@@ -59,7 +59,8 @@ class Decision:
             return
         lists = write_locks, read_locks, append_locks, alternatives(unless), tags
         self._lists = [(given, _copy(given)) for given in lists]
-        self._draft, self._labels = (data, header, event), labels
+        self._draft = (data, header, event)
+        self._labels = labels
 
     def append_group(self, drafts: Iterable[Draft], *, unless: Query | None = None) -> None:
         """Like `append`, for several transactions that are committed together or not at all."""
@@ -149,7 +150,9 @@ class Submission:
         retries: int | None,
     ) -> None:
         deadlocks.before_applied(partition)
-        self._deadlocks, self._partition, self._timeout = deadlocks, partition, timeout
+        self._deadlocks = deadlocks
+        self._partition = partition
+        self._timeout = timeout
         self._deadline = None if timeout is None else time.monotonic() + timeout
         self._closer = closer
         self._trace = current_labels()
@@ -165,7 +168,8 @@ class Submission:
             raise TimedOut(f"the timeout of {self._timeout} s expired before the decision's turn; nothing was appended")
         loan = find_loan(step[3] if len(step) > 3 else None)
         caller = Caller(self._closer, self._deadline, is_submitted=True, loan=loan)
-        self._decision, self.error = Decision(self._partition, step[2], step[1], caller), None
+        self._decision = Decision(self._partition, step[2], step[1], caller)
+        self.error = None
         return self._decision
 
     def close(self) -> None:
@@ -202,11 +206,13 @@ class Submission:
 
         It is removed, as its traceback refers back to this object.
         """
-        error, self.error = self.error, None
+        error = self.error
+        self.error = None
         if (earlier := self.native.ask("repeated")) is not None:
             return Repeated(earlier, (client, self._partition))
         if error is None and self._decision is not None and (loan := self._decision._caller.loan) is not None:
-            error, loan.rejection = loan.rejection, None
+            error = loan.rejection
+            loan.rejection = None
         assert error is not None
         return error
 

@@ -34,9 +34,12 @@ class _Handle(Generic[E]):
             if getattr(type, method) is getattr(Entity, method):
                 raise TypeError(f"{type.__name__} has to implement `{method}`")
             require_synchronous(getattr(type, method), method)
-        self._client, self._type, self._partitions = client, type, partitions
+        self._client = client
+        self._type = type
+        self._partitions = partitions
         self._native: Object = client._native.ask("entities", type.kind, partitions, capacity, snapshots)
-        self._worker, self._numbers = Worker(self._native, type), itertools.count()
+        self._worker = Worker(self._native, type)
+        self._numbers = itertools.count()
         self._job: int | None = None
         self._owner: _Handle[E] | None = None
         weakref.finalize(self, _close, self._native).atexit = False
@@ -56,7 +59,8 @@ class _Handle(Generic[E]):
             raise TypeError(f"`within` needs the `Job` of a handler, not {type(job).__name__}")
         handle = copy.copy(self)
         # The native entities are closed when the original handle is forgotten.
-        handle._job, handle._owner = job._asker.ask("number"), self
+        handle._job = job._asker.ask("number")
+        handle._owner = self
         return handle
 
     def changes(self, transaction: Transaction) -> list[tuple[str, Any]]:

@@ -65,7 +65,9 @@ class Call:
     """A decision function, and the result of its latest run."""
 
     def __init__(self, decide: Callable[..., object], is_single: bool, attaches: bool = False) -> None:
-        self._decide, self._is_single, self._attaches = decide, is_single, attaches
+        self._decide = decide
+        self._is_single = is_single
+        self._attaches = attaches
         self._context = contextvars.copy_context()
         self._value: Any = None
         self._error: BaseException | None = None
@@ -84,7 +86,8 @@ class Call:
             lists = [result[0]] if self._is_single else result[0]
             if len(lists) != len(states):
                 raise TypeError(f"`decide` has to return {len(states)} lists of changes, one for each key")
-            self._value, self._error = result[1], None
+            self._value = result[1]
+            self._error = None
             encoded = [encode_changes(changes) for changes in lists]
             if attachments is not None:
                 attachments._finish()
@@ -109,7 +112,8 @@ class Worker:
     """The threads or greenlets that are performing a task."""
 
     def __init__(self, native: Object, type: type[Entity]) -> None:
-        self._native, self._type = native, type
+        self._native = native
+        self._type = type
         self._states: dict[int, Entity] = {}
         self._applied = 0
         self.calls: dict[int, Call] = {}

@@ -75,7 +75,8 @@ class Unreadable(WaltzError):
 
     def __init__(self, message: str, partition: int = -1, id: int = -1) -> None:
         super().__init__(message)
-        self.partition, self.id = partition, id
+        self.partition = partition
+        self.id = id
 
 
 class Closed(WaltzError):

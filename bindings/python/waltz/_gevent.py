@@ -16,7 +16,8 @@ class Scheduler:
     def __init__(self, hub: Any) -> None:
         import gevent.event
 
-        self.forks, self.wakeups = forks(), Wakeups()
+        self.forks = forks()
+        self.wakeups = Wakeups()
         self._new_event = gevent.event.Event
         self._events: dict[int, gevent.event.Event] = {}
         self._watcher = hub.loop.io(self.wakeups.fileno(), 1)

@@ -17,7 +17,8 @@ class Guard:
     """Guards one database transaction of Waltz while the application uses it."""
 
     def __init__(self, operation: Object, watch: Watch) -> None:
-        self._operation, self.watch = operation, watch
+        self._operation = operation
+        self.watch = watch
         self.has_results = False
         """Whether a statement of the application has succeeded."""
         self.is_over = False

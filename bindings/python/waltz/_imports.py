@@ -136,7 +136,9 @@ class _Batch:
     @contextlib.contextmanager
     def take(self, native: Object) -> Iterator[list[tuple[Any, ...]]]:
         """Empties the batch, for one call. If its arguments can't be converted, finds the row that is at fault."""
-        rows, self._rows, self._bytes = self._rows, [], 0
+        rows = self._rows
+        self._rows = []
+        self._bytes = 0
         try:
             yield rows
         except (TypeError, ValueError):
@@ -156,7 +158,9 @@ class _Batch:
 
 def _fields(row: Row) -> tuple[Any, ...]:
     """Copies what is mutable, because the source may reuse it for its next row."""
-    key, data, time = row.key, row.data, row.time
+    key = row.key
+    data = row.data
+    time = row.time
     if isinstance(key, bool) or not isinstance(key, (int, str, UUID)):
         raise TypeError("its key has to be a string, an integer or a UUID")
     if not isinstance(data, (str, bytes)):

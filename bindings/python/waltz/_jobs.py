@@ -81,7 +81,8 @@ class Job(Decision):
         """Hands over the result, or returns the final decision, which the caller has to submit."""
         self._has_ended = True
         # The function usually refers to the job.
-        decide, self.final_decision = self.final_decision, None
+        decide = self.final_decision
+        self.final_decision = None
         if decide is None:
             self._finish(trace)
             return None

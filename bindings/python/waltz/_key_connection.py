@@ -73,7 +73,8 @@ class KeyConnection:
         options = {"prepare": False} if _package(type(cursor)) == "psycopg" else {}
         try:
             cursor.execute(sql if self.dialect == "sqlite" else sql.replace("?", "%s"), parameters, **options)
-            rows, changed = cursor.fetchall() if cursor.description else (), max(0, cursor.rowcount)
+            rows = cursor.fetchall() if cursor.description else ()
+            changed = max(0, cursor.rowcount)
             if commits:
                 self.outer.commit()
         except Exception:

@@ -42,7 +42,9 @@ class _Operation:
     """The driver loop for one operation."""
 
     def __init__(self, pool: Pool[KeyConnection], clear: Callable[[], None], *, keeps_all_but_proxies: bool) -> None:
-        self._pool, self._clear, self._keeps_all_but_proxies = pool, clear, keeps_all_but_proxies
+        self._pool = pool
+        self._clear = clear
+        self._keeps_all_but_proxies = keeps_all_but_proxies
         self._pooled: Pooled[KeyConnection] | None = None
         self._timeout = 0.0
 
@@ -99,7 +101,8 @@ class _Operation:
             return call()
 
     def _release(self, *, discard: bool) -> None:
-        pooled, self._pooled = self._pooled, None
+        pooled = self._pooled
+        self._pooled = None
         if pooled is None:
             return
         connection = pooled.connection
@@ -194,7 +197,8 @@ class SqlKeyStore:
         return self._perform("get", names).rows
 
     def _perform(self, name: str, *arguments: object) -> _Result:
-        pool, steps = self._pools.get(), self._rules.get().ask(name, *arguments)
+        pool = self._pools.get()
+        steps = self._rules.get().ask(name, *arguments)
         return _Operation(pool, self._close_connections, keeps_all_but_proxies=self._keeps_all_but_proxies).run(steps)
 
 

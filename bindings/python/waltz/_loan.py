@@ -57,7 +57,10 @@ class Loan:
         """Why the records of the decision could not be applied."""
 
     def publish(self, machine: Object, operation: Object, lease: Lease, sqlite_file: str | None) -> None:
-        self.machine, self.operation, self.lease, self.sqlite_file = machine, operation, lease, sqlite_file
+        self.machine = machine
+        self.operation = operation
+        self.lease = lease
+        self.sqlite_file = sqlite_file
         self.is_revoked = self.is_evicted = False
         _published[self._number] = self
 
@@ -123,7 +126,8 @@ class LoanGuard(Guard):
         return self.loan.sqlite_file is not None or is_server_side(cursor)
 
     def waiting(self, call: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
-        loan, token = self.loan, object()
+        loan = self.loan
+        token = object()
         try:
             loan.calls.add(token)
             if loan.is_revoked or loan.is_broken:
@@ -165,7 +169,10 @@ class LentSnapshot(Generic[L]):
     _lease: L
 
     def __init__(self, loan: Loan, caller: Caller, runtime: Runtime) -> None:
-        self._loan, self._caller, self._runtime, self._user = loan, caller, runtime, task_or_thread()
+        self._loan = loan
+        self._caller = caller
+        self._runtime = runtime
+        self._user = task_or_thread()
 
     def __enter__(self) -> L:
         loan = self._loan

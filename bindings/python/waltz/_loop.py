@@ -17,7 +17,9 @@ class Calls:
     """The calls of one client. Its loop is woken once for all that end together."""
 
     def __init__(self, client: Object, loop: asyncio.AbstractEventLoop) -> None:
-        self._client, self._loop, self._thread = client, loop, threading.get_ident()
+        self._client = client
+        self._loop = loop
+        self._thread = threading.get_ident()
         self._completions = Completions()
         self._numbers = itertools.count()
         self._futures: dict[int, asyncio.Future[Any]] = {}

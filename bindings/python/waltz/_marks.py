@@ -71,7 +71,8 @@ class Marks(Generic[L]):
             raise TypeError(f"`independent_partitions` takes True or False, not {independent_partitions!r}")
         takes_turns = dialect == "postgresql" and trials is not None and not independent_partitions
         self._turn = PerProcess(threading.Lock) if takes_turns else None
-        self._has_trials, self._has_begin_hooks = trials is not None, has_begin_hooks
+        self._has_trials = trials is not None
+        self._has_begin_hooks = has_begin_hooks
         imports = [skip_imports] if isinstance(skip_imports, str) else list(skip_imports)
         timeout = micros(min(patience, _A_CENTURY))
         settings = dialect, joins_statements, table, explicit_begin, create_table, timeout, skip, imports, trials
@@ -117,14 +118,16 @@ class Marks(Generic[L]):
         self._run("follow", partition, log, former)
 
     def apply_some(self, ready: Sequence[Transaction]) -> int:
-        events, groups = [one.event for one in ready], [one.group_continues for one in ready]
+        events = [one.event for one in ready]
+        groups = [one.group_continues for one in ready]
         imports = [one.import_id for one in ready]
         with self._local_turn():
             count: int = self._run("apply", ready[0].partition, ready[0].id, events, groups, imports, ready=ready)
         return count
 
     def run_trial(self, trial: Object, wait: Wait) -> None:
-        native, caller = trial.ask("start", not self._has_begin_hooks()), current_caller()
+        native = trial.ask("start", not self._has_begin_hooks())
+        caller = current_caller()
         interruption = None if caller is None else caller.interruption
         operation = TrialOperation(self._machine.get(), native, wait, self._new_lease, self._options, interruption)
         operation.watch.unclaimed = self._unclaimed.get()
@@ -147,7 +150,8 @@ class Marks(Generic[L]):
         arguments = (None, None) if decision is None else (decision.partition, decision.mark)
         operation = self._start("snapshot", arguments, caller)
         if caller is not None and caller.is_submitted and caller.deadline is not None:
-            operation.watch.deadline, operation.watch.pool_wait = caller.deadline, self._pool_wait
+            operation.watch.deadline = caller.deadline
+            operation.watch.pool_wait = self._pool_wait
         return Snapshot(operation, decision, caller, run_validation)
 
     def run_check(self, new_operation: Callable[[Callable[[], L], Options], Operation[L]]) -> None:

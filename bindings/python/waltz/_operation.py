@@ -36,7 +36,9 @@ class Operation(Generic[L]):
     def __init__(
         self, native: Object, new_lease: Callable[[], L], options: Options, interruption: Interruption | None
     ) -> None:
-        self._native, self._new_lease, self._options = native, new_lease, options
+        self._native = native
+        self._new_lease = new_lease
+        self._options = options
         self._held: ProcessLocal[L] | None = None
         """Set until `lease` is released. It keeps a forked child from finalizing the connection."""
         self._is_usable = self._is_auxiliary = False
@@ -107,7 +109,8 @@ class Operation(Generic[L]):
                 self.lease.guard, self._held = Guard(self._native, self.watch), ProcessLocal(self.lease)
                 with self.watch:
                     self.lease.begin(mode)
-                    self._is_usable, self._cleanup = True, cleanup
+                    self._is_usable = True
+                    self._cleanup = cleanup
                     self.watch.require_time_left()
                     self.lease.start(statements)
             case ["apply_together", indexes, flags]:
@@ -135,7 +138,9 @@ class Operation(Generic[L]):
 
     def _restore_session(self, roll_back: bool) -> None:
         """Leaves the connection as it was before `begin`, or else makes it unusable."""
-        cleanup, self._cleanup, self._is_usable = self._cleanup, None, False
+        cleanup = self._cleanup
+        self._cleanup = None
+        self._is_usable = False
         try:
             if roll_back:
                 self.lease.roll_back()
@@ -153,7 +158,9 @@ class Operation(Generic[L]):
         """Releases the connection, if one is held. A forked child leaves its parent's connection alone."""
         if self._held is None or self._native.inherited:
             return
-        self._held, self.lease.guard.is_over, watch = None, True, self.watch
+        self._held = None
+        self.lease.guard.is_over = True
+        watch = self.watch
         if watch.is_interrupted and watch.connection is not None and not self._is_auxiliary:
             self._start_cancel()
         try:

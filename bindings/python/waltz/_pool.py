@@ -92,7 +92,9 @@ class Pool(Generic[C]):
         has_one_writer: bool,
         is_usable_here: Callable[[C], bool] = lambda _: True,
     ) -> None:
-        self._connect, self._limits, self._is_usable_here = connect, limits, is_usable_here
+        self._connect = connect
+        self._limits = limits
+        self._is_usable_here = is_usable_here
         self._lock = threading.Lock()
         self._users = _Quota(limits.size, self._lock)
         self._readers = _Quota(limits.size - 1, self._lock)
@@ -133,7 +135,9 @@ class Pool(Generic[C]):
 
     def give_back(self, pooled: Pooled[C], *, reusable: bool) -> None:
         """Returns a connection that has no open transaction, or closes one that is not `reusable`."""
-        quota, pooled.quota, pooled.returned_at = pooled.quota, None, time.monotonic()
+        quota = pooled.quota
+        pooled.quota = None
+        pooled.returned_at = time.monotonic()
         assert quota is not None
         try:
             with self._lock:
@@ -154,7 +158,8 @@ class Pool(Generic[C]):
     def close_idle(self) -> None:
         """Closes the expired connections, and those that a past peak of the load has left."""
         with self._lock:
-            closing, unused_since = self._remove_expired(), time.monotonic() - _idle.SECONDS_FOR_SURPLUS
+            closing = self._remove_expired()
+            unused_since = time.monotonic() - _idle.SECONDS_FOR_SURPLUS
             while len(self._idle) > 1 and self._idle[0].returned_at <= unused_since:
                 closing.append(self._idle.pop(0))
         _close_all(closing)
@@ -172,7 +177,8 @@ class Pool(Generic[C]):
         return found
 
     def _remove_expired(self) -> list[Pooled[C]]:
-        now, limits = time.monotonic(), self._limits
+        now = time.monotonic()
+        limits = self._limits
         expired = [
             idle
             for idle in self._idle

@@ -47,7 +47,8 @@ class PerProcess(Generic[T]):
         """Removes and returns this process's value if it exists."""
         slot = self._slot()
         with slot.lock:
-            value, slot.value = slot.value, None
+            value = slot.value
+            slot.value = None
         return None if value is None else value.get()
 
     def _slot(self) -> _Slot[T]:

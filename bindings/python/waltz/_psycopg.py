@@ -10,13 +10,17 @@ from typing import Any
 from ._ctrl_c import is_main_thread
 
 # From libpq.
-_IDLE, _IN_TRANSACTION = 0, 2
-_COMMAND_OK, _TUPLES_OK, _FATAL_ERROR = 1, 2, 7
+_IDLE = 0
+_IN_TRANSACTION = 2
+_COMMAND_OK = 1
+_TUPLES_OK = 2
+_FATAL_ERROR = 7
 
 
 def execute_directly(connection: Any, sql: str, *, in_transaction: bool) -> tuple[int, Sequence[Any] | None]:
     """Implements `Lease.execute`. `sql` may have several statements, of which the last one gives the result."""
-    libpq, text = connection.pgconn, _encode(connection, sql, in_transaction)
+    libpq = connection.pgconn
+    text = _encode(connection, sql, in_transaction)
     if "gevent" in sys.modules or is_main_thread():
         # `exec_` is cheaper, but it would hold up all greenlets and signal handlers.
         libpq.send_query(text)

@@ -75,7 +75,9 @@ class Rebuild:
     """
 
     def __init__(self, client: Client, copy: Callbacks, reports: Object, consumer: str) -> None:
-        self._client, self._copy, self._reports = client, copy, reports
+        self._client = client
+        self._copy = copy
+        self._reports = reports
         self.consumer = consumer
         """The consumer that holds back retention. Pass it to `Client.remove_consumer` after the last run."""
 
@@ -114,7 +116,9 @@ class AsyncRebuild:
     """Like `Rebuild`, with `async for` and `async with`."""
 
     def __init__(self, client: AsyncClient, copy: Callbacks, reports: Object, consumer: str) -> None:
-        self._client, self._copy, self._reports = client, copy, reports
+        self._client = client
+        self._copy = copy
+        self._reports = reports
         self.consumer = consumer
 
     def __aiter__(self) -> "AsyncRebuild":

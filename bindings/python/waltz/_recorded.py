@@ -18,7 +18,9 @@ class RecordedDecision:
     """`loop` is the event loop of the client that has submitted the function, if it has one."""
 
     def __init__(self, decide: Callable[[Decision], Any], loop: asyncio.AbstractEventLoop | None) -> None:
-        self._decide, self._context, self.loop = _frozen(decide, {}), contextvars.copy_context(), loop
+        self._decide = _frozen(decide, {})
+        self._context = contextvars.copy_context()
+        self.loop = loop
 
     def execute(self, decision: Decision) -> None:
         """Runs the function and hands over its outcome. This blocks, so it must not be called in `loop`."""
@@ -66,7 +68,8 @@ def _frozen(value: Any, copies: dict[int, CellType]) -> Any:
                 copies[id(cell)].cell_contents = _frozen(cell.cell_contents, copies)
     cells = tuple(copies[id(cell)] for cell in value.__closure__)
     copy = FunctionType(value.__code__, value.__globals__, value.__name__, value.__defaults__, cells)
-    copy.__kwdefaults__, copy.__dict__ = value.__kwdefaults__, value.__dict__
+    copy.__kwdefaults__ = value.__kwdefaults__
+    copy.__dict__ = value.__dict__
     return copy
 
 

@@ -54,7 +54,8 @@ async def rehearse_import_async(
     **settings: Any,
 ) -> Comparison:
     """Like `rehearse_import`, for databases that run in this event loop."""
-    databases, options = _Databases(original, copy, tables, ignore), import_options(id, jobs, None, strict)
+    databases = _Databases(original, copy, tables, ignore)
+    options = import_options(id, jobs, None, strict)
     results: list[Comparison] = []
     await databases.copy._drive(lambda: results.append(databases.check("before")))
     settings["partitions"] = []

@@ -28,9 +28,12 @@ class Snapshot(Generic[L]):
         caller: Caller | None,
         run_validation: RunValidation | None,
     ) -> None:
-        self._operation, self._decision, self._run_validation = operation, decision, run_validation
+        self._operation = operation
+        self._decision = decision
+        self._run_validation = run_validation
         self._caller = caller if caller is not None and caller.decides else None
-        self._thread, self._is_validated = thread_or_greenlet(), False
+        self._thread = thread_or_greenlet()
+        self._is_validated = False
 
     def __enter__(self) -> L:
         try:

@@ -29,7 +29,8 @@ class Statements:
     """Executes statements in a database transaction, and refuses those that would end it."""
 
     def __init__(self, connection: Any, guard: Guard) -> None:
-        self._connection, self._guard = connection, guard
+        self._connection = connection
+        self._guard = guard
 
     def execute(self, sql: Any, parameters: Any = None) -> Any:
         """Executes a statement and returns a guarded cursor. Use the driver's own parameter style."""

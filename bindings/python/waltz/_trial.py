@@ -32,7 +32,8 @@ class TrialOperation(Operation[L]):
         interruption: Interruption | None,
     ) -> None:
         super().__init__(native, new_lease, options, interruption)
-        self._machine, self._wait = machine, wait
+        self._machine = machine
+        self._wait = wait
         self._sqlite_file: str | None = None
         self.watch.call_during_waits(self._end_interrupted_statement)
 

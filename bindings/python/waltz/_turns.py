@@ -40,6 +40,7 @@ class Turns:
             self._changed.notify_all()
 
     def _time_to_wait(self, ticket: object) -> float:
-        now, position = time.monotonic(), list(self._queue).index(ticket)
+        now = time.monotonic()
+        position = list(self._queue).index(ticket)
         ahead = [end for end in list(self._queue.values())[:position] if end > now]
         return min(ahead) - now if ahead and len(ahead) >= self._pending() else 0

@@ -65,7 +65,8 @@ class Vault:
     """Encrypts, decrypts and erases personal data. A person's id stays readable in the log, so use a random one."""
 
     def __init__(self, client: Connection, keys: KeyStore) -> None:
-        self._client, self._keys = client, keys
+        self._client = client
+        self._keys = keys
         self._has_bulk_operations = _has_bulk_operations(keys)
 
     def encrypt(self, person: str, value: Data) -> str:
@@ -113,7 +114,8 @@ class Vault:
             self._client._deadlocks.before_applied(partition)
 
     def _call(self, *arguments: object) -> Any:
-        call, cause = self._client._native.ask("vault", self._has_bulk_operations, *arguments), None
+        call = self._client._native.ask("vault", self._has_bulk_operations, *arguments)
+        cause = None
         try:
             while (step := call.ask("next"))[0] != "done":
                 try:

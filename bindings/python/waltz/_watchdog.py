@@ -60,7 +60,10 @@ class Watch:
         slow_after: float,
         on_slow: Callable[[int], None] | None,
     ) -> None:
-        self.runtime, self._interruption, self._slow_after, self._on_slow = runtime, interruption, slow_after, on_slow
+        self.runtime = runtime
+        self._interruption = interruption
+        self._slow_after = slow_after
+        self._on_slow = on_slow
         self.connection: Any = None
         """The driver's own connection, once it is known."""
         self.unclaimed: Unclaimed | None = None
@@ -92,7 +95,8 @@ class Watch:
     def end_wait(self) -> None:
         self.wait = 0
         if self._warning is not None:
-            warning, self._warning = self._warning, None
+            warning = self._warning
+            self._warning = None
             logger.warning("%s", warning)
 
     def __enter__(self) -> None:
@@ -114,7 +118,8 @@ class Watch:
     def abandon(self, wait: int, reason: str) -> None:
         """Gives up the connection as silent, if it is still in that wait. Any thread may call this."""
         if self.wait == wait and self.error is None:
-            self.error, self._warning = NoConnection(reason), reason
+            self.error = NoConnection(reason)
+            self._warning = reason
             shut_down(self.connection)
 
     def forget_connection(self) -> None:
@@ -124,7 +129,8 @@ class Watch:
 
     def raise_if_interrupted(self) -> None:
         if not self.is_interrupted and (error := self._reason_to_stop()) is not None:
-            self.error, self.is_interrupted = error, True
+            self.error = error
+            self.is_interrupted = True
         if self.is_interrupted:
             self._raise_if_ended()
 
@@ -184,7 +190,10 @@ class Watch:
         return attempt.result.result()
 
     def close(self) -> None:
-        watchdog, self._watchdog, self._on_slow, self.connection = self._watchdog, None, None, None
+        watchdog = self._watchdog
+        self._watchdog = None
+        self._on_slow = None
+        self.connection = None
         self._on_tick = None
         if watchdog is not None:
             watchdog.remove(self)
@@ -211,13 +220,16 @@ class Watch:
         if not self.is_active:
             return
         if wait != self._seen:
-            self._seen, self._seen_at, self._wanted_at = wait, now, now
+            self._seen = wait
+            self._seen_at = now
+            self._wanted_at = now
         if has_ctrl_c and self._hears_ctrl_c:
             self._hit_by_ctrl_c = wait
         if (error := self._reason_to_stop()) is None:
             self._wanted_at = now
         elif now - self._wanted_at >= (_GRACE_AFTER_CLOSE if isinstance(error, Closed) else _GRACE):
-            self.error, self.is_interrupted = error, True
+            self.error = error
+            self.is_interrupted = True
         if self.error is not None:
             shut_down(self.connection)
         elif now - self._seen_at >= self._slow_after and self._reported != wait and (on_slow := self._on_slow):
@@ -231,7 +243,8 @@ class _Watchdog:
     def __init__(self) -> None:
         self.ctrl_c = CtrlC()
         self._watches: set[Watch] = set()
-        self._running, self._asleep = unpatched("allocate_lock")(), unpatched("allocate_lock")()
+        self._running = unpatched("allocate_lock")()
+        self._asleep = unpatched("allocate_lock")()
         # uWSGI forks without the GIL and without Python's hooks. A worker would hang if this thread held the GIL then.
         self._is_in_uwsgi_master = getattr(sys.modules.get("uwsgi"), "worker_id", lambda: None)() == 0
 
@@ -266,7 +279,9 @@ class _Watchdog:
         try:
             while True:
                 self._asleep.acquire(timeout=TICK)
-                watches, now, has_ctrl_c = self._watches.copy(), time.monotonic(), self.ctrl_c.take()
+                watches = self._watches.copy()
+                now = time.monotonic()
+                has_ctrl_c = self.ctrl_c.take()
                 if not watches:
                     return
                 for watch in watches:

@@ -73,7 +73,8 @@ def _parse(name: str, options: WorkerOptions) -> tuple[object, ...]:
     """Returns the arguments of the native call."""
     if unknown := options.keys() - WorkerOptions.__annotations__.keys():
         raise TypeError(f"a worker has no option {min(unknown)!r}; it has {', '.join(WorkerOptions.__annotations__)}")
-    concurrency, start = options.get("concurrency", 8), options.get("start", "beginning")
+    concurrency = options.get("concurrency", 8)
+    start = options.get("start", "beginning")
     if not 1 <= concurrency <= 4096:
         raise ValueError(f"`concurrency` has to be from 1 to 4096, not {concurrency}")
     definition = options.get("events"), options.get("key"), options.get("version")
@@ -106,7 +107,9 @@ class Worker:
 
     def __init__(self, client: "Client", name: str, options: WorkerOptions, handler: Handler) -> None:
         require_synchronous(handler, "handler")
-        self.handler, self._client, self._name = handler, client, name
+        self.handler = handler
+        self._client = client
+        self._name = name
         native, timeout = self._open(_parse(name, options))
         self._native: Object = native
         self._timeout: float = timeout / 1e6
@@ -187,7 +190,9 @@ class AsyncWorker:
     def __init__(self, client: "AsyncClient", name: str, options: WorkerOptions, handler: Handler) -> None:
         require_function(handler, "handler")
         client._calls.check_loop()
-        self.handler, self._client, self._name = handler, client, name
+        self.handler = handler
+        self._client = client
+        self._name = name
         self._native: Object | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self._has_closed = False
@@ -280,7 +285,8 @@ class AsyncWorker:
             self._spawn(self._work(runner, timeout))
 
     async def _work(self, runner: Object, timeout: float) -> None:
-        loop, late = asyncio.get_running_loop(), f"the handler took longer than {timeout} s"
+        loop = asyncio.get_running_loop()
+        late = f"the handler took longer than {timeout} s"
         while task := await self._client._calls.ask(runner, "next"):
             # In a task of its own, a handler that is cancelled does not end this loop.
             job = Job(task, Caller(self._client._closer, time.monotonic() + timeout))

@@ -46,7 +46,8 @@ class WaltzRecorder(DCBRecorder):
     """
 
     def __init__(self, client: Client | PerProcess[Client], partition: int = 0) -> None:
-        self._clients, self._partition = client, partition
+        self._clients = client
+        self._partition = partition
 
     @property
     def _client(self) -> Client:
@@ -74,8 +75,10 @@ class WaltzRecorder(DCBRecorder):
             return self._append_unless(drafts, condition) + 1
 
     def _append_unless(self, drafts: list[Draft], condition: DCBAppendCondition) -> int:
-        query, at = condition.fail_if_events_match, _mark(condition.after)
-        unless, retries_left = _matches(query), _RETRIES
+        query = condition.fail_if_events_match
+        at = _mark(condition.after)
+        unless = _matches(query)
+        retries_left = _RETRIES
         while True:
             try:
                 return self._client.append_group(self._partition, drafts, unless=unless, at=at, retries=_RETRIES)
@@ -130,7 +133,8 @@ class WaltzFactory(DCBInfrastructureFactory[TrackingRecorder]):
         self._clients = PerProcess(self._connect)
 
     def _connect(self) -> Client:
-        server, log = self.env.get("WALTZ_SERVER"), self.env.get("WALTZ_LOG")
+        server = self.env.get("WALTZ_SERVER")
+        log = self.env.get("WALTZ_LOG")
         return self._opened.enter_context(connect(server, log=log, partitions=[self._partition]))
 
     def dcb_recorder(self) -> DCBRecorder:
@@ -142,7 +146,8 @@ class WaltzFactory(DCBInfrastructureFactory[TrackingRecorder]):
 
 class _Response(DCBReadResponse):
     def __init__(self, transactions: Iterator[Transaction], mark: int) -> None:
-        self._transactions, self._mark = transactions, mark
+        self._transactions = transactions
+        self._mark = mark
 
     @property
     def head(self) -> int | None:

@@ -37,7 +37,8 @@ def applying(transaction: Transaction) -> AbstractContextManager[object]:
 
 class _OpenTelemetry:
     def __init__(self, tracer: trace.Tracer) -> None:
-        self._tracer, self._propagator = tracer, TraceContextTextMapPropagator()
+        self._tracer = tracer
+        self._propagator = TraceContextTextMapPropagator()
 
     def current_labels(self) -> dict[str, str]:
         labels: dict[str, str] = {}

@@ -74,7 +74,8 @@ class _Recorder:
         # Without a log, every request is new.
         if name == "once":
             return
-        first, following = fields[:9], fields[9] if len(fields) > 9 else []
+        first = fields[:9]
+        following = fields[9] if len(fields) > 9 else []
         self.drafts = [] if name == "done" else [_draft_of(*one) for one in (first, *following)]
 
 

@@ -52,8 +52,11 @@ mod tests {
     fn pauses_double_up_to_a_limit_and_end_at_the_timeout() {
         for (dialect, longest) in [(Dialect::MySql, LONGEST_PAUSE), (Dialect::Sqlite, LONGEST_POLL)]
         {
-            let (options, mut random) = (Options::new(dialect), Random::new(1));
-            let (mut backoff, mut now, mut pauses) = (Backoff::default(), Time::ZERO, Vec::new());
+            let options = Options::new(dialect);
+            let mut random = Random::new(1);
+            let mut backoff = Backoff::default();
+            let mut now = Time::ZERO;
+            let mut pauses = Vec::new();
             while let Some(pause) = backoff.failed(now, &options, &mut random) {
                 pauses.push(pause);
                 now = now + pause;

@@ -36,9 +36,11 @@ impl BatchLimit {
     }
 
     pub(crate) fn committed(&mut self) {
-        (self.commits, self.conflicts) = (self.commits + 1, 0);
+        self.commits = self.commits + 1;
+        self.conflicts = 0;
         if self.commits == COMMITS_TO_GROW {
-            (self.most, self.commits) = (self.most.saturating_mul(2), 0);
+            self.most = self.most.saturating_mul(2);
+            self.commits = 0;
         }
     }
 

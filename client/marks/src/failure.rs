@@ -222,7 +222,8 @@ mod tests {
             (Other, Database, "23000", 0, "", Permanent),
             (Other, Connection, "", 0, "", Unavailable),
         ] {
-            let (sqlstate, code) = (Some(state.to_owned()), Some(code));
+            let sqlstate = Some(state.to_owned());
+            let code = Some(code);
             let failure = Failure { kind, sqlstate, code, message: message.to_owned() };
             assert_eq!(failure.severity(dialect), expected, "{dialect:?} {failure:?}");
         }

@@ -246,7 +246,8 @@ impl<E> Port<E> {
     async fn exchange(&self, step: Yielded<E>) -> (Reply<E>, TrialReply) {
         {
             let mut exchange = self.lock();
-            (exchange.step, exchange.reply) = (Some(step), None);
+            exchange.step = Some(step);
+            exchange.reply = None;
         }
         poll_fn(|_| self.lock().reply.take().map_or(Poll::Pending, Poll::Ready)).await
     }

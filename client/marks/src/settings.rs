@@ -45,7 +45,8 @@ pub(crate) mod postgres {
     /// Saves the application's settings, and makes those for the claim.
     pub(crate) fn before_claim(idle_timeout: Duration) -> String {
         // A server that is blocked while it sends a large result does not count as idle.
-        let (idle, sending) = (lower(IDLE, idle_timeout), idle_timeout.as_millis());
+        let idle = lower(IDLE, idle_timeout);
+        let sending = idle_timeout.as_millis();
         format!(
             "SELECT set_config('waltz.search_path', current_setting('search_path'), true), \
              set_config('waltz.role', current_setting('role'), true), \
@@ -82,7 +83,8 @@ pub(crate) mod mysql {
         wait_timeout = @waltz_wait, net_write_timeout = @waltz_net_write";
 
     pub(crate) fn before_claim(idle_timeout: Duration) -> String {
-        let (idle, lock) = (idle_timeout.as_secs(), LOCK_TIMEOUT.as_secs());
+        let idle = idle_timeout.as_secs();
+        let lock = LOCK_TIMEOUT.as_secs();
         format!(
             "SET @waltz_lock_wait = @@innodb_lock_wait_timeout, @waltz_wait = @@wait_timeout, \
              @waltz_net_write = @@net_write_timeout, @waltz_insert_id = LAST_INSERT_ID(0), \

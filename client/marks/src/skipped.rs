@@ -16,7 +16,8 @@ pub struct Skipped {
 ///
 /// `group_continues` has an item for each transaction of the batch, including the `skipped`.
 pub fn continuing_groups(group_continues: &[bool], skipped: &[Skipped]) -> Vec<bool> {
-    let (mut skipped, mut flags) = (skipped.iter().rev().peekable(), Vec::new());
+    let mut skipped = skipped.iter().rev().peekable();
+    let mut flags = Vec::new();
     // A group that the batch cuts off is incomplete.
     let mut has_later = true;
     for (offset, continues) in group_continues.iter().enumerate().rev() {

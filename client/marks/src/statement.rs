@@ -118,7 +118,8 @@ impl Statement {
 
 fn text(options: &Options, layout: Layout, purpose: &Purpose) -> String {
     let Options { dialect, table, .. } = options;
-    let (column, is_postgres) = (layout.column(), *dialect == Dialect::Postgres);
+    let column = layout.column();
+    let is_postgres = *dialect == Dialect::Postgres;
     let set = |mark: i64, PartitionId(partition): PartitionId| {
         format!("UPDATE {table} SET {column} = {mark} WHERE partition_id = {partition}")
     };
@@ -155,7 +156,8 @@ fn text(options: &Options, layout: Layout, purpose: &Purpose) -> String {
         Purpose::Finish { partition, from, to } => {
             let mut sql = format!("{} AND {column} = {from}", set(to, partition));
             if is_postgres {
-                let (has_not_ended, seqscan) = (postgres::HAS_NOT_ENDED, postgres::RESTORE_SEQSCAN);
+                let has_not_ended = postgres::HAS_NOT_ENDED;
+                let seqscan = postgres::RESTORE_SEQSCAN;
                 sql += &format!(
                     " AND {has_not_ended} RETURNING current_setting('waltz.changed_object'), \
                      current_setting('waltz.triggers'), {seqscan}"
@@ -176,7 +178,8 @@ pub(crate) fn read(
     PartitionId(partition): PartitionId,
     further: Option<String>,
 ) -> String {
-    let (column, log) = (layout.column(), if layout == Layout::Current { ", log_id" } else { "" });
+    let column = layout.column();
+    let log = if layout == Layout::Current { ", log_id" } else { "" };
     let further = further.map(|expression| format!(", {expression}")).unwrap_or_default();
     format!("SELECT {column}{log}{further} FROM {table} WHERE partition_id = {partition}")
 }
@@ -215,7 +218,8 @@ pub(crate) fn await_batch(
     partition: PartitionId,
     end: i64,
 ) -> String {
-    let (key, column) = (batch_lock(table, partition), layout.column());
+    let key = batch_lock(table, partition);
+    let column = layout.column();
     format!(
         "SELECT {}, pg_advisory_xact_lock_shared({key}) FROM {table} WHERE partition_id = {} AND {column} < {end}",
         postgres::limit_lock_wait(),
@@ -226,7 +230,8 @@ pub(crate) fn await_batch(
 /// Waits on PostgreSQL for the partition's running batch, and then takes a new snapshot. With the older one, locking the
 /// mark would fail. The session holds the lock only within this text, so it is safe behind a pooler.
 pub(crate) fn queue_for_mark(Options { table, .. }: &Options, partition: PartitionId) -> String {
-    let (key, limit) = (batch_lock(table, partition), postgres::limit_lock_wait());
+    let key = batch_lock(table, partition);
+    let limit = postgres::limit_lock_wait();
     let waited = postgres_micros("clock_timestamp() - statement_timestamp()");
     format!(
         "SELECT {limit}, pg_advisory_lock({key}), set_config('waltz.waited', {waited}::text, false); COMMIT AND CHAIN; \

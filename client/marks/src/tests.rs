@@ -40,9 +40,13 @@ impl Driver {
         count: usize,
         fails: impl Fn(&Step, &Range<usize>, &Guard) -> Option<Failure>,
     ) -> Applied<()> {
-        let (first, count) = (self.next_id(), NonZeroUsize::new(count).unwrap());
+        let first = self.next_id();
+        let count = NonZeroUsize::new(count).unwrap();
         let mut operation = self.marks.apply(PartitionId(0), TransactionId(first as u64), count);
-        let (mut now, mut reply, mut open, mut mark) = (Time::ZERO, Reply::Done, 0..0, 0);
+        let mut now = Time::ZERO;
+        let mut reply = Reply::Done;
+        let mut open = 0..0;
+        let mut mark = 0;
         loop {
             now = now + self.latency;
             let step = match operation.resume(now, reply) {
@@ -88,7 +92,8 @@ impl Driver {
 }
 
 fn error(sqlstate: &str, code: i64) -> Failure {
-    let (sqlstate, code) = (Some(sqlstate.to_owned()), Some(code));
+    let sqlstate = Some(sqlstate.to_owned());
+    let code = Some(code);
     Failure { sqlstate, code, ..Failure::new(FailureKind::Database, "too much") }
 }
 

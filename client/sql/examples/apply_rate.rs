@@ -122,13 +122,16 @@ where
     callbacks.migrate().await?;
     // The row that the database moves by itself.
     callbacks.high_water_mark(PartitionId(1)).await?;
-    let (mut own, mut one_by_one, mut in_batches) = (0.0, 0.0, 0.0);
+    let mut own = 0.0;
+    let mut one_by_one = 0.0;
+    let mut in_batches = 0.0;
     for round in 0..ROUNDS {
         own += own_rate(&pool, begin, insert, round).await? / f64::from(ROUNDS);
         one_by_one += rate(&callbacks, 1).await? / f64::from(ROUNDS);
         in_batches += rate(&callbacks, BATCH).await? / f64::from(ROUNDS);
     }
-    let (one_ratio, batch_ratio) = (one_by_one / own, in_batches / own);
+    let one_ratio = one_by_one / own;
+    let batch_ratio = in_batches / own;
     writeln!(
         out,
         "{name:10} {own:5.0}  {one_by_one:6.0} ({one_ratio:.2})       {in_batches:8.0} ({batch_ratio:.2})"
@@ -139,7 +142,8 @@ where
 async fn measure_together(pool: PgPool, out: &mut impl Write) -> Outcome<()> {
     let each = SqlCallbacks::new(pool.clone(), Store { insert: DOLLARS });
     let all = SqlCallbacks::new(pool, StoreTogether(Store { insert: DOLLARS }));
-    let (mut apart, mut together) = (0.0, 0.0);
+    let mut apart = 0.0;
+    let mut together = 0.0;
     for _ in 0..ROUNDS {
         apart += rate(&each, BATCH).await? / f64::from(ROUNDS);
         together += rate(&all, BATCH).await? / f64::from(ROUNDS);
@@ -157,7 +161,8 @@ async fn rate<DB: SqlDatabase>(
     batch: u64,
 ) -> Outcome<f64> {
     let first = callbacks.high_water_mark(PartitionId(0)).await?.next().0;
-    let (start, mut next) = (Instant::now(), first);
+    let start = Instant::now();
+    let mut next = first;
     while start.elapsed() < TURN {
         let (_, result) = callbacks.apply_batch(&transactions(next..next + batch)).await;
         result?;
@@ -180,7 +185,8 @@ where
     DB::Arguments: IntoArguments<DB>,
 {
     let mut connection = pool.acquire().await?;
-    let (start, mut count) = (Instant::now(), 0_i64);
+    let start = Instant::now();
+    let mut count = 0_i64;
     while start.elapsed() < TURN {
         let mut sql = connection.begin_with(begin).await?;
         sqlx::query("UPDATE waltz_marks SET next_id = next_id + 1 WHERE partition_id = 1")
@@ -201,7 +207,8 @@ fn transactions(ids: Range<u64>) -> Vec<Transaction> {
 
 fn transaction(id: u64) -> Outcome<Transaction> {
     let partition = PartitionId(0);
-    let (client, generation) = (ClientId(1), Generation(1));
+    let client = ClientId(1);
+    let generation = Generation(1);
     let record = NewRecord {
         req_id: ReqId { client, generation, partition, sequence: id },
         header: 0,
@@ -211,7 +218,8 @@ fn transaction(id: u64) -> Outcome<Transaction> {
         data: DATA.as_bytes(),
     };
     let limits = Limits::default();
-    let (mut request, mut bytes) = (BytesMut::new(), BytesMut::new());
+    let mut request = BytesMut::new();
+    let mut bytes = BytesMut::new();
     record.encode(&limits, &mut request)?;
     let (view, _) = RecordView::parse(&request)?;
     append_with_id(&view, TransactionId(id), None, &mut bytes);

@@ -161,8 +161,10 @@ async fn main() -> Outcome<()> {
                 writeln!(std::io::stdout(), "{reply}")?;
             }
             ["call", name, id, payer, payee, millis] => {
-                let (way, id) = (ways[name].clone(), id.to_owned());
-                let (accounts, millis) = ((payer.parse()?, payee.parse()?), millis.parse()?);
+                let way = ways[name].clone();
+                let id = id.to_owned();
+                let accounts = (payer.parse()?, payee.parse()?);
+                let millis = millis.parse()?;
                 tokio::spawn(async move {
                     let outcome = transfer(&way, accounts, Some(millis)).await;
                     writeln!(std::io::stdout(), "{id} {}", outcome.map_or("failed", |()| "ok"))

@@ -69,7 +69,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
         if options.has_independent_partitions {
             marks = marks.with_independent_partitions();
         }
-        let (pools, pooler_checked) = (Arc::new(Pools::new(pool)), OnceCell::new());
+        let pools = Arc::new(Pools::new(pool));
+        let pooler_checked = OnceCell::new();
         let writer = DB::DIALECT.has_one_writer().then(|| Mutex::new(()));
         Self {
             shared: Arc::new(Shared {
@@ -174,7 +175,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
     }
 
     async fn settle_import(&self, id: &str, step: ImportStep) -> Result<bool, CallbackError> {
-        let (marks, id) = (&self.shared.marks, id.to_owned());
+        let marks = &self.shared.marks;
+        let id = id.to_owned();
         let operation = match step {
             ImportStep::Starting => marks.may_start(id),
             ImportStep::Searched(rows) => {
@@ -213,7 +215,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
             let next = &batch[applied];
             let left = self.shared.marks.admit(next.partition(), next.id(), left).await;
             let rest = &batch[applied..applied + left.get()];
-            let (mut selected, mut skipped) = (Vec::new(), Vec::new());
+            let mut selected = Vec::new();
+            let mut skipped = Vec::new();
             for (offset, one) in rest.iter().enumerate() {
                 match skip.includes(one.event(), one.import_id()) {
                     true => {
@@ -228,7 +231,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
             for next in (1..selected.len()).rev().filter(|next| continuing[next - 1]) {
                 selected[next - 1].1 = selected[next].1;
             }
-            let (partition, first) = (rest[0].partition(), rest[0].id());
+            let partition = rest[0].partition();
+            let first = rest[0].id();
             let imported = rest.iter().take_while(|one| one.import_id().is_some()).count();
             let selection = Selection::without(skipped).beginning_with_imported(imported);
             let operation = self.shared.marks.apply_selected(partition, first, left, selection);

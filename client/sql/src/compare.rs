@@ -65,9 +65,12 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
         scope: Scope,
         timeout: Option<Duration>,
     ) -> Result<Comparison, CompareError> {
-        let (original, copy) = (original.shared(), self.shared());
+        let original = original.shared();
+        let copy = self.shared();
         let mut reading = copy.marks.compare(&original.marks, scope, timeout);
-        let (began, mut answer, mut snapshots) = (Instant::now(), None, [None, None]);
+        let began = Instant::now();
+        let mut answer = None;
+        let mut snapshots = [None, None];
         loop {
             match reading.resume(Time::ZERO + began.elapsed(), answer.take()) {
                 ReadStep::Open(side) => {

@@ -158,7 +158,8 @@ pub(crate) async fn run<DB: SqlDatabase>(
     statement: Statement<DB>,
     max_rows: usize,
 ) -> Result<(DB::QueryResult, Vec<DB::Row>), sqlx::Error> {
-    let (mut result, mut rows) = (DB::QueryResult::default(), Vec::new());
+    let mut result = DB::QueryResult::default();
+    let mut rows = Vec::new();
     let mut steps = DB::fetch_many(connection, statement);
     while let Some(step) = steps.try_next().await? {
         match step {

@@ -163,7 +163,9 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>, M: Machine<DB>> Driver<'a, DB, A, M> 
 
     /// Opens a snapshot, and keeps it if the operation ends within it.
     async fn read(&mut self, begin: &[String]) -> Next<M::Output> {
-        let (shared, watchdog, deadlines) = (self.shared, self.watchdog(), self.deadlines);
+        let shared = self.shared;
+        let watchdog = self.watchdog();
+        let deadlines = self.deadlines;
         let opening = async {
             let mut snapshot = match shared.pools.begin_snapshot(joined(begin), deadlines).await {
                 Ok(begun) => begun?,
@@ -187,7 +189,8 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>, M: Machine<DB>> Driver<'a, DB, A, M> 
     /// Holds a connection from a begin to its release.
     async fn write(&mut self, mode: Mode, begin: &[String]) -> Next<M::Output> {
         let _turn = self.shared.turn().await;
-        let (watchdog, cleanup) = (self.watchdog(), self.operation.backend().cleanup());
+        let watchdog = self.watchdog();
+        let cleanup = self.operation.backend().cleanup();
         let mut borrowed = match watchdog.wait(self.shared.pools.current().acquire()).await {
             // An SQLite database in memory would end with its last connection.
             Ok(connection) => Borrowed { connection, is_clean: !DB::DIALECT.has_server() },
@@ -232,7 +235,8 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>, M: Machine<DB>> Driver<'a, DB, A, M> 
         connection: &mut DB::Connection,
         watchdog: &Watchdog<'a, DB>,
     ) -> Next<M::Output> {
-        let (application, guard) = (&self.shared.application, self.operation.guard().clone());
+        let application = &self.shared.application;
+        let guard = self.operation.guard().clone();
         let mut reply = Reply::Done;
         loop {
             let lent = Connection::new(&mut *connection, &guard, watchdog);
@@ -259,7 +263,8 @@ impl<'a, DB: SqlDatabase, A: SqlApply<DB>, M: Machine<DB>> Driver<'a, DB, A, M> 
     /// Loads the data of several transactions concurrently, and replies with those before the first
     /// failure.
     async fn load(&mut self, range: Range<usize>) -> Reply<Cause> {
-        let (application, mut sizes) = (&self.shared.application, Vec::new());
+        let application = &self.shared.application;
+        let mut sizes = Vec::new();
         let selected = &self.batch[range];
         let loads: Vec<_> = selected.iter().map(|(it, _)| load(application, it)).collect();
         for (loaded, (_, group_end)) in join_all(loads).await.into_iter().zip(selected) {

@@ -22,14 +22,16 @@ pub(crate) async fn last_result<DB: SqlDatabase>(
     statement: Statement<DB>,
 ) -> Result<Rows, sqlx::Error> {
     let mut steps = DB::fetch_many(connection, statement);
-    let (mut rows, mut last) = (Vec::new(), (0, Vec::new()));
+    let mut rows = Vec::new();
+    let mut last = (0, Vec::new());
     while let Some(step) = steps.try_next().await? {
         match step {
             Either::Left(result) => last = (DB::rows_affected(&result), std::mem::take(&mut rows)),
             Either::Right(row) => rows.push(row),
         }
     }
-    let ((changed, rows), mut first) = (last, Vec::new());
+    let (changed, rows) = last;
+    let mut first = Vec::new();
     if let Some(row) = rows.first() {
         for column in 0..row.len() {
             first.push(match DB::integer_at(row, column) {

@@ -24,7 +24,8 @@ const ROUNDS: usize = 8;
 pub(crate) async fn mixes_statements<DB: SqlDatabase>(
     pools: &Pools<DB>,
 ) -> Result<bool, sqlx::Error> {
-    let (mut one, mut other) = (connect(pools.fresh()).await?, connect(pools.fresh()).await?);
+    let mut one = connect(pools.fresh()).await?;
+    let mut other = connect(pools.fresh()).await?;
     let own = session_of(&mut one).await?;
     for _ in 0..ROUNDS {
         if session_of(&mut other).await? == own || session_of(&mut one).await? != own {

@@ -119,7 +119,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
         &self,
         builder: &mut TransactionBuilder,
     ) -> Result<Snapshot<DB>, CallbackError> {
-        let (shared, at_least) = (self.shared(), (builder.partition(), builder.high_water_mark()));
+        let shared = self.shared();
+        let at_least = (builder.partition(), builder.high_water_mark());
         if builder.is_submitted() && shared.are_trials_hidden() {
             return Err(HIDDEN.into());
         }
@@ -127,14 +128,16 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
         let deadline = Deadline::after(time_left);
         let queue = Deadline::after(time_left.map(|left| shared.marks.pool_wait(left)));
         let operation = shared.marks.snapshot(Some(at_least));
-        let (guard, backend) = (operation.guard().clone(), operation.backend().clone());
+        let guard = operation.guard().clone();
+        let backend = operation.backend().clone();
         let mut driver =
             Driver::new(shared, operation, &[]).within(Deadlines { call: deadline, queue });
         if let Some(mark) = driver.run().await.map_err(callback_error)? {
             builder.computed_at(mark);
         }
         if DB::DIALECT.has_server() {
-            let (callbacks, backend) = (self.clone(), backend.clone());
+            let callbacks = self.clone();
+            let backend = backend.clone();
             builder.interrupt_when(async move {
                 let Shared { marks, pools, .. } = callbacks.shared();
                 let watchdog = Watchdog::new(marks, pools, &backend);
@@ -147,7 +150,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
             .then(|| self.check_at_end(&guard, &backend, Arc::downgrade(&early_check)));
         let snapshot =
             Snapshot { transaction: Some(transaction), guard: guard.clone(), deadline, on_end };
-        let (callbacks, opened) = (self.clone(), Instant::now());
+        let callbacks = self.clone();
+        let opened = Instant::now();
         builder.check_afterwards(move |error| {
             let error = error.map(|error| &**error as &dyn Error);
             if let Some(error) =

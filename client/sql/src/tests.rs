@@ -90,7 +90,8 @@ async fn only_the_named_import_is_skipped_and_live_transactions_in_between_are_a
         let request = import.into_iter().fold(live, imported);
         Transaction::new(PartitionId(0), TransactionId(id), request).unwrap()
     });
-    let (batch, pool): (Vec<_>, _) = (batch.collect(), memory().await);
+    let batch: Vec<_> = batch.collect();
+    let pool = memory().await;
     sqlx::query("CREATE TABLE stored (id, how)").execute(&pool).await.unwrap();
     sqlx::query("INSERT INTO stored VALUES (-1, 0)").execute(&pool).await.unwrap();
     let options = SqlOptions::default().skip_import("old:confirmed").skip(SkipRecords::Nothing);
@@ -152,7 +153,8 @@ async fn skipped_records_reach_neither_apply_nor_apply_together_and_the_mark_pas
 }
 
 fn transaction(id: u64) -> Transaction {
-    let (generation, partition) = (Generation(1), PartitionId(0));
+    let generation = Generation(1);
+    let partition = PartitionId(0);
     let record = NewRecord {
         req_id: ReqId { client: ClientId(1), generation, partition, sequence: 0 },
         header: 0,

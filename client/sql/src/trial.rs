@@ -97,7 +97,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> Machine<DB> for TrialMachine<'_, DB, A> {
         mut connection: Option<Connection<'_, DB>>,
     ) -> Next<Self::Output> {
         let now = || Time::ZERO + began.elapsed();
-        let (mut step, mut was_interrupted) = (self.operation.resume(now(), reply), false);
+        let mut step = self.operation.resume(now(), reply);
+        let mut was_interrupted = false;
         loop {
             step = match step {
                 TrialStep::Ask(TrialRequest::Decide) => {

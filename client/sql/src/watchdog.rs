@@ -68,7 +68,8 @@ impl<'a, DB: SqlDatabase> Watchdog<'a, DB> {
     pub(crate) fn perform(&self, mut watch: Operation<String, Cause>) -> BoxFuture<'_, String> {
         Box::pin(async move {
             let began = Instant::now();
-            let (mut reply, mut connection) = (Reply::Done, None);
+            let mut reply = Reply::Done;
+            let mut connection = None;
             loop {
                 let watchdog = Self::new(self.marks, self.pools, watch.backend());
                 let step = match watch.resume(Time::ZERO + began.elapsed(), reply) {

@@ -110,7 +110,8 @@ impl Client {
         self.calls.send(Call::Hurry(partition, id.mark())).map_err(|_| WaitError::Closed)?;
         let signal = self.shared.progress.lock().entry(partition).or_default().clone();
         let timeout = timeout.saturating_sub(self.clock.now().since(began));
-        let (mut timer, mut is_late) = (pin!(self.pause(timeout)), false);
+        let mut timer = pin!(self.pause(timeout));
+        let mut is_late = false;
         loop {
             let mut progress = pin!(signal.notified());
             match self.check_wait(partition, id)? {

@@ -169,8 +169,8 @@ impl Client {
         config: &ClientConfig,
         has_callbacks: bool,
     ) -> Self {
-        let (clock, ClientConfig { planted, connect_timeout, .. }) =
-            (Clock::of(runtime.clone()), config);
+        let clock = Clock::of(runtime.clone());
+        let ClientConfig { planted, connect_timeout, .. } = config;
         Self {
             id,
             calls,

@@ -165,7 +165,8 @@ impl Client {
         mark: Mark,
         log: Option<CreationId>,
     ) -> Result<(), OperateError> {
-        let (name, back_from) = (consumer.clone(), None);
+        let name = consumer.clone();
+        let back_from = None;
         let set = OperatorRequest::SetConsumer { partition, consumer, mark, log, back_from };
         match self.send_request(set).await {
             // The stored mark is already newer.

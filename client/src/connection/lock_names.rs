@@ -109,7 +109,9 @@ impl LockNames {
 
 impl State {
     fn add(&mut self, lock: &NumericLock<impl AsRef<str>>) {
-        let (name, number, is_text) = (lock.name.as_ref(), lock.number, lock.is_text);
+        let name = lock.name.as_ref();
+        let number = lock.number;
+        let is_text = lock.is_text;
         let index = match self.indexes.get(name) {
             Some(index) => *index,
             None if self.names.len() == MOST_NAMES => return,

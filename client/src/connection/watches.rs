@@ -89,7 +89,8 @@ impl Watches {
         self.shift(partition, |place| {
             let was_behind = std::mem::take(&mut place.is_behind);
             place.rewinds += u64::from(!was_behind && place.applied > Some(mark));
-            (place.beginnings, place.applied) = (place.beginnings + 1, Some(mark));
+            place.beginnings = place.beginnings + 1;
+            place.applied = Some(mark);
         });
     }
 
@@ -128,7 +129,8 @@ impl Watches {
         let mut state = self.state();
         let State { places, inboxes, kept_bytes, .. } = &mut *state;
         let place = places.entry(partition).or_default();
-        (place.applied, place.is_behind) = (Some(last.last()), false);
+        place.applied = Some(last.last());
+        place.is_behind = false;
         let watched = if inboxes.is_empty() { &[] } else { runs };
         for record in watched.iter().flat_map(Run::records) {
             for (_, lock) in record.locks().filter(|(kind, _)| kind.changes()) {

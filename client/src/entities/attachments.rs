@@ -81,7 +81,8 @@ impl Attachments {
 
     /// Refuses what would hide the changes from readers, or block one of the entities.
     fn check_readable(&self, subject: &Subject) -> Result<(), String> {
-        let (blank, mut members) = (subject.blank(), self.built.draft.members());
+        let blank = subject.blank();
+        let mut members = self.built.draft.members();
         let first = members.next().expect("a group has a member");
         let labels = (0..subject.keys.len()).map(format::key_label).chain([CHANGES.to_owned()]);
         if first.data != blank.data

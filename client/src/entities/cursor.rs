@@ -131,7 +131,9 @@ impl Cursor {
 
     /// Notes that the state includes the change at a mark, of so many bytes, and all before it.
     pub(super) fn changed(&mut self, mark: Mark, bytes: usize) {
-        (self.mark, self.changed_at, self.is_claimed) = (mark, mark, false);
+        self.mark = mark;
+        self.changed_at = mark;
+        self.is_claimed = false;
         self.cost += bytes + TRANSACTION_COST;
     }
 

@@ -47,7 +47,8 @@ impl<M: Model> Engine<M> {
     /// If `partitions` is 0.
     pub fn new(client: Client, model: M, partitions: u32) -> Self {
         assert!(partitions > 0, "entities need a partition");
-        let (registration, cache) = (Some(Arc::default()), Arc::new(Cache::new(CAPACITY)));
+        let registration = Some(Arc::default());
+        let cache = Arc::new(Cache::new(CAPACITY));
         Self {
             client,
             model,
@@ -102,7 +103,8 @@ impl<M: Model> Engine<M> {
         if let Some(error) = try_out(&self.model, None, changes).await? {
             return Err(error);
         }
-        let (name, partition) = (self.name(key), partition_of(home, self.partitions));
+        let name = self.name(key);
+        let partition = partition_of(home, self.partitions);
         loop {
             let mark = self.end_of(partition).await?;
             match self.run(&[(key, home)], None, None).await {

@@ -92,8 +92,8 @@ impl Name<'_> {
             true => self.lock().into(),
             false => lock_of(self.kind, self.key),
         };
-        let (event, locks) =
-            (transaction.event(), transaction.raw().exact_locks().collect::<Vec<_>>());
+        let event = transaction.event();
+        let locks = transaction.raw().exact_locks().collect::<Vec<_>>();
         let nothing = Ok(Entry::Changes(Vec::new()));
         let Some(position) =
             locks.iter().position(|(how, its)| how.changes() && its.has_key_of(lock))
@@ -276,7 +276,8 @@ pub fn json_of<'a>(
 }
 
 pub(super) fn unreadable(transaction: &Transaction, reason: impl ToString) -> EntityError {
-    let (partition, id) = (transaction.partition(), transaction.id());
+    let partition = transaction.partition();
+    let id = transaction.id();
     EntityError::Unreadable { partition, id, reason: reason.to_string() }
 }
 
@@ -348,7 +349,8 @@ mod tests {
     #[test]
     fn stored_transactions_keep_their_format() {
         let name = Name { kind: "account", key: "a" };
-        let (keys, mut batch) = (["a".to_owned(), "b".to_owned()], Batch::new());
+        let keys = ["a".to_owned(), "b".to_owned()];
+        let mut batch = Batch::new();
         batch.push(1, "5");
         let mut tagged =
             changing("account", &keys[..1], Batch::new()).append_lock(lock_of("account", "b"));
@@ -366,7 +368,8 @@ mod tests {
                 Transaction::new(PartitionId(0), TransactionId(9), request).expect("it is small");
             let locks: Vec<_> =
                 one.locks().iter().map(|(how, lock)| format!("{how:?} {:016x}", lock.0)).collect();
-            let (event, labels) = (one.event().unwrap_or_default(), Vec::from_iter(one.labels()));
+            let event = one.event().unwrap_or_default();
+            let labels = Vec::from_iter(one.labels());
             format!("{event} {locks:?} {labels:?} {:?}\n", one.data_at_hand())
         });
         assert_eq!(lines.concat(), include_str!("golden.txt"));

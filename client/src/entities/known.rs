@@ -28,7 +28,8 @@ pub(super) struct Known<M: Model> {
 impl<M: Model> Known<M> {
     /// An entity of which nothing was read.
     pub(super) fn new(engine: &Engine<M>, partition: PartitionId, key: &str) -> Self {
-        let (client, lock) = (&engine.client, engine.name(key).lock());
+        let client = &engine.client;
+        let lock = engine.name(key).lock();
         let watch = Watch::new(client, (partition, lock));
         Self { partition, state: None, cursor: Cursor::default(), watch }
     }
@@ -53,7 +54,8 @@ impl<M: Model> Known<M> {
             *self = Self::new(engine, self.partition, key);
         }
         self.cursor.log = feed.log;
-        let (query, mut end) = (Query::new().lock(engine.name(key).lock()), None);
+        let query = Query::new().lock(engine.name(key).lock());
+        let mut end = None;
         loop {
             if self.state.is_none() {
                 self.state = Some(match self.read_snapshot(engine, key).await? {
@@ -67,7 +69,8 @@ impl<M: Model> Known<M> {
             let history = engine.client.history_with(self.partition, &query, page).await?;
             self.apply(engine, key, &history.transactions).await?;
             if self.state.is_some() {
-                (self.cursor.mark, end) = (history.mark, Some(history.newest));
+                self.cursor.mark = history.mark;
+                end = Some(history.newest);
                 if history.mark == history.newest {
                     self.cursor.join(feed);
                     return Ok(history.newest);

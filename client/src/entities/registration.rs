@@ -112,8 +112,8 @@ impl Registration {
 
 /// Compares the program's layout with the newest recorded one.
 async fn look_up<M: Model>(engine: &Engine<M>) -> Result<Recorded, EntityError> {
-    let (query, newest) =
-        (Layout::query(engine.model.kind()), HistoryOptions::new().newest_first().limit(1));
+    let query = Layout::query(engine.model.kind());
+    let newest = HistoryOptions::new().newest_first().limit(1);
     let history = engine.client.retained_history(FIRST, &query, newest).await?;
     let Some(record) = history.transactions.first() else {
         return Ok(Recorded::Missing(history.newest));
@@ -143,7 +143,8 @@ async fn look_up<M: Model>(engine: &Engine<M>) -> Result<Recorded, EntityError> 
 }
 
 async fn record<M: Model>(engine: &Engine<M>, key: &str) -> Result<(), EntityError> {
-    let (client, kind) = (&engine.client, engine.model.kind());
+    let client = &engine.client;
+    let kind = engine.model.kind();
     while let Recorded::Missing(mark) = look_up(engine).await? {
         sample(engine).await?;
         for partition in 0..engine.partitions.min(client.partitions()) {
@@ -170,10 +171,12 @@ async fn record<M: Model>(engine: &Engine<M>, key: &str) -> Result<(), EntityErr
 
 /// Checks that the oldest entities in each partition of the log are where this program would look for them.
 async fn sample<M: Model>(engine: &Engine<M>) -> Result<(), EntityError> {
-    let (client, kind) = (&engine.client, engine.model.kind());
+    let client = &engine.client;
+    let kind = engine.model.kind();
     let query = Query::new().event(kind);
     for partition in (0..client.partitions()).map(PartitionId) {
-        let (mut seen, mut left) = (BTreeSet::new(), SAMPLED_TRANSACTIONS);
+        let mut seen = BTreeSet::new();
+        let mut left = SAMPLED_TRANSACTIONS;
         let mut page = HistoryOptions::new().partial();
         while seen.len() < SAMPLED_KEYS && left > 0 {
             let history =

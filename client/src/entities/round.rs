@@ -99,15 +99,17 @@ struct Round<'a, M: Model> {
 impl<M: Model> Round<'_, M> {
     /// Runs decisions until they count. Those that don't fit in the transaction go back to the queue.
     async fn decide(&mut self, jobs: &mut Jobs<M>, queue: &Queue<M>) -> Result<(), EntityError> {
-        let (client, partition) = (&self.engine.client, self.partition);
-        let (mut needed, mut conflicts) = (Mark::NONE, 0);
+        let client = &self.engine.client;
+        let partition = self.partition;
+        let mut needed = Mark::NONE;
+        let mut conflicts = 0;
         loop {
             let mut at = self.catch_up(needed).await?;
             if conflicts < CONFLICTS && self.known.iter().any(|known| known.cursor.is_claimed) {
                 at = self.give_way(at).await?;
             }
-            let (registration, place) =
-                (self.engine.registration.as_ref(), (partition, self.known[0].cursor.log));
+            let registration = self.engine.registration.as_ref();
+            let place = (partition, self.known[0].cursor.log);
             if let Some(registration) = registration {
                 registration.before_read(self.engine, place).await?;
             }
@@ -147,7 +149,8 @@ impl<M: Model> Round<'_, M> {
                     return Ok(());
                 }
                 Err(AppendError::Conflict { id, .. }) => {
-                    (needed, conflicts) = (id.mark(), conflicts + 1);
+                    needed = id.mark();
+                    conflicts = conflicts + 1;
                     if conflicts.is_multiple_of(CONFLICTS) {
                         // It only saves time: the next append tells whatever is wrong.
                         let claim =
@@ -170,7 +173,8 @@ impl<M: Model> Round<'_, M> {
         queue: &Queue<M>,
         subject: &Subject,
     ) -> Result<Changes<M>, EntityError> {
-        let (mut all, mut index) = (Changes::<M>::none(self.known.len()), 0);
+        let mut all = Changes::<M>::none(self.known.len());
+        let mut index = 0;
         while let Some(job) = jobs.get(index) {
             let states = all.states.iter().zip(&self.known);
             let states: Vec<_> = states
@@ -206,11 +210,13 @@ impl<M: Model> Round<'_, M> {
             if let Some(error) = refusal {
                 // The states may have some of its changes, so the other decisions start over.
                 jobs.remove(index).expect("it has just run").end(Err(error));
-                (all, index) = (Changes::none(self.known.len()), 0);
+                all = Changes::none(self.known.len());
+                index = 0;
                 continue;
             }
             changes.iter().for_each(|(entity, data)| _ = all.batch.push(*entity as u32, data));
-            (all.bytes, index) = (all.bytes + more, index + 1);
+            all.bytes = all.bytes + more;
+            index = index + 1;
             if is_alone {
                 queue.give_back(jobs.split_off(index));
             }
@@ -263,7 +269,8 @@ impl<M: Model> Round<'_, M> {
 
     /// Brings all entities to what the client has applied, which is no less than a mark; returns that.
     async fn catch_up(&mut self, needed: Mark) -> Result<Mark, EntityError> {
-        let (client, partition) = (&self.engine.client, self.partition);
+        let client = &self.engine.client;
+        let partition = self.partition;
         loop {
             let needed =
                 self.known.iter().map(|known| known.cursor.changed_at).fold(needed, Mark::max);
@@ -304,7 +311,8 @@ impl<M: Model> Round<'_, M> {
 
     /// Waits a moment for the changes of an instance that has claimed an entity.
     async fn give_way(&mut self, mut at: Mark) -> Result<Mark, EntityError> {
-        let (client, partition) = (&self.engine.client, self.partition);
+        let client = &self.engine.client;
+        let partition = self.partition;
         let mut backoff = pin!(client.pause(BACKOFF));
         while self.known.iter().any(|known| known.cursor.is_claimed) {
             let moved = client.shared.watches.moved();
@@ -320,8 +328,10 @@ impl<M: Model> Round<'_, M> {
 
     /// Whether the feed leaves a place within some time.
     async fn feed_moves(&self, place: FeedPlace, time: Duration) -> Result<bool, EntityError> {
-        let (client, partition) = (&self.engine.client, self.partition);
-        let (watches, mut timer) = (&client.shared.watches, pin!(client.pause(time)));
+        let client = &self.engine.client;
+        let partition = self.partition;
+        let watches = &client.shared.watches;
+        let mut timer = pin!(client.pause(time));
         loop {
             let moved = watches.moved();
             if client.calls.is_closed() {
@@ -348,7 +358,8 @@ impl<M: Model> Round<'_, M> {
 
 /// Waits for one of two futures. Whether it is the first one.
 async fn first(one: impl Future, other: impl Future) -> bool {
-    let (mut one, mut other) = (pin!(one), pin!(other));
+    let mut one = pin!(one);
+    let mut other = pin!(other);
     poll_fn(|cx| match other.as_mut().poll(cx) {
         Poll::Ready(_) => Poll::Ready(false),
         Poll::Pending => one.as_mut().poll(cx).map(|_| true),

@@ -65,7 +65,8 @@ impl Staging {
             return Err(EntityError::Invalid(reason.to_owned()));
         }
         if partition != self.partition {
-            let (key, job) = (key.to_owned(), self.partition);
+            let key = key.to_owned();
+            let job = self.partition;
             return Err(EntityError::OutsideJob { key, partition, job });
         }
         Ok(())

@@ -146,7 +146,8 @@ where
         };
         if let Some(builder) = builder.as_mut().filter(|_| result.is_err()) {
             let discarded = std::mem::replace(builder, subject.builder());
-            (builder.names, builder.checks) = (discarded.names, discarded.checks);
+            builder.names = discarded.names;
+            builder.checks = discarded.checks;
         }
         *latest = Some(result);
         Proposal { changes, builder }

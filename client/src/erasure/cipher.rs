@@ -47,8 +47,8 @@ impl Token {
         let parse = || {
             let (scope, rest) = split_scope(text)?;
             let (person, rest) = rest.split_once('.')?;
-            let (person, rest) =
-                (String::from_utf8(BASE64.decode(person).ok()?).ok()?, BASE64.decode(rest).ok()?);
+            let person = String::from_utf8(BASE64.decode(person).ok()?).ok()?;
+            let rest = BASE64.decode(rest).ok()?;
             let (nonce, sealed) = rest.split_first_chunk()?;
             Some(Self { scope, person, nonce: *nonce, sealed: sealed.to_vec() })
         };
@@ -114,7 +114,8 @@ impl Key {
             .seal_in_place_separate_tag(nonce, Aad::from(person), &mut sealed[NONCE_LEN..])
             .map_err(|_| invalid("the value is too long to encrypt"))?;
         sealed.extend_from_slice(tag.as_ref());
-        let (person, sealed) = (BASE64.encode(person), BASE64.encode(sealed));
+        let person = BASE64.encode(person);
+        let sealed = BASE64.encode(sealed);
         Ok(match scope {
             Scope::Default => format!("{PREFIX}{person}.{sealed}"),
             Scope::Numbered(_) => format!("{SCOPED_PREFIX}{scope}.{person}.{sealed}"),
@@ -122,7 +123,8 @@ impl Key {
     }
 
     pub(super) fn open(&self, token: &Token) -> Result<Vec<u8>, VaultError> {
-        let (person, mut value) = (&token.person, token.sealed.clone());
+        let person = &token.person;
+        let mut value = token.sealed.clone();
         let nonce = Nonce::assume_unique_for_key(token.nonce);
         let length = self.cipher().open_in_place(nonce, Aad::from(person), &mut value).map_err(|_| {
             invalid(&format!("a value of person {person:?} can't be decrypted: it was changed, or the key store has another key"))

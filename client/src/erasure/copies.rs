@@ -108,7 +108,8 @@ impl<S: KeyStore> Vault<S> {
         &self,
         own: Scope,
     ) -> Result<Option<PartitionId>, VaultError> {
-        let (mut first_writers, mut own_writers) = (Vec::new(), BTreeSet::new());
+        let mut first_writers = Vec::new();
+        let mut own_writers = BTreeSet::new();
         for partition in (0..self.client.partitions()).map(PartitionId) {
             let Some(page) = self.first_data(partition).await? else { return Ok(Some(partition)) };
             first_writers.extend(page.first().map(|first| (partition, first.req_id().client)));
@@ -124,7 +125,8 @@ impl<S: KeyStore> Vault<S> {
         &self,
         partition: PartitionId,
     ) -> Result<Option<Vec<Transaction>>, VaultError> {
-        let (all, mut after) = (Query::new(), Mark::NONE);
+        let all = Query::new();
+        let mut after = Mark::NONE;
         loop {
             let options = HistoryOptions::new().after(after).partial();
             let mut page = self.client.retained_history(partition, &all, options).await?;
@@ -152,14 +154,17 @@ impl<S: KeyStore> Vault<S> {
         person: &str,
         checked: &mut Vec<Scope>,
     ) -> Result<(), VaultError> {
-        let (all, nothing) = (Query::new(), HistoryOptions::new().limit(0).without_archive());
+        let all = Query::new();
+        let nothing = HistoryOptions::new().limit(0).without_archive();
         let end = self.client.retained_history(partition, &all, nothing).await?;
         let entry = format!("{SEARCHED}.{:016x}.{}", end.log.0, partition.0);
         let progress = self.store.get(&entry).await?;
         let mut stored = progress.as_ref().and_then(|count| count.parse().ok()).unwrap_or(0);
         let mut after = Mark::before(TransactionId(stored));
         let mut has_own_values = progress.as_deref() == Some(OWN);
-        let (mut has_data, mut has_copies, entry) = (stored > 0, false, BTreeSet::from([entry]));
+        let mut has_data = stored > 0;
+        let mut has_copies = false;
+        let entry = BTreeSet::from([entry]);
 
         let is_limited = scopes.for_new_values() == Scope::Default;
         let is_at_limit = |mark: Mark| is_limited && mark.count() >= DEFAULT_SCOPE_LIMIT;

@@ -34,7 +34,8 @@ pub(super) async fn all_scopes(store: &impl KeyStore) -> Result<Vec<Scope>, Call
 /// Lists a scope. If a rival takes the next entry, the scope gets a later one.
 pub(super) async fn add(store: &impl KeyStore, scope: Scope) -> Result<(), CallbackError> {
     if scope != Scope::Default {
-        let (mut listed, value) = (read(store).await?, scope.to_string());
+        let mut listed = read(store).await?;
+        let value = scope.to_string();
         while !listed.contains(&value) {
             listed.push(get_or_insert(store, &entry(listed.len()), &value).await?);
         }

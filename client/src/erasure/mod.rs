@@ -158,9 +158,11 @@ impl<S: KeyStore> Vault<S> {
                 values.iter().map(|(person, _)| (person.as_ref(), None)).collect();
             let mut lookup = self.look_up(&wanted).await?;
             self.create_missing_keys(&mut lookup).await?;
-            let (scope, nonces) = (lookup.scopes.for_new_values(), cipher::nonces(values.len())?);
+            let scope = lookup.scopes.for_new_values();
+            let nonces = cipher::nonces(values.len())?;
             for (((person, value), name), nonce) in values.iter().zip(&lookup.names).zip(nonces) {
-                let (person, value) = (person.as_ref(), value.as_ref());
+                let person = person.as_ref();
+                let value = value.as_ref();
                 encrypted.push(match lookup.entries[name].as_str() {
                     TOMBSTONE => None,
                     key => Some(Key::parse(key)?.seal(scope, person, nonce, value)?),

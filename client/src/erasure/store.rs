@@ -79,7 +79,8 @@ pub(super) async fn insert_all(
     new: Entries,
 ) -> Result<Entries, CallbackError> {
     // The order of the names keeps rival statements from deadlocking on each other's rows.
-    let (mut missing, mut stored) = (Vec::from_iter(new), Entries::new());
+    let mut missing = Vec::from_iter(new);
+    let mut stored = Entries::new();
     let mut is_stalled = false;
     while !missing.is_empty() {
         let outcome = store.insert_entries(&missing).await;

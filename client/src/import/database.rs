@@ -42,7 +42,8 @@ impl Import {
         }
         let own = self.stored.client.shared.extensions.get::<OwnCallbacks>();
         if let Some(callbacks) = own.0.get().and_then(Weak::upgrade) {
-            let (id, skipped) = (&self.options.id, callbacks.imports_to_skip());
+            let id = &self.options.id;
+            let skipped = callbacks.imports_to_skip();
             if skipped.contains(id) {
                 callbacks.settle_import(id, ImportStep::Importing).await.map_err(|error| {
                     ImportError::Database(format!(

@@ -42,7 +42,8 @@ impl EntityKinds {
     /// `key.0`, or else from the row's own key.
     pub(super) fn doubt(&self, row: &Prepared) -> Option<Doubt> {
         let draft = &row.request.draft;
-        let (event, labelled) = (draft.labels.event(), draft.labels.get("key.0"));
+        let event = draft.labels.event();
+        let labelled = draft.labels.get("key.0");
         let key = labelled.unwrap_or(&row.key);
         let has_lock = |lock| draft.locks.iter().any(|(_, own)| *own == lock);
         // The import has added two locks.
@@ -67,7 +68,8 @@ impl EntityKinds {
 
 impl Placement {
     fn objection(&self, key: &str, PartitionId(named): PartitionId) -> Option<String> {
-        let (partitions, PartitionId(home)) = (self.partitions, partition_of(key, self.partitions));
+        let partitions = self.partitions;
+        let PartitionId(home) = partition_of(key, self.partitions);
         (named >= partitions || self.is_by_key && named != home).then(|| {
             format!("it names partition {named} instead of `partition_of(home, {partitions})`")
         })

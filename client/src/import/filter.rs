@@ -23,7 +23,8 @@ impl KeyFilter {
 
     /// A lock id is a well-mixed hash, so its halves serve for double hashing.
     fn bits(&self, LockId(hash): LockId) -> impl Iterator<Item = (usize, u64)> + use<> {
-        let (size, step) = (self.0.len() as u64 * 64, (hash >> 32) | 1);
+        let size = self.0.len() as u64 * 64;
+        let step = (hash >> 32) | 1;
         (0..BITS_PER_KEY).map(move |index| {
             let bit = hash.wrapping_add(index * step) % size;
             ((bit / 64) as usize, 1 << (bit % 64))
@@ -43,7 +44,8 @@ mod tests {
 
     #[test]
     fn inserted_keys_are_always_found_and_others_rarely() {
-        let (mut filter, key) = (KeyFilter::new(16 << 10), LockId::numbered("row"));
+        let mut filter = KeyFilter::new(16 << 10);
+        let key = LockId::numbered("row");
         (0..10_000).for_each(|number| filter.insert(key(number)));
         assert!((0..10_000).all(|number| filter.may_contain(key(number))));
         // 13 bits for each key give 0.5% in theory.

@@ -89,7 +89,8 @@ fn hash_unencrypted(data: &[u8]) -> u64 {
 impl Prepared {
     pub(super) fn outline(&self) -> Outline {
         let draft = &self.request.draft;
-        let (event, header) = (draft.labels.event().map(Box::from), draft.header);
+        let event = draft.labels.event().map(Box::from);
+        let header = draft.header;
         Outline {
             partition: self.partition,
             event,
@@ -197,7 +198,8 @@ impl Format {
 
     /// Refuses to continue an import in which only some rows would be jobs.
     pub(super) fn check_jobs(&self, stored: &Transaction) -> Result<(), ImportError> {
-        let (id, made_jobs) = (&self.id, stored.label(JOB_LABEL).is_some());
+        let id = &self.id;
+        let made_jobs = stored.label(JOB_LABEL).is_some();
         if made_jobs == self.makes_jobs {
             return Ok(());
         }
@@ -215,7 +217,8 @@ pub(super) fn row_lock(import: &str, key: &str) -> PartitionLocalLock {
 
 /// Explains why a request can't be a row.
 fn check(request: &AppendRequest) -> Result<(), String> {
-    let (draft, labels) = (&request.draft, &request.draft.labels);
+    let draft = &request.draft;
+    let labels = &request.draft.labels;
     let own_label =
         [IMPORT_LABEL, JOB_LABEL, TIME_LABEL].into_iter().find(|name| labels.get(name).is_some());
     Err(if let Some(reserved) = request.reserved_label {
@@ -254,7 +257,8 @@ mod tests {
     /// Later runs recognize rows by these bytes, so a change would import them again.
     #[test]
     fn rows_keep_their_bytes() {
-        let (partition, time) = (PartitionId(0), SystemTime::UNIX_EPOCH - Duration::from_secs(2));
+        let partition = PartitionId(0);
+        let time = SystemTime::UNIX_EPOCH - Duration::from_secs(2);
         let request = AppendRequest::new("Ada")
             .event("registered")
             .append_lock(PartitionLocalLock::new("customer", 17));

@@ -273,7 +273,8 @@ impl Import {
     /// The progress so far. Before the first row, it tells how many rows earlier runs have appended.
     pub fn progress(&self) -> ImportProgress {
         let rehearsed = self.rehearsal.as_ref().map_or(0, |it| it.applied.len() as u64);
-        let (appended, stored) = (self.appended + rehearsed, self.stored.count + rehearsed);
+        let appended = self.appended + rehearsed;
+        let stored = self.stored.count + rehearsed;
         ImportProgress { read: self.read, appended, stored }
     }
 
@@ -286,7 +287,8 @@ impl Import {
         self.stored.catch_up_everywhere().await?;
         let progress = self.progress();
         if progress.read > progress.stored {
-            let (import, repeats) = (&*self.stored.format.id, progress.read - progress.stored);
+            let import = &*self.stored.format.id;
+            let repeats = progress.read - progress.stored;
             tracing::warn!(
                 import,
                 "{repeats} rows were left out, because earlier rows have their keys"
@@ -309,7 +311,9 @@ impl Import {
     ) -> Result<(Batch, u64), ImportError> {
         let mut number = self.read;
         // The map is never iterated, so its random order has no effect.
-        let (mut batch, mut outlines, mut bytes) = (Batch::new(), HashMap::new(), 0);
+        let mut batch = Batch::new();
+        let mut outlines = HashMap::new();
+        let mut bytes = 0;
         while outlines.len() < BATCH_ROWS
             && bytes < BATCH_BYTES
             && let Some(row) = rows.next()
@@ -438,7 +442,8 @@ impl Import {
             appends.push(self.append_group(*partition, rows));
         }
         let outcomes = join_all(appends).await;
-        let (mut conflicts, mut is_busy) = (Vec::new(), false);
+        let mut conflicts = Vec::new();
+        let mut is_busy = false;
         for ((&partition, rows), (length, outcome)) in batch.iter_mut().zip(outcomes) {
             match outcome.map_err(|error| (error.kind(), error)) {
                 Ok(last) => {
@@ -484,10 +489,13 @@ impl Import {
 
 /// Joins as many of the first rows as fit `most_bytes`, and at least one. Also returns their number.
 fn first_group(rows: &[Prepared], most_bytes: usize) -> (usize, AppendRequest) {
-    let (mut group, mut length, mut bytes) = (rows[0].request.clone(), 1, rows[0].bytes);
+    let mut group = rows[0].request.clone();
+    let mut length = 1;
+    let mut bytes = rows[0].bytes;
     while let Some(row) = rows.get(length).filter(|row| bytes + row.bytes <= most_bytes) {
         group = group.followed_by(row.request.clone());
-        (length, bytes) = (length + 1, bytes + row.bytes);
+        length = length + 1;
+        bytes = bytes + row.bytes;
     }
     (length, group)
 }

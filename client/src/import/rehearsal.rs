@@ -71,7 +71,8 @@ impl Rehearsal {
     async fn apply_log(&mut self, client: &Client, ends: &[Mark]) -> Result<(), ImportError> {
         let mut stalled_rounds = 0;
         while self.marks.iter().zip(ends).any(|(mark, end)| mark < end) {
-            let (mut has_advanced, mut failure) = (false, None);
+            let mut has_advanced = false;
+            let mut failure = None;
             for (index, &end) in ends.iter().enumerate() {
                 let mark = self.marks[index];
                 let page = whole_groups_after(client, PartitionId(index as u32), mark).await?;
@@ -109,7 +110,8 @@ impl Rehearsal {
             batch.retain(|_, rows| !rows.is_empty());
         }
         while !batch.is_empty() {
-            let (before, mut outcome) = (self.applied.len(), Ok(()));
+            let before = self.applied.len();
+            let mut outcome = Ok(());
             for rows in batch.values_mut() {
                 outcome = outcome.and(self.apply_group(rows, group_bytes).await);
             }
@@ -127,7 +129,8 @@ impl Rehearsal {
         rows: &mut Vec<Prepared>,
         group_bytes: usize,
     ) -> Result<(), ImportError> {
-        let (partition, (_, group)) = (rows[0].partition, first_group(rows, group_bytes));
+        let partition = rows[0].partition;
+        let (_, group) = first_group(rows, group_bytes);
         let Some(&mark) = self.marks.get(partition.0 as usize) else {
             return Err(rows[0].refused("its partition was added during the rehearsal"));
         };
@@ -184,7 +187,8 @@ async fn whole_groups_after(
     partition: PartitionId,
     mut mark: Mark,
 ) -> Result<Vec<Transaction>, ImportError> {
-    let (all, mut read) = (Query::new(), Vec::new());
+    let all = Query::new();
+    let mut read = Vec::new();
     loop {
         let page = client
             .history_with(partition, &all, HistoryOptions::new().after(mark).partial())

@@ -77,7 +77,8 @@ impl StoredRows {
         rows: &[Prepared],
         last: TransactionId,
     ) {
-        let (known, count) = (&mut self.partitions[partition.0 as usize], rows.len() as u64);
+        let known = &mut self.partitions[partition.0 as usize];
+        let count = rows.len() as u64;
         known.before_rows.get_or_insert(Mark::before(TransactionId(last.0 + 1 - count)));
         known.mark = last.mark();
         rows.iter().for_each(|row| self.filter.insert(row.lock.id()));
@@ -105,7 +106,8 @@ impl StoredRows {
 
     /// Reads the rows that other runs have appended after the partition's mark.
     pub(super) async fn catch_up(&mut self, partition: PartitionId) -> Result<(), ImportError> {
-        let (index, query) = (partition.0 as usize, self.format.query());
+        let index = partition.0 as usize;
+        let query = self.format.query();
         let since = self.since.get(&partition).copied().unwrap_or(Mark::NONE);
         let ignores_trim = self.client.planted.has(ClientBug::ImportIgnoresTrim);
         let mut options = self.partitions[index].history().partial();
@@ -148,7 +150,8 @@ impl StoredRows {
         partition: PartitionId,
         page: &History,
     ) -> Result<(), ImportError> {
-        let (mut ids, mut keys) = (Vec::new(), Vec::new());
+        let mut ids = Vec::new();
+        let mut keys = Vec::new();
         for stored in &page.transactions {
             if let Some(key) = self.format.key_lock(stored) {
                 self.format.check_jobs(stored)?;

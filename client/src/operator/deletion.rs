@@ -179,7 +179,8 @@ impl<'a> Deletion<'a> {
 
     async fn wait(&mut self, limit: Duration) -> Result<(), OperateError> {
         let clock = self.client.clock.clone();
-        let (started, mut has_announced) = (clock.now(), false);
+        let started = clock.now();
+        let mut has_announced = false;
         while let Some(obstacle) = self.obstacle().await? {
             let waited = clock.now().since(started);
             if waited >= limit {
@@ -206,7 +207,8 @@ impl<'a> Deletion<'a> {
 
     /// Describes what the deletion still has to wait for.
     async fn obstacle(&mut self) -> Result<Option<String>, OperateError> {
-        let (round, now) = (self.round().await?, self.client.clock.now());
+        let round = self.round().await?;
+        let now = self.client.clock.now();
         let mut obstacle = None;
         for (partition, served) in &round.partitions {
             let number = partition.within_log().0;
@@ -279,7 +281,8 @@ impl<'a> Deletion<'a> {
             return Ok(None);
         }
         // A server that refuses appends answers a misplaced copy with the end of its log.
-        let (partition, after) = (served.status.partition, Mark::before(TransactionId(u64::MAX)));
+        let partition = served.status.partition;
+        let after = Mark::before(TransactionId(u64::MAX));
         let step = CopyStep::Records { partition, after, previous: None, records: Bytes::new() };
         match self.client.send_request(OperatorRequest::Copy { step }).await {
             Err(OperateError::Refused(OperatorRefusal::CopyElsewhere { end })) => Ok(Some(end)),
@@ -296,7 +299,8 @@ impl<'a> Deletion<'a> {
         };
         let is_archived = !self.holds_of(None).await?.archives(self.log).is_empty();
         let mut round = Round { is_archived, ..Round::default() };
-        let (mut nodes, mut asked) = (vec![first.node], 0);
+        let mut nodes = vec![first.node];
+        let mut asked = 0;
         while let Some(&node) = nodes.get(asked) {
             asked += 1;
             match self.client.clock.timeout(NODE_TIMEOUT, self.ask_node(node, &mut round)).await {
@@ -377,6 +381,7 @@ async fn question(
 
 /// Describes how far the archive is behind `end`, if it is.
 fn lacking(partition: PartitionId, archived: Mark, end: Mark) -> Option<String> {
-    let (count, number) = (end.count().saturating_sub(archived.count()), partition.within_log().0);
+    let count = end.count().saturating_sub(archived.count());
+    let number = partition.within_log().0;
     (count > 0).then(|| format!("the archive lacks {count} transactions of partition {number}"))
 }

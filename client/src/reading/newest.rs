@@ -83,7 +83,8 @@ impl<'a> BackwardSearch<'a> {
         wanted: usize,
         passes: impl Fn(&Transaction) -> bool + Send + Sync + 'static,
     ) -> Self {
-        let (passes, window) = (Arc::new(passes), FIRST_WINDOW);
+        let passes = Arc::new(passes);
+        let window = FIRST_WINDOW;
         Self { client, partition, passes, index: None, needs_data: false, upto, wanted, window }
     }
 
@@ -159,7 +160,9 @@ impl<'a> BackwardSearch<'a> {
     /// Scans the window that ends with `last`. Returns where the next window ends, and the matches.
     async fn scan(&self, last: TransactionId) -> Result<(Mark, Vec<Transaction>), FeedError> {
         let mut after = Mark::before(TransactionId(self.upto.count().saturating_sub(self.window)));
-        let (mut reached, mut found, mut feed) = (after, VecDeque::new(), self.read(after, last));
+        let mut reached = after;
+        let mut found = VecDeque::new();
+        let mut feed = self.read(after, last);
         loop {
             match feed.next().await.unwrap_or(Err(FeedError::Closed)) {
                 Ok(transaction) => {

@@ -27,8 +27,10 @@ impl Client {
         partition: PartitionId,
         time: SystemTime,
     ) -> Result<Mark, FetchError> {
-        let (before, end) = (wall_time_of(time), self.end_of(partition).await?);
-        let (mut search, mut upto) = (TimeSearch::new(before, Mark::NONE, end), end);
+        let before = wall_time_of(time);
+        let end = self.end_of(partition).await?;
+        let mut search = TimeSearch::new(before, Mark::NONE, end);
+        let mut upto = end;
         while let Some(id) = search.next() {
             match self.first_readable(partition, Mark::before(id), upto).await? {
                 Some(next) if next.wall_time() < Some(before) => {
@@ -73,7 +75,8 @@ impl Client {
         mut after: Mark,
         mut upto: Mark,
     ) -> Result<Option<Transaction>, FetchError> {
-        let (mut first, mut probe) = (None, after.next());
+        let mut first = None;
+        let mut probe = after.next();
         while after < upto {
             let mut gap_end = None;
             match self.fetch(partition, probe).await {

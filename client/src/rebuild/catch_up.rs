@@ -139,7 +139,8 @@ impl CatchUp {
         }
         let deadline = clock.now() + INTERVAL;
         loop {
-            let (state, now) = (self.state()?, clock.now());
+            let state = self.state()?;
+            let now = clock.now();
             if state.is_caught_up() || now >= deadline {
                 return Ok(self.report(now, state, unanswered));
             }
@@ -226,8 +227,10 @@ impl CatchUp {
     fn report(&mut self, now: Time, state: State, unanswered: Option<String>) -> RebuildProgress {
         let is_caught_up = state.is_caught_up() && unanswered.is_none();
         let State { applied, lag, is_incomplete, .. } = state;
-        let (problem, is_stalled) = (self.problem(&state), !state.stalled.is_empty());
-        let (mut per_second, mut time_left) = (None, is_caught_up.then_some(Duration::ZERO));
+        let problem = self.problem(&state);
+        let is_stalled = !state.stalled.is_empty();
+        let mut per_second = None;
+        let mut time_left = is_caught_up.then_some(Duration::ZERO);
         if !is_incomplete && unanswered.is_none() {
             if let Some(oldest) = self.samples.front() {
                 let seconds = now.since(oldest.at).as_secs_f64();

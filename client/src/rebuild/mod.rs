@@ -167,7 +167,8 @@ impl Rebuild {
         callbacks: Arc<dyn AnyDatabase>,
         options: RebuildOptions,
     ) -> Result<Self, RebuildError> {
-        let (name, chosen) = (&options.name, config.partitions.clone());
+        let name = &options.name;
+        let chosen = config.partitions.clone();
         let longest = MAX_CONSUMER_NAME - CONSUMER_PREFIX.len();
         if !(1..=longest).contains(&name.len()) {
             let problem =
@@ -230,7 +231,8 @@ impl Rebuild {
         let Some(&first) = partitions.first().filter(|_| !adopts) else { return Ok(()) };
         let in_use =
             || RebuildError::MarksInUse { name: name.clone(), partition: used.unwrap_or(first) };
-        let (fact, own) = (DatabaseFact::RebuildOwner, stable_hash(name.bytes()));
+        let fact = DatabaseFact::RebuildOwner;
+        let own = stable_hash(name.bytes());
         let owner = match callbacks.stored_mark(first).await.map_err(RebuildError::Database)? {
             Some(_) => callbacks.read_fact(&fact).await.map_err(RebuildError::Database)?,
             None => StoredFact::Unsupported,

@@ -170,7 +170,8 @@ impl Client {
     /// # Errors
     /// When a partition does not answer, or a schedule can't be read.
     pub async fn schedules(&self) -> Result<Vec<ScheduleStatus>, WorkerError> {
-        let (names, mut all) = (Vec::from_iter(self.workers().await?), Vec::new());
+        let names = Vec::from_iter(self.workers().await?);
+        let mut all = Vec::new();
         for names in names.chunks(READS_AT_ONCE) {
             let reads = Vec::from_iter(names.iter().map(|name| self.schedule_status(name)));
             all.extend(try_join_all(reads).await?.into_iter().flatten());

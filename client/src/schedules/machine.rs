@@ -62,7 +62,8 @@ impl Stored {
 
     /// Whether a plan has to replace the timer. That ends a running job of the timer, and makes other processes look.
     pub(super) fn needs_timer_for(&self, plan: &Plan) -> bool {
-        let (old, new) = (&self.state, &plan.state);
+        let old = &self.state;
+        let new = &plan.state;
         self.is_recorded
             || self.deadline != Some(plan.deadline)
             || old.challenge != new.challenge
@@ -95,8 +96,9 @@ impl Plan {
     }
 
     fn set(&mut self, after: WallTime, deadline: WallTime) {
-        (self.state.phase, self.state.after, self.deadline) =
-            (Phase::Active, Some(after), deadline);
+        self.state.phase = Phase::Active;
+        self.state.after = Some(after);
+        self.deadline = deadline;
         self.state.owed.retain(|(_, until)| deadline <= *until);
     }
 }
@@ -188,7 +190,8 @@ impl Declaration {
         now: WallTime,
     ) -> Result<(Plan, Option<WallTime>), String> {
         let mut plan = stored.plan();
-        let (due, now) = (plan.deadline, now.max(plan.deadline));
+        let due = plan.deadline;
+        let now = now.max(plan.deadline);
         if is_declared {
             (plan, _) = self.reconcile(stored, Occasion { now, ..Occasion::default() }).await?;
         }
@@ -206,7 +209,8 @@ impl Declaration {
 
     /// Applies as much of the declaration as this process may. Also returns whether the plan then agrees with it.
     async fn reconcile(&self, stored: &Stored, occasion: Occasion) -> Result<(Plan, bool), String> {
-        let (mut plan, own) = (stored.plan(), &self.options.definition);
+        let mut plan = stored.plan();
+        let own = &self.options.definition;
         let is_function = plan.state.definition.rule == Rule::Function;
         let mut agrees = true;
         if plan.state.definition.rule == Rule::Unrecorded {
@@ -255,8 +259,8 @@ impl Declaration {
     }
 
     fn record_definition(&self, state: &mut State) {
-        (state.definition, state.time_format) =
-            (self.options.definition.clone(), self.options.time_format);
+        state.definition = self.options.definition.clone();
+        state.time_format = self.options.time_format;
         let fingerprint = state.definition.fingerprint();
         if !state.deployed.contains(&fingerprint) {
             state.deployed.push(fingerprint);

@@ -111,7 +111,8 @@ impl Store<'_> {
 
     /// Returns the deadline of the run that was appended together with a timer.
     async fn run_after(&self, timer: &Transaction) -> Result<Option<WallTime>, WorkerError> {
-        let (mark, query) = (timer.id().mark(), Query::new().event(self.name.0));
+        let mark = timer.id().mark();
+        let query = Query::new().event(self.name.0);
         if self.client.end_of(self.partition).await? <= mark {
             return Ok(None);
         }

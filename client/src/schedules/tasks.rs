@@ -96,8 +96,10 @@ impl Reviewer {
         &mut self,
         Snapshot { view, stored, now }: &Snapshot,
     ) -> Result<bool, WorkerError> {
-        let (store, stored) = (store_of(&self.client, &self.declaration.options), stored.as_ref());
-        let (is_starting, time) = (self.is_starting, self.client.clock().now());
+        let store = store_of(&self.client, &self.declaration.options);
+        let stored = stored.as_ref();
+        let is_starting = self.is_starting;
+        let time = self.client.clock().now();
         let mut occasion = Occasion {
             now: *now,
             wrote_at: self.wrote_at,
@@ -139,8 +141,10 @@ impl Reviewer {
 
     /// Runs until the worker is stopped.
     pub(super) async fn watch(mut self, worker: Worker) {
-        let (client, options) = (self.client.clone(), self.declaration.options.clone());
-        let (mut reviewed, mut members) = (None::<Snapshot>, Vec::new());
+        let client = self.client.clone();
+        let options = self.declaration.options.clone();
+        let mut reviewed = None::<Snapshot>;
+        let mut members = Vec::new();
         while client.pause(POLL).await.is_ok() {
             let Some(view) = worker.chain_view(options.partition, KEY) else {
                 reviewed = None;
@@ -216,7 +220,8 @@ async fn result_of(
     declaration: &Declaration,
     job: &Job,
 ) -> Result<AppendRequest, WorkerError> {
-    let (timer, options) = (job.transaction(), &declaration.options);
+    let timer = job.transaction();
+    let options = &declaration.options;
     let store = Store { partition: timer.partition(), ..store_of(client, options) };
     if timer.event() != Some(TIMER) || timer.label("key") != Some(KEY) {
         let due = deadline_of(|name| timer.label(name), timer.wall_time().unwrap_or_default());

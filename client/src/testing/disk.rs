@@ -66,7 +66,8 @@ impl Disk for TestDisk {
     }
 
     fn write_at(&mut self, file: &File, offset: u64, slices: &[Bytes]) -> io::Result<()> {
-        let (mut file, mut start) = (lock(file), offset as usize);
+        let mut file = lock(file);
+        let mut start = offset as usize;
         for slice in slices {
             let end = start + slice.len();
             file.get_mut(start..end).ok_or(io::ErrorKind::UnexpectedEof)?.copy_from_slice(slice);
@@ -116,7 +117,8 @@ impl TestJournal {
         if !self.queued.is_empty() {
             self.journal.write(std::mem::take(&mut self.queued))?;
             let synced = self.journal.sync()?;
-            let (up_to, places) = (synced.up_to, synced.places);
+            let up_to = synced.up_to;
+            let places = synced.places;
             self.tell(JournalEvent::Durable { up_to, places });
         }
         Ok(())

@@ -52,7 +52,9 @@ impl Faults {
         else {
             return Passed { frame: Some(frame), replies: Vec::new() };
         };
-        let (mut kept, mut count, mut replies) = (BytesMut::new(), 0, Vec::new());
+        let mut kept = BytesMut::new();
+        let mut count = 0;
+        let mut replies = Vec::new();
         let records: Vec<_> = records(&frame.payload).collect();
         for group in records.split_inclusive(|record| !record.group_continues()) {
             let record = group[group.len() - 1];
@@ -64,7 +66,9 @@ impl Faults {
                     continue;
                 }
                 Fate::GetsLost => {
-                    let (first, last, reason) = (sequence, sequence, AppendRefusal::Stale);
+                    let first = sequence;
+                    let last = sequence;
+                    let reason = AppendRefusal::Stale;
                     ServerReply::AppendRefused { partition, mount, first, last, reason }
                 }
                 Fate::Conflicts => {

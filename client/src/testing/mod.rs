@@ -191,7 +191,8 @@ impl TestCluster {
 
     /// What its clients run on.
     pub(crate) fn runtime(&self) -> impl Runtime + use<> {
-        let (network, tokio) = (self.network.clone(), TokioRuntime::current());
+        let network = self.network.clone();
+        let tokio = TokioRuntime::current();
         TestRuntime { network, tokio, clock: self.clock.clone() }
     }
 
@@ -281,7 +282,8 @@ impl TestCluster {
 
     /// One life of a node.
     fn live(&self, node: NodeId, disk: TestDisk) -> impl Future<Output = ()> + Send + use<> {
-        let (limits, cluster) = (Limits::default(), ClusterKey(self.config.seed));
+        let limits = Limits::default();
+        let cluster = ClusterKey(self.config.seed);
         let coordinator = match node {
             NodeId(1) => CoordinatorAt::Here(self.controller),
             _ => CoordinatorAt::Remote(vec![address(NodeId(1))]),

@@ -228,7 +228,8 @@ impl Net for TestNet {
 
     fn poll(&mut self, cx: &mut Context<'_>, events: &mut Vec<NetEvent>) -> Poll<()> {
         loop {
-            let (told, mut state) = (events.len(), self.network.lock());
+            let told = events.len();
+            let mut state = self.network.lock();
             let next = state.take(self.process, events);
             if events.len() > told {
                 return Poll::Ready(());

@@ -116,7 +116,8 @@ impl Batch {
             if rest.len() < RECORD_PREFIX_BYTES {
                 return Err(short(rest.len(), RECORD_PREFIX_BYTES));
             }
-            let (header, length) = (rest.get_u32_le(), rest.get_u32_le() as usize);
+            let header = rest.get_u32_le();
+            let length = rest.get_u32_le() as usize;
             if rest.len() < length {
                 return Err(short(rest.len(), length));
             }

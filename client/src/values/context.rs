@@ -185,7 +185,8 @@ impl TransactionBuilder {
 
     /// Returns an empty builder for the same execution, to pass to a closure, which drops it if it fails.
     pub(crate) fn for_closure(&mut self) -> Self {
-        let (checks, trial) = (self.checks.share(), self.trial.clone());
+        let checks = self.checks.share();
+        let trial = self.trial.clone();
         Self {
             checks,
             trial,

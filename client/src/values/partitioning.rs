@@ -162,7 +162,8 @@ mod tests {
 
     #[test]
     fn old_keys_stay_where_they_are_and_new_ones_go_everywhere() {
-        let (before, after) = (Layouts::new([4]).unwrap(), Layouts::new([4, 10]).unwrap());
+        let before = Layouts::new([4]).unwrap();
+        let after = Layouts::new([4, 10]).unwrap();
         let old = before.newest();
         let mut used = vec![false; 10];
         for key in keys() {

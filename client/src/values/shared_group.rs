@@ -27,13 +27,15 @@ pub fn own_group(record: &RecordView<'_>) -> Option<IdRange> {
 
 /// Returns `None` unless the record has the label, and that describes a part of its group.
 pub(crate) fn part_of(record: &RecordView<'_>) -> Option<IdRange> {
-    let (stored, TransactionId(id)) = (record.group()?, record.id());
+    let stored = record.group()?;
+    let TransactionId(id) = record.id();
     // A worker of version 0.1.3 copies the labels of a message to its delivery.
     if record.labels().event() == Some("waltz-delivery") {
         return None;
     }
     let (index, length) = record.labels().get(PART_LABEL)?.split_once('/')?;
-    let (index, length): (u64, u64) = (index.parse().ok()?, length.parse().ok()?);
+    let index: u64 = index.parse().ok()?;
+    let length: u64 = length.parse().ok()?;
     let first = TransactionId(id.checked_sub(index)?);
     let last = TransactionId(id.checked_add(length.checked_sub(index)?.checked_sub(1)?)?);
     (stored.first <= first && last <= stored.last).then_some(IdRange { first, last })

@@ -159,10 +159,12 @@ impl Client {
                 .await
                 .map(|()| 1);
         }
-        let (options, mut total) = (WorkerOptions::new(worker), None);
+        let options = WorkerOptions::new(worker);
+        let mut total = None;
         for partition in self.all_partitions().await? {
             'read: while let Some(inspected) = Inspected::read(self, &options, partition).await? {
-                let (count, mut mark) = (total.get_or_insert(0), inspected.queue.mark);
+                let count = total.get_or_insert(0);
+                let mut mark = inspected.queue.mark;
                 for steps in inspected.unparking(action).chunks(STEPS_PER_RECORD) {
                     let record =
                         inspected.record(steps.iter().map(|(step, _)| step.clone()).collect())?;
@@ -232,7 +234,8 @@ impl Client {
     /// # Errors
     /// When there is no such worker, or its state can't be read or changed.
     pub async fn upgrade_worker(&self, worker: &str) -> Result<bool, WorkerError> {
-        let (options, mut was_needed) = (WorkerOptions::new(worker), None);
+        let options = WorkerOptions::new(worker);
+        let mut was_needed = None;
         for partition in self.all_partitions().await? {
             let store = Store::new(self, &options, partition);
             while let Some(queue) = store.load().await? {

@@ -183,7 +183,8 @@ impl Backlog {
         self.events += usize::from(entry.source == Source::Event);
         self.jobs.insert(id, entry);
         let of_key = self.by_key.entry(entry.key).or_default();
-        let (position, first) = ((entry.due_at, id), of_key.front().copied());
+        let position = (entry.due_at, id);
+        let first = of_key.front().copied();
         of_key.insert(of_key.partition_point(|other| *other < position), position);
         if first.is_none_or(|first| position < first) {
             // The scan may add an event before a timer or message of the same key.
@@ -205,7 +206,8 @@ impl Backlog {
         self.set_aside.remove(&id);
         self.cache.trim(self.jobs.first_key_value().map(|(oldest, _)| *oldest));
         self.events -= usize::from(entry.source == Source::Event);
-        let (position, of_key) = ((entry.due_at, id), self.by_key.entry(entry.key).or_default());
+        let position = (entry.due_at, id);
+        let of_key = self.by_key.entry(entry.key).or_default();
         of_key.remove(of_key.partition_point(|other| *other < position));
         self.ready[slot_of(entry.key)].remove(&position);
         match of_key.front() {

@@ -101,7 +101,8 @@ impl Bookkeeping {
         if transaction.event() != Some(PROGRESS) {
             return Ok(None);
         }
-        let (partition, id) = (transaction.partition(), transaction.id());
+        let partition = transaction.partition();
+        let id = transaction.id();
         let data = transaction.loaded_bytes().ok_or_else(|| "its data is not loaded".to_owned());
         let (Progress { member, steps }, notes) = data
             .and_then(format::decode::<Progress, Vec<Note>>)

@@ -140,7 +140,8 @@ impl Client {
         worker: &str,
         partition: PartitionId,
     ) -> Result<bool, WorkerError> {
-        let (appender, options) = (Appender::new(self, partition).await?, chain_options(worker));
+        let appender = Appender::new(self, partition).await?;
+        let options = chain_options(worker);
         match expect_stopped(Store::new(appender.client(), &options, partition)).await {
             Err(WorkerError::Running(_)) => Ok(true),
             stopped => stopped.map(|()| false),

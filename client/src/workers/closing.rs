@@ -33,14 +33,16 @@ impl Worker {
     /// cluster. Other processes run those jobs again at once, and no attempt is counted. Returns `false` if it has
     /// given up any job, or if a result was discarded or left in doubt, so that its job may run again.
     pub async fn close_within(&self, timeout: Duration) -> bool {
-        let (engine, client) = (self.engine(), &self.engine().client);
+        let engine = self.engine();
+        let client = &self.engine().client;
         let _stop = StopOnDrop(engine.clone());
         if let Either::Left(_) =
             select(pin!(self.drain()), pin!(client.pause(timeout.min(YEAR)))).await
         {
             return !self.loses_results();
         }
-        let (mut had_jobs, now) = (false, client.clock().now());
+        let mut had_jobs = false;
+        let now = client.clock().now();
         engine.change(|state| {
             state.partitions.values_mut().for_each(|it| had_jobs |= it.member.give_up_running(now));
             state.wake_tasks();

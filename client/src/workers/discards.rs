@@ -55,7 +55,8 @@ impl State {
 impl Engine {
     pub(super) fn report_discard(&self, partition: PartitionId, job: TransactionId, why: &Discard) {
         self.client.shared.telemetry.add(Count::DiscardedResults, 1);
-        let (worker, partition) = (&self.name.text, partition.0);
+        let worker = &self.name.text;
+        let partition = partition.0;
         tracing::warn!(worker, "job {partition}/{job}: a result is discarded, {why}");
     }
 }

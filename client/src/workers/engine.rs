@@ -115,7 +115,8 @@ impl State {
                 Some((*partition, it.tap.number, it.member.take(policy, now)?))
             })
         })?;
-        (self.turn, self.active_at) = (taken.0.0, Some(now));
+        self.turn = taken.0.0;
+        self.active_at = Some(now);
         let (partition, _, assignment) = &mut taken;
         let is_same = |it: &&Handler| (it.partition, it.job) == (*partition, assignment.job);
         if assignment.attempt > 1
@@ -168,7 +169,8 @@ impl State {
 
 impl Engine {
     pub(super) fn start(client: Client, options: WorkerOptions) -> Arc<Self> {
-        let (name, stopped) = (Name::new(&options.name), Arc::new(Semaphore::new(0)));
+        let name = Name::new(&options.name);
+        let stopped = Arc::new(Semaphore::new(0));
         let (state, jobs, changed) = Default::default();
         let companion = Companion::of(&client);
         let engine = Arc::new(Self {
@@ -185,7 +187,8 @@ impl Engine {
             stopped,
         });
         engine.start_tasks();
-        let (supervised, guard) = (engine.clone(), StopOnDrop(engine.clone()));
+        let supervised = engine.clone();
+        let guard = StopOnDrop(engine.clone());
         let mut health = HealthEntry(engine.clone(), engine.client.shared.taps.next_number());
         engine.spawn(async move {
             // The worker stops with its client or its runtime.
@@ -227,7 +230,8 @@ impl Engine {
     }
 
     fn observe_isolation(&self) {
-        let (job, now) = (self.registry.isolated_job(), self.client.clock().now());
+        let job = self.registry.isolated_job();
+        let now = self.client.clock().now();
         let since = &mut self.state().isolated_since;
         *since = job.map(|_| since.unwrap_or(now));
     }

@@ -48,7 +48,9 @@ pub(super) async fn start(
 ) -> Option<Job> {
     let Assignment { ticket, job, attempt, cached, definitions, runs_alone, lacks_key, verdict } =
         assignment;
-    let (engine, began, has_ended) = (engine.clone(), None, false);
+    let engine = engine.clone();
+    let began = None;
+    let has_ended = false;
     let mut handle = AttemptHandle {
         engine,
         partition,
@@ -171,7 +173,8 @@ impl AttemptHandle {
         };
         loop {
             let prepared = {
-                let (mut state, now) = (engine.state(), engine.client.clock().now());
+                let mut state = engine.state();
+                let now = engine.client.clock().now();
                 let loaded = self.loaded(&mut state)?;
                 loaded.member.observe(engine.client.shared.watches.place(self.partition), now);
                 if permit.take().is_none_or(|it| loaded.member.prepare(self.ticket, it, now)) {
@@ -196,7 +199,8 @@ impl AttemptHandle {
     /// Returns the permit of a job that runs alone. Any other job is put back, so that its slot can move to another
     /// process, and the caller waits until the isolation has ended.
     async fn wait_for_isolation(&mut self, runs_alone: bool) -> Option<Permit> {
-        let (registry, worker) = (self.engine.registry.clone(), self.engine.name.text.clone());
+        let registry = self.engine.registry.clone();
+        let worker = self.engine.name.text.clone();
         if runs_alone {
             let job = IsolatedJob { worker, partition: self.partition, id: self.job };
             tracing::warn!(worker = job.worker, "{}", WorkerError::from(job.clone()));
@@ -235,7 +239,8 @@ impl AttemptHandle {
     pub(super) fn finish(&mut self, outcome: Outcome) -> Completion {
         let is_result =
             self.began.is_some() && matches!(outcome, Outcome::Done(_) | Outcome::Stale(_));
-        let (began, now) = (self.began, self.engine.client.clock().now());
+        let began = self.began;
+        let now = self.engine.client.clock().now();
         let receiver = self.end(|loaded, ticket| {
             if let Some(began) = began {
                 loaded.metrics.durations.record(now.since(began));

@@ -111,7 +111,8 @@ impl Client {
         let mut unfinished = Unfinished::default();
         for worker in self.workers().await? {
             let options = WorkerOptions::new(&worker);
-            let (mut has_started, mut first_due) = (false, None);
+            let mut has_started = false;
+            let mut first_due = None;
             for partition in self.all_partitions().await? {
                 let Some(inspected) = Inspected::read(self, &options, partition).await? else {
                     continue;

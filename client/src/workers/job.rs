@@ -82,7 +82,8 @@ impl Job {
     /// The idempotency key for calls to other systems. It is the same in every attempt and after a restore. It differs
     /// between workers, and between transactions that have the same id in different logs or forks.
     pub fn id(&self) -> String {
-        let (transaction, engine) = (&self.transaction, &self.handle.engine);
+        let transaction = &self.transaction;
+        let engine = &self.handle.engine;
         // A restore can deliver a message again, as another transaction.
         let has_origin = transaction.event() == Some(DELIVERY)
             && self.definitions.is_upgraded_at(transaction.id())
@@ -237,8 +238,8 @@ impl Job {
         if additions.names.is_empty() || output.request.is_none() {
             return self.commit(output);
         }
-        let (names, calls) =
-            (std::mem::take(&mut additions.names), self.handle.engine.client.calls.clone());
+        let names = std::mem::take(&mut additions.names);
+        let calls = self.handle.engine.client.calls.clone();
         let (sender, receiver) = oneshot::channel();
         let search = async move { _ = sender.send(self.finish_once(output, names).await) };
         // A closed client drops the task, and with it the attempt.
@@ -284,7 +285,8 @@ impl Job {
         mut output: Output,
         names: Vec<RequestName>,
     ) -> Result<(), JobError> {
-        let (client, partition) = (self.handle.engine.client.clone(), self.handle.partition);
+        let client = self.handle.engine.client.clone();
+        let partition = self.handle.partition;
         match client.earlier_attempt(partition, &names).await {
             Ok(None) => {
                 let named = |request| {
@@ -294,7 +296,8 @@ impl Job {
             }
             Ok(Some(_)) => {
                 self.handle.report_discard(&Discard::Repeated);
-                (output.request, output.unless) = (None, None);
+                output.request = None;
+                output.unless = None;
             }
             Err(error) => return self.refuse(error.to_string()).await,
         }

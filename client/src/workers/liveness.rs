@@ -18,7 +18,8 @@ pub(super) async fn dead_members(
 ) -> Result<BTreeSet<MemberId>, WorkerError> {
     let newest =
         roster.members.values().map(|it| TransactionId(it.heard.count().saturating_sub(1)));
-    let (mut records, mut clients) = (store.fetch_all(newest.collect()), BTreeMap::new());
+    let mut records = store.fetch_all(newest.collect());
+    let mut clients = BTreeMap::new();
     for member in roster.members.keys() {
         if let Some(record) = records.next().await.map_or(Ok(None), unless_trimmed)? {
             clients.insert(*member, record.req_id().client);

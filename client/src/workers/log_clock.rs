@@ -69,7 +69,8 @@ mod tests {
 
     #[test]
     fn a_commit_that_is_seen_late_does_not_delay_a_timer() {
-        let (mut clock, deadline) = (LogClock::default(), WallTime(60_000_000));
+        let mut clock = LogClock::default();
+        let deadline = WallTime(60_000_000);
         let now = Now { time: Time::ZERO, wall: WallTime(90_000_000) };
         assert!(clock.estimate(WallTime(1), now) < deadline && clock.is_overdue(deadline, now));
         clock.ticked(deadline, now.time);

@@ -333,7 +333,8 @@ impl Member {
             .backlog
             .end_backoffs(self.queue.time, now.time)
             .map_or(PAUSE, |next| next.since(now.time));
-        let (mut steps, mut notes) = (Vec::new(), Vec::new());
+        let mut steps = Vec::new();
+        let mut notes = Vec::new();
         let mut batch = Flight::default();
         if self.batch.is_none() {
             batch.releasing = self.plan(membership, demand, now.time, &mut steps, &mut notes);
@@ -422,7 +423,8 @@ impl Member {
         if lent != 0 {
             self.lend(lent, demand, steps, notes);
         }
-        let (Queue { roster, backlog, outbox, .. }, surplus) = (&self.queue, drained & !lent);
+        let Queue { roster, backlog, outbox, .. } = &self.queue;
+        let surplus = drained & !lent;
         let has_work = backlog.ready_in(surplus) > 0
             || outbox.keys().any(|to| surplus & 1 << slot_of(to.0.into()) != 0);
         if surplus == 0 || !(has_work || roster.owes_handover(self.id)) {
@@ -441,7 +443,8 @@ impl Member {
     }
 
     fn priority_step(&self, demand: Demand) -> Option<Step> {
-        let (Queue { definitions, roster, .. }, priority) = (&self.queue, self.priority(demand));
+        let Queue { definitions, roster, .. } = &self.queue;
+        let priority = self.priority(demand);
         (definitions.is_upgraded() && priority != roster.priority(self.id))
             .then_some(Step::Prioritize(priority))
     }
@@ -644,7 +647,9 @@ impl Member {
             self.settle(result, Err(JobError::InDoubt));
         }
         self.former_id = self.id;
-        (self.id, self.has_joined, self.batch) = (MemberId::random(&mut self.random), false, None);
+        self.id = MemberId::random(&mut self.random);
+        self.has_joined = false;
+        self.batch = None;
         self.detector = Detector::default();
     }
 }

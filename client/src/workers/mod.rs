@@ -178,7 +178,9 @@ impl Worker {
     /// Like [`Self::next`], with the attempts, backoff and timeout of other options.
     #[doc(hidden)]
     pub async fn next_with(&self, options: &WorkerOptions) -> Option<Job> {
-        let (engine, policy, mut waiting) = (self.engine(), options.policy, None);
+        let engine = self.engine();
+        let policy = options.policy;
+        let mut waiting = None;
         loop {
             let offered = engine.jobs.notified();
             let taken = match &mut *engine.state() {
@@ -270,11 +272,13 @@ struct Taker<'a>(&'a Engine);
 
 impl<'a> Taker<'a> {
     fn new(engine: &'a Engine) -> Self {
-        let (mut state, now) = (engine.state(), engine.client.clock().now());
+        let mut state = engine.state();
+        let now = engine.client.clock().now();
         if state.demand(&engine.options, now) == Demand::Idle {
             state.wake_tasks();
         }
-        (state.takers, state.active_at) = (state.takers + 1, Some(now));
+        state.takers = state.takers + 1;
+        state.active_at = Some(now);
         Self(engine)
     }
 }

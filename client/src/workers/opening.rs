@@ -58,7 +58,8 @@ pub(super) async fn watch_availability(engine: &Engine, partition: PartitionId) 
 impl Store<'_> {
     /// Reads the state. Creates the worker first if it is new, and records this process's definition if that is newer.
     pub(super) async fn open(&self, engine: &Engine) -> Result<Queue, WorkerError> {
-        let (own, name) = (&self.options.definition, &self.name.text);
+        let own = &self.options.definition;
+        let name = &self.name.text;
         if self.client.status_with_version(None).await?.1 < Version::HOLDS {
             return Err(WorkerError::Invalid(format!(
                 "worker {name:?} needs protocol 14; upgrade all nodes, and run `waltz admin cluster upgrade`"
@@ -188,7 +189,8 @@ impl Store<'_> {
     /// Reads the worker's state in another partition, which this partition has to continue. That is partition 0 if it
     /// is available. Returns `None` for a new worker.
     async fn find_sibling(&self, engine: &Engine) -> Result<Option<(Self, Queue)>, WorkerError> {
-        let (client, first) = (self.client, PartitionId(0));
+        let client = self.client;
+        let first = PartitionId(0);
         let starts_at_end = self.options.start == WorkerStart::End;
         if self.partition != first && is_available(client, first).await {
             let store = Self::new(client, self.options, first);
@@ -221,7 +223,8 @@ impl Store<'_> {
         sibling: Option<&Self>,
     ) -> Result<WorkerStart, WorkerError> {
         if let Some(sibling) = sibling {
-            let (query, oldest) = (self.name.query().event(PROGRESS), sibling.history().limit(1));
+            let query = self.name.query().event(PROGRESS);
+            let oldest = sibling.history().limit(1);
             let found = self.client.retained_history(sibling.partition, &query, oldest).await?;
             let created = found.transactions.first().and_then(Transaction::wall_time);
             let is_early =
@@ -230,7 +233,8 @@ impl Store<'_> {
                 return Ok(WorkerStart::Time(system_time_of(created.min(engine.started_at))));
             }
         }
-        let (state, now) = (engine.state(), self.client.clock().wall_time());
+        let state = engine.state();
+        let now = self.client.clock().wall_time();
         let is_late =
             state.has_opened || state.active_at.is_some() && now.since(engine.started_at) > DELAY;
         Ok(if is_late {
@@ -242,7 +246,9 @@ impl Store<'_> {
 
     /// Logs how many existing events a new worker is about to run.
     async fn log_past_events(&self, queue: &Queue) {
-        let (mut count, mut oldest, mut after) = (0, None, queue.scanned);
+        let mut count = 0;
+        let mut oldest = None;
+        let mut after = queue.scanned;
         let search = async {
             while let Some(scan) =
                 queue.next_scan().filter(|_| after < queue.mark && count < COUNTED_EVENTS)
@@ -256,7 +262,8 @@ impl Store<'_> {
             }
         };
         self.client.clock().timeout(PROBE_TIMEOUT, search).await;
-        let (worker, partition) = (&self.name.text, self.partition.0);
+        let worker = &self.name.text;
+        let partition = self.partition.0;
         let unread = queue.mark.count().saturating_sub(after.count());
         let rest = match unread {
             0 => String::new(),

@@ -179,7 +179,8 @@ impl Queue {
     /// Whether an event is one of the worker's jobs. All processes must agree on that, so format 1 keeps the rule of
     /// version 0.1.2, which knows nothing of imports.
     fn is_job(&self, record: &RecordView<'_>) -> bool {
-        let (id, event) = (record.id(), record.labels().event().unwrap_or_default());
+        let id = record.id();
+        let event = record.labels().event().unwrap_or_default();
         self.definitions.at(id).0.has_event(event)
             && !(self.definitions.is_upgraded_at(id) && is_exempt_from_jobs(record, self.planted))
     }

@@ -37,7 +37,9 @@ pub(super) async fn deliver(
     ids: Vec<TransactionId>,
 ) -> Result<Relayed, WorkerError> {
     read(engine, to, |_| ())?;
-    let (mut fetches, mut messages, mut bytes) = (source.fetch_all(ids), Vec::new(), 0);
+    let mut fetches = source.fetch_all(ids);
+    let mut messages = Vec::new();
+    let mut bytes = 0;
     while bytes < BATCH_BYTES
         && let Some(message) = fetches.try_next().await?
     {
@@ -95,7 +97,8 @@ async fn send(
     messages: &[Transaction],
     is_late: bool,
 ) -> Result<(), AppendError> {
-    let (client, repeats) = (&engine.log, engine.log.planted.has(ClientBug::DeliverMessageTwice));
+    let client = &engine.log;
+    let repeats = engine.log.planted.has(ClientBug::DeliverMessageTwice);
     loop {
         let (new, mark) = read(engine, to, |queue| {
             let is_new = |message: &&Transaction| repeats || !queue.has_received(message, is_late);

@@ -35,7 +35,8 @@ impl Client {
         if holds.is_empty() {
             return Err(unknown(worker));
         }
-        let (companion, options) = (Companion::unmounted(self), WorkerOptions::new(worker));
+        let companion = Companion::unmounted(self);
+        let options = WorkerOptions::new(worker);
         companion.0.set_partitions(Partitions::All).await?;
         let mut calls = Vec::new();
         for number in 0..self.partitions() {
@@ -51,7 +52,9 @@ impl Client {
 
 /// Fails if a process answers a roll call in the store's partition.
 pub(super) async fn expect_stopped(store: Store<'_>) -> Result<(), WorkerError> {
-    let (client, partition, name) = (store.client, store.partition, &store.name.text);
+    let client = store.client;
+    let partition = store.partition;
+    let name = &store.name.text;
     let query = store.name.query().event(PROGRESS);
     let any = HistoryOptions::new().without_archive().limit(1);
     // No process has opened the worker here. After a roll call, it would look like one that has lost its checkpoint.

@@ -238,7 +238,8 @@ impl<'a> Inspected<'a> {
 
     /// All that is unfinished and in memory, still without events and keys.
     pub(super) fn jobs(&self) -> impl Iterator<Item = JobStatus> {
-        let (queue, partitions) = (&self.queue, self.store.client.partitions());
+        let queue = &self.queue;
+        let partitions = self.store.client.partitions();
         let unscanned =
             queue.backlog.failures().keys().copied().filter(|id| !queue.backlog.contains(*id));
         let jobs = queue.backlog.jobs().map(|(id, _)| id).chain(unscanned);
@@ -300,7 +301,8 @@ impl<'a> Inspected<'a> {
         if self.has_started {
             status.events.clone_from(&current.selection.events);
             status.key.clone_from(&current.selection.key);
-            (status.version, status.has_started) = (current.version, true);
+            status.version = current.version;
+            status.has_started = true;
             status.needs_upgrade |= !queue.definitions.is_upgraded();
         }
         status.processes = status.processes.max(queue.roster.members.len());
@@ -361,7 +363,8 @@ impl Client {
     /// # Errors
     /// When there is no such worker, or its state can't be read.
     pub async fn worker_status(&self, worker: &str) -> Result<WorkerStatus, WorkerError> {
-        let (options, mut total) = (WorkerOptions::new(worker), None::<WorkerStatus>);
+        let options = WorkerOptions::new(worker);
+        let mut total = None::<WorkerStatus>;
         for partition in self.all_partitions().await? {
             if let Some(inspected) = Inspected::read(self, &options, partition).await? {
                 inspected.add_to(total.get_or_insert_default()).await?;
@@ -380,7 +383,8 @@ impl Client {
         worker: &str,
         partition: PartitionId,
     ) -> Result<WorkerStatus, WorkerError> {
-        let (options, mut status) = (WorkerOptions::new(worker), WorkerStatus::default());
+        let options = WorkerOptions::new(worker);
+        let mut status = WorkerStatus::default();
         if let Some(inspected) = Inspected::read(self, &options, partition).await? {
             inspected.add_to(&mut status).await?;
         }
@@ -403,8 +407,9 @@ impl Client {
         state: Option<JobState>,
         limit: usize,
     ) -> Result<Vec<JobStatus>, WorkerError> {
-        let (options, mut all, mut exists) =
-            (WorkerOptions::new(worker), Vec::<JobStatus>::new(), false);
+        let options = WorkerOptions::new(worker);
+        let mut all = Vec::<JobStatus>::new();
+        let mut exists = false;
         for partition in self.all_partitions().await? {
             let Some(inspected) = Inspected::read(self, &options, partition).await? else {
                 continue;

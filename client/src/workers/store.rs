@@ -101,10 +101,8 @@ impl<'a> Store<'a> {
     pub(super) async fn find_head(
         &self,
     ) -> Result<(Option<(CheckpointHead, TransactionId)>, History), WorkerError> {
-        let (query, newest) = (
-            Query::new().lock(self.name.checkpoint_lock()),
-            self.history().newest_first().limit(1),
-        );
+        let query = Query::new().lock(self.name.checkpoint_lock());
+        let newest = self.history().newest_first().limit(1);
         let found = self.client.retained_history(self.partition, &query, newest).await?;
         let Some(record) = found.transactions.first() else { return Ok((None, found)) };
         let id = record.id();
@@ -138,7 +136,8 @@ impl<'a> Store<'a> {
         loop {
             let (Some((head, id)), found) = self.find_head().await? else { return Ok(None) };
             let read = async {
-                let (mut parts, mut bytes) = (self.fetch_all(head.parts), Vec::new());
+                let mut parts = self.fetch_all(head.parts);
+                let mut bytes = Vec::new();
                 while let Some(part) = parts.try_next().await? {
                     bytes.extend_from_slice(&part.data_at_hand());
                 }
@@ -199,7 +198,8 @@ impl<'a> Store<'a> {
 
     /// Whether the log or the cluster metadata shows that the worker has existed.
     pub(super) async fn has_run(&self) -> Result<bool, WorkerError> {
-        let (query, one) = (self.name.query().event(format::PROGRESS), self.history().limit(1));
+        let query = self.name.query().event(format::PROGRESS);
+        let one = self.history().limit(1);
         let consumer = format!("{BACKLOG_CONSUMER}{}", self.name.text);
         let records = self.client.retained_history(self.partition, &query, one).await?.transactions;
         Ok(!records.is_empty() && !self.options.restarts_after_removal
@@ -224,9 +224,10 @@ impl<'a> Store<'a> {
         checkpoint: Checkpoint,
         partitions: u32,
     ) -> Result<(), WorkerError> {
-        let (mut head, mark) =
-            (checkpoint.head(partitions, self.client.planted), checkpoint.base.mark);
-        let (mut rest, mut size) = (checkpoint.encode(), PART_BYTES.0);
+        let mut head = checkpoint.head(partitions, self.client.planted);
+        let mark = checkpoint.base.mark;
+        let mut rest = checkpoint.encode();
+        let mut size = PART_BYTES.0;
         drop(checkpoint);
         while !rest.is_empty() {
             size = size.min(rest.len());

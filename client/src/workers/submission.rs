@@ -77,7 +77,8 @@ pub(super) fn start(
     decision: Option<FinalDecision>,
     listener: Option<oneshot::Sender<Outcome>>,
 ) -> Completion {
-    let (engine, output) = (handle.engine.clone(), Output { is_submitted: true, ..output });
+    let engine = handle.engine.clone();
+    let output = Output { is_submitted: true, ..output };
     let deadline = engine.client.clock().now() + handle.submission_timeout();
     let allowed = handle.finish(member::Outcome::Done(Box::new(output.clone())));
     let submission = Arc::new(ResultSubmission { handle, output, decision, deadline });

@@ -97,10 +97,12 @@ async fn load(
     engine: &Engine,
     partition: PartitionId,
 ) -> Result<(Store<'_>, Arc<Tap>, Queue), WorkerError> {
-    let (client, watches) = (&engine.log, &engine.log.shared.watches);
+    let client = &engine.log;
+    let watches = &engine.log.shared.watches;
     let mounted = async {
         loop {
-            let (moved, also_moved) = (watches.moved(), engine.client.shared.watches.moved());
+            let moved = watches.moved();
+            let also_moved = engine.client.shared.watches.moved();
             match (watches.place(partition), engine.client.shared.watches.place(partition)) {
                 (FeedPlace { log: Some(log), applied: Some(_), .. }, other)
                     if other.log == Some(log) =>
@@ -199,10 +201,11 @@ impl Task<'_> {
 
     /// Returns when the worker is closed, or the client stops following this log.
     async fn serve(&mut self) -> Result<(), WorkerError> {
-        let (client, mut beginnings) = (self.store.client, None);
+        let client = self.store.client;
+        let mut beginnings = None;
         loop {
-            let (tapped, place) =
-                (self.tap.take(), client.shared.watches.place(self.store.partition));
+            let tapped = self.tap.take();
+            let place = client.shared.watches.place(self.store.partition);
             let of_application = self.engine.client.shared.watches.place(self.store.partition).log;
             let is_same_log = [place.log, of_application] == [self.store.log; 2];
             let Some(applied) = place.applied.filter(|_| is_same_log) else {
@@ -247,7 +250,8 @@ impl Task<'_> {
 
     /// Starts all I/O that is due. Returns how long to wait, or `None` once the closing member has left.
     fn poll_member(&mut self) -> Option<Duration> {
-        let (engine, Store { client, partition, .. }) = (self.engine, self.store);
+        let engine = self.engine;
+        let Store { client, partition, .. } = self.store;
         let now = Now { time: client.clock().now(), wall: client.clock().wall_time() };
         let mut guard = engine.state();
         let state = &mut *guard;
@@ -321,7 +325,8 @@ impl Task<'_> {
         let is_dormant = committed.is_empty() && member.is_dormant(now.time);
         let has_ended =
             demand == Demand::Closing && member.has_left() && member.are_results_applied();
-        let (notices, problem) = (std::mem::take(&mut member.notices), member.problem(*partition));
+        let notices = std::mem::take(&mut member.notices);
+        let problem = member.problem(*partition);
         let discarded = std::mem::take(&mut member.discarded);
         discarded.iter().for_each(|(_, why)| state.note_discard(why));
         drop(guard);
@@ -347,7 +352,8 @@ impl Task<'_> {
     fn start_confirmation(&mut self, state: &State) {
         let Self { engine, store, .. } = *self;
         let queue = &state.partitions[&store.partition].member.queue;
-        let (mark, current) = (queue.mark, queue.definitions.current());
+        let mark = queue.mark;
+        let current = queue.definitions.current();
         if !self.is_confirming
             && !queue.definitions.is_confirmed()
             && state.partitions.len() == store.client.partitions() as usize
@@ -402,7 +408,9 @@ impl Task<'_> {
     /// A checkpoint is due when the work since the last one outweighs its size, so its cost per job is constant. In a
     /// quiet log less work suffices, so that retention can advance. Members of higher rank wait longer.
     fn start_checkpoint(&mut self, member: &Member, now: Time) {
-        let (engine, store, queue) = (self.engine, self.store, &member.queue);
+        let engine = self.engine;
+        let store = self.store;
+        let queue = &member.queue;
         let (head, published) = &queue.head;
         let (Some(rank), Some(last)) = (member.rank(), self.checkpointed_at) else { return };
         let window = engine.options.window as u64;
@@ -430,7 +438,9 @@ impl Task<'_> {
     }
 
     fn start_report(&mut self, member: &Member, now: Time) {
-        let (engine, store, queue) = (self.engine, self.store, &member.queue);
+        let engine = self.engine;
+        let store = self.store;
+        let queue = &member.queue;
         if member.rank().is_none() || self.report_at.take_if(|due| *due <= now).is_none() {
             return;
         }
@@ -453,8 +463,8 @@ impl Task<'_> {
 
     async fn wait(&mut self, longest: Duration) {
         let tap = self.tap.clone();
-        let (mut woken, mut timer) =
-            (pin!(tap.wake.notified()), pin!(self.store.client.clock().sleep(longest)));
+        let mut woken = pin!(tap.wake.notified());
+        let mut timer = pin!(self.store.client.clock().sleep(longest));
         poll_fn(|cx| {
             let mut has_changed = woken.as_mut().poll(cx).is_ready();
             while let Poll::Ready(Some(event)) = self.io.poll_next_unpin(cx) {
@@ -502,7 +512,8 @@ impl Task<'_> {
             Event::Reported(marks) => {
                 let rank = self.with_member(|member| member.rank()).unwrap_or(0) as u32;
                 // All workers of a client report at the same moments, so that the node can batch their changes.
-                let (now, interval) = (clock.now(), self.engine.options.report_every);
+                let now = clock.now();
+                let interval = self.engine.options.report_every;
                 let passed =
                     Duration::from_micros(micros(now.since(Time::ZERO)) % micros(interval));
                 self.report_at = Some(now + (interval * (1 + rank)).saturating_sub(passed));

@@ -61,7 +61,8 @@ fn take(queue: &mut Queue) -> Option<u64> {
 
 #[test]
 fn version_1_keeps_its_bytes() {
-    let (mut queue, [first, second]) = (new_queue(16), [0, 1].map(TransactionId));
+    let mut queue = new_queue(16);
+    let [first, second] = [0, 1].map(TransactionId);
     for request in [
         order("a"),
         order("b"),
@@ -144,8 +145,9 @@ fn a_checkpoint_of_format_1_is_upgraded_and_format_2_keeps_its_bytes() {
 
 #[test]
 fn claims_only_extend_a_record_of_format_1() {
-    let (name, member, notes) =
-        (Name::new("w"), Some(MemberId(1)), vec![Note::Released(TransactionId(0))]);
+    let name = Name::new("w");
+    let member = Some(MemberId(1));
+    let notes = vec![Note::Released(TransactionId(0))];
     let plain = name.progress(member, vec![Step::Join]).draft.data;
     let extended = name.progress_with(member, vec![Step::Join], notes).draft.data;
     assert!(extended.len() > plain.len() && extended.starts_with(&plain));
@@ -226,8 +228,9 @@ fn every_slot_has_one_owner_and_shares_are_even() {
 
 #[test]
 fn a_member_that_joins_and_is_evicted_between_two_polls_loses_its_job() {
-    let (mut member, mut writes, now) =
-        (Member::new(new_queue(16), &options(), false, 1), Vec::new(), Now::default());
+    let mut member = Member::new(new_queue(16), &options(), false, 1);
+    let mut writes = Vec::new();
+    let now = Now::default();
     member.observe(
         FeedPlace { applied: Some(TransactionId(9).mark()), ..FeedPlace::default() },
         now.time,
@@ -235,10 +238,8 @@ fn a_member_that_joins_and_is_evicted_between_two_polls_loses_its_job() {
     member.poll(now, Demand::Wanted, &mut writes);
     commit(&mut member.queue, writes.remove(0).request);
     let call = commit(&mut member.queue, order("a")).id().mark();
-    let (ticket, own) = (
-        member.take(options().policy, now.time).unwrap().ticket,
-        *member.queue.roster.members.keys().next().unwrap(),
-    );
+    let ticket = member.take(options().policy, now.time).unwrap().ticket;
+    let own = *member.queue.roster.members.keys().next().unwrap();
     commit(&mut member.queue, progress(2, vec![Step::Evict { member: own, call }]));
     member.poll(now, Demand::Wanted, &mut writes);
     assert!(!member.finish(ticket, Outcome::Done(Box::default()), now.time));

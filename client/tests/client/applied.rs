@@ -54,12 +54,15 @@ async fn a_wait_ends_as_soon_as_another_clients_transaction_is_applied() {
 #[tokio::test(start_paused = true)]
 async fn a_wait_fails_at_once_when_the_transaction_can_no_longer_be_applied() {
     let cluster = TestCluster::start();
-    let (began, timeout) = (Instant::now(), 3600 * SECOND);
+    let began = Instant::now();
+    let timeout = 3600 * SECOND;
     let client = cluster.client(Gated::ahead_of_the_log()).await;
     let ended = client.wait_until_applied(P, TransactionId(100), timeout).await;
     assert!(matches!(ended, Err(WaitError::FeedEnded(FeedError::AheadOfLog { .. }))), "{ended:?}");
 
-    let (unmounted, kept, unknown) = (PartitionId(1), PartitionId(2), PartitionId(77));
+    let unmounted = PartitionId(1);
+    let kept = PartitionId(2);
+    let unknown = PartitionId(77);
     let wait = |partition| client.wait_until_applied(partition, FIRST, timeout);
     assert_eq!(wait(unknown).await, Err(WaitError::NotMounted(unknown)));
     let (ended, _) =

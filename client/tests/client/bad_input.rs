@@ -165,7 +165,9 @@ async fn a_client_ahead_of_the_log_is_told_so() {
     let cluster = TestCluster::start();
     let application = Application::new(Mark::at(TransactionId(7)), 0);
     let client = cluster.client(application.clone()).await;
-    let (partition, mark, log) = (P, Mark::at(TransactionId(7)), Mark::NONE);
+    let partition = P;
+    let mark = Mark::at(TransactionId(7));
+    let log = Mark::NONE;
     let flushed = client.flush().await;
     assert_eq!(flushed, Err(ClientError::AheadOfLog { partition, client: mark, log }), "at once");
     let append = client.append(P, AppendRequest::new("x")).await;

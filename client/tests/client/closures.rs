@@ -45,7 +45,8 @@ async fn deposit(client: &Client, bank: &Bank) -> Result<Decided<u64>, OutcomeEr
 #[tokio::test(start_paused = true)]
 async fn a_conflict_executes_the_closure_again_and_its_second_value_comes_back() {
     let cluster = TestCluster::start();
-    let (bank, other_bank) = (Bank::default(), Bank::default());
+    let bank = Bank::default();
+    let other_bank = Bank::default();
     let client = cluster.client(bank.clone()).await;
     let other = cluster.client(other_bank.clone()).await;
     client.flush().await.expect("it can be reached");

@@ -86,7 +86,8 @@ async fn instance() -> (TestCluster, Client, Accounts) {
 #[tokio::test(start_paused = true)]
 async fn a_context_carries_a_group_a_tag_a_timer_a_message_and_a_condition() {
     let (_cluster, client, _worker) = start(options()).await;
-    let (rival, mut executions) = (client.clone(), 0);
+    let rival = client.clone();
+    let mut executions = 0;
     let decided = client.submit_fn(P, move |mut builder| {
         executions += 1;
         let rival = rival.clone();
@@ -169,7 +170,8 @@ async fn a_named_entity_decision_commits_once_and_a_repeat_is_reported_even_if_i
     let named = |builder: &mut TransactionBuilder| _ = builder.once(RequestName::new("pay-17"));
     let (one, two) = tokio::join!(book(&accounts, -4, named), book(&other, -4, named));
     let id = find(&client, Query::new().event("account")).await[1].id();
-    let (results, repeated) = ([one, two], Err(EntityError::Repeated(id).into()));
+    let results = [one, two];
+    let repeated = Err(EntityError::Repeated(id).into());
     assert!(results.contains(&Ok(6)) && results.contains(&repeated), "{results:?}");
     assert_eq!(book(&accounts, -100, named).await, repeated);
     assert_eq!(balance(&client).await, 6);

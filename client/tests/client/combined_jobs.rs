@@ -40,7 +40,8 @@ async fn jobs_with_the_same_request_name_have_one_result() {
     };
     order(&client, "a", "").await;
     order(&client, "b", "").await;
-    let (one, other) = (expect(&worker, "").await, expect(&worker, "").await);
+    let one = expect(&worker, "").await;
+    let other = expect(&worker, "").await;
     let ended = tokio::join!(complete(one), complete(other));
     assert!(
         matches!(

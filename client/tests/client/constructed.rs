@@ -11,7 +11,8 @@ use waltz_client::{
 async fn a_constructed_transaction_shows_what_a_committed_one_does() {
     let cluster = TestCluster::start();
     let client = cluster.client(NoDatabase::newest()).await;
-    let (partition, lock) = (PartitionId(2), PartitionLocalLock::uuid("order", 7));
+    let partition = PartitionId(2);
+    let lock = PartitionLocalLock::uuid("order", 7);
     let request = AppendRequest::new("25").header(3).event("paid").label("currency", "EUR");
     let request = request.write_lock(lock).at(Mark::NONE);
     client.append(partition, AppendRequest::new("earlier")).await.expect("it is committed");

@@ -61,7 +61,8 @@ async fn assert_log_is_empty(client: &Client) {
 async fn a_deadline_fires_while_the_context_awaits() {
     let cluster = TestCluster::start();
     let client = mounted(&cluster, Gated::new(Mode::Applies)).await;
-    let ((context, mut told), began) = (slow(|| sleep(4 * SECOND)), Instant::now());
+    let (context, mut told) = slow(|| sleep(4 * SECOND));
+    let began = Instant::now();
     let outcome = client.submit_with(context, SubmitOptions::default().timeout(SECOND)).await;
     assert!(matches!(outcome, Outcome::Failed(SubmitError::Deadline)), "{outcome:?}");
     assert!(began.elapsed() < 2 * SECOND, "{:?}", began.elapsed());
@@ -125,7 +126,8 @@ async fn closing_interrupts_a_context_and_a_batch_that_hang() {
     let cluster = TestCluster::start();
     let client = mounted(&cluster, Gated::new(Mode::Hangs)).await;
     let (context, told) = slow(pending);
-    let (hanging, committed) = (client.submit(context), client.submit(slow(|| async {}).0));
+    let hanging = client.submit(context);
+    let committed = client.submit(slow(|| async {}).0);
     sleep(SECOND).await;
     timeout(15 * SECOND, client.close()).await.expect("closing has a bound");
     assert!(matches!(hanging.await, Outcome::Failed(SubmitError::Closed)));

@@ -28,7 +28,8 @@ impl Entity for Account {
     type Change = i64;
 
     fn apply(&mut self, change: &i64) {
-        (self.balance, self.applied) = (self.balance + change, self.applied + 1);
+        self.balance = self.balance + change;
+        self.applied = self.applied + 1;
     }
 }
 
@@ -140,9 +141,11 @@ async fn an_instance_that_never_pauses_lets_another_one_in() {
     let (_, busy) = instance(&cluster).await;
     let config = cluster.client_config().feed(FeedMode::Headers);
     let slow = cluster.connect(config, NoDatabase::newest()).await.expect("it is reached");
-    let (is_over, booked) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let is_over = Arc::new(AtomicBool::new(false));
+    let booked = Arc::new(AtomicU64::new(0));
     let working = tokio::spawn({
-        let (is_over, booked) = (is_over.clone(), booked.clone());
+        let is_over = is_over.clone();
+        let booked = booked.clone();
         async move {
             while !is_over.load(Ordering::Relaxed) {
                 book(&busy, "a", 1).await.expect("it is booked");

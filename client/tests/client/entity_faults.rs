@@ -128,7 +128,8 @@ async fn another_layout_is_refused() {
     let (_cluster, client) = start().await;
     let early: Lists = client.entities(3);
     assert_eq!(read(&early, "a").await, Ok(vec![]));
-    let (two, four): (Lists, Lists) = (client.entities(2), client.entities(4));
+    let two: Lists = client.entities(2);
+    let four: Lists = client.entities(4);
     let (first, second) = tokio::join!(add(&two, "a", &[1]), add(&four, "a", &[1]));
     assert_ne!(first.is_ok(), second.is_ok(), "exactly one layout is recorded");
     let recorded = if first.is_ok() { 2 } else { 4 };
@@ -184,7 +185,8 @@ async fn an_entity_and_a_projection_see_the_same_changes() {
 
 #[tokio::test(start_paused = true)]
 async fn keys_with_the_same_hash_have_their_own_histories() {
-    let ((_cluster, client), [one, other]) = (start().await, COLLIDING);
+    let (_cluster, client) = start().await;
+    let [one, other] = COLLIDING;
     assert_eq!(lock(one).0, lock(other).0);
     add_as_released(&client, 1, one, "100").await;
     let lists: Lists = client.entities(1);
@@ -216,8 +218,8 @@ async fn a_snapshot_is_used_only_by_its_own_entity() {
 async fn a_repair_takes_the_place_of_an_unreadable_transaction_on_every_instance() {
     let (cluster, client) = start().await;
     let other = cluster.client(NoDatabase::newest()).await;
-    let (strict, lenient): (Lists, Lists<serde_json::Value>) =
-        (client.entities(1), other.entities(1).snapshots(1));
+    let strict: Lists = client.entities(1);
+    let lenient: Lists<serde_json::Value> = other.entities(1).snapshots(1);
     let upcast = add_as_released(&client, 1, "a", "\"one\"").await;
     // This change is long enough for a snapshot, which the repairs make obsolete.
     let skipped = add_as_released(&client, 1, "a", &format!("{:?}", "x".repeat(300_000))).await;

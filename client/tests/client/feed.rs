@@ -130,7 +130,8 @@ async fn a_feed_that_can_not_go_on_says_why_once() {
     );
     assert!(feed.next().await.is_none());
 
-    let (after, log) = (Mark::at(TransactionId(8)), Mark::at(TransactionId(4)));
+    let after = Mark::at(TransactionId(8));
+    let log = Mark::at(TransactionId(4));
     let mut feed = client.feed(P, after);
     let ahead = FeedError::AheadOfLog { partition: P, client: after, log };
     assert_eq!(feed.next().await.map(Result::err), Some(Some(ahead)));

@@ -130,7 +130,8 @@ async fn a_partition_that_nobody_serves_holds_no_other_up_and_comes_back() {
     let view = client.cluster().await.expect("it is described");
     let is_elsewhere = |one: &&PartitionView| one.owner.is_some_and(|node| node != NodeId(1));
     let lost = view.partitions.iter().find(is_elsewhere).expect("partitions are spread");
-    let (lost, node) = (lost.partition.0, lost.owner.expect("it is served"));
+    let node = lost.owner.expect("it is served");
+    let lost = lost.partition.0;
     cluster.stop_node(node).await;
     let there = view.partitions.iter().find(|one| one.owner != Some(node)).expect("as before");
     let there = there.partition.0;
@@ -191,7 +192,8 @@ async fn the_first_partition_that_can_not_go_on_ends_the_feed_and_is_named() {
     let (_cluster, client) = cluster(2).await;
     fill(&client, 0, 3).await;
     fill(&client, 1, 3).await;
-    let (partition, start) = (PartitionId(1), Mark::at(TransactionId(1)));
+    let partition = PartitionId(1);
+    let start = Mark::at(TransactionId(1));
     client.operate(OperatorRequest::Trim { partition, start }).await.expect("all is committed");
     let mut feed = client.feed_all(Marks::default(), FeedOptions::new());
     let trimmed = FeedError::Trimmed { partition, client: Mark::NONE, start };
@@ -217,7 +219,8 @@ async fn the_marks_of_a_registered_consumer_are_those_that_it_has_told() {
     }
     let mut expected = Marks::default();
     for (partition, id) in [(0, 1), (2, 2)] {
-        let (partition, mark) = (PartitionId(partition), Mark::at(TransactionId(id)));
+        let partition = PartitionId(partition);
+        let mark = Mark::at(TransactionId(id));
         client.advance_consumer(partition, "audit", mark).await.expect("it is registered");
         client.advance_consumer(partition, "another", Mark::NONE).await.expect("it is registered");
         expected.set(partition, mark, None);

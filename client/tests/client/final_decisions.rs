@@ -146,9 +146,11 @@ async fn a_repeated_final_decision_changes_an_entity_once() {
     let accounts: Accounts = client.entities(1);
     order(&client, "a", "a1").await;
     let job = expect(&worker, "a1").await;
-    let (within, mut rival) = (accounts.within(&job), Some(accounts));
+    let within = accounts.within(&job);
+    let mut rival = Some(accounts);
     job.finish_with(move |builder| {
-        let (within, rival) = (within.clone(), rival.take());
+        let within = within.clone();
+        let rival = rival.take();
         async move {
             let balance = book(&within, 5, |_| {}).await.unwrap();
             match rival {

@@ -93,7 +93,8 @@ async fn who_has_applied_what_is_lost_is_told_and_who_has_not_goes_on() {
     let config =
         TestClusterConfig { nodes: 3, replicas: 3, partitions: 1, ..TestClusterConfig::default() };
     let cluster = TestCluster::start_with(config).expect("such a cluster can be");
-    let (ahead, behind) = (Database::default(), Database::default());
+    let ahead = Database::default();
+    let behind = Database::default();
     let client = cluster.client(ahead.clone()).await;
     let other = cluster.client(behind.clone()).await;
     let operator = cluster.client(NoDatabase::newest()).await;

@@ -46,7 +46,8 @@ async fn a_client_is_unhealthy_while_all_nodes_are_dead_or_hung_with_or_without_
 async fn a_partition_is_stalled_while_apply_fails_or_hangs() {
     for (mode, reason) in [(Mode::Fails, "the disk is full"), (Mode::Hangs, "takes over 30s")] {
         let cluster = TestCluster::start();
-        let (database, writer) = (Gated::new(mode), cluster.client(NoDatabase::newest()).await);
+        let database = Gated::new(mode);
+        let writer = cluster.client(NoDatabase::newest()).await;
         let client = cluster.client(database.clone()).await;
         client.flush().await.expect("all partitions are mounted");
         let id = append(&writer).await;

@@ -104,7 +104,8 @@ async fn a_condition_is_exact_below_the_lock_table_too() {
         async |query: Query, request| client.append_unless(P, request, &query, Mark::NONE).await;
     let conflict =
         |id, lock| Err(AppendError::Conflict { id: TransactionId(id), lock, exact: true });
-    let (priced, none) = (|| Query::new().event("priced"), || AppendRequest::new(""));
+    let priced = || Query::new().event("priced");
+    let none = || AppendRequest::new("");
     assert_eq!(unless(priced(), none()).await, conflict(0, LockId::of_event("priced")));
     assert_eq!(unless(priced().lock(account(7)), none()).await, Ok(TransactionId(33_001)));
     let checked = none().read_lock(account(5000));

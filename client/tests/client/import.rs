@@ -65,8 +65,8 @@ fn texts(keys: Range<u32>) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn a_row_keeps_its_locks_tags_labels_and_original_time() {
     let (_cluster, client) = start().await;
-    let (lock, tag) =
-        (PartitionLocalLock::new("customer", 17), "city=Oslo".parse::<Tag>().unwrap());
+    let lock = PartitionLocalLock::new("customer", 17);
+    let tag = "city=Oslo".parse::<Tag>().unwrap();
     let request = AppendRequest::new("Ada").append_lock(lock).tag(LockKind::Append, &tag);
     let time = SystemTime::UNIX_EPOCH - Duration::from_micros(1_500_001);
     let mut import = client.import(ImportOptions::new("customers")).await.unwrap();
@@ -140,7 +140,8 @@ impl ClientCallbacks for Chain {
 
 #[tokio::test(start_paused = true)]
 async fn a_long_rehearsal_applies_the_log_and_each_new_row_once_and_appends_nothing() {
-    let ((_cluster, client), copy) = (start().await, Chain::default());
+    let (_cluster, client) = start().await;
+    let copy = Chain::default();
     run(&client, customers(), rows(0..10)).await.unwrap();
     let mut rehearsal = client.rehearse_import(customers(), copy.clone()).await.unwrap();
     rehearsal.add(rows(0..1040)).await.unwrap();
@@ -172,7 +173,8 @@ async fn two_runs_at_once_append_each_row_once() {
     let reversed = rows(0..100).into_iter().rev().collect();
     let first = run(&client, customers().tiny(), rows(0..100));
     let (first, second) = join(first, run(&rival, customers().tiny(), reversed)).await;
-    let (first, second) = (first.unwrap(), second.unwrap());
+    let first = first.unwrap();
+    let second = second.unwrap();
     assert_eq!((first.1 + second.1, first.2, second.2), (100, 100, 100));
     assert_eq!(logged(&client).await, texts(0..100));
 }
@@ -193,7 +195,8 @@ async fn a_cancelled_call_and_lost_appends_duplicate_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn a_key_cannot_move_to_another_partition() {
-    let ((_cluster, client), other) = (start().await, PartitionId(1));
+    let (_cluster, client) = start().await;
+    let other = PartitionId(1);
     for (keys, number) in [(vec![row("a", P), row("a", other)], 2), (vec![row("0", other)], 1)] {
         run(&client, customers(), rows(0..1)).await.unwrap();
         let error = run(&client, customers(), keys).await.unwrap_err().to_string();
@@ -213,7 +216,8 @@ async fn a_key_cannot_move_to_another_partition() {
 #[tokio::test(start_paused = true)]
 async fn a_bad_row_is_named() {
     let (_cluster, client) = start().await;
-    let (empty, lock) = (AppendRequest::new(""), PartitionLocalLock::new("customer", 1));
+    let empty = AppendRequest::new("");
+    let lock = PartitionLocalLock::new("customer", 1);
     let many_locks = (0..1024).fold(empty.clone(), |it, n| it.append_lock(LockId::new("n", n)));
     for (partition, request, reason) in [
         (PartitionId(2), empty.clone(), "no partition 2"),
@@ -251,7 +255,8 @@ async fn a_trimmed_log_needs_marks_from_before_the_first_run() {
         client.operate(OperatorRequest::Trim { partition: P, start }).await.unwrap();
         sleep(SECOND).await;
     };
-    let (first, last) = (order(&client, "a", "").await, order(&client, "a", "").await);
+    let first = order(&client, "a", "").await;
+    let last = order(&client, "a", "").await;
     trim(first.mark()).await;
     let refusal = run(&client, customers(), rows(0..4)).await.unwrap_err();
     assert!(refusal.to_string().ends_with("they end at 0=1"), "{refusal}");

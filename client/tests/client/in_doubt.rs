@@ -159,7 +159,8 @@ async fn another_cluster_does_not_guess() {
     let seed = cluster.seed() ^ 1;
     let other = TestCluster::start_with(TestClusterConfig { seed, ..TestClusterConfig::default() });
     let other = other.expect("it can be").client(NoDatabase::newest()).await;
-    let (attempt, client) = (ClusterKey(cluster.seed()), ClusterKey(seed));
+    let attempt = ClusterKey(cluster.seed());
+    let client = ClusterKey(seed);
     let told = other.outcome_of(&in_doubt).await;
     assert_eq!(told, Err(ClientError::OtherCluster { attempt, client }));
 }

@@ -25,7 +25,8 @@ async fn ids(client: &Client, query: &Query, options: HistoryOptions) -> Vec<u64
 async fn colliding_keys_have_separate_histories_and_still_conflict() {
     let cluster = TestCluster::start();
     let client = cluster.client(NoDatabase::newest()).await;
-    let ([ada, bob], request) = (colliding(), AppendRequest::new(""));
+    let [ada, bob] = colliding();
+    let request = AppendRequest::new("");
     let of_bob = Query::new().lock(bob);
     client.append(P, request.clone().append_lock(ada)).await.unwrap();
     let open = async || {
@@ -62,8 +63,8 @@ async fn a_named_request_is_appended_once_or_fails_loudly() {
     let cluster = TestCluster::start();
     let client = cluster.client(NoDatabase::newest()).await;
     let names = ["none.EouLlUW-E3qcKLsh39t2", "none.EouLh0hW20Z--xWRo0o5"].map(RequestName::new);
-    let (plain, locked) =
-        (AppendRequest::new(""), AppendRequest::new("").write_lock(colliding()[0]));
+    let plain = AppendRequest::new("");
+    let locked = AppendRequest::new("").write_lock(colliding()[0]);
     for (request, is_repeated) in [(&plain, false), (&plain, true), (&locked, true)] {
         for (id, name) in (0..).zip(names) {
             let appended = client.append_once(P, request.clone(), name, None).await.unwrap();

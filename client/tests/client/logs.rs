@@ -46,8 +46,8 @@ async fn each_log_has_its_own_transactions_and_locks() {
     let operator = cluster.client(NoDatabase::newest()).await;
     operator.operate(log("orders", 2)).await.expect("it is made");
     operator.operate(log("payments", 1)).await.expect("it is made");
-    let (orders, payments) =
-        (client_of(&cluster, "orders").await, client_of(&cluster, "payments").await);
+    let orders = client_of(&cluster, "orders").await;
+    let payments = client_of(&cluster, "payments").await;
     let account = PartitionLocalLock::new("account", 7);
     for (client, data) in [(&operator, "default"), (&orders, "order"), (&payments, "payment")] {
         // Computed on nothing in each log, so that a lock of another one would stand against it.

@@ -49,7 +49,8 @@ async fn contexts_with_one_key_execute_concurrently_and_keep_their_order() {
 async fn a_slow_context_holds_up_only_its_own_key_and_partition() {
     let cluster = TestCluster::start();
     let client = cluster.client(NoDatabase::newest()).await;
-    let (began, quick) = (Instant::now(), (Duration::ZERO, true));
+    let began = Instant::now();
+    let quick = (Duration::ZERO, true);
     let slow = submit(&client, P, keyed(1), (60 * SECOND, true));
     let behind = submit(&client, P, keyed(1), quick);
     assert_eq!(id_of(submit(&client, P, keyed(2), quick)).await, Some(0));
@@ -64,7 +65,9 @@ async fn a_context_that_declines_times_out_or_is_withdrawn_lets_later_ones_pass(
     let cluster = TestCluster::start();
     let client = cluster.client(NoDatabase::newest()).await;
     client.flush().await.expect("all partitions are mounted");
-    let (began, quick, slow) = (Instant::now(), (Duration::ZERO, true), (60 * SECOND, true));
+    let began = Instant::now();
+    let quick = (Duration::ZERO, true);
+    let slow = (60 * SECOND, true);
     let declined = submit(&client, P, keyed(1), (SECOND, false));
     let late = submit(&client, P, keyed(1).timeout(3 * SECOND), slow);
     let held_too_long = submit(&client, P, keyed(1).timeout(2 * SECOND), quick);

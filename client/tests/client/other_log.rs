@@ -96,7 +96,8 @@ async fn cluster_with(records: u64) -> TestCluster {
 
 #[tokio::test(start_paused = true)]
 async fn a_longer_log_in_the_place_of_the_one_that_was_followed_is_refused() {
-    let (former, cluster) = (cluster_with(3).await, cluster_with(7).await);
+    let former = cluster_with(3).await;
+    let cluster = cluster_with(7).await;
     let database = Database::default();
     let client = former.client(database.clone()).await;
     client.flush().await.expect("everything is applied");
@@ -139,13 +140,15 @@ async fn a_database_that_is_away_stores_its_log_before_anything_else() {
 
 #[tokio::test(start_paused = true)]
 async fn a_feed_goes_on_in_the_log_where_it_was() {
-    let (former, cluster) = (cluster_with(3).await, cluster_with(7).await);
+    let former = cluster_with(3).await;
+    let cluster = cluster_with(7).await;
     let client = former.client(NoDatabase::newest()).await;
     let mut feed = client.feed(P, Mark::NONE);
     assert_eq!(feed.log(), None);
     let first = feed.next().await.expect("it goes on").expect("it is there");
     assert_eq!(first.id(), TransactionId(0));
-    let (mark, log) = (feed.mark().expect("it is known"), feed.log().expect("it is known"));
+    let mark = feed.mark().expect("it is known");
+    let log = feed.log().expect("it is known");
     let options = || FeedOptions::new().log(log);
     let again = client.feed_with(P, mark, options()).next().await;
     assert_eq!(again.expect("it goes on").map(|next| next.id()), Ok(TransactionId(1)));

@@ -52,7 +52,8 @@ impl ClientCallbacks for Tables {
     }
 
     async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
-        let (partition, id) = (transaction.partition(), transaction.id());
+        let partition = transaction.partition();
+        let id = transaction.id();
         if let Some(observer) = &self.observer {
             let hold = observer.consumer_marks(HOLD).await?;
             assert_eq!(hold.partitions().count(), 4, "it reads before it holds");
@@ -181,7 +182,8 @@ async fn the_marks_of_another_copy_are_refused_unless_it_is_adopted() {
 #[tokio::test(start_paused = true)]
 async fn a_rebuild_that_would_apply_nothing_or_has_no_name_is_refused() {
     let (cluster, _) = log_of(0).await;
-    let (config, named) = (|| cluster.client_config(), RebuildOptions::new);
+    let config = || cluster.client_config();
+    let named = RebuildOptions::new;
     let results = [
         start(&cluster, NoDatabase::newest()).await,
         cluster
@@ -311,7 +313,8 @@ impl ClientCallbacks for WithFacts {
 
 async fn assert_restart_checks_the_owner<C: ClientCallbacks + Clone + Default>() {
     let (cluster, _writer) = log_of(3).await;
-    let (own, other) = (C::default(), C::default());
+    let own = C::default();
+    let other = C::default();
     for (name, copy) in [("v2", &own), ("v3", &other)] {
         let started =
             cluster.rebuild(cluster.client_config(), copy.clone(), RebuildOptions::new(name));

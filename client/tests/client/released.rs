@@ -134,10 +134,12 @@ async fn deposit(client: &Client, account: u64, cents: i64) -> Result<Transactio
 async fn it_runs_as_it_did() -> Result<(), ClientError> {
     let cluster = TestCluster::start();
     let config: ClientConfig = cluster.client_config().max_outstanding(100);
-    let (bank, told) = (Bank::default(), Arc::new(Mutex::new(Vec::new())));
+    let bank = Bank::default();
+    let told = Arc::new(Mutex::new(Vec::new()));
     let client = cluster.connect(config, bank.clone()).await.expect("it can be reached");
     let withdraw = |cents| {
-        let (bank, told) = (bank.clone(), told.clone());
+        let bank = bank.clone();
+        let told = told.clone();
         client.submit_with(Withdraw { bank, account: 7, cents, told }, SubmitOptions::default())
     };
     assert_eq!(deposit(&client, 7, 100).await.map_err(failure), Ok(TransactionId(0)));

@@ -50,7 +50,8 @@ async fn log_with_window(cluster: &TestCluster) -> Client {
 }
 
 async fn order(client: &Client, partition: PartitionId, name: &str) -> Result<u64, OnceError> {
-    let (request, name) = (AppendRequest::new("25").retries(10), RequestName::new(name));
+    let request = AppendRequest::new("25").retries(10);
+    let name = RequestName::new(name);
     Ok(client.append_once(partition, request, name, None).await?.id.0)
 }
 
@@ -83,7 +84,8 @@ async fn a_conflict_in_the_expired_range_is_not_forgotten() {
 #[tokio::test(start_paused = true)]
 async fn a_new_partition_inherits_the_window() {
     let cluster = TestCluster::start();
-    let (client, added) = (log_with_window(&cluster).await, PartitionId(1));
+    let client = log_with_window(&cluster).await;
+    let added = PartitionId(1);
     let change = LogChange { name: None, partitions: Some(2), settings: None };
     client.operate(OperatorRequest::AlterLog { name: "orders".to_owned(), change }).await.unwrap();
     for (pause, id) in [(WINDOW / 4, 0), (WINDOW / 2, 0), (WINDOW, 1)] {

@@ -80,7 +80,8 @@ impl TransactionContext for Telling {
 #[tokio::test(start_paused = true)]
 async fn a_context_is_told_of_its_application_after_a_later_success() {
     let cluster = TestCluster::start();
-    let (notes, release) = (Notes::default(), Arc::new(Notify::new()));
+    let notes = Notes::default();
+    let release = Arc::new(Notify::new());
     let database =
         Database { notes: notes.clone(), failed: Mutex::default(), release: release.clone() };
     let client = cluster.client(database).await;
@@ -98,7 +99,8 @@ async fn a_context_is_told_of_its_application_after_a_later_success() {
 #[tokio::test(start_paused = true)]
 async fn a_partition_that_applies_slowly_holds_no_other_up() {
     let cluster = TestCluster::start();
-    let (notes, release) = (Notes::default(), Arc::new(Notify::new()));
+    let notes = Notes::default();
+    let release = Arc::new(Notify::new());
     let database = Database { notes: notes.clone(), failed: Mutex::default(), release };
     let client = cluster.client(database).await;
     client.append(P, AppendRequest::new("x")).detach();

@@ -67,7 +67,8 @@ async fn add(counters: &Entities<Counter>, amount: i64) -> Result<i64, EntityErr
 async fn a_cached_entity_is_not_used_after_its_changes_were_trimmed_unseen() {
     let (cluster, writer, operator) = start().await;
     let other = cluster.client(NoDatabase::newest()).await;
-    let (cached, rival) = (writer.entities(1), other.entities(1));
+    let cached = writer.entities(1);
+    let rival = other.entities(1);
     assert_eq!(add(&cached, 1).await, Ok(0));
     assert_eq!(rival.read("a", |counter: &Counter| counter.0).await, Ok(1));
     let unseen = operator.end_of(P).await.expect("it is served").next();

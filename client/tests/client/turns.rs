@@ -55,8 +55,8 @@ async fn hot_locks_cost_hardly_a_conflict() {
         let committed = submission.await.into_result().expect("it is committed");
         assert!(committed.is_some());
     }
-    let (executions, conflicts) =
-        (counts.executions.load(Ordering::Relaxed), counts.conflicts.load(Ordering::Relaxed));
+    let executions = counts.executions.load(Ordering::Relaxed);
+    let conflicts = counts.conflicts.load(Ordering::Relaxed);
     assert!(conflicts <= 10, "{conflicts} conflicts");
     assert!(executions <= 2 * 300, "{executions} executions");
 }

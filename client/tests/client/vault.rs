@@ -75,7 +75,8 @@ async fn client_of(cluster: &TestCluster, log: &str) -> Client {
 /// Clients of the logs `default` and `second`.
 async fn two_logs(cluster: &TestCluster) -> (Client, Client) {
     let first = cluster.client(NoDatabase::newest()).await;
-    let (name, settings) = ("second".to_owned(), LogSettings::default());
+    let name = "second".to_owned();
+    let settings = LogSettings::default();
     let log = Log { name, partitions: 1, replicas: 1, settings };
     first.operate(OperatorRequest::CreateLog { log }).await.unwrap();
     (first, client_of(cluster, "second").await)
@@ -87,7 +88,8 @@ async fn id_of(client: &Client) -> String {
 
 /// Returns sections of the golden file, for these two logs.
 async fn golden(first: &Client, second: &Client, sections: &[&str]) -> Entries {
-    let (first, second) = (id_of(first).await, id_of(second).await);
+    let first = id_of(first).await;
+    let second = id_of(second).await;
     let mut text = GOLDEN.to_owned();
     for (placeholder, id) in [("FIRST", &first), ("SECOND", &second)] {
         // A position has no leading zeros.
@@ -114,7 +116,8 @@ fn refusal<T: std::fmt::Debug>(outcome: Result<T, VaultError>) -> String {
 #[tokio::test(start_paused = true)]
 async fn a_thousand_persons_take_a_few_operations_of_the_key_store() {
     let cluster = TestCluster::start();
-    let (client, keys) = (cluster.client(NoDatabase::newest()).await, Keys::default());
+    let client = cluster.client(NoDatabase::newest()).await;
+    let keys = Keys::default();
     let vault = client.vault(keys.clone());
     vault.erase("7").await.unwrap();
     vault.replay().await.unwrap();
@@ -145,10 +148,12 @@ async fn a_thousand_persons_take_a_few_operations_of_the_key_store() {
 #[tokio::test(start_paused = true)]
 async fn a_bulk_call_applies_the_erasures_that_a_restored_key_store_lacks() {
     let cluster = TestCluster::start();
-    let (client, keys) = (cluster.client(NoDatabase::newest()).await, Keys::default());
+    let client = cluster.client(NoDatabase::newest()).await;
+    let keys = Keys::default();
     let vault = client.vault(keys.clone());
     let encrypted = vault.encrypt_many(&[("a", "1"), ("b", "2")]).await.unwrap();
-    let (texts, backup) = (Vec::from_iter(encrypted.into_iter().flatten()), keys.lock().clone());
+    let texts = Vec::from_iter(encrypted.into_iter().flatten());
+    let backup = keys.lock().clone();
     cluster.client(NoDatabase::newest()).await.vault(keys.clone()).erase("a").await.unwrap();
     *keys.lock() = backup;
     assert_eq!(vault.decrypt_many(&texts).await.unwrap(), [None, Some(b"2".to_vec())]);
@@ -158,8 +163,10 @@ async fn a_bulk_call_applies_the_erasures_that_a_restored_key_store_lacks() {
 #[tokio::test(start_paused = true)]
 async fn logs_that_share_a_key_store_keep_their_persons_apart_also_after_a_rename() {
     let cluster = TestCluster::start();
-    let ((first, second), keys) = (two_logs(&cluster).await, Keys::default());
-    let (one, two) = (first.vault(keys.clone()), second.vault(keys.clone()));
+    let (first, second) = two_logs(&cluster).await;
+    let keys = Keys::default();
+    let one = first.vault(keys.clone());
+    let two = second.vault(keys.clone());
     let of_one = [one.encrypt("17", "1").await.unwrap(), one.encrypt("18", "1").await.unwrap()];
     let of_two = [two.encrypt("17", "2").await.unwrap(), two.encrypt("18", "2").await.unwrap()];
     one.erase("17").await.unwrap();
@@ -180,7 +187,8 @@ async fn a_key_store_of_0_1_2_keeps_its_entries_and_gains_a_second_log() {
     let (first, second) = two_logs(&cluster).await;
     let keys = Keys::with(golden(&first, &second, &["0.1.2"]).await);
     let values = golden(&first, &second, &["values"]).await;
-    let (one, two) = (first.vault(keys.clone()), second.vault(keys.clone()));
+    let one = first.vault(keys.clone());
+    let two = second.vault(keys.clone());
     // The second log comes first, and must not take over the store.
     two.replay().await.unwrap();
     assert_eq!(one.decrypt(&values["first"]).await.unwrap().unwrap(), b"value");
@@ -225,7 +233,8 @@ async fn logs_that_shared_their_persons_under_0_1_2_keep_their_values_and_can_be
 async fn a_log_that_the_key_store_has_forgotten_destroys_no_keys_of_another_log() {
     let cluster = TestCluster::start();
     let (first, second) = two_logs(&cluster).await;
-    let (new, adopted) = (Keys::default(), Keys::with(golden(&first, &second, &["0.1.2"]).await));
+    let new = Keys::default();
+    let adopted = Keys::with(golden(&first, &second, &["0.1.2"]).await);
     first.vault(new.clone()).encrypt("p1", "").await.unwrap();
     // Both stores are as if restored from before the second log used them.
     second.advance_consumer(P, "erasures", Mark::NONE).await.unwrap();
@@ -250,8 +259,10 @@ async fn a_log_that_the_key_store_has_forgotten_destroys_no_keys_of_another_log(
 async fn an_erasure_in_a_copied_log_fails_until_it_reaches_the_keys_of_the_original() {
     for is_encoded in [false, true] {
         let cluster = TestCluster::start();
-        let ((original, copy), keys) = (two_logs(&cluster).await, Keys::default());
-        let (one, two) = (original.vault(keys.clone()), copy.vault(keys.clone()));
+        let (original, copy) = two_logs(&cluster).await;
+        let keys = Keys::default();
+        let one = original.vault(keys.clone());
+        let two = copy.vault(keys.clone());
         let secret = one.encrypt("17", "ada").await.unwrap();
         // A service may use the new log before the backup is restored.
         two.replay().await.unwrap();
@@ -282,12 +293,15 @@ async fn an_erasure_in_a_copied_log_fails_until_it_reaches_the_keys_of_the_origi
 #[tokio::test(start_paused = true)]
 async fn a_log_that_is_no_copy_erases_an_id_that_only_another_log_has() {
     let cluster = TestCluster::start();
-    let ((first, second), keys) = (two_logs(&cluster).await, Keys::default());
-    let (one, two) = (first.vault(keys.clone()), second.vault(keys.clone()));
+    let (first, second) = two_logs(&cluster).await;
+    let keys = Keys::default();
+    let one = first.vault(keys.clone());
+    let two = second.vault(keys.clone());
     let secrets = [one.encrypt("17", "").await.unwrap(), one.encrypt("18", "").await.unwrap()];
     second.append(P, AppendRequest::new("plain")).await.unwrap();
     let id = id_of(&second).await;
-    let (declaration, progress) = (format!("{id}.searched"), format!("searched.{id}.0"));
+    let declaration = format!("{id}.searched");
+    let progress = format!("searched.{id}.0");
     assert!(refusal(two.erase("17").await).contains(&declaration));
     assert_eq!(keys.lock()[&progress], "1");
     keys.insert(&declaration, "trusted").await.unwrap();

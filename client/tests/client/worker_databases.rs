@@ -40,7 +40,8 @@ impl ClientCallbacks for Database {
 
 #[tokio::test(start_paused = true)]
 async fn a_process_whose_apply_is_blocked_keeps_its_job_and_gives_up_those_it_cannot_start() {
-    let ((cluster, client, other), database) = (start(options()).await, Database::default());
+    let (cluster, client, other) = start(options()).await;
+    let database = Database::default();
     let blocked = cluster.client(database.clone()).await.worker(options()).await.unwrap();
     order(&client, "a", "a1").await;
     let job = expect(&blocked, "a1").await;
@@ -58,7 +59,8 @@ async fn a_process_whose_apply_is_blocked_keeps_its_job_and_gives_up_those_it_ca
 
 #[tokio::test(start_paused = true)]
 async fn no_job_starts_or_commits_while_the_database_lacks_its_transaction() {
-    let ((cluster, client, _), database) = (start(options()).await, Database::default());
+    let (cluster, client, _) = start(options()).await;
+    let database = Database::default();
     let worker = cluster.client(database.clone()).await.worker(options()).await.unwrap();
     for key in ["a", "b"] {
         order(&client, key, key).await;
@@ -80,7 +82,8 @@ async fn no_job_starts_or_commits_while_the_database_lacks_its_transaction() {
 
 #[tokio::test(start_paused = true)]
 async fn a_result_is_dropped_if_a_decision_was_the_first_to_notice_that_the_database_went_back() {
-    let ((cluster, client, _), database) = (start(options()).await, Database::default());
+    let (cluster, client, _) = start(options()).await;
+    let database = Database::default();
     let service = cluster.client(database.clone()).await;
     let worker = service.worker(options()).await.unwrap();
     order(&client, "a", "a").await;

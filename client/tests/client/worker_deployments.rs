@@ -75,7 +75,8 @@ async fn a_close_reports_whether_the_cluster_has_confirmed_all_results() {
 
 #[tokio::test(start_paused = true)]
 async fn a_close_ends_if_an_outage_leaves_a_final_decision_in_doubt() {
-    let (timeout, lease) = (20 * SECOND, 3 * SECOND);
+    let timeout = 20 * SECOND;
+    let lease = 3 * SECOND;
     let (cluster, client, worker) = start(options().timeout(timeout).lease(lease)).await;
     order(&client, "a", "last").await;
     let job = expect(&worker, "last").await;
@@ -83,7 +84,8 @@ async fn a_close_ends_if_an_outage_leaves_a_final_decision_in_doubt() {
         sleep(SECOND).await;
         Ok(builder.commit(()))
     });
-    let (completion, began) = (job.complete(None), Instant::now());
+    let completion = job.complete(None);
+    let began = Instant::now();
     sleep(SECOND / 2).await;
     cluster.suspend_feeds();
     sleep(SECOND).await;
@@ -248,7 +250,8 @@ async fn a_worker_starts_without_a_partition_that_is_down() {
 
 #[tokio::test(start_paused = true)]
 async fn a_partition_that_was_down_skips_no_event_since_the_workers_creation() {
-    let (down, at_end) = (PartitionId(1), || options().start(WorkerStart::End));
+    let down = PartitionId(1);
+    let at_end = || options().start(WorkerStart::End);
     let (cluster, client, node) = unreplicated(down).await;
     order_in(&client, down, "before").await;
     cluster.advance_clock(10 * SECOND).await;
@@ -300,7 +303,8 @@ async fn a_partition_that_was_down_since_the_workers_creation_runs_no_past_event
 #[tokio::test(start_paused = true)]
 async fn a_partition_that_has_its_own_processes_starts_with_the_current_definition() {
     let (cluster, client, _) = unreplicated(P).await;
-    let (own, newer) = (PartitionId(1), || options().event("refund"));
+    let own = PartitionId(1);
+    let newer = || options().event("refund");
     client.append(own, AppendRequest::new("refund").event("refund")).await.unwrap();
     client.set_partitions([P].into_iter().collect()).await.unwrap();
     for release in [options(), newer()] {

@@ -53,7 +53,9 @@ async fn a_job_that_kills_its_process_is_parked_and_no_other() {
 #[tokio::test(start_paused = true)]
 async fn a_result_that_keeps_conflicting_backs_off_and_fails() {
     let (_cluster, client, worker) = start(options().attempts(2)).await;
-    let (lock, began, mut attempts) = (LockId::new("stock", 1), Instant::now(), Vec::new());
+    let lock = LockId::new("stock", 1);
+    let began = Instant::now();
+    let mut attempts = Vec::new();
     order(&client, "a", "a1").await;
     for _ in 0..32 {
         let job = expect(&worker, "a1").await;

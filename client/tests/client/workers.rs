@@ -58,7 +58,8 @@ async fn a_parked_job_holds_up_only_its_key() {
     let id = order(&client, "a", "a1").await;
     order(&client, "a", "a2").await;
     let first = expect(&worker, "a1").await;
-    let (key, failed_at) = (first.id(), Instant::now());
+    let key = first.id();
+    let failed_at = Instant::now();
     first.fail("é".repeat(1000)).await.unwrap();
     let second = expect(&worker, "a1").await;
     assert!(failed_at.elapsed() >= SECOND);
@@ -88,7 +89,8 @@ async fn a_parked_job_holds_up_only_its_key() {
 async fn a_dead_process_and_a_hung_handler_lose_their_job() {
     let (_cluster, client, worker) = start(options()).await;
     order(&client, "a", "a1").await;
-    let (of_dead, died_at) = (expect(&worker, "a1").await, Instant::now());
+    let of_dead = expect(&worker, "a1").await;
+    let died_at = Instant::now();
     drop(worker);
     let worker = client.worker(options().timeout(SECOND)).await.unwrap();
     let hung = expect(&worker, "a1").await;
@@ -146,7 +148,8 @@ async fn a_lock_decides_between_cancelling_and_firing() {
     client.append(P, timers[0].cancel()).await.unwrap();
     expect_none(&worker).await;
     cluster.advance_clock(9000 * SECOND).await;
-    let (b, c) = (expect(&worker, "b").await, expect(&worker, "c").await);
+    let b = expect(&worker, "b").await;
+    let c = expect(&worker, "c").await;
     let before = client.append(P, timers[1].cancel()).await.unwrap().mark();
     assert_eq!(b.complete(Some(done())).await, Err(JobError::Lost));
     c.complete(Some(timers[2].at(SystemTime::UNIX_EPOCH, "again"))).await.unwrap();

@@ -46,7 +46,8 @@ pub(super) struct Base {
 
 impl Base {
     pub(super) fn new(id: ClientId, config: ClientConfig, seed: u64) -> Self {
-        let (random, cluster) = (Random::new(seed), config.cluster);
+        let random = Random::new(seed);
+        let cluster = config.cluster;
         Self {
             id,
             config,

@@ -265,8 +265,10 @@ impl Links {
         let conn = ConnectionId::dialed(self.dials);
         base.push(ClientEffect::Connect { conn, address: address.clone() });
         let state = LinkState::Dialing;
-        let (heard, version) = (base.now, Version::OLDEST);
-        let (pinged, is_resolving) = (false, false);
+        let heard = base.now;
+        let version = Version::OLDEST;
+        let pinged = false;
+        let is_resolving = false;
         let link = Link { address, expected, state, heard, pinged, version, is_resolving };
         self.links.insert(conn, link);
         base.wake_by(base.now + SILENCE);

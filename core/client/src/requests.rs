@@ -204,7 +204,8 @@ impl Requests {
         let Some(What::Fetch { partition, id, .. }) = self.sent(conn, number) else {
             return Ok(());
         };
-        let (partition, id) = (*partition, *id);
+        let partition = *partition;
+        let id = *id;
         match RecordView::parse(&payload) {
             Ok((record, [])) if record.id() == id && record.req_id().partition == partition => {
                 self.end(base, number, Ok(Answer::Record(payload)));

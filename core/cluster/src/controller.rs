@@ -395,7 +395,8 @@ fn level(
     processes: &Processes,
 ) -> Option<MetadataEntry> {
     let Shift { partition, from, to, wanted } = leveling::next(directory, processes)?;
-    let (from, to) = (from.node, to.node);
+    let from = from.node;
+    let to = to.node;
     let text = format!("a replica moves from {from} to {to}, another shard of the same process");
     cx.report(Level::Info, Some(partition), text);
     Some(healing::target(partition, wanted))
@@ -446,7 +447,8 @@ fn create_partitions(
         let first = partition.0 as usize % members.len();
         members.rotate_left(first);
         let creation = CreationId(cx.random.bits());
-        let (version, replicas) = (SetVersion::FIRST, ReplicaSet(members));
+        let version = SetVersion::FIRST;
+        let replicas = ReplicaSet(members);
         let meta = PartitionMeta { creation, version, replicas };
         // It grows even if the controller ends between the two.
         growth.into_iter().chain([MetadataEntry::Partition(partition, meta)])

@@ -127,7 +127,8 @@ pub fn answer_text(answer: &ReplicaAnswer) -> String {
     match answer {
         ReplicaAnswer::Opened { normal, log, low_water, damaged, .. } => {
             let normal = normal.as_ref().map_or_else(|| "none".to_owned(), short);
-            let (log, damaged) = (summary_text(log), damaged_text(damaged));
+            let log = summary_text(log);
+            let damaged = damaged_text(damaged);
             format!("opened: normal {normal}, log {log}, low water {low_water}{damaged}")
         }
         ReplicaAnswer::Fenced { promise } => format!("fenced by {}", short(promise)),

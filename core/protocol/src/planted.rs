@@ -58,9 +58,11 @@ pub struct PlantedBug {
 impl PlantedBug {
     #[doc(hidden)]
     pub const fn named(name: &'static str) -> Self {
-        let (mut id, mut rest) = (0xcbf2_9ce4_8422_2325_u64, name.as_bytes());
+        let mut id = 0xcbf2_9ce4_8422_2325_u64;
+        let mut rest = name.as_bytes();
         while let [byte, later @ ..] = rest {
-            (id, rest) = ((id ^ *byte as u64).wrapping_mul(0x100_0000_01b3), later);
+            id = (id ^ *byte as u64).wrapping_mul(0x100_0000_01b3);
+            rest = later;
         }
         Self { name, id }
     }

@@ -72,7 +72,8 @@ impl Page {
 impl Search {
     /// All transactions of a log that match, oldest first.
     pub fn new(query: Query) -> Self {
-        let (after, upto) = (Mark::NONE, Mark::before(TransactionId(u64::MAX)));
+        let after = Mark::NONE;
+        let upto = Mark::before(TransactionId(u64::MAX));
         Self { query, with_readers: false, after, upto, order: Order::default(), limit: u64::MAX }
     }
 

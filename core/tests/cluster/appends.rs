@@ -13,7 +13,8 @@ use crate::rig::{Mounted, Rig};
 fn a_record_computed_beyond_the_log_is_refused_for_good() {
     let mut rig = Rig::new(3);
     let client = Mounted::new(&mut rig);
-    let (none, first) = (Mark::NONE, Mark::at(TransactionId(0)));
+    let none = Mark::NONE;
+    let first = Mark::at(TransactionId(0));
     let refusals = |heard: Vec<(ServerReply, Bytes)>| -> Vec<_> {
         let refused = heard.into_iter().filter_map(|(reply, _)| match reply {
             ServerReply::AppendRefused { first, last, reason, .. } => Some((first, last, reason)),

@@ -48,8 +48,10 @@ fn a_client_of_an_older_protocol_version_gets_no_attachment() {
 fn reports_of_a_client_count_once_expire_and_move_nothing() {
     let mut rig = Rig::new(3);
     let owner = Mounted::new(&mut rig).owner;
-    let (server, other) = (NodeId(owner as u32 + 1), (owner + 1) % 3);
-    let (session, conn) = (rig.partition().session, rig.dial(other));
+    let server = NodeId(owner as u32 + 1);
+    let other = (owner + 1) % 3;
+    let session = rig.partition().session;
+    let conn = rig.dial(other);
     for node in [server, NodeId(99)].repeat(10) {
         let report = encode(&node, Some(Version::NEWEST));
         rig.ask(other, conn, ClientRequest::Standing { call: 0 }, report);

@@ -49,8 +49,12 @@ fn a_frame_of_very_many_records_ends_its_connection() {
     let client = Mounted::new(&mut rig);
     let mut run = RunWriter::new(Encoding::Bundled);
     for sequence in 0..=131_072 {
-        let (req_id, computed_at) = (client.req_id(sequence), Mark::NONE);
-        let (header, locks, labels, data) = (0, &[][..], Labels::NONE, &[][..]);
+        let req_id = client.req_id(sequence);
+        let computed_at = Mark::NONE;
+        let header = 0;
+        let locks = &[][..];
+        let labels = Labels::NONE;
+        let data = &[][..];
         let record = NewRecord { req_id, header, computed_at, locks, labels, data };
         run.push_new(&record, &Limits::default()).expect("it is small");
     }

@@ -51,7 +51,8 @@ fn recover(rig: &mut Rig) {
     rig.kill(1);
     rig.kill(2);
     rig.run(Duration::from_secs(20));
-    let (partition, version) = (PARTITION, rig.status(0).cluster.partitions[0].version);
+    let partition = PARTITION;
+    let version = rig.status(0).cluster.partitions[0].version;
     let recover = OperatorRequest::Recover { partition, survivors: vec![NodeId(1)], version };
     assert_eq!(rig.operate(0, recover), Ok(()));
     rig.run(Duration::from_secs(10));
@@ -62,8 +63,11 @@ fn recover(rig: &mut Rig) {
 fn mount(rig: &mut Rig, after: Mark, log: Option<CreationId>) -> Result<CreationId, MountRefusal> {
     let view = rig.status(0).cluster.partitions.remove(0);
     let owner = view.owner.expect("it has a server").0 as usize - 1;
-    let (generation, mount) = (view.generation, MountId(rig.now.0));
-    let (partition, mode, credit) = (PARTITION, FeedMode::Records, 1 << 20);
+    let generation = view.generation;
+    let mount = MountId(rig.now.0);
+    let partition = PARTITION;
+    let mode = FeedMode::Records;
+    let credit = 1 << 20;
     let conn = rig.dial(owner);
     let request =
         ClientRequest::MountLog { partition, generation, mount, after, mode, credit, log };
@@ -79,7 +83,9 @@ fn mount(rig: &mut Rig, after: Mark, log: Option<CreationId>) -> Result<Creation
 }
 
 fn audited(id: u64, log: Option<CreationId>, back_from: Option<Mark>) -> OperatorRequest {
-    let (partition, consumer, mark) = (PARTITION, "audit".to_owned(), mark(id));
+    let partition = PARTITION;
+    let consumer = "audit".to_owned();
+    let mark = mark(id);
     OperatorRequest::SetConsumer { partition, consumer, mark, log, back_from }
 }
 
@@ -203,7 +209,8 @@ fn a_consumer_of_the_former_log_holds_back_what_it_can_not_have_applied() {
     let (mut rig, former) = grown(Version::NEWEST);
     // Its server is gone before it tells others what is committed.
     let owner = rig.server_known_to(0);
-    let (call, request) = (u64::MAX, audited(49, Some(former), None));
+    let call = u64::MAX;
+    let request = audited(49, Some(former), None);
     let conn = rig.dial(owner);
     rig.ask(owner, conn, ClientRequest::Operate { call, request }, Bytes::new());
     recover(&mut rig);
@@ -246,7 +253,8 @@ fn a_log_that_kept_its_name_would_take_marks_of_what_is_lost() {
 fn the_hold_of_request_names_goes_back_to_the_fork_and_then_advances_again() {
     let (mut rig, _) = grown(Version::NEWEST);
     let window = Duration::from_secs(120);
-    let (partition, consumer) = (PARTITION, name_hold(window));
+    let partition = PARTITION;
+    let consumer = name_hold(window);
     let expire = OperatorRequest::AdvanceConsumer { partition, consumer, mark: mark(49) };
     // The server is gone before it tells the survivor what is committed.
     let owner = rig.server_known_to(0);

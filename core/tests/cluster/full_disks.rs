@@ -43,7 +43,8 @@ fn a_partition_opens_without_the_record_that_no_quorum_has_room_for() {
 fn trims_reach_a_replica_that_has_no_room_to_catch_up() {
     let mut rig = restarted_while_full(false);
     for start in [mark(5), mark(15)] {
-        let (server, partition) = (rig.server_known_to(0), PartitionId(0));
+        let server = rig.server_known_to(0);
+        let partition = PartitionId(0);
         assert_eq!(rig.operate(server, OperatorRequest::Trim { partition, start }), Ok(()));
         rig.run(Duration::from_secs(1));
         assert_eq!([0, 1, 2].map(|index| rig.inspect(index).replicas[0].start), [start; 3]);

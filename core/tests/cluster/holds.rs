@@ -33,7 +33,8 @@ fn mark(id: u64) -> Mark {
 }
 
 fn advance(consumer: &str, id: u64) -> OperatorRequest {
-    let (consumer, mark) = (consumer.to_owned(), mark(id));
+    let consumer = consumer.to_owned();
+    let mark = mark(id);
     OperatorRequest::AdvanceConsumer { partition: PARTITION, consumer, mark }
 }
 
@@ -47,7 +48,8 @@ fn claim_all(consumer: &str) -> OperatorRequest {
 }
 
 fn claim(consumer: &str, archive: ArchiveId, is_whole: bool) -> OperatorRequest {
-    let (consumer, hold) = (consumer.to_owned(), ArchiveHold { archive, is_whole });
+    let consumer = consumer.to_owned();
+    let hold = ArchiveHold { archive, is_whole };
     let change = HoldsChange::Archive { log: LogId::DEFAULT, consumer, terms: hold };
     OperatorRequest::ChangeTerms { change }
 }

@@ -29,7 +29,8 @@ fn hang_follower(rig: &mut Rig) -> (Mounted, usize) {
 fn a_hung_disk_is_timed_logged_and_known_to_all_nodes_until_it_answers() {
     let mut rig = Rig::new(3);
     let (client, follower) = hang_follower(&mut rig);
-    let (node, began) = (NodeId(follower as u32 + 1), rig.now);
+    let node = NodeId(follower as u32 + 1);
+    let began = rig.now;
     // More commits than the server keeps samples of.
     for id in 1..100 {
         rig.run(SECOND / 4);

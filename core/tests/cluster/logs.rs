@@ -31,7 +31,8 @@ fn a_node_that_knows_no_logs_stays_out_of_a_cluster_that_has_one() {
 fn a_node_rests_when_its_cluster_is_deleted_while_a_name_is_kept_back() {
     let mut rig = Rig::new(3);
     rig.run(Duration::from_secs(5));
-    let (name, settings) = ("orders".to_owned(), LogSettings::default());
+    let name = "orders".to_owned();
+    let settings = LogSettings::default();
     let log = Log { name: name.clone(), partitions: 1, replicas: 3, settings };
     for request in [
         OperatorRequest::CreateLog { log },
@@ -48,7 +49,8 @@ fn a_node_rests_when_its_cluster_is_deleted_while_a_name_is_kept_back() {
 fn a_clock_jump_does_not_free_a_name_early() {
     let mut rig = Rig::new(1);
     rig.run(Duration::from_secs(5));
-    let (name, settings) = ("orders".to_owned(), LogSettings::default());
+    let name = "orders".to_owned();
+    let settings = LogSettings::default();
     let log = Log { name: name.clone(), partitions: 1, replicas: 1, settings };
     let create = OperatorRequest::CreateLog { log };
     assert_eq!(rig.operate(0, create.clone()), Ok(()));

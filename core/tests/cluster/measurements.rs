@@ -216,7 +216,8 @@ fn consumers_are_as_far_behind_as_the_oldest_record_that_they_have_not_applied()
     }
     let client = Mounted::new(&mut rig);
     let advance = |rig: &mut Rig, name: &str, mark| {
-        let (partition, consumer) = (client.partition, name.to_owned());
+        let partition = client.partition;
+        let consumer = name.to_owned();
         let advance = OperatorRequest::AdvanceConsumer { partition, consumer, mark };
         assert_eq!(rig.operate(client.owner, advance), Ok(()));
     };

@@ -275,7 +275,8 @@ fn a_cluster_that_has_shrunk_bears_as_many_losses_as_one_that_was_always_small()
     rig.kill(1);
     rig.run(Duration::from_secs(5));
     let prefer = |preferred| {
-        let (node, partitions) = (NodeId(1), vec![PARTITION]);
+        let node = NodeId(1);
+        let partitions = vec![PARTITION];
         OperatorRequest::Prefer { node, partitions, preferred }
     };
     assert_eq!(rig.operate(0, prefer(true)), Ok(()), "{:?}", rig.reports);

@@ -150,8 +150,10 @@ fn a_mount_that_is_behind_ends_when_what_it_needs_is_trimmed() {
     client.grow(&mut rig, 0, 100);
     let conn = rig.dial(client.owner);
     let generation = waltz_core::id::Generation(1);
-    let (mode, after) = (waltz_core::wire::FeedMode::Records, Mark::NONE);
-    let (mount, partition) = (MountId(9), client.partition);
+    let mode = waltz_core::wire::FeedMode::Records;
+    let after = Mark::NONE;
+    let mount = MountId(9);
+    let partition = client.partition;
     let slow = ClientRequest::Mount { partition, generation, mount, after, mode, credit: 0 };
     rig.ask(client.owner, conn, slow, Bytes::new());
     rig.heard.clear();
@@ -195,7 +197,8 @@ fn consumers_are_not_overtaken_and_outlive_their_server() {
     }
     assert_eq!(rig.partition().start, mark(99), "held back again");
     let gone = |consumer: &str| {
-        let (partition, consumer) = (PARTITION, consumer.to_owned());
+        let partition = PARTITION;
+        let consumer = consumer.to_owned();
         OperatorRequest::RemoveConsumer { partition, consumer }
     };
     assert_eq!(rig.operate(client.owner, advance("audit", 120)), Ok(()));
@@ -208,7 +211,8 @@ fn consumers_are_not_overtaken_and_outlive_their_server() {
 fn a_log_is_kept_as_its_retention_holds_require() {
     let mut rig = Rig::with(3, 3, |config| config.partition.retention.bytes = Some(1));
     let change = |change| OperatorRequest::ChangeTerms { change };
-    let (log, logs) = (LogId::DEFAULT, [LogId::DEFAULT].into());
+    let log = LogId::DEFAULT;
+    let logs = [LogId::DEFAULT].into();
     assert_eq!(rig.operate(1, change(HoldsChange::Hold { logs })), Ok(()));
     let client = Mounted::new(&mut rig);
     for ten in 0..3 {

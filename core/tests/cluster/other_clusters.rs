@@ -29,7 +29,8 @@ fn is_told(rig: &Rig, text: &str) -> bool {
 }
 
 fn create(rig: &mut Rig, index: usize, name: &str) -> Result<(), OperatorRefusal> {
-    let (name, settings) = (name.to_owned(), LogSettings::default());
+    let name = name.to_owned();
+    let settings = LogSettings::default();
     let log = Log { name, partitions: 1, replicas: 1, settings };
     rig.operate(index, OperatorRequest::CreateLog { log })
 }
@@ -91,7 +92,8 @@ fn two_clusters_with_the_same_node_id_may_swap_their_addresses() {
     for pause in [Duration::ZERO, FORMED] {
         let mut rig = Rig::with(2, 1, |config| {
             let shape = ControllerConfig::new(1, 1, 1).expect("one node is enough");
-            (config.node, config.coordinator) = (NodeId(1), CoordinatorAt::Here(shape));
+            config.node = NodeId(1);
+            config.coordinator = CoordinatorAt::Here(shape);
         });
         rig.run(FORMED);
         let names = ["orders", "payments"];

@@ -10,7 +10,8 @@ use crate::rig::{Mounted, Rig};
 /// Replays every node's recording; returns the numbers of their first inputs.
 fn assert_all_replay(rig: &Rig) -> Vec<u64> {
     let firsts = rig.recordings().map(|(node, recording)| {
-        let (first, inputs) = (recording.first(), recording.len());
+        let first = recording.first();
+        let inputs = recording.len();
         assert!(inputs > 100, "{inputs} inputs");
         let mut replay = recording.replay();
         let differences: Vec<_> = replay.by_ref().filter(Played::differs).collect();

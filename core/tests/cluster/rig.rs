@@ -316,7 +316,9 @@ impl Rig {
         for input in host.inputs.drain(..).chain([Input::EndOfTurn]) {
             recorded.recorder.step(&mut recorded.node, self.now, input, &mut effects);
         }
-        let (mut durable, mut places, mut stopped) = (None, Vec::new(), false);
+        let mut durable = None;
+        let mut places = Vec::new();
+        let mut stopped = false;
         for effect in effects {
             match effect {
                 Effect::Append { entry: Entry { head, body }, ticket } => {
@@ -593,7 +595,8 @@ impl Mounted {
         let PartitionView { partition, generation, owner, .. } = view.partitions[0];
         let owner = owner.unwrap().0 as usize - 1;
         let conn = rig.dial(owner);
-        let (mode, credit) = (FeedMode::Records, 1 << 20);
+        let mode = FeedMode::Records;
+        let credit = 1 << 20;
         let mount = ClientRequest::Mount { partition, generation, mount, after, mode, credit };
         rig.ask(owner, conn, mount, Bytes::new());
         (owner, conn, partition, generation)

@@ -40,9 +40,11 @@ fn seconds_with(
     output: &MetadataQuorumOutput,
     mut step: impl FnMut(u64, &mut Context<'_>, &mut MetadataQuorumOutputs),
 ) -> Vec<u64> {
-    let (random, tickets) = (&mut Random::new(1), &mut Tickets::default());
+    let random = &mut Random::new(1);
+    let tickets = &mut Tickets::default();
     let has_output = |second: &u64| {
-        let (now, effects) = (Time::ZERO + Duration::from_secs(*second), &mut Vec::new());
+        let now = Time::ZERO + Duration::from_secs(*second);
+        let effects = &mut Vec::new();
         let mut outputs = MetadataQuorumOutputs::new();
         step(*second, &mut Context { now, time: None, random, tickets, effects }, &mut outputs);
         outputs.news.contains(output)

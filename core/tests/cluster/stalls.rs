@@ -33,7 +33,8 @@ fn report(service: &str, partition: u32, count: usize) -> StallReport {
 }
 
 fn send(rig: &mut Rig, report: &StallReport) {
-    let (conn, payload) = (rig.dial(0), encode(report, Some(Version::NEWEST)));
+    let conn = rig.dial(0);
+    let payload = encode(report, Some(Version::NEWEST));
     rig.ask(0, conn, ClientRequest::Standing { call: REPORT_CALL }, payload);
 }
 

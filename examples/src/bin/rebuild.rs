@@ -73,7 +73,8 @@ impl SqlApply<Sqlite> for Meters {
 async fn main() -> anyhow::Result<()> {
     let Arguments { node, database, copy, readings } = Arguments::parse();
     let config = own_log(&node, "meters").await?;
-    let (first, second) = (open(&database).await?, open(&copy).await?);
+    let first = open(&database).await?;
+    let second = open(&copy).await?;
     let client = Client::connect(config.clone(), first.clone()).await?;
     append(&client, readings).await?;
     client.flush().await?;

@@ -27,7 +27,8 @@ struct Arguments {
 async fn main() -> anyhow::Result<()> {
     let Arguments { node, orders, commands } = Arguments::parse();
     let client = Client::connect(own_log(&node, "tickets").await?, NoDatabase::newest()).await?;
-    let (office, began) = (BoxOffice::new(&client), Instant::now());
+    let office = BoxOffice::new(&client);
+    let began = Instant::now();
     if commands {
         for line in std::io::stdin().lines() {
             println!("{}", commands::answer(&office, &line?).await);
@@ -44,7 +45,8 @@ async fn main() -> anyhow::Result<()> {
             } => println!("{:6} sold so far", report?.sold),
         }
     }
-    let (took, report) = (began.elapsed(), rush::audit(&client, &office).await?);
+    let took = began.elapsed();
+    let report = rush::audit(&client, &office).await?;
     println!("{:6} sold and {} returned, in {took:.1?}", report.sold, report.returned);
     println!("ok    no seat is sold twice, and the money adds up");
     Ok(())

@@ -54,8 +54,8 @@ impl Store {
         connect: impl AsyncFnOnce(Database) -> Client,
     ) -> Result<Self, CallbackError> {
         sqlx::raw_sql(tables::SCHEMA).execute(&pool).await?;
-        let (keys, options) =
-            (SqlKeyStore::open(keys).await?, SqlOptions::default().trials("store"));
+        let keys = SqlKeyStore::open(keys).await?;
+        let options = SqlOptions::default().trials("store");
         let database = SqlCallbacks::with_options(pool, Applier::default(), options);
         database.migrate().await?;
         let client = connect(database.clone()).await;
@@ -94,7 +94,8 @@ impl TransactionContext for Decision {
     }
 
     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
-        let (customer, mut rows) = (self.customer, self.database.read(builder).await?);
+        let customer = self.customer;
+        let mut rows = self.database.read(builder).await?;
         let query = sqlx::query_scalar("SELECT wallet FROM customers WHERE id = $1").bind(customer);
         let wallet: Option<i64> = rows.fetch_optional(query).await?;
         let covers = |cents| (1..=wallet.unwrap_or(0)).contains(&cents);

@@ -25,7 +25,8 @@ async fn execute(office: &BoxOffice, line: &str) -> anyhow::Result<String> {
     let ok = |()| "ok".to_owned();
     let decided = match line.split(',').collect::<Vec<_>>()[..] {
         ["announce", show, seats, price] => {
-            let (seats, price) = (seats.parse()?, price.parse()?);
+            let seats = seats.parse()?;
+            let price = price.parse()?;
             office.shows.decide(show, move |it| Ok(it.announce(seats, price))).await.map(ok)
         }
         ["open", customer, money] => {

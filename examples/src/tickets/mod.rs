@@ -79,7 +79,8 @@ impl BoxOffice {
         let (ticket, price) =
             self.shows.read(show, move |show| (show.ticket(order), show.price)).await?;
         let Some(ticket) = ticket.filter(|ticket| ticket.stage.is_open()) else { return Ok(()) };
-        let (stage, keys) = (ticket.stage, [ticket.customer.as_str(), BOX_OFFICE]);
+        let stage = ticket.stage;
+        let keys = [ticket.customer.as_str(), BOX_OFFICE];
         let settle = move |[customer, _]: [&Account; 2]| match stage {
             Stage::Reserved => Ok(customer.pay(order, price)),
             _ => Ok(customer.refund(order, price)),

@@ -27,7 +27,8 @@ impl Report {
     /// When the log can't be read.
     pub async fn build(client: &Client) -> Result<Self, EntityError> {
         let shows = FeedOptions::new().query(Query::new().event(Show::KIND)).until_now();
-        let (mut feed, mut report) = (client.feed_all(Marks::default(), shows), Self::default());
+        let mut feed = client.feed_all(Marks::default(), shows);
+        let mut report = Self::default();
         while let Some(transaction) = feed.next().await {
             for (show, change) in Entities::<Show>::changes(&transaction?).await? {
                 report.count(show, &change);
@@ -43,7 +44,8 @@ impl Report {
             }
             ShowChange::Moved(_, Stage::Sold) => self.sold += 1,
             ShowChange::Moved(_, Stage::Returned) => {
-                (self.sold, self.returned) = (self.sold - 1, self.returned + 1);
+                self.sold = self.sold - 1;
+                self.returned = self.returned + 1;
             }
             ShowChange::Moved(order, Stage::Released) => {
                 self.seats.retain(|(of, _), holder| (of, *holder) != (&show, order));

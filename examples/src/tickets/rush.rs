@@ -30,7 +30,8 @@ pub async fn run(office: &BoxOffice, orders: Order) -> anyhow::Result<()> {
     }
     let mut customers = JoinSet::new();
     for customer in 0..CUSTOMERS {
-        let (office, name) = (office.clone(), format!("customer {customer}"));
+        let office = office.clone();
+        let name = format!("customer {customer}");
         customers.spawn(async move {
             answered(office.accounts.decide(&name, move |it| Ok(it.open(money(customer)))).await)?;
             for order in (customer..orders).step_by(CUSTOMERS as usize) {
@@ -58,7 +59,8 @@ fn answered<T>(result: Result<T, DecideError<Refusal>>) -> anyhow::Result<bool> 
 /// # Errors
 /// What does not.
 pub async fn audit(client: &Client, office: &BoxOffice) -> anyhow::Result<Report> {
-    let (report, takings) = (Report::build(client).await?, office.balance(BOX_OFFICE).await?);
+    let report = Report::build(client).await?;
+    let takings = office.balance(BOX_OFFICE).await?;
     ensure!(report.doubles == 0, "{} seats were sold twice", report.doubles);
     ensure!(takings == report.sold * PRICE, "{} tickets brought {takings}", report.sold);
     let mut spent = 0;

@@ -78,7 +78,8 @@ impl Entity for Show {
             }
             ShowChange::Reserved(order, ref customer, seat) => {
                 self.free.remove(&seat);
-                let (customer, stage) = (customer.clone(), Stage::Reserved);
+                let customer = customer.clone();
+                let stage = Stage::Reserved;
                 self.tickets.insert(order, Ticket { customer, seat, stage });
             }
             ShowChange::Moved(order, stage) => {

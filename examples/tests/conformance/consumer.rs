@@ -80,7 +80,8 @@ where
     for<'q> String: Encode<'q, DB> + Type<DB>,
     DB::Arguments: IntoArguments<DB>,
 {
-    let (partition, id) = (transaction.partition().0, id_of(transaction));
+    let partition = transaction.partition().0;
+    let id = id_of(transaction);
     let insert = |note: &str| {
         let columns = "partition_id, transaction_id, note";
         format!("INSERT INTO applied ({columns}) VALUES ({partition}, {id}, {note})")
@@ -132,9 +133,11 @@ where
     for<'r> (i64,): FromRow<'r, DB::Row>,
     DB::Arguments: IntoArguments<DB>,
 {
-    let (database, arguments) = (database.clone(), arguments.map(str::to_owned));
+    let database = database.clone();
+    let arguments = arguments.map(str::to_owned);
     let count_rows = move |mut builder: TransactionBuilder| {
-        let (database, [gate, outcome, query]) = (database.clone(), arguments.clone());
+        let database = database.clone();
+        let [gate, outcome, query] = arguments.clone();
         async move {
             let mut rows = database.read(&mut builder).await?;
             wait_at(&gate).await;
@@ -194,10 +197,12 @@ where
     for<'r> (i64,): FromRow<'r, DB::Row>,
     DB::Arguments: IntoArguments<DB>,
 {
-    let (database, header, arguments) =
-        (database.clone(), header.parse()?, arguments.map(str::to_owned));
+    let database = database.clone();
+    let header = header.parse()?;
+    let arguments = arguments.map(str::to_owned);
     let append_script = move |mut builder: TransactionBuilder| {
-        let (database, [lock, gate, reads, script]) = (database.clone(), arguments.clone());
+        let database = database.clone();
+        let [lock, gate, reads, script] = arguments.clone();
         async move {
             let mut rows = database.read(&mut builder).await?;
             wait_at(&gate).await;

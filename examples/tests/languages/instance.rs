@@ -39,8 +39,8 @@ impl Example {
 impl Site {
     pub(crate) async fn install(&self) -> anyhow::Result<()> {
         let [name, class, _] = self.example.names();
-        let (built, example) =
-            (root().join("bindings/target/dist"), root().join("examples").join(name));
+        let built = root().join("bindings/target/dist");
+        let example = root().join("examples").join(name);
         let mut files =
             vec![example.join(format!("{name}.py")), example.join(format!("{class}.java"))];
         files.extend(fs::read_dir(built)?.flatten().map(|entry| entry.path()));

@@ -49,7 +49,8 @@ async fn database(kind: Kind) -> anyhow::Result<(Server, String)> {
 }
 
 async fn run_suite(mut command: Command) -> anyhow::Result<()> {
-    let (postgres, mariadb) = (database(Kind::Postgres).await?, database(Kind::MariaDb).await?);
+    let postgres = database(Kind::Postgres).await?;
+    let mariadb = database(Kind::MariaDb).await?;
     command.env("WALTZ_TEST_POSTGRES", &postgres.1).env("WALTZ_TEST_MARIADB", &mariadb.1);
     run(command).await
 }

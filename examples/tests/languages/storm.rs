@@ -30,7 +30,8 @@ type Told = BTreeMap<(String, String), String>;
 #[ignore = "needs a wheel and a jar"]
 async fn three_languages_share_an_inventory_through_kills() -> anyhow::Result<()> {
     let kills = crate::kills(8, 24)?;
-    let (nodes, folder) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let nodes = tempfile::tempdir()?;
+    let folder = tempfile::tempdir()?;
     let (_server, url) = database(Kind::Postgres).await?;
     let pool = PgPool::connect(&url).await?;
     sqlx::raw_sql(include_str!("../../inventory/tables.sql")).execute(&pool).await?;
@@ -84,8 +85,9 @@ async fn shop(
     seed: u64,
     mut kills: mpsc::Receiver<()>,
 ) -> anyhow::Result<Told> {
-    let (mut instance, mut random, mut told) =
-        (site.start(language)?, Random::new(seed), Told::new());
+    let mut instance = site.start(language)?;
+    let mut random = Random::new(seed);
+    let mut told = Told::new();
     let stock = PRODUCTS.map(|product| format!("{product}={STOCK}")).join(",");
     let mut due = WAREHOUSES.map(|it| ("deliver", it, "first".to_owned(), stock.clone())).to_vec();
     let mut is_over = false;
@@ -113,7 +115,8 @@ async fn shop(
             due.push(("release", warehouse, name.clone(), String::new()));
         } else if due.is_empty() && !is_over {
             let mut any = |most: usize| random.bits() as usize % most;
-            let (first, counts) = (any(PRODUCTS.len()), [1 + any(6), 1 + any(6)]);
+            let first = any(PRODUCTS.len());
+            let counts = [1 + any(6), 1 + any(6)];
             let [one, other] = [first, (first + 1) % PRODUCTS.len()].map(|index| PRODUCTS[index]);
             let items = format!("{one}={},{other}={}", counts[0], counts[1]);
             let name = format!("{language}-{number}");
@@ -131,11 +134,13 @@ async fn shop(
 async fn verify(nodes: &[String], pool: &PgPool, told: &Told) -> anyhow::Result<usize> {
     let client = Client::connect(ClientConfig::new(nodes), NoDatabase::newest()).await?;
     let mut feed = client.feed_all(Marks::default(), FeedOptions::new().until_now());
-    let (mut states, mut free, mut count) = (Told::new(), BTreeMap::new(), 0);
+    let mut states = Told::new();
+    let mut free = BTreeMap::new();
+    let mut count = 0;
     while let Some(transaction) = feed.next().await {
         let transaction = transaction?;
-        let (event, data) =
-            (transaction.event().context("no event")?, transaction.data(&Utf8).await?);
+        let event = transaction.event().context("no event")?;
+        let data = transaction.data(&Utf8).await?;
         let [warehouse, name, items] = data.split(' ').collect::<Vec<_>>()[..] else {
             anyhow::bail!("{data} has other words");
         };

@@ -20,7 +20,8 @@ const PATIENCE: Duration = Duration::from_secs(120);
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a wheel and a jar"]
 async fn three_languages_sell_tickets_through_kills() -> anyhow::Result<()> {
-    let (nodes, folder) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let nodes = tempfile::tempdir()?;
+    let folder = tempfile::tempdir()?;
     let mut cluster = LocalCluster::start(&ClusterPlan::new(program(), nodes.path())).await?;
     let addresses = cluster.addresses();
     own_log(&addresses[0], "tickets").await?;
@@ -43,19 +44,22 @@ async fn three_languages_sell_tickets_through_kills() -> anyhow::Result<()> {
 
 async fn sell(site: &Site, cluster: &mut LocalCluster, client: &Client) -> anyhow::Result<()> {
     let [rust, java, python] = LANGUAGES.map(|language| site.start(language));
-    let (mut all, office) = ([rust?, java?, python?], BoxOffice::new(client));
+    let mut all = [rust?, java?, python?];
+    let office = BoxOffice::new(client);
     ask_all(&mut all, |number| format!("open,customer {number},{MONEY}")).await?;
     let rounds: usize = if crate::is_long() { 6 } else { 3 };
     for round in 0..rounds {
-        let (show, victim, first) = (format!("show {round}"), round % 3, 10 * round);
+        let show = format!("show {round}");
+        let victim = round % 3;
+        let first = 10 * round;
         let heir = (victim + 1 + round / 3) % 3;
         ask(&mut all[victim], &format!("announce,{show},3,{PRICE}")).await?;
         let unpaid = ask(&mut all[victim], &format!("buy,{show},{},nobody", first + 4)).await?;
         ensure!(unpaid == "no ticket", "a customer without money got {unpaid}");
 
         // An instance dies as soon as its reservation is in the log, and another language finishes the sale.
-        let (partition, buy) =
-            (office.shows.partition(&show), format!("buy,{show},{},customer 0", first + 3));
+        let partition = office.shows.partition(&show);
+        let buy = format!("buy,{show},{},customer 0", first + 3);
         let shows = FeedOptions::new().query(Query::new().event("show"));
         let mut feed = client.feed_with(partition, client.end_of(partition).await?, shows);
         tokio::select! {
@@ -80,7 +84,8 @@ async fn sell(site: &Site, cluster: &mut LocalCluster, client: &Client) -> anyho
         ask(&mut all[heir], &format!("refund,{show},{}", first + 3)).await?;
     }
 
-    let (report, rounds) = (Report::build(client).await?, rounds as i64);
+    let report = Report::build(client).await?;
+    let rounds = rounds as i64;
     ensure!(
         (report.sold, report.returned, report.doubles) == (2 * rounds, rounds, 0),
         "{report:?}"
@@ -89,8 +94,8 @@ async fn sell(site: &Site, cluster: &mut LocalCluster, client: &Client) -> anyho
     let mut total = 0;
     for account in ["box office", "customer 0", "customer 1", "customer 2"] {
         let line = format!("balance,{account}");
-        let (balance, told) =
-            (commands::answer(&office, &line).await, ask_all(&mut all, |_| line.clone()).await?);
+        let balance = commands::answer(&office, &line).await;
+        let told = ask_all(&mut all, |_| line.clone()).await?;
         ensure!(told.iter().all(|one| *one == balance), "{account} has {balance}, not {told:?}");
         total += balance.parse::<i64>()?;
     }

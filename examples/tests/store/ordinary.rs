@@ -12,7 +12,8 @@ const ADA: u32 = 7;
 const BO: u32 = 8;
 
 async fn with_store(test: impl AsyncFnOnce(&Store)) {
-    let (directory, cluster) = (tempfile::tempdir().unwrap(), TestCluster::start());
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = TestCluster::start();
     let [pool, keys] = ["store", "keys"].map(|name| {
         let file = SqliteConnectOptions::new().filename(directory.path().join(name));
         SqlitePool::connect_lazy_with(file.create_if_missing(true))
@@ -26,7 +27,8 @@ pub(super) async fn customers_spend_their_wallets() {
     with_store(async |store| {
         let accepts = async |customer, request| store.submit(customer, request).await.unwrap();
         for (customer, name, town) in [(ADA, "Ada", "London"), (BO, "Bo", "Lund")] {
-            let (name, town) = (name.to_owned(), town.to_owned());
+            let name = name.to_owned();
+            let town = town.to_owned();
             assert!(accepts(customer, Register { name, town, cents: 100 }).await);
             assert!(accepts(customer, Order { cents: 40 }).await);
         }

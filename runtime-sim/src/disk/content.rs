@@ -50,7 +50,8 @@ impl Content {
         let mut bytes = BytesMut::with_capacity(length);
         let mut at = offset;
         while at < end {
-            let (index, start) = (at / BLOCK_BYTES, at % BLOCK_BYTES);
+            let index = at / BLOCK_BYTES;
+            let start = at % BLOCK_BYTES;
             let taken = (BLOCK_BYTES - start).min(end - at);
             match &self.blocks[index] {
                 Some(block) => bytes.extend_from_slice(&block[start..start + taken]),
@@ -68,13 +69,16 @@ impl Content {
             self.length = end;
             self.blocks.resize(end.div_ceil(BLOCK_BYTES), None);
         }
-        let (mut at, mut rest) = (offset, bytes);
+        let mut at = offset;
+        let mut rest = bytes;
         while !rest.is_empty() {
-            let (index, start) = (at / BLOCK_BYTES, at % BLOCK_BYTES);
+            let index = at / BLOCK_BYTES;
+            let start = at % BLOCK_BYTES;
             let (part, after) = rest.split_at((BLOCK_BYTES - start).min(rest.len()));
             let block = self.blocks[index].get_or_insert_with(|| Arc::new([0; BLOCK_BYTES]));
             Arc::make_mut(block)[start..start + part.len()].copy_from_slice(part);
-            (at, rest) = (at + part.len(), after);
+            at = at + part.len();
+            rest = after;
         }
     }
 }
@@ -89,15 +93,18 @@ mod tests {
     #[test]
     fn it_reads_like_a_vector_whatever_was_written() {
         let random = &mut Random::new(3);
-        let (mut content, mut model) = (Content::zeroed(20_000), vec![0_u8; 20_000]);
+        let mut content = Content::zeroed(20_000);
+        let mut model = vec![0_u8; 20_000];
         for step in 0..500 {
-            let (offset, length) = (below(random, 20_000), below(random, 9_000));
+            let offset = below(random, 20_000);
+            let length = below(random, 9_000);
             let bytes = vec![step as u8; length];
             content.write(offset, &bytes);
             let end = offset + length;
             model.resize(model.len().max(end), 0);
             model[offset..end].copy_from_slice(&bytes);
-            let (offset, length) = (below(random, 20_000), below(random, 20_000));
+            let offset = below(random, 20_000);
+            let length = below(random, 20_000);
             let expected = model.get(offset..offset + length);
             assert_eq!(content.read(offset, length).as_deref(), expected);
             assert_eq!(content.len(), model.len());
@@ -116,7 +123,8 @@ mod tests {
 
     #[test]
     fn the_checksum_depends_on_the_bytes_and_not_on_what_was_written_with_zeros() {
-        let (mut one, mut other) = (Content::zeroed(16_384), Content::zeroed(16_384));
+        let mut one = Content::zeroed(16_384);
+        let mut other = Content::zeroed(16_384);
         one.write(5_000, b"x");
         other.write(100, &[0; 10]);
         assert_eq!(other.checksum(), Content::zeroed(16_384).checksum());

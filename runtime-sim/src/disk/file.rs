@@ -98,7 +98,8 @@ impl SimulatedFile {
     }
 
     pub(super) fn misdirect(&mut self, from: u64, to: u64) -> io::Result<()> {
-        let (from, to) = (from as usize, to as usize);
+        let from = from as usize;
+        let to = to as usize;
         for content in [&mut self.durable, &mut self.cached] {
             if from.max(to).saturating_add(SECTOR_BYTES) > content.len() {
                 return Err(io::ErrorKind::UnexpectedEof.into());

@@ -236,7 +236,8 @@ impl SimDisks {
     pub fn set_back(&self, host: &Address, copy: DiskCopy) {
         let mut state = self.lock();
         let disk = state.hosts.entry(host.clone()).or_default();
-        (disk.names, disk.files) = (copy.names, copy.files);
+        disk.names = copy.names;
+        disk.files = copy.files;
     }
 
     /// Draws how long a host's next sync takes.

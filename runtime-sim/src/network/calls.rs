@@ -84,7 +84,8 @@ impl Engine {
         if end.state != State::Open {
             return self.finish(key, side);
         }
-        (end.state, end.owner) = (State::Lingering, None);
+        end.state = State::Lingering;
+        end.owner = None;
         let last = end.outgoing.end();
         self.record(key, side, Kind::Closed, "closed");
         self.send(key, side, Content::Data(last));

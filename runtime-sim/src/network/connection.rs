@@ -52,7 +52,8 @@ pub(super) struct End {
 
 impl End {
     fn new(host: HostId, owner: Option<(NetId, ConnectionId)>, state: State) -> Self {
-        let (outgoing, incoming) = (Outgoing::default(), Incoming::default());
+        let outgoing = Outgoing::default();
+        let incoming = Incoming::default();
         Self { host, owner, state, outgoing, incoming, lost_tail: false }
     }
 

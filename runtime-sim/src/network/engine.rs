@@ -205,7 +205,8 @@ impl Engine {
         // A dial has a deadline of its own.
         let is_knock = matches!(packet.content, Content::Knock);
         if !is_knock && self.time.now().since(packet.first_sent) >= SEND_TIMEOUT {
-            let (key, side) = (packet.connection, packet.from);
+            let key = packet.connection;
+            let side = packet.from;
             return self.end(key, side, "timed out: the peer does not acknowledge");
         }
         let longest = FIRST_RETRY.saturating_mul(1 << packet.retries.min(10)).min(LONGEST_RETRY);
@@ -224,7 +225,8 @@ impl Engine {
         if is_blocked || self.links.is_cut(way, self.time.now()) || !self.hosts[way.1.0].answers {
             return self.send_again(packet);
         }
-        let (key, to) = (packet.connection, packet.from.other());
+        let key = packet.connection;
+        let to = packet.from.other();
         match packet.content {
             Content::Knock => self.on_knock(key),
             Content::Welcome => self.on_welcome(key),
@@ -263,7 +265,8 @@ impl Engine {
 
     fn open(&mut self, key: Key, side: Side, owner: (NetId, ConnectionId)) {
         let end = self.connections.get_mut(&key).expect("it was just looked at").end_mut(side);
-        (end.state, end.owner) = (State::Open, Some(owner));
+        end.state = State::Open;
+        end.owner = Some(owner);
         self.record(key, side, Kind::Opened, "opened");
         self.tell(owner.0, NetEvent::Opened { conn: owner.1, identity: None, from: None });
     }
@@ -277,7 +280,8 @@ impl Engine {
 
     fn on_data(&mut self, packet: Packet) {
         let Content::Data(segment) = &packet.content else { return };
-        let (key, side) = (packet.connection, packet.from.other());
+        let key = packet.connection;
+        let side = packet.from.other();
         let connection = self.connections.get_mut(&key).expect("it was just looked at");
         let end = connection.end_mut(side);
         match end.state {
@@ -360,7 +364,8 @@ impl Engine {
     pub(super) fn finish(&mut self, key: Key, side: Side) {
         let Some(connection) = self.connections.get_mut(&key) else { return };
         let end = connection.end_mut(side);
-        (end.state, end.owner) = (State::Gone, None);
+        end.state = State::Gone;
+        end.owner = None;
         end.outgoing = Default::default();
         end.incoming.forget();
         if connection.is_over() {

@@ -99,8 +99,9 @@ mod tests {
     fn segments_in_any_order_and_any_number_make_the_same_stream() {
         for seed in 0..200 {
             let random = &mut Random::new(seed);
-            let (mut outgoing, mut sent, mut segments) =
-                (Outgoing::default(), BytesMut::new(), vec![]);
+            let mut outgoing = Outgoing::default();
+            let mut sent = BytesMut::new();
+            let mut segments = vec![];
             for length in 0..5 {
                 let payload = vec![length as u8; length * 10].into();
                 let frame = Frame { head: Bytes::from_static(b"head"), payload };

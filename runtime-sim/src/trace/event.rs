@@ -33,7 +33,10 @@ enum What<'a> {
 
 impl<'a> Event<'a> {
     fn new(hosts: [Option<&'a Address>; 2], what: What<'a>) -> Self {
-        let (partition, transaction, kind, words) = (None, None, Kind::Note, None);
+        let partition = None;
+        let transaction = None;
+        let kind = Kind::Note;
+        let words = None;
         Self { hosts, partition, transaction, what, kind, words }
     }
 
@@ -113,7 +116,8 @@ impl<'a> Event<'a> {
                 hash.word(connection);
                 hash.word(frame.head.len() as u64);
                 hash.word(frame.payload.len() as u64);
-                let (head, payload) = (crc32c::crc32c(&frame.head), crc32c::crc32c(&frame.payload));
+                let head = crc32c::crc32c(&frame.head);
+                let payload = crc32c::crc32c(&frame.payload);
                 hash.word(u64::from(head) << 32 | u64::from(payload));
             }
         }

@@ -31,7 +31,8 @@ fn the_hash_depends_on_every_event_and_on_their_order() {
 
 #[test]
 fn the_hash_depends_on_time_host_and_subject() {
-    let (n1, n2) = (host("n1"), host("n2"));
+    let n1 = host("n1");
+    let n2 = host("n2");
     let text = format_args!("x");
     let events = [
         (1, Event::on(&n1, text)),
@@ -54,10 +55,12 @@ fn the_hash_depends_on_time_host_and_subject() {
 
 #[test]
 fn notes_are_kept_only_when_asked_for_and_do_not_change_the_hash() {
-    let (silent, kept) = (Trace::new(), Trace::new());
+    let silent = Trace::new();
+    let kept = Trace::new();
     kept.keep_notes();
     for trace in [&silent, &kept] {
-        let (host, words) = (host("node 1"), format_args!("loses power"));
+        let host = host("node 1");
+        let words = format_args!("loses power");
         let event = Event::on(&host, format_args!("y")).kind(Kind::Crash).told_as(words);
         trace.record(Time(1_000_001_009), event);
         trace.note(|notes| notes.accuse(Time(1_000_002_009), "promise 2: lost"));

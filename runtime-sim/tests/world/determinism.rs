@@ -20,10 +20,13 @@ const SEED_VARIABLE: &str = "WALTZ_SIMULATE_SEED";
 
 /// Dials both others again and again, sends them random bytes, writes what comes to its disk.
 async fn babble(host: SimHost) {
-    let (mut net, mut timer, mut disk) = (host.listener(), host.timer(), host.disk());
+    let mut net = host.listener();
+    let mut timer = host.timer();
+    let mut disk = host.disk();
     let runtime = host.runtime();
     let file = disk.create_zeroed("heard", 1 << 16).expect("there is room");
-    let (mut dials, mut events) = (0, Vec::new());
+    let mut dials = 0;
+    let mut events = Vec::new();
     loop {
         let deadline = timer.now() + Duration::from_millis(50);
         for to in HOSTS.map(address).iter().filter(|to| *to != host.address()) {

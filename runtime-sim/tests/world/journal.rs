@@ -40,7 +40,8 @@ fn entry(number: u64) -> Entry {
         return Entry { head: EntryHead::LowWater { partition, mark }, body: Bytes::new() };
     }
     let session = SessionId { epoch: Epoch(1), server: NodeId(1), nonce: 1 };
-    let (first, low_water) = (TransactionId(number), Mark::NONE);
+    let first = TransactionId(number);
+    let low_water = Mark::NONE;
     let head = EntryHead::Records { partition, session, first, count: 1, low_water };
     let length = Random::new(number).bits() % BODY_BYTES + 1;
     Entry { head, body: vec![number as u8; length as usize].into() }
@@ -108,7 +109,8 @@ impl Model {
         };
         let expected: Vec<_> = numbers.into_iter().map(|number| entry(number).body).collect();
         assert_eq!(*bodies, expected);
-        (self.durable, self.written) = (count, count);
+        self.durable = count;
+        self.written = count;
     }
 }
 
@@ -136,7 +138,8 @@ async fn append(mut journal: SimJournal, model: &RefCell<Model>, random: &mut Ra
 }
 
 async fn lives(world: SimWorld) {
-    let (model, mut random) = (RefCell::new(Model::default()), world.random());
+    let model = RefCell::new(Model::default());
+    let mut random = world.random();
     for _ in 0..6 {
         let (mut journal, found) = open(&boot(&world, "a")).expect("nothing durable is damaged");
         let mut checked = model.take();

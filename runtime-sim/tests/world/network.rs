@@ -21,7 +21,8 @@ fn is_time_out(seen: &[Seen]) -> bool {
 #[test]
 fn what_a_dialer_sends_before_the_connection_is_made_arrives_first() {
     simulate(1, HOUR, |world| async move {
-        let (mut a, mut b) = (Peer::listening(&world, "a"), Peer::listening(&world, "b"));
+        let mut a = Peer::listening(&world, "a");
+        let mut b = Peer::listening(&world, "b");
         a.dial("b");
         a.say("early");
         assert_eq!(a.sees_within(SHORT).await, [Seen::Opened]);
@@ -84,7 +85,8 @@ fn partitioned_groups_do_not_reach_each_other() {
 fn a_flapping_link_delays_but_delivers() {
     simulate(5, HOUR, |world| async move {
         let (mut a, mut b) = connected(&world).await;
-        let (up, down) = (Duration::from_millis(500), Duration::from_millis(700));
+        let up = Duration::from_millis(500);
+        let down = Duration::from_millis(700);
         world.network().flap(&address("a"), &address("b"), up, down);
         let mut arrived = 0;
         for number in 0..20 {

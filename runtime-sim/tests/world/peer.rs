@@ -101,7 +101,8 @@ impl Peer {
 
 /// Two processes with a connection between them, dialled by the first.
 pub(crate) async fn connected(world: &SimWorld) -> (Peer, Peer) {
-    let (mut dialer, mut acceptor) = (Peer::listening(world, "a"), Peer::listening(world, "b"));
+    let mut dialer = Peer::listening(world, "a");
+    let mut acceptor = Peer::listening(world, "b");
     dialer.dial("b");
     assert_eq!(dialer.sees_within(Duration::from_millis(10)).await, [Seen::Opened]);
     assert_eq!(acceptor.seen(), [Seen::Opened]);

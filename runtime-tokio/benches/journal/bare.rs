@@ -45,7 +45,8 @@ impl Contender for Bare {
         let began = Instant::now();
         self.file.write_all_at(&self.bytes, self.offset)?;
         self.file.sync_data()?;
-        let (time, bytes) = (began.elapsed(), self.bytes.len() as u64);
+        let time = began.elapsed();
+        let bytes = self.bytes.len() as u64;
         self.offset = (self.offset + bytes) % u64::from(DEFAULT_SEGMENT_BYTES);
         Ok(Taken { time, bytes: self.payload, syncs: 1 })
     }

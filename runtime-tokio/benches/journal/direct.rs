@@ -92,7 +92,8 @@ impl Disk for DirectDisk {
     fn write_at(&mut self, file: &DirectFile, offset: u64, slices: &[Bytes]) -> io::Result<()> {
         let length: usize = slices.iter().map(Bytes::len).sum();
         let start = offset as usize / BLOCK * BLOCK;
-        let (from, blocks) = (offset as usize - start, start..offset as usize + length);
+        let from = offset as usize - start;
+        let blocks = start..offset as usize + length;
         let length = blocks.len().next_multiple_of(BLOCK);
         let mut memory = vec![0; length + BLOCK];
         let at = memory.as_ptr().align_offset(BLOCK);

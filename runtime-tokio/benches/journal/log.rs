@@ -58,7 +58,8 @@ impl<D: Disk + Clone> Log<D> {
         };
         let opened = Journal::open(disk.clone(), config, 1, &mut Nothing);
         let (journal, _) = opened.map_err(io::Error::other)?;
-        let (name, body) = (name.to_owned(), Bytes::from(vec![7; load.body_bytes]));
+        let name = name.to_owned();
+        let body = Bytes::from(vec![7; load.body_bytes]);
         Ok(Self { name, disk, journal, load, body, next: 0, _directory: directory })
     }
 

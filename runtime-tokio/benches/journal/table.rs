@@ -8,7 +8,8 @@ pub(crate) fn print(out: &mut impl Write, title: &str, rows: &[Row]) -> io::Resu
     writeln!(out, "\n{title}")?;
     writeln!(out, "{:<24} {:>10} {:>10} {:>9} {:>8}", "", "us", "MB/s", "syncs", "ratio")?;
     for row in rows {
-        let (micros, megabytes) = (row.time.as_secs_f64() * 1e6, row.bytes_a_second / 1e6);
+        let micros = row.time.as_secs_f64() * 1e6;
+        let megabytes = row.bytes_a_second / 1e6;
         writeln!(
             out,
             "{:<24} {micros:>10.0} {megabytes:>10.2} {:>9.2} {:>8.2}",

@@ -49,7 +49,8 @@ mod tests {
     /// A file system in memory does not know the flag.
     #[test]
     fn long_writes_are_whole_whether_the_file_system_knows_them_or_not() {
-        let (usual, memory) = (std::env::temp_dir(), std::path::PathBuf::from("/dev/shm"));
+        let usual = std::env::temp_dir();
+        let memory = std::path::PathBuf::from("/dev/shm");
         for place in [usual, memory].iter().filter(|place| place.exists()) {
             let directory = tempfile::tempdir_in(place).expect("there is room");
             let mut disk = FileDisk::open(directory.path()).expect("nobody else has it");

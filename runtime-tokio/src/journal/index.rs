@@ -29,12 +29,14 @@ pub(super) struct IndexLane {
 
 impl IndexLane {
     pub(super) fn start(name: &str, disk: impl Disk, threads: &mut Threads) -> io::Result<Self> {
-        let ((to_thread, mut jobs), (mut answers, from_thread)) = (mailbox(JOBS), mailbox(JOBS));
+        let (to_thread, mut jobs) = mailbox(JOBS);
+        let (mut answers, from_thread) = mailbox(JOBS);
         let lane =
             Self { jobs: VecDeque::new(), to_thread, from_thread, is_stopping: Arc::default() };
         let is_stopping = lane.is_stopping.clone();
         threads.start(name, move || {
-            let (mut runner, mut taken) = (IndexRunner::new(disk, is_stopping), Vec::new());
+            let mut runner = IndexRunner::new(disk, is_stopping);
+            let mut taken = Vec::new();
             while jobs.take(&mut taken).is_ok() {
                 for event in taken.drain(..).filter_map(|job| runner.run(job)) {
                     if answers.send(JournalEvent::Index(event)).is_err() {

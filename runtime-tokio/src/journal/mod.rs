@@ -231,7 +231,8 @@ impl<D: Disk + Clone> Writer<D> {
 
     /// Does what was asked for; returns what became durable by it.
     fn turn(&mut self, work: impl Iterator<Item = Work>) -> Result<Option<Synced>, JournalError> {
-        let (mut batch, mut release) = (Vec::with_capacity(work.size_hint().0), None);
+        let mut batch = Vec::with_capacity(work.size_hint().0);
+        let mut release = None;
         for work in work {
             match work {
                 Work::Append(ticket, entry) => batch.push((ticket, entry)),

@@ -56,7 +56,8 @@ impl Spares {
         let maker = Maker { disk, requested, answered, reports };
         let thread = thread::Builder::new().name("journal-spares".into());
         let thread = Some(thread.spawn(move || maker.run())?);
-        let (state, requests) = (SpareState::Idle, Some(requests));
+        let state = SpareState::Idle;
+        let requests = Some(requests);
         Ok((Self { state, requests, answers, thread }, reported))
     }
 

@@ -114,7 +114,9 @@ impl Disk for TestDisk {
 
 fn config() -> JournalConfig {
     let limits = Limits { frame_head: 1 << 10, frame_payload: 32 << 10, ..Limits::default() };
-    let (cluster, node, planted) = (ClusterKey(1), NodeId(2), Planted::NONE);
+    let cluster = ClusterKey(1);
+    let node = NodeId(2);
+    let planted = Planted::NONE;
     JournalConfig {
         cluster,
         node,
@@ -344,7 +346,8 @@ async fn append_until_told(port: &mut JournalThread, mut last: u64, body: usize)
     loop {
         last += 1;
         append(port, last..=last, body);
-        let (mut is_durable, mut told) = (false, None);
+        let mut is_durable = false;
+        let mut told = None;
         while !is_durable {
             for event in next_events(port).await {
                 match event {

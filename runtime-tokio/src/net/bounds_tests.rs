@@ -103,7 +103,8 @@ fn long_frame(number: u32) -> Frame {
 
 #[tokio::test]
 async fn many_unfinished_frames_take_no_more_than_their_permits_and_hold_up_nobody_else() {
-    let (incoming_bytes_in_all, room) = (8 << 20, 4 << 20);
+    let incoming_bytes_in_all = 8 << 20;
+    let room = 4 << 20;
     // A closed connection is drained for longer than this test takes, so its permits must be released earlier.
     let close_timeout = Duration::from_secs(3600);
     let config = NetConfig { incoming_bytes_in_all, close_timeout, ..NetConfig::default() };

@@ -74,8 +74,8 @@ impl Dispatcher {
     ) -> (Self, Vec<Entrance>) {
         let (shards, entrances) =
             (0..shards).map(|_| mpsc::channel(QUEUED)).unzip::<_, _, Vec<_>, Vec<_>>();
-        let (most_per_address, timeout) =
-            (config.connections_per_address, config.handshake_timeout);
+        let most_per_address = config.connections_per_address;
+        let timeout = config.handshake_timeout;
         let dispatcher = Self { listener, shards, most, most_per_address, timeout };
         (dispatcher, entrances.into_iter().map(Entrance).collect())
     }
@@ -121,7 +121,8 @@ async fn dispatch(
     let mut first = [0];
     // One that ends before it has begun was to nobody.
     let Ok(1) = stream.peek(&mut first).await else { return Ok(()) };
-    let (mut shard, mut begun) = (0, Vec::new());
+    let mut shard = 0;
+    let mut begun = Vec::new();
     if may_be_preface(first[0]) {
         let mut preface = [0; PREFACE_BYTES];
         // Every frame is longer, too.

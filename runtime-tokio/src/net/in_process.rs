@@ -158,7 +158,8 @@ mod tests {
     async fn a_latency_sensitive_reader_never_pauses() {
         let [here, there] = ["192.0.2.1:3", "192.0.2.1:4"].map(|end| end.parse().unwrap());
         let offer = Offer::new(Ends::new(here, there), LocalDelivery::Memory);
-        let (transport, began) = (InProcessTransport::take(offer.ends).unwrap(), Instant::now());
+        let transport = InProcessTransport::take(offer.ends).unwrap();
+        let began = Instant::now();
         for number in 0..2 {
             transport.pass([frame(number, 9)].into_iter());
             offer.due().await;
@@ -172,7 +173,8 @@ mod tests {
         let offer = Offer::new(Ends::new(here, there), LocalDelivery::MemoryInBatches);
         let transport =
             InProcessTransport::take(Ends::new(here, "192.0.2.1:2".parse().unwrap())).unwrap();
-        let (soon, late) = (Duration::ZERO, REST);
+        let soon = Duration::ZERO;
+        let late = REST;
         for (bytes, waits) in [(9, soon), (9, late), (PLENTY_BYTES, soon), (0, soon), (9, soon)] {
             let began = Instant::now();
             tokio::join!(biased; offer.due(), async { transport.pass([frame(0, bytes)].into_iter()) });

@@ -6,7 +6,8 @@ use super::*;
 /// An unhurried end that has dialled another one, whose loop knows of it.
 async fn pair(config: NetConfig) -> (End, ConnectionId, End, ConnectionId) {
     let (mut server, address) = End::listening(config.clone());
-    let (mut client, dialed) = (End::dialing(config), ConnectionId::dialed(1));
+    let mut client = End::dialing(config);
+    let dialed = ConnectionId::dialed(1);
     client.net.local_delivery = LocalDelivery::MemoryInBatches;
     client.net.connect(dialed, &address);
     server.while_polled(client.opened()).await;

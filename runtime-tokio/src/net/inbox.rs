@@ -161,7 +161,8 @@ mod tests {
     #[test]
     fn a_connection_waits_when_its_share_is_full_and_no_other_does() {
         let inbox = Inbox::new(BOUND, usize::MAX);
-        let (mut fast, mut slow) = (Untaken::default(), Untaken::default());
+        let mut fast = Untaken::default();
+        let mut slow = Untaken::default();
         assert!(poll_once(leave(&inbox, &mut fast, BOUND)).is_ready());
         assert!(poll_once(leave(&inbox, &mut fast, 1)).is_pending());
         assert!(poll_once(leave(&inbox, &mut slow, 1)).is_ready());
@@ -201,7 +202,8 @@ mod tests {
                 leave(&writer, &mut untaken, BOUND).await;
             }
         });
-        let (mut arrivals, mut total) = (Vec::new(), 0);
+        let mut arrivals = Vec::new();
+        let mut total = 0;
         while total < 1000 {
             poll_fn(|cx| inbox.poll_take(cx, &mut arrivals)).await;
             total += arrivals.drain(..).count();

@@ -43,7 +43,8 @@ async fn connections_beyond_the_bound_are_closed_until_others_leave() {
 async fn peers_that_shake_no_hands_hold_up_others_only_for_their_time() {
     let authority = Authority::new("ours");
     let tls = Some(load(authority.certificate("node", "localhost")));
-    let (handshakes, handshake_timeout) = (2, Duration::from_millis(100));
+    let handshakes = 2;
+    let handshake_timeout = Duration::from_millis(100);
     let config = NetConfig { tls, handshakes, handshake_timeout, ..NetConfig::default() };
     let (mut server, address) = End::listening(config);
     let mut silent = Vec::new();

@@ -53,7 +53,9 @@ impl TcpNet {
     fn accepting(source: Source, config: NetConfig) -> Self {
         let half = config.incoming_bytes_in_all / 2;
         let mut net = Self::new(config.incoming_bytes_in_all - half, config);
-        let (inbox, config, permits) = (net.inbox.clone(), net.config.clone(), net.permits.clone());
+        let inbox = net.inbox.clone();
+        let config = net.config.clone();
+        let permits = net.permits.clone();
         let meters = Arc::new(Meters::new(config.client_rates));
         let accepting = Accepting { inbox, config, permits, meters };
         net.accepting = Some(tokio::spawn(accept(source, accepting)));
@@ -116,7 +118,8 @@ async fn accept(mut source: Source, accepting: Accepting) {
         let permit = handshakes.clone().acquire_owned().await;
         let permit = permit.expect("nobody closes the semaphore");
         let incoming = source.next().await;
-        let (conn, from) = (ConnectionId::accepted(accepted), incoming.from.ip());
+        let conn = ConnectionId::accepted(accepted);
+        let from = incoming.from.ip();
         accepted += 1;
         match admission.admit(from) {
             Ok(place) => admit(Admitted { conn, incoming, place, permit }, accepting.clone()),

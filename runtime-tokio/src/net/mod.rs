@@ -231,7 +231,8 @@ impl Net for TcpNet {
         let (stop, stopped) = oneshot::channel();
         let earlier = self.connections.insert(conn, Connection::dialing(stop));
         assert!(earlier.is_none(), "a connection is dialled once");
-        let (inbox, config) = (self.inbox.clone(), self.config.clone());
+        let inbox = self.inbox.clone();
+        let config = self.config.clone();
         tokio::spawn(reader::dial(
             conn,
             address.clone(),

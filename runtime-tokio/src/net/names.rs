@@ -59,7 +59,8 @@ impl Names {
         {
             return addresses;
         }
-        let (resolve, asked) = (self.resolve.clone(), name.to_owned());
+        let resolve = self.resolve.clone();
+        let asked = name.to_owned();
         let begun = spawn_blocking(move || {
             let addresses = resolve(&asked);
             (Instant::now(), addresses)
@@ -116,7 +117,8 @@ impl Drop for Waiting<'_> {
 /// When none answers. That nobody listens is said only if all of them say so.
 pub(super) async fn connect_to_first(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let mut left = addresses.into_iter();
-    let (mut dials, mut failure) = (JoinSet::new(), None::<io::Error>);
+    let mut dials = JoinSet::new();
+    let mut failure = None::<io::Error>;
     loop {
         if let Some(address) = left.next() {
             dials.spawn(TcpStream::connect(address));

@@ -149,7 +149,9 @@ impl<'a> Reader<'a> {
         inbox: &'a Inbox,
         config: &'a NetConfig,
     ) -> Self {
-        let (bounds, buffer, untaken) = (None, BytesMut::new(), Untaken::default());
+        let bounds = None;
+        let buffer = BytesMut::new();
+        let untaken = Untaken::default();
         let read_bytes = SMALLEST_READ_BYTES;
         Self { conn, offer: None, read, inbox, config, bounds, buffer, read_bytes, untaken }
     }

@@ -347,7 +347,8 @@ async fn hung() -> (TcpListener, Vec<TcpStream>) {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let listener = socket.listen(1).unwrap();
-    let (address, mut waiting) = (listener.local_addr().unwrap(), Vec::new());
+    let address = listener.local_addr().unwrap();
+    let mut waiting = Vec::new();
     let timeout = Duration::from_millis(200);
     while let Ok(connected) = tokio::time::timeout(timeout, TcpStream::connect(address)).await {
         waiting.push(connected.unwrap());

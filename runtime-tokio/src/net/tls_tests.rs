@@ -96,7 +96,8 @@ async fn a_dropped_end_closes_its_connections() {
 
 #[tokio::test]
 async fn a_node_of_another_authority_with_another_name_or_out_of_date_is_not_taken() {
-    let (ours, other) = (Authority::new("ours"), Authority::new("other"));
+    let ours = Authority::new("ours");
+    let other = Authority::new("other");
     let client = || secured(ours.certificate("service", "service.example"));
     let of_other = secured(other.certificate("node", "localhost"));
     let reason = refused(of_other, client()).await;
@@ -109,7 +110,8 @@ async fn a_node_of_another_authority_with_another_name_or_out_of_date_is_not_tak
 
 #[tokio::test]
 async fn who_connects_needs_a_certificate_of_the_authority_unless_it_is_optional() {
-    let (ours, other) = (Authority::new("ours"), Authority::new("other"));
+    let ours = Authority::new("ours");
+    let other = Authority::new("other");
     let node = || ours.certificate("node", "localhost");
     let reason = refused(secured(node()), secured(ours.anonymous())).await;
     assert!(reason.contains("CertificateRequired"), "{reason}");
@@ -192,7 +194,8 @@ async fn what_is_secured_is_not_sent_in_the_clear() {
 
 #[tokio::test]
 async fn new_certificates_are_used_without_a_restart_and_old_connections_stay() {
-    let (authority, next) = (Authority::new("ours"), Authority::new("other"));
+    let authority = Authority::new("ours");
+    let next = Authority::new("other");
     let tls = load(authority.certificate("node-1", "localhost"));
     let (mut server, address) = End::listening(with(tls.clone()));
     let mut early = End::dialing(secured(authority.certificate("early", "a")));

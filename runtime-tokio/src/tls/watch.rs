@@ -21,7 +21,8 @@ impl Tls {
         runtime.spawn(async move {
             let mut looks = tokio::time::interval(LOOK_EVERY);
             looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            let (mut complaint, mut left) = (None, Left::Enough);
+            let mut complaint = None;
+            let mut left = Left::Enough;
             loop {
                 looks.tick().await;
                 let Some(shared) = shared.upgrade() else { return };

@@ -87,8 +87,11 @@ impl Node {
         settings.space.slack_bytes = slack_bytes;
         storage.identify(MEMBER, settings);
         let reader = Reader::new(disk.clone());
-        let (batch, reads, records) = (Vec::new(), VecDeque::new(), Vec::new());
-        let (tickets, now) = (Tickets::default(), Time::ZERO);
+        let batch = Vec::new();
+        let reads = VecDeque::new();
+        let records = Vec::new();
+        let tickets = Tickets::default();
+        let now = Time::ZERO;
         Self { disk, journal, reader, storage, tickets, now, batch, reads, logs, records }
     }
 
@@ -111,7 +114,8 @@ impl Node {
 
     fn append(&mut self, partition: u32) {
         let (_, next) = &mut self.logs[partition as usize];
-        let (first, committed) = (TransactionId(*next), Mark::before(TransactionId(*next)));
+        let first = TransactionId(*next);
+        let committed = Mark::before(TransactionId(*next));
         *next += 1;
         let request = ReplicaRequest::Append { first, count: 1, committed };
         self.ask(partition, request, record(partition, first.0));
@@ -124,7 +128,8 @@ impl Node {
     }
 
     fn ask(&mut self, partition: u32, request: ReplicaRequest, payload: Bytes) {
-        let (partition, creation) = (PartitionId(partition), CreationId(1));
+        let partition = PartitionId(partition);
+        let creation = CreationId(1);
         let asked = ToReplica { partition, creation, session: SESSION, request };
         self.step(|storage, cx, out| storage.on_request(cx, Caller::Local, asked, payload, out));
     }
@@ -158,8 +163,11 @@ impl Node {
     }
 
     fn step(&mut self, step: impl FnOnce(&mut Storage, &mut Context<'_>, &mut Vec<StorageReply>)) {
-        let (mut effects, mut replies, mut random) = (Vec::new(), Vec::new(), Random::new(1));
-        let (now, tickets) = (self.now, &mut self.tickets);
+        let mut effects = Vec::new();
+        let mut replies = Vec::new();
+        let mut random = Random::new(1);
+        let now = self.now;
+        let tickets = &mut self.tickets;
         let mut cx =
             Context { now, time: None, random: &mut random, tickets, effects: &mut effects };
         step(&mut self.storage, &mut cx, &mut replies);
@@ -219,8 +227,10 @@ fn recovery_bits(logs: &[(u64, u64)]) -> u64 {
 
 /// About a kilobyte that says whose it is.
 fn record(partition: u32, id: u64) -> Bytes {
-    let (client, generation) = (ClientId(1), Generation(1));
-    let (partition, sequence) = (PartitionId(partition), id + 1);
+    let client = ClientId(1);
+    let generation = Generation(1);
+    let partition = PartitionId(partition);
+    let sequence = id + 1;
     let new = NewRecord {
         req_id: ReqId { client, generation, partition, sequence },
         header: 0,
@@ -229,7 +239,8 @@ fn record(partition: u32, id: u64) -> Bytes {
         labels: Labels::NONE,
         data: &[id as u8; 1000],
     };
-    let (mut encoded, mut run) = (BytesMut::new(), BytesMut::new());
+    let mut encoded = BytesMut::new();
+    let mut run = BytesMut::new();
     new.encode(&limits(), &mut encoded).unwrap();
     let (view, _) = RecordView::parse(&encoded).unwrap();
     append_with_id(&view, TransactionId(id), None, &mut run);

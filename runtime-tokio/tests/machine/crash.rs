@@ -62,11 +62,12 @@ impl ForgetfulDisk {
 
     /// Any sectors of what was not synced are as they were before.
     fn lose_power(&mut self, random: &mut Random) {
-        let (keeps_all, loses_all) =
-            (random.bits().is_multiple_of(8), random.bits().is_multiple_of(8));
+        let keeps_all = random.bits().is_multiple_of(8);
+        let loses_all = random.bits().is_multiple_of(8);
         let unsynced = std::mem::take(&mut self.state().unsynced);
         for Unsynced { file, offset, before, .. } in unsynced.iter().rev() {
-            let (mut at, end) = (*offset, offset + before.len() as u64);
+            let mut at = *offset;
+            let end = offset + before.len() as u64;
             while at < end {
                 let sector = SECTOR_BYTES as u64;
                 let next = ((at / sector + 1) * sector).min(end);
@@ -119,7 +120,8 @@ impl Disk for ForgetfulDisk {
     fn write_at(&mut self, file: &File, offset: u64, slices: &[Bytes]) -> io::Result<()> {
         drop(self.operation()?);
         let before = self.disk.read_at(file, offset, slices.iter().map(Bytes::len).sum())?;
-        let (inode, file_too) = (inode(file)?, file.try_clone()?);
+        let inode = inode(file)?;
+        let file_too = file.try_clone()?;
         self.state().unsynced.push(Unsynced { file: file_too, inode, offset, before });
         self.disk.write_at(file, offset, slices)
     }
@@ -187,13 +189,16 @@ impl Model {
         let written = self.entries.get(first..end).expect("nothing was invented");
         let numbers = |all: &[Known]| all.iter().map(|one| one.number).collect::<Vec<_>>();
         assert_eq!(numbers(written), numbers(&found), "life {life}");
-        (self.needed, self.durable, self.entries) = (0, found.len(), found);
+        self.needed = 0;
+        self.durable = found.len();
+        self.entries = found;
     }
 }
 
 fn entry(number: u64) -> Entry {
     let session = SessionId { epoch: Epoch(1), server: NodeId(1), nonce: 1 };
-    let (partition, first) = (PartitionId(0), TransactionId(number));
+    let partition = PartitionId(0);
+    let first = TransactionId(number);
     let head = EntryHead::Records { partition, session, first, count: 1, low_water: Mark::NONE };
     let length = Random::new(number).bits() as usize % 9000 + 8;
     let mut body = number.to_le_bytes().repeat(length / 8 + 1);
@@ -231,7 +236,9 @@ impl Fold for RecoveredEntries {
 
 fn config() -> JournalConfig {
     let limits = Limits { frame_head: 1 << 10, frame_payload: 32 << 10, ..Limits::default() };
-    let (cluster, node, planted) = (ClusterKey(1), NodeId(2), Planted::NONE);
+    let cluster = ClusterKey(1);
+    let node = NodeId(2);
+    let planted = Planted::NONE;
     JournalConfig {
         cluster,
         node,
@@ -285,8 +292,10 @@ fn live(disk: &ForgetfulDisk, model: &mut Model, random: &mut Random, life: u64)
 fn cycles(count: u64) {
     let directory = tempfile::tempdir().expect("there is room for files");
     let disk = FileDisk::open(directory.path().join("journal")).expect("it can be used");
-    let (mut disk, mut model) = (ForgetfulDisk::new(disk), Model::default());
-    let (mut random, mut deaths) = (Random::new(count), 0);
+    let mut disk = ForgetfulDisk::new(disk);
+    let mut model = Model::default();
+    let mut random = Random::new(count);
+    let mut deaths = 0;
     for life in 0..count {
         live(&disk, &mut model, &mut random, life);
         if random.bits().is_multiple_of(2) {

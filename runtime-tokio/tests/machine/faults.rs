@@ -222,7 +222,8 @@ fn a_full_inode_table_looks_like_a_full_disk_and_loses_nothing() {
     fs::write(path.join("ballast"), "").expect("there is room for a name");
     let (mut journal, ..) = open(disk.clone()).expect("there is room for one segment");
     if mounted.is_none() {
-        let (operation, error) = (Operation::Create, Errno::NOSPC);
+        let operation = Operation::Create;
+        let error = Errno::NOSPC;
         disk.set(Some(Fault { operation, after: 1, error }));
     }
     let (failed, reason) = write_until_failure(&mut journal, 0);

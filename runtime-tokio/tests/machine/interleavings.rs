@@ -29,7 +29,8 @@ impl Wake for Bell {
 
 /// Polls a task again whenever it is woken, and once without that.
 fn block_on<T>(task: impl Future<Output = T>) -> T {
-    let (bell, mut task) = (Arc::new(Bell::default()), pin!(task));
+    let bell = Arc::new(Bell::default());
+    let mut task = pin!(task);
     let waker = Waker::from(bell.clone());
     loop {
         if let Poll::Ready(value) = task.as_mut().poll(&mut Context::from_waker(&waker)) {

@@ -91,7 +91,9 @@ mod tests {
         let areas = [layout.data(), layout.lane(1), layout.lane(0)];
         for (node, area) in (0..50).flat_map(|node| areas.clone().map(|area| (node, area))) {
             let mut ahead = Ahead::new(NodeId(node), layout);
-            let (mut offset, mut written_to, mut extended) = (area.start, area.start, 0);
+            let mut offset = area.start;
+            let mut written_to = area.start;
+            let mut extended = 0;
             while offset < area.end {
                 let mut slices = vec![Bytes::from_static(&ZEROS[..4096])];
                 ahead.extend(offset, &mut slices);
@@ -129,7 +131,8 @@ mod tests {
     fn nodes_take_turns() {
         let layout = Layout::new(32 << 20).expect("a valid size");
         let first_reach = |node| {
-            let (mut ahead, mut slices) = (Ahead::new(NodeId(node), layout), Vec::new());
+            let mut ahead = Ahead::new(NodeId(node), layout);
+            let mut slices = Vec::new();
             slices.push(Bytes::from_static(&ZEROS[..1]));
             ahead.extend(layout.data().start, &mut slices);
             slices.iter().map(Bytes::len).sum::<usize>()

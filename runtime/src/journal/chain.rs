@@ -110,7 +110,8 @@ impl Chain {
         }
         // The header that would tell whether it was released may be the one that can't be read.
         if before >= self.first_segment() && self.suspect.is_none() {
-            let (file, needed_by) = (segment_name(before), file);
+            let needed_by = file;
+            let file = segment_name(before);
             return Err(JournalError::Missing { file, needed_by });
         }
         self.is_released = true;

@@ -104,7 +104,8 @@ impl Model {
         self.is_released |= first > 0;
         assert_eq!(found.released, Some(self.is_released));
         self.segments = found.entries.iter().map(|one| Some(one.place?.segment)).collect();
-        (self.needed, self.durable) = (0, entries.len());
+        self.needed = 0;
+        self.durable = entries.len();
         self.entries = entries;
     }
 }
@@ -155,7 +156,8 @@ proptest! {
 
     #[test]
     fn exactly_a_prefix_with_everything_synced_comes_back(lives in lives()) {
-        let (disk, mut model) = (MemoryDisk::default(), Model::default());
+        let disk = MemoryDisk::default();
+        let mut model = Model::default();
         for life in &lives {
             live(&disk, &mut model, life);
             crash(&disk, life);
@@ -169,7 +171,8 @@ proptest! {
     /// the page cache of a process that died.
     #[test]
     fn what_an_opening_found_survives_the_next_power_cut(lives in lives(), seed in any::<u64>()) {
-        let (disk, mut model) = (MemoryDisk::default(), Model::default());
+        let disk = MemoryDisk::default();
+        let mut model = Model::default();
         for life in &lives {
             live(&disk, &mut model, life);
             crash(&disk, &Life { crash: Crash::Process, ..life.clone() });
@@ -186,7 +189,8 @@ proptest! {
     /// body is damaged, and said to be.
     #[test]
     fn a_changed_byte_damages_no_more_than_it_hits(life in any::<u64>(), at in any::<usize>()) {
-        let (disk, mut model) = (MemoryDisk::default(), Model::default());
+        let disk = MemoryDisk::default();
+        let mut model = Model::default();
         let life = Life { operations: 150, crash: Crash::Process, seed: life };
         live(&disk, &mut model, &life);
         disk.restart();
@@ -206,7 +210,8 @@ proptest! {
                 segment_name(place.segment) == *name && body.contains(&at)
             };
             if one.place.is_some_and(is_hit) {
-                (one.body, one.is_damaged) = (Bytes::new(), true);
+                one.body = Bytes::new();
+                one.is_damaged = true;
             }
         }
         prop_assert_eq!(damaged, expected);

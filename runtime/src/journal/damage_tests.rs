@@ -56,7 +56,8 @@ pub(super) fn with_body_hit(
             place.segment == segment && body.contains(&at)
         });
         if is_hit {
-            (one.body, one.is_damaged) = (Bytes::new(), true);
+            one.body = Bytes::new();
+            one.is_damaged = true;
         }
     }
     found

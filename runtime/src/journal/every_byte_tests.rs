@@ -70,7 +70,8 @@ fn changed(change: impl Fn(u8) -> u8) {
         // Where the fourth batch would begin, anything but zeros may be the beginning of it.
         assert!(recovery.torn.is_none_or(|torn| torn.number == 4), "byte {at}");
         let told = |recovery: Recovery| (recovery.damaged, recovery.torn, recovery.entries);
-        let (of_opening, of_looking) = (told(recovery), told(seen));
+        let of_opening = told(recovery);
+        let of_looking = told(seen);
         assert_eq!(of_opening, of_looking, "byte {at}");
         damages += usize::from(!of_opening.0.is_empty());
     }

@@ -55,7 +55,8 @@ pub fn examine<D: ReadDisk, E: Examiner>(
     examiner.begin(&chain.headers, chain.is_released)?;
     let visit = |segment: &SegmentHeader, batch: FoundBatch<'_>| examiner.batch(segment, batch);
     recover(disk, (&chain, 0), Planted::NONE, &mut recovery, visit)?;
-    let (is_released, spares) = (chain.is_released, spares.len());
+    let is_released = chain.is_released;
+    let spares = spares.len();
     Ok(Examination { segments: chain.headers, is_released, spares, recovery })
 }
 

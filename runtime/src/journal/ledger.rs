@@ -67,7 +67,8 @@ impl Fold for Ledger {
                 let intact = entry.body.try_into().ok().map(u64::from_le_bytes);
                 self.coming = intact.zip(entry.place).map(|(_, place)| (number, place.segment));
                 if let Some(last) = intact.filter(|_| !self.is_founded) {
-                    (self.last, self.counts) = (last, true);
+                    self.last = last;
+                    self.counts = true;
                 }
             }
             EntryHead::CheckpointEnd { number, .. } => {

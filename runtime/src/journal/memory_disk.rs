@@ -60,7 +60,8 @@ impl File {
                 _ => (random.bits() % (count as u64 + 1)) as usize,
             };
             for (offset, bytes) in self.unsynced.iter().filter(touching).take(kept) {
-                let (from, to) = (start.max(*offset), end.min(offset + bytes.len()));
+                let from = start.max(*offset);
+                let to = end.min(offset + bytes.len());
                 self.durable[from..to].copy_from_slice(&bytes[from - offset..to - offset]);
             }
         }

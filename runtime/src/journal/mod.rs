@@ -171,7 +171,8 @@ impl<D: Disk> Journal<D> {
     /// When the disk fails, an entry is over the configured limits, or the journal is suspect.
     pub fn write(&mut self, batch: Vec<(Ticket, Entry)>) -> Result<(), JournalError> {
         self.unless_failed(|journal| {
-            let (mut part, mut tickets) = (Batch::default(), Vec::with_capacity(batch.len()));
+            let mut part = Batch::default();
+            let mut tickets = Vec::with_capacity(batch.len());
             for (ticket, entry) in batch {
                 journal.checkpoint.count(&entry);
                 if let Err(entry) = part.push(entry, journal.layout) {

@@ -90,7 +90,8 @@ fn neighbours(places: &[Place]) -> (usize, Range<u64>) {
         if !is_near {
             break;
         }
-        (end, count) = (end_of(place), count + 1);
+        end = end_of(place);
+        count = count + 1;
     }
     (count, start..end)
 }

@@ -30,7 +30,8 @@ pub(super) fn replay<D: ReadDisk>(
                 return Ok(end);
             }
             Err(error @ (JournalError::Fold { .. } | JournalError::Refused { .. })) => {
-                let (segment, reason) = (chain.headers[first].segment, error.to_string());
+                let segment = chain.headers[first].segment;
+                let reason = error.to_string();
                 recovery.abandoned = Some(Abandoned { segment, reason });
             }
             Err(error) => return Err(error),

@@ -153,7 +153,8 @@ fn a_journal_that_is_suspect_before_its_checkpoint_is_complete_is_read_from_the_
 #[test]
 fn a_batch_lost_after_the_checkpoint_makes_the_journal_suspect_and_one_before_it_does_not() {
     let (disk, last) = checkpointed();
-    let (damaged, from) = (disk.fork(), parts(&disk)[1].0);
+    let damaged = disk.fork();
+    let from = parts(&disk)[1].0;
     lose(&damaged, newest(&disk) - 1, 3..4);
     let clerk = opened(&damaged);
     assert_eq!((clerk.ledger.begun, clerk.ledger.suspect), (vec![true], true));
@@ -270,8 +271,10 @@ proptest! {
     /// there, and nothing that was not written.
     #[test]
     fn crashes_lose_nothing_that_a_checkpoint_says(seed in any::<u64>()) {
-        let (disk, mut random) = (MemoryDisk::default(), Random::new(seed));
-        let (mut durable, mut written) = (0, 0);
+        let disk = MemoryDisk::default();
+        let mut random = Random::new(seed);
+        let mut durable = 0;
+        let mut written = 0;
         for _ in 0..12 {
             disk.stop_after(random.bits() % 400);
             if let Ok(mut clerk) = Clerk::open(&disk, random.bits()) {
@@ -279,7 +282,8 @@ proptest! {
                 prop_assert!((durable..=written).contains(&last), "{durable} {last} {written}");
                 live(&disk, &mut clerk, &mut random);
                 // The number that failed may have been written.
-                (durable, written) = (clerk.ledger.last, clerk.ledger.last + 1);
+                durable = clerk.ledger.last;
+                written = clerk.ledger.last + 1;
             }
             match random.bits() % 2 {
                 0 => disk.restart(),

@@ -155,7 +155,8 @@ impl Spares {
         released: &[Released],
     ) -> Result<(), JournalError> {
         for segment in released {
-            let (segment, name) = (segment.file(), spare_name(self.next));
+            let segment = segment.file();
+            let name = spare_name(self.next);
             self.next = self.next.wrapping_add(1);
             disk.rename(&segment, &name).map_err(failed("rename", &segment))?;
             self.add(Spare { name });
@@ -177,7 +178,8 @@ impl Spares {
     ) -> Result<D::File, JournalError> {
         let spare = self.ready.pop_front().expect("a spare was made ready for the segment");
         let (file, _) = disk.open(&spare.name).map_err(failed("open", &spare.name))?;
-        let (block, copy_offset) = (header.encode(), header.layout.copy_offset());
+        let block = header.encode();
+        let copy_offset = header.layout.copy_offset();
         disk.write_at(&file, 0, std::slice::from_ref(&block))
             .and_then(|()| disk.write_at(&file, copy_offset.into(), &[block]))
             .map_err(failed("write", &spare.name))?;

@@ -30,7 +30,8 @@ impl<F> Tail<F> {
         header: SegmentHeader,
     ) -> Result<Self, JournalError> {
         let file = spares.start_segment(disk, &header)?;
-        let (writer, ahead) = (SegmentWriter::new(&header), Ahead::new(header.node, header.layout));
+        let writer = SegmentWriter::new(&header);
+        let ahead = Ahead::new(header.node, header.layout);
         Ok(Self { header, file, writer, ahead, is_written: false })
     }
 

@@ -21,7 +21,9 @@ pub(super) const SEGMENT_BYTES: u32 = 64 << 10;
 
 pub(super) fn config() -> JournalConfig {
     let limits = Limits { frame_head: 1 << 10, frame_payload: 32 << 10, ..Limits::default() };
-    let (cluster, node, planted) = (ClusterKey(1), NodeId(2), Planted::NONE);
+    let cluster = ClusterKey(1);
+    let node = NodeId(2);
+    let planted = Planted::NONE;
     JournalConfig {
         cluster,
         node,
@@ -197,7 +199,8 @@ fn a_lane_without_room_rotates_too() {
     let (mut journal, ..) = opened(&disk, 7);
     let entry = |number: u64| {
         let set = SetChange::initial(SetVersion::FIRST, ReplicaSet(vec![]));
-        let (partition, creation) = (PartitionId(number as u32), CreationId(u64::MAX));
+        let partition = PartitionId(number as u32);
+        let creation = CreationId(u64::MAX);
         let head = EntryHead::Create { partition, creation, set };
         Entry { head, body: Bytes::new() }
     };

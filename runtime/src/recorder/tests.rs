@@ -90,7 +90,8 @@ fn run(
     };
     let recorder = Recorder::new(&node, DEFAULT_GENERATION_BYTES);
     let recorder = FlightRecorder::new(recorder, Box::new(save), Box::new(asked));
-    let (journal, timer) = (Doomed { polls: 0, act }, Still { rung: false });
+    let journal = Doomed { polls: 0, act };
+    let timer = Still { rung: false };
     let world = World {
         net: Silence,
         journal,

@@ -53,8 +53,10 @@ impl Fold for Words {
         let FoundEntry { head, place, body, .. } = entry;
         write!(self.0, "{head:?}").expect("there is memory");
         if let Some(place) = place {
-            let (segment, offset) = (place.segment, place.offset);
-            let (length, checksum) = (body.len(), crc32c::crc32c(body));
+            let segment = place.segment;
+            let offset = place.offset;
+            let length = body.len();
+            let checksum = crc32c::crc32c(body);
             write!(self.0, " body {length} at {segment}:{offset} checksum {checksum:08x}")
                 .expect("there is memory");
         }
@@ -105,7 +107,8 @@ fn what_an_older_program_wrote_is_gone_on_with() {
         journal.write((1..).map(Ticket).zip(more.clone()).collect()).expect("there is room");
         let synced = journal.sync().expect("memory does not fail");
         for (entry, (_, place)) in more.iter().zip(&synced.places) {
-            let (head, place) = (entry.head.clone(), Some(*place));
+            let head = entry.head.clone();
+            let place = Some(*place);
             let found = FoundEntry { head, place, body: &entry.body, is_damaged: false };
             model.entry(found).expect("it takes any entry");
         }
@@ -118,7 +121,8 @@ fn what_an_older_program_wrote_is_gone_on_with() {
 #[test]
 fn the_newest_version_is_written_as_it_was() {
     let (expected, _) = golden(NEWEST);
-    let (expected, written) = (expected.contents(), sample::write());
+    let expected = expected.contents();
+    let written = sample::write();
     assert!(written.keys().eq(expected.keys()), "{:?}", written.keys());
     for (name, bytes) in written {
         let differs = bytes.iter().zip(&expected[&name]).position(|(one, other)| one != other);

@@ -21,7 +21,9 @@ const RANDOM: [u64; 2] = [7, 8];
 /// The smallest segments, and entries for which they have room.
 pub(crate) fn config() -> JournalConfig {
     let limits = Limits { frame_head: 1 << 10, frame_payload: 32 << 10, ..Limits::default() };
-    let (cluster, node, planted) = (ClusterKey(1), NodeId(2), Planted::NONE);
+    let cluster = ClusterKey(1);
+    let node = NodeId(2);
+    let planted = Planted::NONE;
     JournalConfig {
         cluster,
         node,
@@ -131,7 +133,8 @@ fn initial() -> SetChange {
 }
 
 fn create(partition: u32) -> Entry {
-    let (creation, set) = (CreationId(u64::from(partition) + 5), initial());
+    let creation = CreationId(u64::from(partition) + 5);
+    let set = initial();
     control(EntryHead::Create { partition: PartitionId(partition), creation, set })
 }
 
@@ -170,7 +173,8 @@ fn coordinator() -> EntryHead {
 }
 
 fn change(partition: u32) -> EntryHead {
-    let (session, at) = (Some(session(1)), mark(6));
+    let session = Some(session(1));
+    let at = mark(6);
     let change = SetChange { version: SetVersion::FIRST.next(), session, at, ..initial() };
     EntryHead::Change { partition: PartitionId(partition), change }
 }
@@ -189,7 +193,8 @@ fn cut(partition: u32, id: u64) -> EntryHead {
 }
 
 fn reset(partition: u32) -> EntryHead {
-    let (start, sessions) = (mark(9), vec![(session(1), TransactionId(0))]);
+    let start = mark(9);
+    let sessions = vec![(session(1), TransactionId(0))];
     let base = LogSummary { start, sessions, sets: vec![initial()], last: start };
     EntryHead::Reset { partition: PartitionId(partition), base }
 }

@@ -88,7 +88,8 @@ impl ClusterHealth {
         let live: Vec<_> = view.nodes.iter().filter(|one| one.live).map(|one| one.node).collect();
         view.nodes.retain(|one| survey.standings.contains_key(&one.node));
         let ask = |client: Client, node| async move { client.encoded_health(node).await };
-        let (mut reports, mut stalled) = (BTreeMap::new(), Vec::new());
+        let mut reports = BTreeMap::new();
+        let mut stalled = Vec::new();
         for (node, answer) in ask_all(client, &view, ask).await? {
             let Some(bytes) = answer.ok().filter(|bytes| !bytes.is_empty()) else { continue };
             match decode(&bytes) {
@@ -138,8 +139,8 @@ impl ClusterHealth {
             description: format!("node {} {condition}", node.0),
         };
         let lagging = |&(partition, node): &(PartitionId, NodeId)| {
-            let (name, lag_seconds) =
-                (survey.names.partition(partition), self.lag_seconds(partition, node)?);
+            let name = survey.names.partition(partition);
+            let lag_seconds = self.lag_seconds(partition, node)?;
             Some(LaggingReplicaLine { partition: partition.0, name, node: node.0, lag_seconds })
         };
         HealthLines {

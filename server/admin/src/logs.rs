@@ -47,7 +47,8 @@ pub async fn list(client: &Client, cluster: Cluster) -> anyhow::Result<Vec<(LogI
 
 /// The log that every cluster has.
 pub fn default_log(Cluster { partitions, replicas }: Cluster) -> (LogId, Log) {
-    let (name, settings) = (DEFAULT_LOG.to_owned(), LogSettings::default());
+    let name = DEFAULT_LOG.to_owned();
+    let settings = LogSettings::default();
     (LogId::DEFAULT, Log { name, partitions, replicas, settings })
 }
 

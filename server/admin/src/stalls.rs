@@ -48,7 +48,8 @@ impl StalledService {
             StallCause::Database => "its database is unavailable or has lost transactions",
             StallCause::Ended => "its feed has ended",
         };
-        let (name, partition) = (Quoted(service), names.partition(stall.partition));
+        let name = Quoted(service);
+        let partition = names.partition(stall.partition);
         Self {
             service: service.to_owned(),
             log: None,

@@ -266,7 +266,8 @@ pub async fn date_consumers(
 impl ClusterStatus {
     /// The cluster, put together from what was answered.
     pub fn of(survey: &Survey) -> Self {
-        let (view, served) = (&survey.view, survey.served());
+        let view = &survey.view;
+        let served = survey.served();
         let partition = |partition: &PartitionView| {
             let name = survey.names.partition(partition.partition);
             partition_line(name, partition, served.get(&partition.partition).copied())

@@ -77,8 +77,8 @@ impl Archive {
         };
         let horizon = times.find(is_free).unwrap_or(WallTime(0));
         let Some(previous) = listed.times.range(..=horizon).next_back() else { return Ok(None) };
-        let (previous, state) =
-            (self.catalog(*previous).await?, self.state_at_horizon(horizon, accept_gap).await?);
+        let previous = self.catalog(*previous).await?;
+        let state = self.state_at_horizon(horizon, accept_gap).await?;
         let mut expiry = Expiry {
             first: first_manifest(&state, horizon, previous),
             shortened: Vec::new(),
@@ -143,8 +143,8 @@ impl Archive {
                     .into_iter()
                     .filter(|(object, _)| limit.includes(object.last))
                 {
-                    (shortened.objects, shortened.bytes) =
-                        (shortened.objects + 1, shortened.bytes + bytes);
+                    shortened.objects = shortened.objects + 1;
+                    shortened.bytes = shortened.bytes + bytes;
                     first.start = first.start.max(object.last.mark());
                     let end = expiry.ends.entry(folder).or_default();
                     *end = Some(object.last.mark()).max(*end);

@@ -47,7 +47,8 @@ impl Archive {
         grace: Duration,
     ) -> anyhow::Result<Vec<DeletedLog>> {
         self.successor().await?;
-        let (newest, mut logs) = (self.newest_catalog().await?, Vec::new());
+        let newest = self.newest_catalog().await?;
+        let mut logs = Vec::new();
         for (id, Known { name, names, deleted }) in known_logs(self).await? {
             let Some(deleted) = deleted.filter(|time| now.since(*time) >= grace) else { continue };
             if newest.as_ref().is_some_and(|newest| newest.time < deleted) {
@@ -141,7 +142,8 @@ async fn known_logs(archive: &Archive) -> anyhow::Result<BTreeMap<LogId, Known>>
         || format!("{} has no manifest, so its deleted logs can't be determined", archive.url());
     let last = archive.catalog(*times.last().with_context(none)?).await?;
     let own = &last.logs[0].partitions[0].lineage;
-    let (mut known, mut owned) = (BTreeMap::<LogId, Known>::new(), BTreeSet::new());
+    let mut known = BTreeMap::<LogId, Known>::new();
+    let mut owned = BTreeSet::new();
     for time in times {
         let manifest = archive.catalog(time).await?;
         if own.names().all(|(name, _)| name != manifest.logs[0].partitions[0].lineage.log()) {
@@ -152,7 +154,8 @@ async fn known_logs(archive: &Archive) -> anyhow::Result<BTreeMap<LogId, Known>>
         }
         for log in manifest.logs {
             let known = known.entry(log.id).or_default();
-            (known.name, known.deleted) = (log.name, None);
+            known.name = log.name;
+            known.deleted = None;
             for (partition, one) in (0..).map(PartitionId).zip(log.partitions) {
                 for folder in
                     one.lineage.names().map(|(creation, _)| LogName { partition, creation })

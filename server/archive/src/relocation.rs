@@ -123,7 +123,8 @@ impl Archive {
             let resolved = archive.directory.as_ref().and_then(|path| path.canonicalize().ok());
             resolved.unwrap_or_else(|| PathBuf::from(archive.url()))
         };
-        let (own, other) = (place(self), place(other));
+        let own = place(self);
+        let other = place(other);
         other != own && other.starts_with(own)
     }
 
@@ -172,7 +173,8 @@ impl Archive {
         target: &Self,
         progress: Progress<'_>,
     ) -> Result<Names, ArchiveError> {
-        let (wanted, present) = (self.names().await?, target.names().await?);
+        let wanted = self.names().await?;
+        let present = target.names().await?;
         let missing: Vec<_> = wanted
             .iter()
             .filter(|(name, size)| present.get(*name) != Some(size))

@@ -16,7 +16,9 @@ pub(crate) fn record(id: u64) -> Bytes {
 }
 
 pub(crate) fn record_at(id: u64, time: Option<WallTime>) -> Bytes {
-    let (client, generation, partition) = (ClientId(1), Generation(1), LOG.partition);
+    let client = ClientId(1);
+    let generation = Generation(1);
+    let partition = LOG.partition;
     let new = NewRecord {
         req_id: ReqId { client, generation, partition, sequence: id },
         header: 5,
@@ -25,7 +27,8 @@ pub(crate) fn record_at(id: u64, time: Option<WallTime>) -> Bytes {
         labels: Labels::NONE,
         data: b"ten euros",
     };
-    let (mut encoded, mut out) = (BytesMut::new(), BytesMut::new());
+    let mut encoded = BytesMut::new();
+    let mut out = BytesMut::new();
     new.encode(&Limits::default(), &mut encoded).unwrap();
     let (view, _) = RecordView::parse(&encoded).unwrap();
     append_with_id(&view, TransactionId(id), time, &mut out);

@@ -199,7 +199,8 @@ async fn current_log(args: &AppendArgs) -> anyhow::Result<Option<CreationId>> {
 /// A file's content, unless no record has room for it.
 fn read_file(path: &Path, limit: u32) -> anyhow::Result<Line> {
     let read = || {
-        let (file, mut data) = (File::open(path)?, Vec::new());
+        let file = File::open(path)?;
+        let mut data = Vec::new();
         let length = file.metadata()?.len();
         file.take(u64::from(limit) + 1).read_to_end(&mut data)?;
         std::io::Result::Ok(match data.len() > limit as usize {
@@ -269,12 +270,15 @@ impl Appender {
     async fn append_lines(&mut self, signal: &mut DeferredSignal) {
         let input = BufReader::new(tokio::io::stdin());
         let mut lines = Lines::new(input, self.args.max_record as usize);
-        let (mut window, mut tally) = (Window::new(), Tally::default());
-        let (mut is_open, mut has_given_up) = (true, false);
+        let mut window = Window::new();
+        let mut tally = Tally::default();
+        let mut is_open = true;
+        let mut has_given_up = false;
         // Starts anew with each answer, and with the first line that waits for one.
         let timeout = self.args.server.timeout;
         let mut timer = pin!(sleep(timeout));
-        let (mut quiet, mut is_waiting) = (pin!(sleep(QUIET)), false);
+        let mut quiet = pin!(sleep(QUIET));
+        let mut is_waiting = false;
         while is_open || !window.is_empty() {
             tokio::select! {
                 biased;
@@ -296,7 +300,8 @@ impl Appender {
                     is_waiting = false;
                 }
                 () = &mut timer, if !window.is_empty() && !has_given_up => {
-                    (is_open, has_given_up) = (false, true);
+                    is_open = false;
+                    has_given_up = true;
                     self.give_up().await;
                 }
                 () = &mut quiet, if !window.is_empty() && !is_waiting => {

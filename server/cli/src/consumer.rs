@@ -241,7 +241,8 @@ async fn remove(
     partitions: BTreeSet<PartitionId>,
     name: &str,
 ) -> anyhow::Result<()> {
-    let (mut unknown, mut is_removed) = (None, false);
+    let mut unknown = None;
+    let mut is_removed = false;
     for partition in partitions {
         match client.remove_consumer(partition, name).await {
             Ok(()) => is_removed = true,
@@ -296,7 +297,9 @@ async fn set(client: &Client, args: &SetArgs) -> anyhow::Result<()> {
     let mut output = Output::aside();
     if server.json {
         let number = |mark: Mark| mark.id().map(|id| id.0);
-        let (partition, from, applied) = (*partition, number(applied), number(now));
+        let partition = *partition;
+        let from = number(applied);
+        let applied = number(now);
         output.json(&SetLine { outcome, partition, consumer: name, from, applied })?;
     } else if goes_back {
         output.line(format_args!("{name:?} was at {applied} and is at {now}"))?;

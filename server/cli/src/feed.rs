@@ -151,7 +151,8 @@ pub async fn run(args: FeedArgs) -> anyhow::Result<Exit> {
     if let FeedStart { start: Start::After(mark), log } = args.after {
         args.server.require_certain(&client, LogMark { mark, log }).await?;
     }
-    let (left, left_out) = (args.count.unwrap_or(u64::MAX), BTreeMap::new());
+    let left = args.count.unwrap_or(u64::MAX);
+    let left_out = BTreeMap::new();
     let mut printer = Printer { args, left, left_out, output: Output::new() };
     if !printer.args.server.json {
         printer.print_header()?;
@@ -223,7 +224,8 @@ async fn print_feed(
     feed: &mut Reader,
     printer: &mut Printer,
 ) -> anyhow::Result<()> {
-    let (follow, timeout) = (printer.args.follow, printer.args.server.timeout);
+    let follow = printer.args.follow;
+    let timeout = printer.args.server.timeout;
     let mut reader_gone = pin!(reader_gone());
     while printer.left > 0 {
         let silent = async {
@@ -257,7 +259,8 @@ impl FeedArgs {
     /// Whether a transaction is to be shown.
     fn passes(&self) -> impl Fn(&Transaction) -> bool + Send + Sync + 'static {
         let lock = self.lock;
-        let (events, headers) = (self.event.clone(), self.header.clone());
+        let events = self.event.clone();
+        let headers = self.header.clone();
         move |one| {
             lock.is_none_or(|wanted| one.has_lock(wanted))
                 && (headers.is_empty() || headers.contains(&one.header()))

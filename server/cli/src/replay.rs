@@ -291,7 +291,10 @@ fn print_panic(args: &ReplayArgs, panicked: &Panicked, output: &mut Output) -> a
     let differs = panicked.differs();
     let Panicked { number, recorded: Recorded { now, input, .. }, reason } = panicked;
     if args.json {
-        let (number, time, input, reason) = (*number, now.0, input_text(input), reason.clone());
+        let number = *number;
+        let time = now.0;
+        let input = input_text(input);
+        let reason = reason.clone();
         let verdict = if differs { "different" } else { "same" };
         return Ok(output.json(&Line::Panic { number, time, input, reason, verdict })?);
     }

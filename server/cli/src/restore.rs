@@ -120,7 +120,8 @@ pub async fn run(args: RestoreArgs) -> anyhow::Result<Exit> {
     let scope = if args.server.log.is_some() { ALL_LOGS } else { ALL_LOGS_OF_COPY };
     let config = args.server.looking().log(scope).limits(Limits::WIDEST);
     let bar = bar_of("transactions copied");
-    let (accept_gap, timeout) = (args.accept_gap, args.server.timeout);
+    let accept_gap = args.accept_gap;
+    let timeout = args.server.timeout;
     let options = RestoreOptions { accept_gap, timeout, progress: &shown_in(&bar) };
     let restore = Restore::new(connect(config, NoDatabase::newest()).await?, options);
     let url = args.url.as_deref().filter(|_| !args.without_archive);

@@ -116,7 +116,8 @@ fn print(schedules: Vec<ScheduleStatus>, json: bool, output: &mut Output) -> any
                 "schedule {name} continues once a process that is newer than version 0.1.3 has computed its next deadline"
             ));
         }
-        let (state, next) = (state.to_string(), next.map(|time| format_rfc3339(time).to_string()));
+        let state = state.to_string();
+        let next = next.map(|time| format_rfc3339(time).to_string());
         if json {
             output.json(&json!({
                 "name": name, "partition": partition.0, "state": state, "next": next,

@@ -162,7 +162,8 @@ pub fn replica_table(lines: &[PartitionLine]) -> Table {
         let unknown = line.members.iter().filter(|_| !line.answered);
         for MemberLine { node, disk } in unknown {
             let [state, last, lag, damaged] = [UNKNOWN; 4].map(str::to_owned);
-            let (partition, node) = (line.name.clone(), node.to_string());
+            let partition = line.name.clone();
+            let node = node.to_string();
             table.row([partition, node, disk.clone(), state, last, lag, damaged]);
         }
         for replica in &line.replicas {

@@ -188,7 +188,8 @@ fn print_count(worker: &NameArgs, what: &str, jobs: usize, output: &mut Output) 
 
 async fn list(client: &Client, json: bool, output: &mut Output) -> anyhow::Result<Exit> {
     let mut table = Table::new("worker, processes, backlog, age, parked, timers, events");
-    let (mut notes, mut exit) = (Vec::new(), Exit::Success);
+    let mut notes = Vec::new();
+    let mut exit = Exit::Success;
     for line in workers::list(client).await? {
         if let Some(error) = &line.error {
             complain(format_args!("worker {}: {error}", line.name));
@@ -220,7 +221,8 @@ async fn list(client: &Client, json: bool, output: &mut Output) -> anyhow::Resul
 
 /// What an operator should know about a worker beside its figures.
 fn notes_on(line: &WorkerLine) -> Vec<String> {
-    let (name, mut notes) = (&line.name, Vec::new());
+    let name = &line.name;
+    let mut notes = Vec::new();
     if !line.has_started {
         notes.push(format!(
             "{name} has never started. Its timers and messages wait for it; check the spelling of its name."

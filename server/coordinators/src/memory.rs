@@ -100,7 +100,9 @@ impl State {
         act: impl FnOnce(&mut Coordinator, &mut io::Context<'_>, &mut Vec<(Caller, FromCoordinator)>),
     ) {
         // The machine draws nothing.
-        let (mut random, mut effects, mut replies) = (Random::new(0), Vec::new(), Vec::new());
+        let mut random = Random::new(0);
+        let mut effects = Vec::new();
+        let mut replies = Vec::new();
         let tickets = &mut self.tickets;
         let mut cx =
             io::Context { now, time: None, random: &mut random, tickets, effects: &mut effects };
@@ -143,7 +145,8 @@ impl<T: Timer> CoordinatorPort for MemoryPort<T> {
     fn ask(&mut self, request: ToCoordinator) {
         let mut state = self.coordinator.lock();
         if state.ports.get(&self.conn).is_some_and(|line| !line.is_cut) {
-            let (now, caller) = (self.timer.now(), Caller::Peer(self.conn));
+            let now = self.timer.now();
+            let caller = Caller::Peer(self.conn);
             state.step(now, |machine, cx, out| machine.on_request(cx, caller, request, out));
         }
     }

@@ -99,7 +99,8 @@ impl Login {
     /// # Errors
     /// When either is none.
     pub fn new(user: impl Into<String>, password: impl Into<String>) -> Result<Self, LoginError> {
-        let (user, password) = (user.into(), password.into());
+        let user = user.into();
+        let password = password.into();
         if user.is_empty() || user.contains(':') {
             // After a colon comes a password, as in `etcdctl --user`.
             let shown = user.split_once(':').map(|(name, _)| format!("{name}:***"));

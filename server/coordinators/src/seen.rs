@@ -34,7 +34,8 @@ mod tests {
 
     #[test]
     fn only_a_higher_revision_is_new() {
-        let (mut seen, key) = (Seen::default(), Key::from("nodes/1"));
+        let mut seen = Seen::default();
+        let key = Key::from("nodes/1");
         assert!(seen.is_new(&key, Revision(4)));
         assert!(!seen.is_new(&key, Revision(4)), "told already");
         assert!(!seen.is_new(&key, Revision(3)), "what was before is over");

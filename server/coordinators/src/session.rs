@@ -263,8 +263,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_renewal_overtakes_a_backlog_but_not_a_release() {
-        let ((requests, asked), (events, _received)) =
-            (mpsc::unbounded_channel(), mpsc::channel(1));
+        let (requests, asked) = mpsc::unbounded_channel();
+        let (events, _received) = mpsc::channel(1);
         let ask = |request| requests.send(Asked::Request(request)).unwrap();
         let lease = LeaseId(1);
         let renew = || ask(ToCoordinator::KeepAlive { lease, ttl_ms: 3_000 });
@@ -276,7 +276,8 @@ mod tests {
         ask(ToCoordinator::Release { lease });
         renew();
 
-        let (mut renewals, mut node) = (0, NodeEnd::new(asked, events));
+        let mut renewals = 0;
+        let mut node = NodeEnd::new(asked, events);
         let session = serve(Overloaded(&mut renewals), &mut node);
         tokio::time::timeout(Duration::from_secs(1), session).await.unwrap_err();
         assert_eq!(renewals, 2);

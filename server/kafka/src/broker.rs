@@ -68,7 +68,8 @@ impl Broker {
         runtime: impl Runtime,
         connect: impl Fn(ClientConfig) -> F + Send + Sync + 'static,
     ) -> Self {
-        let (clock, planted) = (Clock::of(runtime.clone()), config.client.planted);
+        let clock = Clock::of(runtime.clone());
+        let planted = config.client.planted;
         Self {
             groups: Groups::new(config.node, runtime.clone(), planted),
             admission: Admission::new(u32::MAX as usize, planted),

@@ -55,7 +55,8 @@ impl Broker {
         stream: Box<dyn Stream>,
         from: IpAddr,
     ) -> futures_util::future::BoxFuture<'_, ()> {
-        let (stream, fetcher) = (BufReader::new(stream), Fetcher::new(&self.reads));
+        let stream = BufReader::new(stream);
+        let fetcher = Fetcher::new(&self.reads);
         Box::pin(async move {
             let permit = &self.admission.admit();
             let mut connection = Connection {
@@ -159,7 +160,8 @@ impl Connection<'_> {
         }
         let (header, request) = decode(&frame)?;
         drop(frame);
-        let (mut w, mut outcome) = (Writer::answering(&header), Ok(()));
+        let mut w = Writer::answering(&header);
+        let mut outcome = Ok(());
         match request {
             Request::Versions { is_supported } => {
                 w.error((!is_supported).then_some(ErrorCode::UnsupportedVersion));
@@ -200,7 +202,8 @@ impl Connection<'_> {
                 }
             }
         }
-        let (budget, caller) = (&self.broker.reads.budget, self.caller.clone());
+        let budget = &self.broker.reads.budget;
+        let caller = self.caller.clone();
         let _unsent =
             caller.as_ref().map(|caller| budget.hold(caller, w.own_bytes())).transpose()?;
         self.send(&w.finish()).await?;

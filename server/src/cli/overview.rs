@@ -62,7 +62,8 @@ pub(super) fn template() -> String {
 fn every(program: &Command) -> Vec<(String, String)> {
     let mut every = Vec::new();
     for command in program.get_subcommands().filter(|command| !command.is_hide_set()) {
-        let (name, about) = (command.get_name(), command.get_about());
+        let name = command.get_name();
+        let about = command.get_about();
         match command.has_subcommands() {
             true => {
                 let within = self::every(command).into_iter();
@@ -82,7 +83,8 @@ mod tests {
 
     #[test]
     fn the_help_has_a_dozen_commands_and_leads_to_all() {
-        let (help, every) = (Cli::command().render_help().to_string(), every(&Cli::command()));
+        let help = Cli::command().render_help().to_string();
+        let every = every(&Cli::command());
         let is_shown = |(name, _): &&(String, String)| {
             help.lines().any(|line| line.trim_start().starts_with(&format!("{name}  ")))
         };

@@ -50,7 +50,8 @@ struct File<'a> {
 impl File<'_> {
     fn read_sections(&mut self, table: DeTable<'_>) {
         for (name, value) in table {
-            let (offset, name) = (name.span().start, name.into_inner());
+            let offset = name.span().start;
+            let name = name.into_inner();
             let Some(section) = SECTIONS.iter().find(|section| section.name == name) else {
                 let meant = meant_at_top(&name);
                 self.problem(offset, format_args!("unknown section {name}"), meant);
@@ -68,7 +69,8 @@ impl File<'_> {
 
     fn read_keys(&mut self, section: &'static Section, table: DeTable<'_>) {
         for (name, value) in table {
-            let (offset, name) = (name.span().start, name.into_inner());
+            let offset = name.span().start;
+            let name = name.into_inner();
             match section.keys.iter().find(|key| key.name == name) {
                 Some(key) => self.read_value(key, value),
                 None => {

@@ -22,7 +22,8 @@ impl MemoryLimit {
     /// The same, with `/proc` and the cgroup mounts below `root`.
     fn under(root: &Path) -> Option<Self> {
         let read = |path: &str| read_to_string(root.join(path)).unwrap_or_default();
-        let (groups, mounts) = (read("proc/self/cgroup"), read("proc/self/mountinfo"));
+        let groups = read("proc/self/cgroup");
+        let mounts = read("proc/self/mountinfo");
         let files = mounts.lines().filter_map(|mount| limit_files(root, mount, &groups)).flatten();
         // Version 2 writes "max" where there is no limit. Version 1 writes a number above any machine's memory.
         let of_groups = files.filter_map(|source| {
@@ -59,7 +60,8 @@ fn limit_files(root: &Path, mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
     })?;
     // A container often has only its own group mounted, not the whole hierarchy.
     let mut fields = place.split(' ').skip(3).map(unescape);
-    let (mounted_group, mount_point) = (fields.next()?, fields.next()?);
+    let mounted_group = fields.next()?;
+    let mount_point = fields.next()?;
     let below = group.strip_prefix(mounted_group).ok()?;
     if below.components().any(|part| part == Component::ParentDir) {
         return None;

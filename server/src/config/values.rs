@@ -162,7 +162,8 @@ impl RecordBytes {
     const SMALLEST: u32 = 256;
 
     fn read(text: &str) -> Result<Self, String> {
-        let (bytes, largest) = (parse_bytes(text)?, Limits::default().frame_payload);
+        let bytes = parse_bytes(text)?;
+        let largest = Limits::default().frame_payload;
         match u32::try_from(bytes) {
             Ok(bytes) if (Self::SMALLEST..=largest).contains(&bytes) => Ok(Self(bytes)),
             _ => Err(format!("{bytes} is not in {}..={largest}", Self::SMALLEST)),

@@ -47,8 +47,9 @@ impl TimerChecks {
         if let Ok(mut due) = self.due.clone().try_lock_owned()
             && *due <= Instant::now()
         {
-            let (workers, config, delays) =
-                (workers_of(shards), self.config.clone(), self.delays.clone());
+            let workers = workers_of(shards);
+            let config = self.config.clone();
+            let delays = self.delays.clone();
             if workers.is_empty() {
                 delays.send_replace(Arc::default());
             } else {
@@ -100,7 +101,8 @@ async fn check_log(
     workers: &[(PartitionId, String)],
     delays: &mut TimerDelays,
 ) -> anyhow::Result<()> {
-    let (client, mut result) = (Client::connect(config, NoDatabase::newest()).await?, Ok(()));
+    let client = Client::connect(config, NoDatabase::newest()).await?;
+    let mut result = Ok(());
     for (partition, worker) in workers {
         match delay_of(&client, partition.within_log(), worker).await {
             Ok(delay) => _ = delays.insert((*partition, worker.clone()), Some(delay)),

@@ -198,7 +198,8 @@ impl Wanted {
     /// # Errors
     /// The limit that it is over.
     pub(super) fn check_size(&self, record_limit: u32) -> Result<(), Refusal> {
-        let (locks, most) = (self.locks.len(), Limits::default().locks);
+        let locks = self.locks.len();
+        let most = Limits::default().locks;
         if locks > most as usize {
             return Err(Refusal::too_large(format_args!(
                 "the transaction has {locks} locks; the limit is {most}"
@@ -363,8 +364,8 @@ mod tests {
         let query = "/?at=17&header=3&write=account:7&append=user%3Dada";
         let bare = read("application/octet-stream", query, "25").unwrap();
         let seen = Some(Mark::at(TransactionId(17)).into());
-        let (account, user) =
-            (PartitionLocalLock::new("account", 7), PartitionLocalLock::keyed("user", "ada"));
+        let account = PartitionLocalLock::new("account", 7);
+        let user = PartitionLocalLock::keyed("user", "ada");
         let expected = AppendRequest::new("25").header(3).write_lock(account).append_lock(user);
         for wanted in [read_json(json).unwrap(), bare] {
             assert_eq!(wanted.at, seen);

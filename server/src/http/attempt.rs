@@ -77,7 +77,8 @@ impl<'a> Attempt<'a> {
         time_left(until)?;
         let (log, _) = caller.follow(partition).await?;
         let mut history = PartitionReader::new(caller, partition, log, false);
-        let (mut requests, mut name) = (Vec::new(), None);
+        let mut requests = Vec::new();
+        let mut name = None;
         for wanted in members {
             requests.push(match wanted.at {
                 Some(at) => wanted.to_request().at(history.take(at).await?),

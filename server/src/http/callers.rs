@@ -126,7 +126,8 @@ impl Callers {
     }
 
     fn slot(&self, who: &Who) -> Arc<OnceCell<Arc<Caller>>> {
-        let (now, mut slots) = (Instant::now(), lock(&self.slots));
+        let now = Instant::now();
+        let mut slots = lock(&self.slots);
         slots.retain(|_, slot| {
             let is_lost = slot.caller.get().is_some_and(|caller| caller.is_lost());
             // A slot stays empty when its request was cancelled while the client connected.
@@ -167,7 +168,8 @@ pub(super) struct Caller {
 
 impl Caller {
     async fn connect(config: ClientConfig, name: &str) -> Result<Arc<Self>, Refusal> {
-        let (logs, record_limit) = (Arc::<Logs>::default(), config.limits.record);
+        let logs = Arc::<Logs>::default();
+        let record_limit = config.limits.record;
         let client = Client::connect(config.clone(), Following(logs.clone())).await?;
         // A node that has just started does not know yet which partitions there are.
         let known = describe(&client).await?;

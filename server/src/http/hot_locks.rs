@@ -69,7 +69,8 @@ pub(super) async fn tell(caller: &Caller, request: &Parts) -> Result<Response, R
     let called = call(hashes, &names).await;
     let line = |(partition, hot): (PartitionId, HotLock)| {
         let HotLock { lock, conflicts, over, id } = hot;
-        let (log, partition) = (*logs.get(&partition.log())?, partition.within_log().0);
+        let log = *logs.get(&partition.log())?;
+        let partition = partition.within_log().0;
         let name = called.get(&lock).map(String::as_str);
         Some(Line { log, partition, lock: lock.to_string(), name, conflicts, over, id: id.0 })
     };
@@ -103,7 +104,8 @@ mod tests {
 
     #[tokio::test]
     async fn locks_are_called_as_the_application_calls_them() {
-        let (account, order) = (LockId::new("account", 7), LockId::new("order", LAST_NUMBER));
+        let account = LockId::new("account", 7);
+        let order = LockId::new("order", LAST_NUMBER);
         let unknown = LockId::new("user", 7);
         let called =
             call([account, order, unknown].into(), &["account".into(), "order".into()]).await;

@@ -107,7 +107,8 @@ pub(crate) fn start(
 
 /// How the cluster is asked: at this node first.
 fn client_config(settings: &Settings, node: SocketAddr, record: u32) -> ClientConfig {
-    let (credit_bytes, batch_bytes) = (FEED_BYTES, FEED_BYTES / 4);
+    let credit_bytes = FEED_BYTES;
+    let batch_bytes = FEED_BYTES / 4;
     ClientConfig { credit_bytes, batch_bytes, ..own_client::config(settings, node) }
         .feed(FeedMode::Headers)
         .limits(Limits { record, ..Limits::WIDEST })

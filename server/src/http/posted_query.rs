@@ -21,7 +21,8 @@ pub(super) struct PostedQuery {
 /// Stops at the limit of a query, which bounds the memory that parsing takes.
 impl<'de> Deserialize<'de> for PostedQuery {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (mut alternatives, mut parts) = (Vec::new(), 0);
+        let mut alternatives = Vec::new();
+        let mut parts = 0;
         for_each_item(deserializer, Query::MAX_PARTS, |one: PostedAlternative| {
             parts += 1 + one.events.0.len() + one.locks.0.len();
             alternatives.push(one);

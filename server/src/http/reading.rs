@@ -89,7 +89,8 @@ pub(super) async fn page(
     }
     let shown =
         transactions.iter().zip(&loaded).map(|(one, data)| Shown::new(one, data, form)).collect();
-    let (mark, newest) = (history.write(mark), history.write(newest));
+    let mark = history.write(mark);
+    let newest = history.write(newest);
     Ok(json(&Page { transactions: shown, mark, newest, log: history.log() }))
 }
 
@@ -114,7 +115,8 @@ impl Reading<'_> {
         let Self { caller, partition, head, after, wait } = self;
         let newest = newest(caller, partition, head, after, wait).await?;
         let upto = newest.min(Mark::before(TransactionId(after.count().saturating_add(limit))));
-        let (mut transactions, mut length) = (Vec::new(), 0);
+        let mut transactions = Vec::new();
+        let mut length = 0;
         let mut found = std::pin::pin!(stretch(&caller.client, partition, after, upto));
         while length < ENOUGH_BYTES
             && let Some(transaction) = found.next().await
@@ -138,12 +140,14 @@ impl Reading<'_> {
         let Self { caller, partition, mut head, after, wait } = self;
         let pages = log.into_iter().fold(HistoryOptions::new().partial(), HistoryOptions::log);
         let pages = if with_readers { pages.with_readers() } else { pages };
-        let (began, mut length) = (Instant::now(), 0);
+        let began = Instant::now();
+        let mut length = 0;
         let mut read = Read { transactions: Vec::new(), mark: after, newest: after };
         loop {
             let page = pages.clone().after(read.mark).limit(limit - read.transactions.len() as u64);
             let history = caller.client.history_with(partition, query, page).await?;
-            (read.mark, read.newest) = (history.mark, history.newest);
+            read.mark = history.mark;
+            read.newest = history.newest;
             for transaction in history.transactions {
                 length += transaction.bytes().await?.len();
                 read.transactions.push(transaction);

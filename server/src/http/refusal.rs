@@ -145,12 +145,14 @@ impl Write for Ends {
             text = letters.as_str();
         }
         if text.len() > KEPT_BYTES {
-            (self.tail, self.is_cut) = (last_bytes(text).to_owned(), true);
+            self.tail = last_bytes(text).to_owned();
+            self.is_cut = true;
             return Ok(());
         }
         self.tail.push_str(text);
         if self.tail.len() > 4 * KEPT_BYTES {
-            (self.tail, self.is_cut) = (last_bytes(&self.tail).to_owned(), true);
+            self.tail = last_bytes(&self.tail).to_owned();
+            self.is_cut = true;
         }
         Ok(())
     }

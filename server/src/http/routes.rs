@@ -71,8 +71,10 @@ impl Front {
         feeds: usize,
         shutdown: Shutdown,
     ) -> Self {
-        let (permits, feeds) = (Semaphore::new(BODY_PERMITS as usize), Semaphore::new(feeds));
-        let (body_permits, feeds) = (Arc::new(permits), Arc::new(feeds));
+        let permits = Semaphore::new(BODY_PERMITS as usize);
+        let feeds = Semaphore::new(feeds);
+        let body_permits = Arc::new(permits);
+        let feeds = Arc::new(feeds);
         Self { callers, guard, workers: Workers::start(), longest, body_permits, feeds, shutdown }
     }
 
@@ -99,8 +101,8 @@ impl Front {
         };
         let read = async {
             // Chunks are copied as they come: a list of many tiny ones would be several times their size.
-            let (mut chunks, mut all) =
-                (body.into_data_stream(), Vec::with_capacity(said.unwrap_or_default()));
+            let mut chunks = body.into_data_stream();
+            let mut all = Vec::with_capacity(said.unwrap_or_default());
             while let Some(chunk) = chunks.next().await {
                 let chunk = chunk.map_err(|error| {
                     Refusal::wrong(format_args!("the request was cut off: {error}"))
@@ -187,7 +189,8 @@ pub(super) fn router(front: Arc<Front>) -> Router {
 async fn pass(State(front): Shared, request: Request, next: Next) -> Answer {
     let (parts, body) = request.into_parts();
     front.guard.check(&parts)?;
-    let (token, log) = (guard::token(&parts)?, log_of(parts.uri.path()).to_owned());
+    let token = guard::token(&parts)?;
+    let log = log_of(parts.uri.path()).to_owned();
     let is_read = parts.method.is_safe();
     let answer = next.run(Request::from_parts(parts, body));
     let answer = match is_read {
@@ -263,7 +266,8 @@ async fn append(State(front): Shared, place: Place, request: Request) -> Answer 
     let body = front.body(&request, body, front.longest).await?;
     let wanted = Wanted::read(&request.uri, &request.headers, body)?;
     let appended = attempt::append(&caller, partition, &wanted).await?;
-    let (answer, at) = (json(&appended), format!("{}/{}", request.uri.path(), appended.id));
+    let answer = json(&appended);
+    let at = format!("{}/{}", request.uri.path(), appended.id);
     let at = HeaderValue::from_str(&at).expect("a path is text");
     Ok((StatusCode::CREATED, [(LOCATION, at)], answer).into_response())
 }
@@ -294,13 +298,15 @@ async fn search_backwards(State(front): Shared, place: Place, request: Request) 
 
 async fn read_one(State(front): Shared, place: Place, request: Request) -> Answer {
     let (request, _) = request.into_parts();
-    let (partition, id) = (place.partition()?, place.transaction()?);
+    let partition = place.partition()?;
+    let id = place.transaction()?;
     reading::one(&*front.caller(&request, place.log()?).await?, partition, id, &request).await
 }
 
 async fn read_data(State(front): Shared, place: Place, request: Request) -> Answer {
     let (request, _) = request.into_parts();
-    let (partition, id) = (place.partition()?, place.transaction()?);
+    let partition = place.partition()?;
+    let id = place.transaction()?;
     reading::data(&*front.caller(&request, place.log()?).await?, partition, id, &request).await
 }
 

@@ -106,8 +106,10 @@ pub(super) async fn backwards(
         whole.push((data, form));
     }
     let shown = found.iter().zip(&whole).map(|(one, (data, form))| Whole::new(one, data, *form));
-    let (searched, newest) = (history.write(searched), history.write(newest));
-    let (transactions, lock_names) = (shown.collect(), lock_names(request));
+    let searched = history.write(searched);
+    let newest = history.write(newest);
+    let transactions = shown.collect();
+    let lock_names = lock_names(request);
     Ok(json(&SearchResponse { transactions, searched, newest, log: history.log(), lock_names }))
 }
 
@@ -125,8 +127,9 @@ fn search(
     text: Option<String>,
     hides_bookkeeping: bool,
 ) -> BackwardSearch<'_> {
-    let (query, with_readers, needs_data) =
-        (filter.index_query(), filter.with_readers(), text.is_some());
+    let query = filter.index_query();
+    let with_readers = filter.with_readers();
+    let needs_data = text.is_some();
     let passes = move |one: &Transaction| {
         let contains = |text| String::from_utf8_lossy(one.view().data()).contains(text);
         !(hides_bookkeeping && one.is_bookkeeping())

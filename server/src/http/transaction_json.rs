@@ -101,7 +101,8 @@ impl<'a> Shown<'a> {
 fn readable(data: &bytes::Bytes) -> Content<'_> {
     if let Ok(records) = Batch::read(data) {
         let record = |record: waltz_client::BatchRecord| {
-            let (text, header) = (std::str::from_utf8(&record.data), record.header);
+            let text = std::str::from_utf8(&record.data);
+            let header = record.header;
             match text {
                 Ok(text) => ShownRecord { header, data: Some(text.to_owned()), data_base64: None },
                 Err(_) => {

@@ -50,7 +50,8 @@ pub(super) async fn tell(caller: &Caller) -> Result<Response, Refusal> {
         ask_all(&caller.client, &view, ask).await
     };
     let told = told.await?;
-    let (mut steps, mut consoles) = (Vec::new(), Vec::new());
+    let mut steps = Vec::new();
+    let mut consoles = Vec::new();
     for (node, trend) in told {
         // Nodes that don't respond or run an older version are skipped.
         let Ok(NodeTrend { steps: own, console }) = trend else { continue };

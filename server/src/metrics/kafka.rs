@@ -16,8 +16,8 @@ struct Counters {
 }
 
 pub(crate) fn export(broker: &Broker) {
-    let (statistics, refused_commits) =
-        (broker.statistics.clone(), broker.groups.refused_commits());
+    let statistics = broker.statistics.clone();
+    let refused_commits = broker.groups.refused_commits();
     LISTENER.get_or_init(|| Counters { statistics, refused_commits });
 }
 

@@ -132,7 +132,8 @@ impl Metric {
     }
 
     fn new(name: &'static str, kind: Kind, help: &'static str) -> Self {
-        let (samples, further) = (Vec::new(), Vec::new());
+        let samples = Vec::new();
+        let further = Vec::new();
         Self { name, kind, labels: &[], help, together: Together::Sum, samples, further }
     }
 

@@ -13,7 +13,8 @@ use super::metric::{Metric, Together, labels_of};
 pub type TimerDelays = BTreeMap<(PartitionId, String), Option<Duration>>;
 
 pub(super) fn metrics(node: Option<&Measurements>, timers: Option<&TimerDelays>) -> Vec<Metric> {
-    let (mut stalls, mut delays) = (BTreeMap::<_, Duration>::new(), Vec::new());
+    let mut stalls = BTreeMap::<_, Duration>::new();
+    let mut delays = Vec::new();
     if let Some(node) = node {
         for report in node.stalled_clients.iter().map(|client| &client.report) {
             for stall in &report.stalls {

@@ -86,7 +86,8 @@ pub(super) fn start(
             index_on_demand(config, runtime, client, &archive, &statistics).await;
         });
     }
-    let (cluster, format) = (settings.cluster.name.clone(), settings.log.format);
+    let cluster = settings.cluster.name.clone();
+    let format = settings.log.format;
     let packer = Packer::start(|| lower_priority(19))?;
     let speaks = settings.node.protocol_version.map_or(Version::NEWEST, |held| held.0);
     let batch_for = settings.archive.batch_for.0;

@@ -90,7 +90,8 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     fit_memory(&mut loaded);
     let memory = loaded.describe_memory();
     let warnings = loaded.warnings();
-    let (mut settings, has_empty_file) = (loaded.settings, loaded.has_empty_file);
+    let mut settings = loaded.settings;
+    let has_empty_file = loaded.has_empty_file;
     waltz_admin::command::logging::start_with(
         &settings.log.filter.0,
         settings.log.format == LogFormat::Json,

@@ -47,7 +47,8 @@ pub fn limits(settings: &LimitSettings) -> Limits {
 /// # Errors
 /// When settings don't go together.
 pub fn node_config(settings: &Settings, listen: SocketAddr) -> Result<NodeConfig, Conflict> {
-    let (node, retention) = (&settings.node, &settings.retention);
+    let node = &settings.node;
+    let retention = &settings.retention;
     if node.advertise.is_none() && listen.ip().is_unspecified() {
         return Err(Conflict::new(format_args!(
             "other machines can't connect to {listen}; name an address of this node with --advertise \
@@ -60,7 +61,8 @@ pub fn node_config(settings: &Settings, listen: SocketAddr) -> Result<NodeConfig
     shards::check(settings)?;
     archiver::check(settings)?;
     let address = node.advertise.as_ref().map_or_else(|| listen.to_string(), |to| to.0.clone());
-    let (id, cluster) = (NodeId(node.id), cluster_key(&settings.cluster.name));
+    let id = NodeId(node.id);
+    let cluster = cluster_key(&settings.cluster.name);
     let coordinator = coordinator_at(settings)?;
     let mut config = NodeConfig::new(id, cluster, Address(address), coordinator)
         .with_limits(limits(&settings.limits));
@@ -134,7 +136,8 @@ fn storage_config(settings: &StorageSettings) -> Result<StorageConfig, Conflict>
             "storage.moved_bytes_per_second is 0, so old segments could not be removed; increase it",
         ));
     }
-    let (index_bytes, history_bytes) = (settings.index_memory.0, settings.history_memory.0);
+    let index_bytes = settings.index_memory.0;
+    let history_bytes = settings.history_memory.0;
     let mut config = StorageConfig { index_bytes, history_bytes, ..Default::default() };
     config.checkpoints.every_bytes = every_bytes;
     let quota_bytes = settings.partition_quota.map_or(u64::MAX, |quota| quota.0);
@@ -152,7 +155,8 @@ fn storage_config(settings: &StorageSettings) -> Result<StorageConfig, Conflict>
 /// their bytes, its slack, three times the distance of checkpoints, and four segments that are ready.
 fn fit(config: &mut StorageConfig, bytes: u64) -> u64 {
     let segment = u64::from(config.space.segment_bytes);
-    let (slack, every) = (&mut config.space.slack_bytes, &mut config.checkpoints.every_bytes);
+    let slack = &mut config.space.slack_bytes;
+    let every = &mut config.checkpoints.every_bytes;
     *slack = (*slack).min(bytes / 4).max(LEAST_SLACK);
     *every = (*every).min(bytes / 32).max(segment);
     // A size that no journal can keep to still says how much is kept.
@@ -162,7 +166,8 @@ fn fit(config: &mut StorageConfig, bytes: u64) -> u64 {
 /// Where the node stands.
 fn locality(settings: &NodeSettings) -> Result<Locality, Conflict> {
     let name = |name: &Option<LocalityName>| name.as_ref().map(|name| name.0.clone());
-    let (region, zone) = (name(&settings.region), name(&settings.zone));
+    let region = name(&settings.region);
+    let zone = name(&settings.zone);
     let capacity = settings.capacity.map(|bytes| bytes.0);
     let locality = Locality { region, zone, capacity };
     match locality.check() {

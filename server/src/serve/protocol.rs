@@ -39,7 +39,8 @@ pub(super) struct Choice {
 impl Choice {
     /// Reads the data directory, and changes nothing.
     pub(super) fn make(settings: &Settings) -> anyhow::Result<Self> {
-        let (data, set) = (&settings.node.data, settings.node.protocol_version.map(|set| set.0));
+        let data = &settings.node.data;
+        let set = settings.node.protocol_version.map(|set| set.0);
         let used = used_version(settings)
             .with_context(|| format!("could not use the data directory {}", data.display()))?;
         let speaks = match (set, used) {

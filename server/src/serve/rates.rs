@@ -61,7 +61,8 @@ mod tests {
     fn clients_are_bound_by_what_is_set_and_by_nothing_else() {
         assert_eq!(of(&settings(&[])), Rates::default());
         let set = settings(&[("BYTES_PER_SECOND", "2M"), ("MESSAGES_PER_SECOND", "100")]);
-        let (bytes, frames) = (NonZeroU64::new(2 << 20), NonZeroU64::new(100));
+        let bytes = NonZeroU64::new(2 << 20);
+        let frames = NonZeroU64::new(100);
         assert_eq!(of(&set), Rates { bytes_per_second: bytes, frames_per_second: frames });
         assert_eq!(check(&set), Ok(()));
     }

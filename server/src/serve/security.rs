@@ -67,7 +67,8 @@ pub(super) fn http_tls_files(settings: &Settings) -> Result<Option<TlsFiles>, Co
 /// # Errors
 /// When settings don't go together, or leave a node open beyond its machine.
 pub(super) fn check(settings: &Settings, listen: SocketAddr) -> Result<(), Conflict> {
-    let (is_secured, access) = (tls_files(&settings.tls)?.is_some(), &settings.access);
+    let is_secured = tls_files(&settings.tls)?.is_some();
+    let access = &settings.access;
     if has_names(access) && !is_secured {
         return Err(Conflict::new(
             "access rules name certificates, and TLS is off: turn it on with --tls-cert, --tls-key \
@@ -103,7 +104,8 @@ pub(super) fn access(settings: &Settings) -> anyhow::Result<AccessConfig> {
     let reads = settings.kafka.offsets_retention.is_some() || settings.health.listen.is_some();
     let readers = reads.then(|| (&settings.access.nodes.0[..], Role::Reader));
     let own_token = own_token(settings);
-    let (settings, mut access) = (&settings.access, AccessConfig::default());
+    let settings = &settings.access;
+    let mut access = AccessConfig::default();
     for (names, role) in names(settings).chain(archivers).chain(readers) {
         for name in names {
             access.allow(Bearer::Name(name.clone()), role);

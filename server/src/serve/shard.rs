@@ -274,7 +274,8 @@ fn recorder(
 /// People read what a partition is called, programs its number, and beside it the name that tells its log.
 pub(super) fn log(format: LogFormat, report: Report, names: &LogNames) {
     let Report { level, partition, peer, text } = report;
-    let (number, peer) = (partition.map(|partition| partition.0), peer.map(|peer| peer.0));
+    let number = partition.map(|partition| partition.0);
+    let peer = peer.map(|peer| peer.0);
     let named = partition.filter(|partition| partition.log() != LogId::DEFAULT);
     let name = named.map(|partition| names.partition(partition)).map(tracing::field::display);
     let (partition, name): (Option<&dyn Value>, _) = match (format, &name) {

@@ -32,7 +32,8 @@ pub(super) struct Shard {
 /// # Errors
 /// When there can't.
 pub(super) fn check(settings: &Settings) -> Result<(), Conflict> {
-    let (shards, node) = (settings.node.shards.get(), settings.node.id);
+    let shards = settings.node.shards.get();
+    let node = settings.node.id;
     if shards > MAX_SHARDS {
         return Err(Conflict::new(format_args!(
             "--shards (node.shards) is {shards}; a node can have {MAX_SHARDS} at most"
@@ -125,14 +126,17 @@ fn shared(settings: &Settings, shards: u32) -> Settings {
 /// The settings of a further shard.
 fn further(settings: &Settings, first: &Address, number: u32) -> Settings {
     let mut settings = settings.clone();
-    let (node, cluster) = (&mut settings.node, &mut settings.cluster);
+    let node = &mut settings.node;
+    let cluster = &mut settings.cluster;
     node.id = NodeId(node.id).of_shard(number).0;
     node.shards = std::num::NonZeroU32::MIN;
     node.advertise = Some(Advertised(first.of_shard(number).0));
     node.data = node.data.join(SHARDS_DIRECTORY).join(number.to_string());
     node.roles = Roles(further_roles(&node.roles.0));
     // Only the first shard creates a cluster and stores its metadata.
-    (cluster.partitions, cluster.replicas, cluster.storages) = (None, None, None);
+    cluster.partitions = None;
+    cluster.replicas = None;
+    cluster.storages = None;
     cluster.coordinator = match cluster.coordinator.take() {
         Some(Coordinator::Outside(address)) => Some(Coordinator::Outside(address)),
         Some(Coordinator::Nodes(others)) => {

@@ -28,7 +28,8 @@ impl StopSignals {
     /// Outside of a runtime.
     pub(super) fn hear() -> anyhow::Result<Self> {
         let hear = |kind| signal(kind).context("could not listen for signals");
-        let (terminate, interrupt) = (SignalKind::terminate(), SignalKind::interrupt());
+        let terminate = SignalKind::terminate();
+        let interrupt = SignalKind::interrupt();
         Ok(Self { terminate: hear(terminate)?, interrupt: hear(interrupt)? })
     }
 
@@ -44,7 +45,8 @@ impl StopSignals {
 /// For nodes that must not outlive whoever started them. Ending like a crash loses nothing.
 pub(super) fn end_with_stdin() {
     std::thread::spawn(|| {
-        let (mut stdin, mut buffer) = (std::io::stdin(), [0; 64]);
+        let mut stdin = std::io::stdin();
+        let mut buffer = [0; 64];
         while stdin.read(&mut buffer).is_ok_and(|bytes| bytes > 0) {}
         std::process::exit(1);
     });

@@ -50,7 +50,8 @@ impl Threads {
         &mut self,
         shard: impl FnOnce(oneshot::Receiver<()>) -> anyhow::Result<String> + Send + 'static,
     ) -> anyhow::Result<()> {
-        let (number, ends) = (self.shards.len(), self.ends.clone());
+        let number = self.shards.len();
+        let ends = self.ends.clone();
         let (stop, stopped) = oneshot::channel();
         let run = move || {
             let outcome = catch_unwind(AssertUnwindSafe(|| shard(stopped)));

@@ -31,7 +31,9 @@ pub(super) struct Validated {
 /// # Errors
 /// When settings conflict, or a file that they name can't be used.
 pub fn check(settings: &Settings) -> anyhow::Result<Vec<&'static str>> {
-    let (Listen(listen), tls, http) = (settings.node.listen, &settings.tls, &settings.http);
+    let Listen(listen) = settings.node.listen;
+    let tls = &settings.tls;
+    let http = &settings.http;
     shards::check(settings)?;
     let mut missing = missing_files(&[("access.tokens", &settings.access.tokens)]);
     let access = match missing.is_empty() {

@@ -38,7 +38,8 @@ impl Injector {
         let index = self.index();
         let host = address(index);
         self.begins(&[&host], format_args!("{}", fault.name()));
-        let (used, healthy) = (self.world.disks().used_bytes(&host), DiskQuality::default());
+        let used = self.world.disks().used_bytes(&host);
+        let healthy = DiskQuality::default();
         self.world.disks().change_quality(&host, |quality| match fault {
             FaultKind::FailingSync => quality.failing_sync = Chance::percent(50),
             FaultKind::FailingWrite => quality.failing_write = Chance::percent(50),

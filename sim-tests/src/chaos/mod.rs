@@ -51,7 +51,8 @@ pub(crate) async fn storm(operator: &Operator, clients: &[Address]) -> Vec<Strin
         if is_weather(*fault) {
             continue;
         }
-        let (fault, every) = (*fault, strength.every());
+        let fault = *fault;
+        let every = strength.every();
         injectors.push(madsim::task::spawn(async move {
             loop {
                 let pause = injector.random.between(every / 2, every * 3 / 2);

@@ -38,7 +38,8 @@ impl Injector {
     pub(super) async fn split(&mut self) {
         let alone = address(self.index());
         let others: Vec<_> = self.hosts().into_iter().filter(|host| *host != alone).collect();
-        let (mut one, mut other) = (vec![alone.clone()], Vec::new());
+        let mut one = vec![alone.clone()];
+        let mut other = Vec::new();
         for host in others {
             let is_client = self.clients.contains(&host);
             let stays = is_client && self.random.bits().is_multiple_of(3);
@@ -63,7 +64,8 @@ impl Injector {
         if self.cluster.outside().is_some() {
             return self.cut_from_outside(&[index], (1_000, 8_000)).await;
         }
-        let (coordinator, server) = (address(self.cluster.coordinates()), address(index));
+        let coordinator = address(self.cluster.coordinates());
+        let server = address(index);
         self.part(&server, &[coordinator], slice::from_ref(&server), (1_000, 8_000)).await;
     }
 
@@ -90,7 +92,8 @@ impl Injector {
     }
 
     pub(super) async fn cut_one_way(&mut self) {
-        let (from, to) = (self.host(), self.host());
+        let from = self.host();
+        let to = self.host();
         self.begins(&[&from, &to], format_args!("cut one way, to {to}"));
         self.world.network().cut(&from, &to);
         self.wait(100, 5_000).await;
@@ -100,8 +103,10 @@ impl Injector {
 
     /// Often affects one direction only.
     pub(super) async fn flap(&mut self) {
-        let (one, other) = (self.host(), self.host());
-        let (up, down) = (self.millis(20, 800), self.millis(20, 1_500));
+        let one = self.host();
+        let other = self.host();
+        let up = self.millis(20, 800);
+        let down = self.millis(20, 1_500);
         let both = self.random.bits().is_multiple_of(2);
         self.begins(&[&one, &other], format_args!("flaps, up {up:?}, down {down:?}, both: {both}"));
         self.world.network().flap(&one, &other, up, down);
@@ -115,7 +120,8 @@ impl Injector {
     }
 
     pub(super) fn reset(&mut self) {
-        let (one, other) = (self.host(), self.host());
+        let one = self.host();
+        let other = self.host();
         self.note(&[&one, &other], format_args!("connections are reset"));
         self.world.network().reset(&one, &other, Chance::percent(50));
     }
@@ -123,7 +129,8 @@ impl Injector {
     /// Each packet of the link draws its own delay, while other links are as fast as before: what
     /// was sent later on another connection arrives first.
     pub(super) async fn slow_link(&mut self) {
-        let (one, other) = (self.host(), self.host());
+        let one = self.host();
+        let other = self.host();
         let usual = self.world.network().quality(&one, &other);
         let longest = 10_000 + self.random.bits() % 1_500_000;
         let slow = Quality { latency: Latency::micros(1_000, longest), ..usual };

@@ -56,7 +56,8 @@ impl Injector {
     }
 
     pub(super) fn jump(&mut self) {
-        let (host, jump) = (address(self.index()), self.millis(10, 10_000));
+        let host = address(self.index());
+        let jump = self.millis(10, 10_000);
         self.note(&[&host], format_args!("its clock jumps by {jump:?}"));
         self.world.clocks().jump(&host, jump);
     }

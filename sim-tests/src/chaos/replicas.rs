@@ -39,7 +39,8 @@ impl Injector {
         let Some(index) = self.spare_node() else { return };
         let (host, Some(disk)) = (address(index), self.cluster.disk(index)) else { return };
         let Some(place) = self.cluster.old_place(index, SMEARED_BYTES.into()) else { return };
-        let (file, offset) = (segment_name(place.segment), place.offset);
+        let file = segment_name(place.segment);
+        let offset = place.offset;
         self.note(&[&host], format_args!("{SMEARED_BYTES} bytes at {offset} of {file} are lost"));
         self.cluster.suspect(disk);
         self.cluster.crash(index, Crash::Power);

@@ -50,7 +50,8 @@ fn places(
     clients: &ClientHistory,
     logs: &BTreeMap<PartitionId, &[Stored]>,
 ) -> (Places, Vec<String>) {
-    let (mut places, mut broken) = (Places::new(), Vec::new());
+    let mut places = Places::new();
+    let mut broken = Vec::new();
     for (partition, log) in logs {
         // The last member of a group stands for its operation.
         for stored in log.iter().filter(|stored| !stored.record().group_continues()) {
@@ -160,7 +161,8 @@ fn real_time_order(clients: &ClientHistory, places: &Places) -> Vec<String> {
 
 /// Operations are numbered in the order of their calls.
 fn call_order(clients: &ClientHistory, places: &Places) -> Vec<String> {
-    let (mut last, mut broken) = (BTreeMap::new(), Vec::new());
+    let mut last = BTreeMap::new();
+    let mut broken = Vec::new();
     for (number, lane) in &clients.lanes {
         let Some(&(partition, id)) = places.get(number) else { continue };
         let life = clients.operations[number].life;
@@ -305,7 +307,8 @@ mod tests {
     fn a_reading_shows_all_that_was_acknowledged_before_it_was_asked_for() {
         let mut clients = history(&[(1, 0, 5, committed(0)), (2, 0, 9, committed(1))]);
         let reading = |invoked, mark| Reading { partition: P0, invoked: Time(invoked), mark };
-        let (first, second) = (Mark::at(TransactionId(0)), Mark::at(TransactionId(1)));
+        let first = Mark::at(TransactionId(0));
+        let second = Mark::at(TransactionId(1));
         clients.readings = vec![reading(5, Mark::NONE), reading(6, first), reading(10, second)];
         assert_eq!(broken(&clients, &[1, 2]), [""; 0]);
         clients.readings = vec![reading(6, Mark::NONE), reading(10, first)];

@@ -74,7 +74,9 @@ impl Evidence {
 /// The longest log of each partition among its replicas, with what was trimmed. Replicas that have
 /// started over after it never had that: then it is what most disks held, lost ones as they were.
 pub(crate) fn longest_logs(history: &JournalHistory) -> BTreeMap<PartitionId, Vec<Stored>> {
-    let (all, logs, trimmed) = (history.logs(), history.logs_left(), history.trimmed());
+    let all = history.logs();
+    let logs = history.logs_left();
+    let trimmed = history.trimmed();
     let mut partitions: BTreeSet<_> = logs.values().flat_map(BTreeMap::keys).copied().collect();
     // No client writes to the cluster metadata, and the workload that creates named logs checks them.
     partitions.retain(|one| *one != PartitionId::RECORD && one.log() == LogId::DEFAULT);

@@ -32,7 +32,8 @@ pub(super) fn check(evidence: &Evidence) -> Vec<String> {
 }
 
 fn audit(evidence: &Evidence, bank: &Bank) -> Vec<String> {
-    let (mut broken, mut replay) = (Vec::new(), Replay::new(OPENING_CENTS));
+    let mut broken = Vec::new();
+    let mut replay = Replay::new(OPENING_CENTS);
     for (partition, log) in evidence.longest_logs() {
         for record in log.iter().map(Stored::record) {
             let operation = Operation::decode(record.header(), record.data());

@@ -34,7 +34,8 @@ pub(super) fn check(evidence: &Evidence) -> Vec<String> {
             }
             if let Some(condition) = record.labels().condition() {
                 let condition = Condition::parse(condition).expect("a server has read it");
-                let (id, computed_at) = (record.id(), record.computed_at());
+                let id = record.id();
+                let computed_at = record.computed_at();
                 let unseen = log[..first.0 as usize].iter().skip(computed_at.count() as usize);
                 let matched =
                     unseen.map(Stored::record).find(|one| matches(&condition, one, false));

@@ -71,7 +71,9 @@ mod tests {
 
     /// Judges an error in a log that is trimmed up to 3 and committed up to 7.
     fn is_true(kind: ErrorKind, needs: Needs) -> bool {
-        let (committed, trimmed, text) = (mark(7), mark(3), String::new());
+        let committed = mark(7);
+        let trimmed = mark(3);
+        let text = String::new();
         let refused =
             Refused { partition: P0, needs, kind, text, committed, trimmed, was_narrowed: false };
         was_true(&refused, false)

@@ -62,7 +62,8 @@ impl Cluster {
             ),
             _ => CoordinatorAt::Remote(vec![address(0)]),
         };
-        let (node, index) = (NodeId(index + 1), index % SHARD_NUMBERS);
+        let node = NodeId(index + 1);
+        let index = index % SHARD_NUMBERS;
         let mut config = NodeConfig::new(node, CLUSTER, host_of(node), coordinator)
             .with_limits(LIMITS)
             .with_planted(self.plan.planted);

@@ -62,7 +62,8 @@ impl Scenario {
 pub(crate) fn prepare(plan: &mut Plan, number: u32) {
     use FaultKind::{ArchiveOutage, Grow, Trim};
     (plan.databases, plan.archive, plan.services) = (true, false, plan.services.max(2));
-    (plan.shape.partitions, plan.retention) = (PARTITIONS, RetentionConfig::default());
+    plan.shape.partitions = PARTITIONS;
+    plan.retention = RetentionConfig::default();
     plan.faults.retain(|fault, _| ![ArchiveOutage, Grow, Trim].contains(fault));
     plan.database_scenario = match number {
         2 => Scenario::Refill,
@@ -156,7 +157,9 @@ fn start<F: Future<Output = ()> + Send + 'static>(
     instance: u32,
     job: impl FnOnce(Client, Service, Random) -> F + Send + 'static,
 ) -> madsim::task::JoinHandle<()> {
-    let (config, database, planted) = (stage.client_config(), database.clone(), stage.plan.planted);
+    let config = stage.client_config();
+    let database = database.clone();
+    let planted = stage.plan.planted;
     database.disconnect(instance);
     stage.world.start(&service_host(instance), move |host: SimHost| async move {
         let mut random = host.random();

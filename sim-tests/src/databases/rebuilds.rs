@@ -127,14 +127,16 @@ fn is_refusal(error: &RebuildError) -> bool {
 impl Deployment {
     /// The callbacks of the serving database and of the copy.
     fn services(&self, host: &SimHost) -> [Service; 2] {
-        let (seed, planted) = (host.random().bits(), self.config.planted);
+        let seed = host.random().bits();
+        let planted = self.config.planted;
         [&self.serving, &self.copy].map(|it| Service::new(it.clone(), INSTANCE, seed, planted))
     }
 
     async fn connect(&self, host: &SimHost, service: &Service) -> Result<Rebuild, RebuildError> {
         let mut attempts = 1;
         loop {
-            let (config, options) = (self.config.clone(), RebuildOptions::new("v2"));
+            let config = self.config.clone();
+            let options = RebuildOptions::new("v2");
             match Rebuild::connect_on(host.runtime(), config, service.clone(), options).await {
                 Err(error) if attempts < ATTEMPTS && !is_refusal(&error) => sleep(5 * PAUSE).await,
                 ended => return ended,
@@ -146,7 +148,8 @@ impl Deployment {
     async fn catch_up(&self, rebuild: &mut Rebuild) -> anyhow::Result<()> {
         let began = Instant::now();
         loop {
-            let (served, progress) = (counts(&self.serving), rebuild.progress().await?);
+            let served = counts(&self.serving);
+            let progress = rebuild.progress().await?;
             ensure!(began.elapsed() < TIMEOUT / 2, "it stays at: {progress}");
             if progress.is_caught_up {
                 let copied = counts(&self.copy);

@@ -123,8 +123,10 @@ impl Service {
         mut operation: Operation<T, ()>,
         batch: &[Transaction],
     ) -> (T, Option<Arc<Connection>>) {
-        let (guard, backend) = (operation.guard().clone(), operation.backend().clone());
-        let (mut reply, began) = (Reply::Done, Instant::now());
+        let guard = operation.guard().clone();
+        let backend = operation.backend().clone();
+        let mut reply = Reply::Done;
+        let began = Instant::now();
         loop {
             let step = match operation.resume(Time::ZERO + began.elapsed(), reply) {
                 Next::Step(step) => step,
@@ -198,7 +200,8 @@ impl Service {
         query: impl FnOnce(Arc<Connection>) -> F,
     ) -> Result<(Mark, T), CallbackError> {
         let snapshot = self.marks.snapshot(Some((partition, at_least)));
-        let (guard, backend) = (snapshot.guard().clone(), snapshot.backend().clone());
+        let guard = snapshot.guard().clone();
+        let backend = snapshot.backend().clone();
         let (mark, connection) = self.drive(snapshot, &[]).await;
         if self.application != Application::Rows
             && self.database.failovers() == 0
@@ -221,7 +224,9 @@ impl Service {
     pub(super) async fn compare_with(&self, serving: &Self) -> Result<Comparison, CallbackError> {
         let timeout = Some(Duration::from_secs(1));
         let mut reading = self.marks.compare(&serving.marks, Scope::default(), timeout);
-        let (began, mut answer, mut snapshots) = (Instant::now(), None, [None, None]);
+        let began = Instant::now();
+        let mut answer = None;
+        let mut snapshots = [None, None];
         loop {
             match reading.resume(Time::ZERO + began.elapsed(), answer.take()) {
                 ReadStep::Open(side) => {
@@ -272,7 +277,8 @@ impl Service {
         backend: &Backend,
         transaction: &Transaction,
     ) -> Result<(), Failure> {
-        let (partition, id) = (transaction.partition(), transaction.id());
+        let partition = transaction.partition();
+        let id = transaction.id();
         let counted = transaction.loaded_bytes().filter(|data| !data.is_empty());
         let counted = counted.filter(|_| transaction.event().is_none());
         if counted.is_some_and(|count| count != id.0.to_string().as_bytes()) {
@@ -314,10 +320,12 @@ impl ClientCallbacks for Service {
 
     async fn run_trial(&self, trial: Trial) -> Result<(), CallbackError> {
         let mut operation = self.marks.trial(trial.partition(), trial.applied(), true);
-        let (guard, backend) = (operation.guard().clone(), operation.backend().clone());
+        let guard = operation.guard().clone();
+        let backend = operation.backend().clone();
         let interrupted = backend.clone();
         trial.on_interrupt(move || interrupted.interrupt());
-        let (mut connection, began) = (None, Instant::now());
+        let mut connection = None;
+        let began = Instant::now();
         let now = || Time::ZERO + began.elapsed();
         let mut next = operation.resume(now(), Reply::Done);
         loop {
@@ -356,7 +364,8 @@ impl ClientCallbacks for Service {
     }
 
     async fn settle_import(&self, id: &str, step: ImportStep) -> Result<bool, CallbackError> {
-        let (marks, id) = (&self.marks, id.to_owned());
+        let marks = &self.marks;
+        let id = id.to_owned();
         let operation = match step {
             ImportStep::Starting => marks.may_start(id),
             ImportStep::Searched(rows) => {
@@ -411,11 +420,14 @@ impl ClientCallbacks for Service {
         while let Some(left) = NonZeroUsize::new(batch.len() - applied) {
             let left =
                 self.marks.admit(batch[applied].partition(), batch[applied].id(), left).await;
-            let (rest, failovers) =
-                (&batch[applied..applied + left.get()], self.database.failovers());
-            let (partition, first) = (rest[0].partition(), rest[0].id());
+            let rest = &batch[applied..applied + left.get()];
+            let failovers = self.database.failovers();
+            let partition = rest[0].partition();
+            let first = rest[0].id();
             self.database.begin_batch(self.instance, partition);
-            let (rule, mut skipped, mut selected) = (self.skip_rule(), Vec::new(), Vec::new());
+            let rule = self.skip_rule();
+            let mut skipped = Vec::new();
+            let mut selected = Vec::new();
             for (offset, one) in rest.iter().enumerate() {
                 match rule.includes(one.event(), None) {
                     true => {

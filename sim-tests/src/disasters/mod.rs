@@ -51,15 +51,21 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// Adapts a plan to the disaster scenario, which disables all other faults.
 pub(crate) fn prepare(plan: &mut Plan, pace: Pace) {
     let shape = &mut plan.shape;
-    (shape.nodes, shape.storages, shape.servers) = (NODES, NODES, NODES);
-    (shape.replicas, shape.partitions) = (3, 1);
+    shape.nodes = NODES;
+    shape.storages = NODES;
+    shape.servers = NODES;
+    shape.replicas = 3;
+    shape.partitions = 1;
     plan.faults.clear();
     if pace != Pace::Seconds {
         // In smaller segments, a journal would move all its records every few minutes.
         plan.segment_bytes = 1 << 20;
     }
-    (plan.disasters, plan.archive, plan.calm) = (Some(pace), true, None);
-    (plan.old, plan.shards) = (matches!(plan.past, Past::Released(_)), plan.past == Past::Sharded);
+    plan.disasters = Some(pace);
+    plan.archive = true;
+    plan.calm = None;
+    plan.old = matches!(plan.past, Past::Released(_));
+    plan.shards = plan.past == Past::Sharded;
     plan.retention = RetentionConfig::default();
 }
 
@@ -80,7 +86,8 @@ pub(crate) async fn happen(
     let register = Register::default();
     let mut operator = Operator::new(world.clone(), cluster.clone(), history.clone(), (plan, pace));
     let (over, is_over) = watch::channel(false);
-    let (mut services, mut first) = (Vec::new(), None);
+    let mut services = Vec::new();
+    let mut first = None;
     let mut serve = async |log| {
         // 0.1.0 (01b2313) does not report the log's identity.
         let is_untold = plan.past == Past::Released(Version::RELEASED) && log == DEFAULT_LOG;

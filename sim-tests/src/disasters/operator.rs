@@ -124,11 +124,12 @@ impl Operator {
         }));
         let config = ClientConfig::new((0..plan.shape.nodes).map(|index| address(index).0));
         let config = ClientConfig { planted: plan.planted, ..config.token(ADMIN) };
-        let (runtime, timeout) =
-            (runtime.expect("it has booted"), TIMEOUT * pace.slowness().isqrt());
+        let runtime = runtime.expect("it has booted");
+        let timeout = TIMEOUT * pace.slowness().isqrt();
         let terminal = Terminal::new(&world, runtime, config, timeout);
         let random = world.random();
-        let (nodes, replicas) = (plan.shape.nodes, plan.shape.replicas);
+        let nodes = plan.shape.nodes;
+        let replicas = plan.shape.replicas;
         let (deleted, retired) = Default::default();
         let segment_bytes = plan.segment_bytes.into();
         Self {
@@ -201,7 +202,8 @@ impl Operator {
 
     async fn move_replicas(&mut self) -> anyhow::Result<()> {
         for view in describe(&self.terminal.connect().await?).await?.partitions {
-            let (nodes, moves) = (self.some_nodes(self.replicas), self.below(2) as u16);
+            let nodes = self.some_nodes(self.replicas);
+            let moves = self.below(2) as u16;
             self.assign(view.partition, nodes.into_iter().map(node).collect(), moves).await;
         }
         Ok(())
@@ -216,7 +218,8 @@ impl Operator {
 
     /// A request whose answer is lost is refused when it is repeated, so each of these commands first looks at the logs.
     pub(super) async fn make_log(&self, name: &str) -> anyhow::Result<()> {
-        let (replicas, settings) = (Some(self.replicas), LogSettings::default());
+        let replicas = Some(self.replicas);
+        let settings = LogSettings::default();
         let log = NewLog { name: name.to_owned(), partitions: 1, replicas, settings };
         let create =
             self.terminal.repeat("admin log create", async |operator, _| {
@@ -269,10 +272,8 @@ impl Operator {
     /// A failure only leaves the transactions where they are.
     async fn trim(&self, log: &str, start: Mark) {
         let Some(to) = start.id() else { return };
-        let (trim, terminal) = (
-            Trim { partitions: PartitionRanges::All, to, force: false },
-            self.terminal.of_log(log),
-        );
+        let trim = Trim { partitions: PartitionRanges::All, to, force: false };
+        let terminal = self.terminal.of_log(log);
         drop(terminal.run("admin partition trim", async |it, _| trim.run(it).await).await);
     }
 

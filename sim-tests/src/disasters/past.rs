@@ -52,7 +52,8 @@ impl Past {
 /// Writes into a journal what ten years would have left of an empty replica.
 pub(super) async fn age(mut journal: impl JournalPort, replica: &Replica) {
     assert_eq!(replica.last(), Mark::NONE, "no service has begun");
-    let (partition, start) = (replica.partition(), Past::Aged.origin(DEFAULT_LOG));
+    let partition = replica.partition();
+    let start = Past::Aged.origin(DEFAULT_LOG);
     let joined = replica.normal().expect("the cluster was whole");
     let sessions = vec![(joined, TransactionId::FIRST)];
     let sets = vec![replica.summary().set().clone()];

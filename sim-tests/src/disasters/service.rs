@@ -108,7 +108,8 @@ impl ClientCallbacks for Callbacks {
     async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
         let data = transaction.bytes().await?;
         let mut stored = self.0.lock();
-        let (log, before) = (stored.database.log, stored.database.mark);
+        let log = stored.database.log;
+        let before = stored.database.mark;
         let text = String::from_utf8_lossy(&data);
         let applied = match stored.database.apply(&text) {
             _ if transaction.id() != before.next() => {

@@ -74,7 +74,9 @@ impl<N: Note> Entity for Account<N> {
 /// Makes a plan one of these runs.
 pub(crate) fn prepare(plan: &mut Plan) {
     use FaultKind::{ArchiveOutage, Grow, Roll, Trim};
-    (plan.entities, plan.archive, plan.old) = (true, false, false);
+    plan.entities = true;
+    plan.archive = false;
+    plan.old = false;
     (plan.shape.partitions, plan.services) = (PARTITIONS, plan.services.clamp(2, 4));
     plan.retention = RetentionConfig { bytes: Some(1), ..RetentionConfig::default() };
     plan.faults.retain(|fault, _| ![ArchiveOutage, Grow, Roll, Trim].contains(fault));
@@ -82,7 +84,8 @@ pub(crate) fn prepare(plan: &mut Plan) {
 
 /// Runs the service through the storm. Returns how many changes the entities have, and the violations.
 pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
-    let (mut random, oracle) = (stage.world.random(), Oracle::default());
+    let mut random = stage.world.random();
+    let oracle = Oracle::default();
     for instance in 0..stage.plan.services {
         drop(start(stage, &oracle, instance, false));
     }
@@ -106,7 +109,9 @@ fn start(
     instance: u32,
     is_last: bool,
 ) -> madsim::task::JoinHandle<()> {
-    let (config, oracle, planted) = (stage.client_config(), oracle.clone(), stage.plan.planted);
+    let config = stage.client_config();
+    let oracle = oracle.clone();
+    let planted = stage.plan.planted;
     stage.world.start(&service_host(instance), move |host: SimHost| async move {
         let mut random = host.random();
         let config =
@@ -247,7 +252,8 @@ impl<N: Note> Instance<N> {
                 .label("waltz-changes", "none");
             builder.once(RequestName::new(&call.to_string()).since(since)).followed_by(mention);
             let step = Step { call, key: key.to_owned(), seen: account.steps.len() };
-            let (change, mut after) = (Change::Step(step, String::new()), account.clone());
+            let change = Change::Step(step, String::new());
+            let mut after = account.clone();
             after.apply(&change);
             Ok::<_, Infallible>(([vec![change]], after))
         };
@@ -265,7 +271,8 @@ impl<N: Note> Instance<N> {
             }
             is_committed = true;
         }
-        let (query, options) = (Query::new().lock(receipt), HistoryOptions::new().after(since));
+        let query = Query::new().lock(receipt);
+        let options = HistoryOptions::new().after(since);
         if is_committed
             && let Ok(found) = self.client.history_with(partition, &query, options).await
         {
@@ -297,7 +304,8 @@ impl<N: Note> Instance<N> {
 impl Instance<u64> {
     /// Appends a note. It has a cache of its own, so that no step shares its transaction and is skipped with it.
     async fn add_note(&self, key: &'static str) {
-        let (note, accounts) = (self.oracle.begin(&[]) as u64, self.accounts.clone().capacity(1));
+        let note = self.oracle.begin(&[]) as u64;
+        let accounts = self.accounts.clone().capacity(1);
         let _ = accounts
             .decide(key, move |_| Ok::<_, Infallible>((vec![Change::Note(note)], ())))
             .await;

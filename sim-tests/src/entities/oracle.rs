@@ -82,7 +82,8 @@ impl Oracle {
         mut notes: impl Iterator<Item = u64>,
     ) {
         let State { histories, calls, skipped, violations } = &mut *self.state();
-        let (history, call) = (histories.entry(key).or_default(), &calls[call]);
+        let history = histories.entry(key).or_default();
+        let call = &calls[call];
         let checks = [
             (steps.iter().any(|step| step.key != key), "has a change of another key"),
             (

@@ -88,7 +88,9 @@ async fn insist<T, E, F: Future<Output = Result<T, E>>>(call: impl Fn() -> F) ->
 
 pub(super) async fn check(client: &Client, mut random: Random) -> anyhow::Result<()> {
     let keys = Keys::new(Random::new(random.bits()));
-    let (vault, mut secrets, mut backups) = (client.vault(&keys), Vec::new(), Vec::new());
+    let vault = client.vault(&keys);
+    let mut secrets = Vec::new();
+    let mut backups = Vec::new();
     let people: Vec<_> = (0..PEOPLE).map(|person| person.to_string()).collect();
     for person in &people {
         secrets.push(insist(|| vault.encrypt(person, person)).await?);

@@ -67,7 +67,8 @@ impl Ledger {
 
     fn check(&mut self, one: &Transaction) -> anyhow::Result<()> {
         self.tallies.check(one)?;
-        let (partition, id) = (one.partition().0, one.id().0);
+        let partition = one.partition().0;
+        let id = one.id().0;
         match (one.event(), one.label("handler")) {
             (_, Some("maybe")) => self.optional.push((partition, id)),
             (_, Some("works")) => {
@@ -114,8 +115,8 @@ async fn disturb(deployment: &Deployment, client: &Client, time: Duration, rando
     let mut appends = Vec::new();
     while deployment.world.now() < end {
         sleep(random.between(Duration::ZERO, PAUSE / 2)).await;
-        let (process, customer) =
-            (random.bits() as usize % PROCESSES, (random.bits() % 8).to_string());
+        let process = random.bits() as usize % PROCESSES;
+        let customer = (random.bits() % 8).to_string();
         let request = match random.bits() % 64 {
             0 => job("order", &customer, AWKWARD[random.bits() as usize % AWKWARD.len()].0),
             1..=3 => {
@@ -175,7 +176,8 @@ async fn parked_jobs(deployment: &Deployment, client: &Client) -> anyhow::Result
         let Ok(transaction) = client.fetch(job.partition, job.id).await else {
             return Ok(Vec::new());
         };
-        let (state, place) = (deployment.state(), (job.partition.0, job.id.0));
+        let state = deployment.state();
+        let place = (job.partition.0, job.id.0);
         let ended = state.final_attempts.contains(&(place, job.attempts)).then_some(ENDED);
         let stuck = state.stuck_twice.contains(&place).then_some(STUCK);
         let is_reason = |(handler, errors): &(&str, &[&str])| {
@@ -237,9 +239,11 @@ pub(super) async fn perform(stage: &Stage) -> anyhow::Result<u64> {
     let (databases, state) = Default::default();
     let deployment =
         Deployment { world: stage.world.clone(), config: stage.client_config(), databases, state };
-    let (storm, mut whole) = (stage.plan.storm, stage.whole.clone());
+    let storm = stage.plan.storm;
+    let mut whole = stage.whole.clone();
     let checked = stage.world.start(&Address("auditor".to_owned()), move |host| async move {
-        let (deployment, mut random) = (&deployment, host.random());
+        let deployment = &deployment;
+        let mut random = host.random();
         let client =
             &Client::connect_on(host.runtime(), deployment.config.clone(), NoDatabase::newest())
                 .await?;

@@ -34,8 +34,11 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// Makes a plan one of these runs.
 pub(crate) fn prepare(plan: &mut Plan) {
     use FaultKind::{ArchiveOutage, Grow, Roll, Trim};
-    (plan.jobs, plan.archive, plan.old) = (true, false, false);
-    (plan.shape.partitions, plan.services) = (PARTITIONS, service::PROCESSES);
+    plan.jobs = true;
+    plan.archive = false;
+    plan.old = false;
+    plan.shape.partitions = PARTITIONS;
+    plan.services = service::PROCESSES;
     plan.retention = RetentionConfig { bytes: Some(1), ..RetentionConfig::default() };
     plan.faults.retain(|fault, _| ![ArchiveOutage, Grow, Roll, Trim].contains(fault));
 }
@@ -54,7 +57,8 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
 }
 
 async fn share_jobs(stage: &Stage) -> anyhow::Result<u64> {
-    let (config, storm) = (stage.client_config(), stage.plan.storm);
+    let config = stage.client_config();
+    let storm = stage.plan.storm;
     let service = Service::new(stage.world.clone(), config.clone());
     let mut whole = stage.whole.clone();
     let checked = stage.world.start(&Address("auditor".to_owned()), move |host| async move {

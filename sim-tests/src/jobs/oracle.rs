@@ -73,10 +73,12 @@ impl Oracle {
     }
 
     fn check(&mut self, one: &Transaction) -> anyhow::Result<()> {
-        let (here, id, time) =
-            (one.partition().0, one.id().0, one.time().context("it has no time")?);
+        let here = one.partition().0;
+        let id = one.id().0;
+        let time = one.time().context("it has no time")?;
         let Unfinished { mark, jobs, timers, time: last } = &mut self.partitions[here as usize];
-        (*mark, *last) = (one.id().mark(), Some(time));
+        *mark = one.id().mark();
+        *last = Some(time);
         let label = |name| one.label(name).map(str::to_owned).context(name);
         let data = String::from_utf8_lossy(one.loaded_bytes().unwrap_or_default());
         match one.event().unwrap_or_default() {

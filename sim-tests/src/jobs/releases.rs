@@ -80,7 +80,8 @@ impl Deployment {
 
     pub(super) fn start(&self, process: usize, release: usize) {
         let mut state = self.state();
-        (state.ended[process], state.is_closing[process]) = (false, false);
+        state.ended[process] = false;
+        state.is_closing[process] = false;
         state.started = state.started.max(release);
         let last = state.last_attempts[process].take();
         state.final_attempts.extend(last);

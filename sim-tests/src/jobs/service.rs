@@ -38,13 +38,15 @@ impl Service {
 
     /// Runs processes that also append jobs, and injects faults into them. Kills all of them at the end.
     pub(crate) async fn disturb(&self, time: Duration) {
-        let (world, mut random) = (&self.world, self.world.random());
+        let world = &self.world;
+        let mut random = self.world.random();
         (0..PROCESSES).for_each(|process| self.start(process, true));
         let end = world.now() + time;
         while world.now() < end {
             sleep(random.between(Duration::ZERO, 5 * PAUSE)).await;
             let process = (random.bits() % u64::from(PROCESSES)) as u32;
-            let (host, length) = (service_host(process), random.between(PAUSE, 8 * PAUSE));
+            let host = service_host(process);
+            let length = random.between(PAUSE, 8 * PAUSE);
             match random.bits() % 4 {
                 0 => self.start(process, true),
                 1 => world.clocks().jump(&host, length),
@@ -154,7 +156,8 @@ async fn produce(client: &Client, random: &mut Random) {
         sleep(random.between(Duration::ZERO, PAUSE / 2)).await;
         let [from, to] =
             [(); 2].map(|()| PartitionId((random.bits() % u64::from(PARTITIONS)) as u32));
-        let (key, data) = ((random.bits() % KEYS).to_string(), random.bits().to_string());
+        let key = (random.bits() % KEYS).to_string();
+        let data = random.bits().to_string();
         let timer = Timer::new(WORKER, format!("timer-{key}"));
         let request = match random.bits() % 8 {
             0 => timer.after(random.between(Duration::ZERO, 15 * PAUSE), data),

@@ -25,7 +25,8 @@ impl Entity for Tally {
 
 /// Counts a job in the tally of its partition. It gives up before the attempt would time out.
 pub(super) async fn count(tallies: &Entities<Tally>, job: &Job) {
-    let (partition, id) = (job.transaction().partition(), job.transaction().id().0);
+    let partition = job.transaction().partition();
+    let id = job.transaction().id().0;
     let mut keys = (0..).map(|number: u32| number.to_string());
     let key = keys.find(|key| tallies.partition(key) == partition).expect("keys are spread");
     let count = move |tally: &Tally| Ok::<_, Infallible>((vec![(id, tally.0)], ()));
@@ -56,7 +57,8 @@ impl Checker {
             let (job, seen): (u64, u64) = serde_json::from_slice(&records[0].data)?;
             let count = &mut self.counts[one.partition().0 as usize];
             ensure!(seen == *count, "job {job} has changed a tally of {count} after seeing {seen}");
-            (*count, self.expected) = (*count + 1, Some(job));
+            *count = *count + 1;
+            self.expected = Some(job);
         }
         Ok(())
     }

@@ -31,7 +31,9 @@ impl Consumer {
     pub(super) fn new(stage: &Stage, listeners: &Listeners, oracle: &Oracle) -> Self {
         let mut random = stage.world.random();
         let session_timeout = random.between(10 * PAUSE, 80 * PAUSE);
-        let (stage, listeners, oracle) = (stage.clone(), listeners.clone(), oracle.clone());
+        let stage = stage.clone();
+        let listeners = listeners.clone();
+        let oracle = oracle.clone();
         Self {
             stage,
             listeners,
@@ -140,11 +142,9 @@ impl Consumer {
     /// Reads all offsets at once from the other one of the two rivals, as a tool that shows the lag might.
     fn monitor(&self) {
         let Some(own) = self.coordinator else { return };
-        let (listeners, oracle, other) = (
-            self.listeners.clone(),
-            self.oracle.clone(),
-            ListenerId { is_rival: !own.is_rival, ..own },
-        );
+        let listeners = self.listeners.clone();
+        let oracle = self.oracle.clone();
+        let other = ListenerId { is_rival: !own.is_rival, ..own };
         drop(madsim::task::spawn(async move {
             let floor = oracle.acknowledged();
             let read = listeners
@@ -174,14 +174,16 @@ impl Consumer {
             }
         };
         self.name.id = joined.member;
-        let (count, shift) = (joined.members.len(), self.random.bits() as u8 as usize);
+        let count = joined.members.len();
+        let shift = self.random.bits() as u8 as usize;
         let assignments = joined.members.into_iter().enumerate().map(|(index, (member, _))| {
             let own = (0..PARTITIONS as u8)
                 .filter(|partition| (usize::from(*partition) + shift) % count == index);
             (member.id, own.collect())
         });
         let who = Membership { generation: joined.generation, member: self.name.clone() };
-        let (sender, assignments) = (who.clone(), assignments.collect());
+        let sender = who.clone();
+        let assignments = assignments.collect();
         let assigned = self
             .call(|group| Box::pin(async move { group.sync(&sender, assignments).await }))
             .await?;

@@ -59,7 +59,8 @@ impl Listeners {
     }
 
     fn serve(&self, index: u32, is_rival: bool, runtime: SimRuntime) -> BoxFuture<'static, ()> {
-        let (node, (inbox, mut jobs)) = (NodeId(index + 1), mpsc::unbounded_channel::<Job>());
+        let node = NodeId(index + 1);
+        let (inbox, mut jobs) = mpsc::unbounded_channel::<Job>();
         self.inboxes.lock().expect("nothing panics").insert(ListenerId { node, is_rival }, inbox);
         let bootstrap = vec![address((index + u32::from(is_rival)) % self.stage.plan.services)];
         let mut client = ClientConfig { bootstrap, ..self.stage.client_config() };
@@ -81,7 +82,8 @@ impl Listeners {
             let broker = Arc::new(broker.with_connection_limit(CONNECTIONS));
             let caller = broker.caller(token).await.expect("nobody gives up");
             while let Some(job) = jobs.recv().await {
-                let (broker, caller) = (broker.clone(), caller.clone());
+                let broker = broker.clone();
+                let caller = caller.clone();
                 drop(madsim::task::spawn(async move { job(&broker, &caller).await }));
             }
         })

@@ -28,7 +28,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// Makes a plan one of these runs.
 pub(crate) fn prepare(plan: &mut Plan) {
-    (plan.kafka, plan.old) = (true, false);
+    plan.kafka = true;
+    plan.old = false;
     (plan.shape.partitions, plan.services) = (PARTITIONS, plan.shape.nodes);
     // Older versions have no groups, and drained nodes take no new log.
     plan.faults.retain(|fault, _| ![FaultKind::Roll, FaultKind::Operate].contains(fault));
@@ -44,8 +45,9 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     if stage.plan.kafka_readers {
         return readers::perform(stage).await;
     }
-    let (mut random, listeners, oracle) =
-        (stage.world.random(), Listeners::new(stage), Oracle::default());
+    let mut random = stage.world.random();
+    let listeners = Listeners::new(stage);
+    let oracle = Oracle::default();
     let consumer = || Consumer::new(stage, &listeners, &oracle);
     let mut running: Vec<_> =
         (0..CONSUMERS).map(|_| madsim::task::spawn(consumer().run())).collect();
@@ -71,7 +73,8 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
         }
         victim.abort();
     }
-    let (config, tool) = (stage.client_config().partitions(Partitions::none()), consumer());
+    let config = stage.client_config().partitions(Partitions::none());
+    let tool = consumer();
     let replaced = stage.world.start(&late_host(), |host| async move {
         let client = Client::connect_on(host.runtime(), config, NoDatabase::newest()).await;
         replace_log(&client.expect("nobody gives up"), tool).await
@@ -88,7 +91,8 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
 /// Returns a group's offset after a commit, after the log was deleted and created again, and after a reset.
 async fn replace_log(client: &Client, mut tool: Consumer) -> [Result<i64, ErrorCode>; 3] {
     const NAME: &str = "orders";
-    let (mut seen, mut previous) = ([Ok(0); 3], None);
+    let mut seen = [Ok(0); 3];
+    let mut previous = None;
     for (step, commit) in [Some(7), None, Some(3)].into_iter().enumerate() {
         let replaced = previous.filter(|_| commit.is_none());
         previous = loop {

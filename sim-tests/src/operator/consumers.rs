@@ -47,7 +47,8 @@ impl Operator {
                 let slowest = reported.marks.iter().min().copied().unwrap_or(Mark::NONE);
                 for (disk, log) in self.history.logs_of(partition) {
                     if log.start() > slowest {
-                        let (node, start) = (disk.node, log.start());
+                        let node = disk.node;
+                        let start = log.start();
                         self.history.accuse(format!(
                             "consumers: {node} trimmed {partition} to {start}, {slowest} is applied"
                         ));
@@ -59,7 +60,8 @@ impl Operator {
 
     /// Who is new is registered before any other moves on: it begins where one of them was.
     async fn report_all(&self, partition: PartitionId, marks: &[Mark], reported: &mut Reported) {
-        let (known, name) = (reported.marks.len(), |index: usize| format!("follower {index}"));
+        let known = reported.marks.len();
+        let name = |index: usize| format!("follower {index}");
         for (index, mark) in marks.iter().enumerate().skip(known) {
             if !self.report(partition, &name(index), *mark).await {
                 return;

@@ -15,7 +15,8 @@ impl Operator {
         let mut below = |bound: u32| (random.bits() % u64::from(bound)) as u32;
         let node = NodeId(below(self.plan.shape.nodes) + 1);
         let partitions = vec![PartitionId(below(self.plan.shape.partitions))];
-        let (kind, yes) = (below(3), below(2) == 0);
+        let kind = below(3);
+        let yes = below(2) == 0;
         self.ask(match kind {
             0 => OperatorRequest::DrainServer { node, drained: yes },
             1 => OperatorRequest::DrainStorage { node, drained: yes },

@@ -310,7 +310,8 @@ impl Plan {
 fn draw_fault(random: &mut Random, kind: FaultKind) -> Option<(FaultKind, Strength)> {
     let (percent, (low, high)) = kind.odds();
     // Both are drawn in any case: one kind's luck is not another's.
-    let (luck, strength) = (below(random, 100), low + below(random, high - low + 1));
+    let luck = below(random, 100);
+    let strength = low + below(random, high - low + 1);
     (luck < percent).then_some((kind, Strength(strength)))
 }
 

@@ -143,7 +143,9 @@ impl Overrides {
         let shape = &mut plan.shape;
         if let Some(nodes) = self.nodes {
             // A node that only stores, or only serves, does both in another cluster.
-            (shape.nodes, shape.storages, shape.servers) = (nodes, nodes, nodes);
+            shape.nodes = nodes;
+            shape.storages = nodes;
+            shape.servers = nodes;
         }
         shape.replicas = self.replicas.unwrap_or(shape.replicas);
         shape.partitions = self.partitions.unwrap_or(shape.partitions);
@@ -155,7 +157,8 @@ impl Overrides {
         }
         plan.storm = self.storm_ms.map_or(plan.storm, |ms| Duration::from_millis(ms.into()));
         if self.faults == Some(0) {
-            (plan.faults, plan.calm) = (BTreeMap::new(), None);
+            plan.faults = BTreeMap::new();
+            plan.calm = None;
         }
         for (fault, strength) in &self.with {
             plan.faults.insert(*fault, Strength(u64::from(*strength).max(1)));
@@ -177,13 +180,16 @@ impl Overrides {
             plan.logs = true;
             plan.faults
                 .retain(|fault, _| !UNFIT.contains(fault) && !UNFIT_FOR_LOGS.contains(fault));
-            (plan.old, plan.archive, plan.retention) = (false, false, RetentionConfig::default());
+            plan.old = false;
+            plan.archive = false;
+            plan.retention = RetentionConfig::default();
         }
         if self.logs == Some(2) {
             crate::reused_names::prepare(plan);
         }
         if self.shards.is_some_and(|shards| shards != 0) {
-            (plan.shards, plan.old) = (true, false);
+            plan.shards = true;
+            plan.old = false;
             // Replicas are moved by command to first shards only.
             plan.faults.retain(|fault, _| !UNFIT.contains(fault) && *fault != FaultKind::Move);
         }
@@ -213,7 +219,8 @@ impl Overrides {
         }
         if self.jobs == Some(2) {
             // A database that goes back needs the log from its beginning.
-            (plan.awkward_handlers, plan.retention) = (true, Default::default());
+            plan.awkward_handlers = true;
+            plan.retention = Default::default();
         }
         if self.jobs == Some(3) {
             crate::jobs::rollouts::prepare(plan);
@@ -236,10 +243,12 @@ impl Overrides {
             plan.workload = WorkloadKind::Histories;
         }
         if self.writers.is_some_and(|writers| writers != 0) {
-            (plan.workload, plan.services) = (WorkloadKind::Writers, plan.services + 6);
+            plan.workload = WorkloadKind::Writers;
+            plan.services = plan.services + 6;
         }
         if self.answers.is_some_and(|answers| answers != 0) {
-            (plan.workload, plan.services) = (WorkloadKind::Answers, plan.services + 2);
+            plan.workload = WorkloadKind::Answers;
+            plan.services = plan.services + 2;
         }
         if self.groups.is_some_and(|groups| groups != 0) {
             plan.groups = true;

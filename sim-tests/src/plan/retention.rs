@@ -16,7 +16,8 @@ const PERCENT: u64 = 40;
 /// Little enough for something to go in the seconds of a run.
 pub(super) fn draw(seed: u64, is_trimmed: bool) -> RetentionConfig {
     let random = &mut Random::new(seed ^ RETENTION);
-    let (bytes, age_ms) = (below(random, 6 << 10), 50 + below(random, 2_000));
+    let bytes = below(random, 6 << 10);
+    let age_ms = 50 + below(random, 2_000);
     let kinds = 1 + below(random, 7);
     if below(random, 100) >= PERCENT || is_trimmed {
         return RetentionConfig::default();

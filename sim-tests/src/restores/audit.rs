@@ -45,8 +45,8 @@ impl Operator {
         let is_current = async || {
             let state =
                 State::of(&self.folder().open(), RestoreTime::Newest, &BTreeMap::new()).await?;
-            let (time, image) =
-                (state.time.expect("it is a restore point"), Image::of_state(state).await?);
+            let time = state.time.expect("it is a restore point");
+            let image = Image::of_state(state).await?;
             self.ledger.borrow().check(&image, &Expected::within(now..=now)).map(|()| time)
         };
         retry(is_current).await.context("the newest restore point stays behind")
@@ -59,8 +59,8 @@ impl Operator {
         self.scene.pause_up_to(3_000).await;
         self.scene.note(format_args!("backs up"));
         self.site.wait_until_served().await?;
-        let (client, folder) =
-            (&self.connect().await?, Folder::new(&self.scene, &self.scene.unique("backup")));
+        let client = &self.connect().await?;
+        let folder = Folder::new(&self.scene, &self.scene.unique("backup"));
         self.scene
             .world
             .store()

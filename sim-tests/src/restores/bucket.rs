@@ -49,7 +49,8 @@ pub(super) struct Folder {
 
 impl Folder {
     pub(super) fn new(scene: &Scene, name: &str) -> Self {
-        let (store, has_conditions) = (scene.world.store().clone(), scene.one_in(2));
+        let store = scene.world.store().clone();
+        let has_conditions = scene.one_in(2);
         let bucket = Bucket { store, has_conditions, published: Arc::default(), lag: None };
         Self::in_bucket(scene, name.to_owned(), Arc::new(bucket))
     }
@@ -131,7 +132,8 @@ impl ObjectStore for Bucket {
         payload: PutPayload,
         options: PutOptions,
     ) -> Result<PutResult> {
-        let (name, bytes) = (path.as_ref(), Bytes::from(payload));
+        let name = path.as_ref();
+        let bytes = Bytes::from(payload);
         if options.mode == PutMode::Overwrite {
             self.store.put(name, bytes.clone()).await.map_err(failed)?;
         } else if !self.has_conditions {
@@ -179,7 +181,8 @@ impl ObjectStore for Bucket {
     }
 
     fn list(&self, folder: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (store, prefix) = (self.store.clone(), folder.map(|folder| format!("{folder}/")));
+        let store = self.store.clone();
+        let prefix = folder.map(|folder| format!("{folder}/"));
         let unlisted = if self.lag == Some(Lag::Listings) { UNLISTED_MANIFESTS } else { 0 };
         let listed = async move {
             let mut names = store.list(&prefix.unwrap_or_default()).await.map_err(failed)?;

@@ -154,7 +154,8 @@ async fn delete_logs(scene: &Scene) -> anyhow::Result<()> {
 
 async fn interrupt_compaction(scene: &Scene) -> anyhow::Result<()> {
     let mut operator = busy_cluster(scene).await?;
-    let (store, end) = (scene.world.store(), scene.world.now() + 60 * WRITING);
+    let store = scene.world.store();
+    let end = scene.world.now() + 60 * WRITING;
     // A compaction may just have removed all batches.
     if let Some(batch) = operator.objects_in("batches/").await?.pop() {
         while store.get(&batch).await.is_ok() {

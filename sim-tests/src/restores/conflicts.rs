@@ -13,7 +13,8 @@ pub(super) async fn perform(scene: &Scene) -> anyhow::Result<()> {
     let site = Site::start(scene, 1, false).await?;
     let client = site.connect(DEFAULT_LOG).await?;
     client.set_partitions(Partitions::All).await?;
-    let (partition, lock) = (PartitionId(0), LockId::new("account", 1));
+    let partition = PartitionId(0);
+    let lock = LockId::new("account", 1);
     // The server keeps less than this in memory.
     let request = || AppendRequest::new(vec![0; 1_000]);
     let rival = client.append(partition, request().append_lock(lock)).await?;

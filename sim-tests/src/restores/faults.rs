@@ -8,8 +8,10 @@ use super::site::Site;
 /// Lets one fault or none strike a site or the store, and ends it after a while.
 pub(super) async fn strike(scene: &Scene, site: &Site) {
     scene.pause_up_to(500).await;
-    let (world, node) = (&scene.world, scene.below(site.hosts.len()));
-    let (host, fault) = (&site.hosts[node], scene.below(9));
+    let world = &scene.world;
+    let node = scene.below(site.hosts.len());
+    let host = &site.hosts[node];
+    let fault = scene.below(9);
     match fault {
         0 => world.crash(host, Crash::Power),
         1 => world.pause(host),

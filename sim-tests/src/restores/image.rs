@@ -80,7 +80,8 @@ impl Shape {
 
     /// The logs of a cluster, as one of its nodes knows them.
     pub(super) async fn of_all(client: &Client) -> anyhow::Result<BTreeMap<LogId, Self>> {
-        let (named, holds) = (client.logs().await?, client.terms().await?);
+        let named = client.logs().await?;
+        let holds = client.terms().await?;
         let known = client.lineages(None).await?.partitions;
         let default = (LogId::DEFAULT, DEFAULT_LOG.to_owned(), LogSettings::default());
         let all = named.into_iter().map(|(id, log)| (id, log.name, log.settings)).chain([default]);
@@ -103,7 +104,8 @@ impl Image {
         for log in state.logs {
             let mut partitions = Vec::new();
             for mut one in log.partitions {
-                let (mut at, mut entries) = (one.start, Vec::new());
+                let mut at = one.start;
+                let mut entries = Vec::new();
                 while at < one.end {
                     let (object, last) =
                         one.chain.read(at.next()).await?.context("an object is gone")?;
@@ -111,8 +113,8 @@ impl Image {
                     at = last.min(one.end);
                     entries.extend(records.take_while(|entry| at.includes(entry.id)));
                 }
-                let (reports_gap, reports_unproven_end) =
-                    (one.lacks.is_some(), one.is_end_unproven);
+                let reports_gap = one.lacks.is_some();
+                let reports_unproven_end = one.is_end_unproven;
                 partitions.push(PartitionImage {
                     entries,
                     left_out: Mark::NONE,
@@ -120,7 +122,9 @@ impl Image {
                     reports_unproven_end,
                 });
             }
-            let (name, settings, is_excluded) = (log.name, log.settings, log.is_exempt);
+            let name = log.name;
+            let settings = log.settings;
+            let is_excluded = log.is_exempt;
             let shape = Shape { name, partitions: partitions.len() as u32, settings, is_excluded };
             image.logs.insert(log.id, LogImage { shape, partitions });
         }
@@ -130,7 +134,8 @@ impl Image {
     /// Reads all logs of a cluster, as an application would.
     pub(super) async fn of_cluster(site: &Site) -> anyhow::Result<Self> {
         site.wait_until_served().await?;
-        let (client, mut image) = (site.connect(ALL_LOGS).await?, Self::default());
+        let client = site.connect(ALL_LOGS).await?;
+        let mut image = Self::default();
         for (id, shape) in Shape::of_all(&client).await? {
             image.logs.insert(id, LogImage::read(site, shape).await?);
         }
@@ -140,7 +145,8 @@ impl Image {
 
 impl LogImage {
     pub(super) async fn read(site: &Site, shape: Shape) -> anyhow::Result<Self> {
-        let (client, mut partitions) = (site.connect(&shape.name).await?, Vec::new());
+        let client = site.connect(&shape.name).await?;
+        let mut partitions = Vec::new();
         for partition in (0..shape.partitions).map(PartitionId) {
             let entries = read(&client, partition).await?;
             partitions.push(PartitionImage { entries, ..PartitionImage::default() });
@@ -155,7 +161,8 @@ async fn read(client: &Client, partition: PartitionId) -> anyhow::Result<Vec<Ent
         let start = Source { client, partition, timeout: TIMEOUT }.first_readable(after).await?;
         anyhow::Ok(client.feed_with(partition, start, FeedOptions::new().until_now()))
     };
-    let (mut feed, mut entries) = (open(Mark::NONE).await?, Vec::new());
+    let mut feed = open(Mark::NONE).await?;
+    let mut entries = Vec::new();
     while let Some(next) = feed.next().await {
         match next {
             Err(FeedError::Trimmed { client: gap, .. }) => {

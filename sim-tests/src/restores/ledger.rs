@@ -184,7 +184,8 @@ impl Ledger {
         image: &Image,
         expected: &Expected,
     ) -> anyhow::Result<()> {
-        let (history, found) = (&self.logs[&log], image.logs.get(&log));
+        let history = &self.logs[&log];
+        let found = image.logs.get(&log);
         let partitions = found.map_or(&[][..], |log| &log.partitions);
         // Between restore points, an unsafe recovery may have lost transactions before they were archived.
         let may_lack = history.may_have_gaps
@@ -196,7 +197,8 @@ impl Ledger {
         );
         // Without its first transaction, the archive can't tell whether a partition existed yet. It reports a gap.
         let is_undated = partitions.iter().any(|one| one.reports_gap && one.entries.is_empty());
-        let (shape, possible) = (found.map(|log| &log.shape), history.shapes(&expected.metadata));
+        let shape = found.map(|log| &log.shape);
+        let possible = history.shapes(&expected.metadata);
         ensure!(
             is_undated || Shape::is_among(shape, &possible),
             "it is {shape:?}, and was one of {possible:?}"
@@ -316,7 +318,8 @@ mod tests {
 
     #[test]
     fn the_archive_of_a_follower_must_have_what_was_appended_after_an_exclusion() {
-        let (mut original, mut follower) = (Ledger::default(), Ledger::default());
+        let mut original = Ledger::default();
+        let mut follower = Ledger::default();
         original.add_restored(ORIGINAL, &log_of(0..=9), None);
         follower.add_restored(ORIGINAL, &log_of(0..=9), None);
         for (time, is_excluded) in [(WallTime(2), true), (WallTime(5), false)] {
@@ -334,7 +337,8 @@ mod tests {
     #[test]
     fn a_follower_may_have_gaps_in_an_excluded_log_that_was_deleted_before_the_takeover() {
         for is_excluded in [false, true] {
-            let (mut original, mut follower) = (Ledger::default(), Ledger::default());
+            let mut original = Ledger::default();
+            let mut follower = Ledger::default();
             let shape = Shape { is_excluded, ..Shape::default() };
             original.change(ORIGINAL, WallTime(1)..=WallTime(2), Some(shape));
             original.change(ORIGINAL, WallTime(3)..=WallTime(4), None);

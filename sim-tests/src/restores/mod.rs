@@ -147,7 +147,8 @@ impl Scene {
 
 /// Repeats an attempt until it succeeds. Returns its last error once every fault is long over.
 async fn retry<T>(mut attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let (end, mut pause) = (Instant::now() + 3 * TIMEOUT, Duration::from_millis(50));
+    let end = Instant::now() + 3 * TIMEOUT;
+    let mut pause = Duration::from_millis(50);
     loop {
         match attempt().await {
             Err(_) if Instant::now() < end => sleep(pause).await,
@@ -159,9 +160,11 @@ async fn retry<T>(mut attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow
 
 /// Runs the scenario. Returns its summary and the first broken promise.
 pub(crate) async fn perform(world: &SimWorld, plan: &Plan, focus: Focus) -> (Summary, Vec<String>) {
-    let (planted, group_length) = (plan.planted, if plan.groups { 3 } else { 1 });
+    let planted = plan.planted;
+    let group_length = if plan.groups { 3 } else { 1 };
     world.clocks().synchronize();
-    let (shared, has_jobs) = (world.clone(), plan.jobs);
+    let shared = world.clone();
+    let has_jobs = plan.jobs;
     let ended = world.start(&Address(HOST.to_owned()), move |host| async move {
         spawn_local(async move {
             let (serial, committed, boots) = Default::default();

@@ -68,8 +68,8 @@ impl Operator {
         expected: &Expected,
     ) -> anyhow::Result<(LogId, Shape)> {
         self.scene.note(format_args!("restores log {} by {wanted:?}", original.0));
-        let (begun, accept_gap) =
-            (self.scene.now(), self.ledger.borrow().logs[&original].may_have_gaps);
+        let begun = self.scene.now();
+        let accept_gap = self.ledger.borrow().logs[&original].may_have_gaps;
         let attempt = async || {
             let client = self.connect().await?;
             // It is refused if an earlier attempt has succeeded, so only the result counts.

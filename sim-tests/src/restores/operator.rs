@@ -167,7 +167,8 @@ impl Operator {
         if let Some(writer) = self.writers.remove(&id) {
             writer.stop().await;
         }
-        let (terminal, begun) = (self.site.terminal(), self.scene.now());
+        let terminal = self.site.terminal();
+        let begun = self.scene.now();
         let was_listed = Cell::new(false);
         let delete = terminal.repeat("admin log delete", async |operator, _| {
             // A node that lags behind does not list a new log either.
@@ -190,7 +191,8 @@ impl Operator {
     async fn trim(&self, log: LogId) -> anyhow::Result<()> {
         self.ledger.borrow_mut().log(log).may_have_gaps = true;
         retry(async || {
-            let (client, partition) = (self.connect().await?, PartitionId::of(log, 0));
+            let client = self.connect().await?;
+            let partition = PartitionId::of(log, 0);
             let start = committed(&client, partition).await?;
             Ok(client.operate(OperatorRequest::Trim { partition, start }).await?)
         })
@@ -226,8 +228,8 @@ impl Operator {
     /// Recovers a partition by force from a replica that has missed its last transactions.
     pub(super) async fn fork(&mut self) -> anyhow::Result<()> {
         let (log, _) = self.scene.pick(&self.ledger.borrow().current()).expect("`default` exists");
-        let (partition, survivor) =
-            (PartitionId::of(log, 0), self.scene.below(self.site.hosts.len()));
+        let partition = PartitionId::of(log, 0);
+        let survivor = self.scene.below(self.site.hosts.len());
         let node = |index: usize| NodeId(index as u32 + 1);
         let nodes = (0..self.site.hosts.len()).map(node).collect();
         self.scene.note(format_args!("forks {partition}"));
@@ -251,7 +253,8 @@ impl Operator {
             let mut known = self.connect().await?.lineages(Some(partition)).await?;
             Ok(known.partitions.pop().context("the partition is unknown")?.1)
         };
-        let (before, begun) = (retry(&lineage).await?.log(), self.scene.now());
+        let before = retry(&lineage).await?.log();
+        let begun = self.scene.now();
         self.insist(OperatorRequest::Recover {
             partition,
             survivors: vec![node(survivor)],

@@ -62,7 +62,8 @@ impl Site {
 
     /// Boots a node. If it runs, it is killed first.
     pub(super) fn boot(&self, index: usize) {
-        let (nodes, host) = (self.hosts.len() as u32, &self.hosts[index]);
+        let nodes = self.hosts.len() as u32;
+        let host = &self.hosts[index];
         let coordinator = match index {
             _ if self.is_founded => {
                 CoordinatorAt::Remote(self.hosts.iter().filter(|it| *it != host).cloned().collect())
@@ -79,7 +80,8 @@ impl Site {
         let mounts = Arc::make_mut(&mut config.partition.mounts);
         mounts.archive_reads = usize::from(config.archives);
         // A server would otherwise feed all trimmed transactions of a run from its memory.
-        (mounts.tail_bytes, mounts.header_tail_bytes) = (256, 256);
+        mounts.tail_bytes = 256;
+        mounts.header_tail_bytes = 256;
         let service = self.folder.as_ref().map(|folder| ArchiveService {
             config: archiving::config(config.planted, config.node),
             client: ClientConfig::new([&host.0]).partitions(Partitions::none()).log(ALL_LOGS),
@@ -142,7 +144,8 @@ impl Site {
 
 async fn serve(sim: SimWorld, host: SimHost, config: NodeConfig, service: Option<ArchiveService>) {
     let NodeConfig { node, limits, planted, .. } = config;
-    let (segment_bytes, version) = (256 << 10, config.journal_version());
+    let segment_bytes = 256 << 10;
+    let version = config.journal_version();
     let journal = JournalConfig { cluster: CLUSTER, node, segment_bytes, limits, planted, version };
     let mut recovered = Recovered::new(limits, planted);
     let (journal, recovery) = host.journal(journal, &mut recovered).expect("no disk fails here");
@@ -157,7 +160,8 @@ async fn serve(sim: SimWorld, host: SimHost, config: NodeConfig, service: Option
         )));
         drop(madsim::task::spawn_local(service.run(host.runtime(), report.clone())));
     }
-    let (net, timer) = (host.listener(), host.timer());
+    let net = host.listener();
+    let timer = host.timer();
     let world =
         World { net, journal, timer, coordinator: None, archive, access: None, observer: None };
     let reason = run_node(node, world, Box::new(report), std::future::pending()).await;

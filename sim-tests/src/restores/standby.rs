@@ -47,8 +47,9 @@ impl Standby {
     }
 
     fn follow(&self, host: &Address, archive: Archive) {
-        let (config, reached, world) =
-            (self.site.config(ALL_LOGS_OF_COPY), self.reached.clone(), self.scene.world.clone());
+        let config = self.site.config(ALL_LOGS_OF_COPY);
+        let reached = self.reached.clone();
+        let world = self.scene.world.clone();
         drop(self.scene.world.start(host, |host| async move {
             spawn_local(async move {
                 let client =
@@ -166,7 +167,8 @@ impl Standby {
 impl Operator {
     /// Compares the idle cluster with its history.
     pub(super) async fn check_cluster(&self) -> anyhow::Result<()> {
-        let (image, now) = (Image::of_cluster(&self.site).await?, self.scene.now());
+        let image = Image::of_cluster(&self.site).await?;
+        let now = self.scene.now();
         self.ledger.borrow().check(&image, &Expected::within(now..=now))
     }
 

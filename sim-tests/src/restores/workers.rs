@@ -42,7 +42,8 @@ async fn next_job(worker: &Worker) -> anyhow::Result<Job> {
 /// The network holds a process's result back until another process has evicted it, and has finished the job.
 pub(super) async fn delay_result(scene: &Scene) -> anyhow::Result<()> {
     let site = Site::start(scene, 1, false).await?;
-    let (slow, (sender, taken)) = (Address("slow".to_owned()), oneshot::channel());
+    let slow = Address("slow".to_owned());
+    let (sender, taken) = oneshot::channel();
     let config = site.config(DEFAULT_LOG).partitions(Partitions::All);
     drop(scene.world.start(&slow, |host| async move {
         let client = Client::connect_on(host.runtime(), config, NoDatabase::newest()).await?;
@@ -79,11 +80,14 @@ pub(super) async fn restart_old_release(scene: &Scene) -> anyhow::Result<()> {
 /// A worker is created and gets another event while one partition has no process. That partition's past events of the
 /// new kind must not become jobs.
 pub(super) async fn open_partition_late(scene: &Scene) -> anyhow::Result<()> {
-    let (site, name, late) = (Site::start(scene, 1, false).await?, "shop", PartitionId(1));
+    let site = Site::start(scene, 1, false).await?;
+    let name = "shop";
+    let late = PartitionId(1);
     let settings = LogSettings::default();
     let log = NewLog { name: name.to_owned(), partitions: 2, replicas: None, settings };
     site.terminal().run("admin log create", async |it, _| create_log(it, log).await).await?;
-    let (client, newer) = (site.connect(name).await?, || options().event("refund"));
+    let client = site.connect(name).await?;
+    let newer = || options().event("refund");
     client.set_partitions(Partitions::from_iter([PARTITION])).await?;
     for release in [options(), newer()] {
         client.worker(release).await?.close().await;

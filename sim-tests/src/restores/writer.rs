@@ -34,8 +34,10 @@ impl Writer {
             );
             Ok(client)
         };
-        let (client, is_stopping) = (retry(connect).await?, Rc::new(Cell::new(false)));
-        let (scene, stop) = (scene.clone(), is_stopping.clone());
+        let client = retry(connect).await?;
+        let is_stopping = Rc::new(Cell::new(false));
+        let scene = scene.clone();
+        let stop = is_stopping.clone();
         let task = spawn_local(async move {
             while !stop.get() {
                 scene.pause_up_to(300).await;
@@ -59,8 +61,10 @@ impl Drop for Writer {
 }
 
 async fn append(scene: &Scene, client: &Client, log: LogId, ledger: &RefCell<Ledger>) {
-    let (serial, number) = (scene.serial(), scene.below(client.partitions() as usize) as u32);
-    let (partition, begun) = (PartitionId::of(log, number), scene.now());
+    let serial = scene.serial();
+    let number = scene.below(client.partitions() as usize) as u32;
+    let partition = PartitionId::of(log, number);
+    let begun = scene.now();
     let last = scene.group_length - 1;
     let serial_of = |index| {
         serial | if index > 0 { NOT_FIRST } else { 0 } | if index < last { NOT_LAST } else { 0 }

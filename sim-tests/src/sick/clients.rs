@@ -82,7 +82,8 @@ pub(super) async fn work(run: Run, host: SimHost) {
         }
     };
     let rounds = run.partitions().map(|partition| {
-        let (run, client) = (&run, &client);
+        let run = &run;
+        let client = &client;
         async move {
             if let Err(error) = make_rounds(run, client, partition).await {
                 run.work.lock().errors.push(format!("{partition}: {error:#}"));

@@ -68,7 +68,8 @@ impl Fault {
 
     /// Keeps the fault in place until the given time. The caller then repairs networks and disks.
     pub(super) async fn inject(self, run: Run, index: u32, until: Time, mut random: Random) {
-        let (world, host) = (&run.world, address(index));
+        let world = &run.world;
+        let host = address(index);
         world.trace().record(world.now(), Event::on(&host, format_args!("fault: {self:?}")));
         let network = world.network();
         let peers: Vec<_> = run.cluster.addresses().into_iter().filter(|it| *it != host).collect();

@@ -55,7 +55,9 @@ pub(crate) fn prepare(plan: &mut Plan, number: u32, fault: Option<u32>) {
     let partitions = if plan.shape.partitions == 1 && replicas == nodes { 1 } else { nodes };
     plan.shape = Shape { nodes, storages: nodes, servers: nodes, replicas, partitions };
     plan.faults.clear();
-    (plan.calm, plan.heal_after, plan.lease) = (None, None, LEASE_TTL);
+    plan.calm = None;
+    plan.heal_after = None;
+    plan.lease = LEASE_TTL;
     (plan.old, plan.archive, plan.tight, plan.retention) = Default::default();
 }
 
@@ -65,7 +67,9 @@ pub(crate) async fn perform(
     (cluster, shape, scenario): (&Cluster, Shape, Scenario),
     history: &JournalHistory,
 ) -> (u64, Vec<String>) {
-    let (world, cluster, history) = (world.clone(), cluster.clone(), history.clone());
+    let world = world.clone();
+    let cluster = cluster.clone();
+    let history = history.clone();
     let run = Run { world, cluster, history, shape, work: SharedWork::default() };
     let mut random = run.world.random();
     let faults = run.draw_faults(scenario, &mut random);
@@ -152,7 +156,8 @@ impl Run {
         settled: Time,
         end: Time,
     ) -> anyhow::Result<()> {
-        let (began, at_first) = (self.world.now(), self.sessions());
+        let began = self.world.now();
+        let at_first = self.sessions();
         sleep(settled.since(began)).await;
         let before = self.sessions();
         while self.world.now() < end {
@@ -191,7 +196,8 @@ impl Run {
             ensure!(sick.iter().all(may_be_sick), "{} blames {sick:?}", node(*index));
             for (victim, _) in faults.iter().filter(|(_, fault)| fault.is_constant()) {
                 let is_gone = measured.missing_replicas.missing > 0;
-                let (here, victim) = (node(*index), node(*victim));
+                let here = node(*index);
+                let victim = node(*victim);
                 ensure!(sick.contains(&victim) || is_gone, "{here} takes {victim} for healthy");
             }
         }
@@ -229,7 +235,8 @@ impl Run {
     /// No partition keeps its client waiting for more than a fifth of the time.
     fn check_pace(&self, from: Time, to: Time) -> anyhow::Result<()> {
         self.check_waits(from, to)?;
-        let (work, length) = (self.work.lock(), to.since(from));
+        let work = self.work.lock();
+        let length = to.since(from);
         for partition in self.partitions() {
             let rounds = work.rounds.iter().filter(|((at, _), _)| *at == partition);
             let waited: Duration = rounds.map(|(_, round)| round.within(from, to)).sum();

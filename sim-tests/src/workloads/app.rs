@@ -58,7 +58,8 @@ impl<S: State> App<S> {
 
     /// An instance on the same host that applies nothing.
     pub(super) fn append_only(&self) -> Arc<Self> {
-        let (host, witness) = (self.host.clone(), self.witness.clone());
+        let host = self.host.clone();
+        let witness = self.witness.clone();
         Arc::new(Self {
             host,
             witness,
@@ -106,7 +107,8 @@ impl<S: State> App<S> {
     }
 
     fn take_in(&self, transaction: &Transaction, data: &Bytes) {
-        let (partition, id) = (transaction.partition(), transaction.id());
+        let partition = transaction.partition();
+        let id = transaction.id();
         self.witness.see(&self.host, transaction, data);
         let mut parts = self.lock();
         let part = parts.entry(partition).or_default();

@@ -78,7 +78,8 @@ async fn connect(
     tally: &Tally,
 ) -> Service<SimRuntime> {
     let (sender, receiver) = oneshot::channel();
-    let (config, tally) = (stage.client_config(), tally.clone());
+    let config = stage.client_config();
+    let tally = tally.clone();
     let partitions = stage.plan.shape.partitions;
     drop(stage.world.start(&host, move |host| async move {
         let service = Service::connect(host.runtime(), config, partitions, database, tally).await;
@@ -92,7 +93,8 @@ async fn connect(
 /// A client that follows every partition.
 async fn look_on(stage: &Stage, app: Arc<App<()>>) -> Client {
     let (sender, receiver) = oneshot::channel();
-    let (config, host) = (stage.client_config(), app.host().clone());
+    let config = stage.client_config();
+    let host = app.host().clone();
     let follower = app.clone();
     stage.followers.add(move |partition| follower.mark(partition));
     drop(stage.world.start(&host, move |host| async move {
@@ -124,7 +126,9 @@ async fn transfer(stage: &Stage, services: &[Service<SimRuntime>]) {
     let (sender, transfers) = Queue::<Operation>::new();
     let mut workers = Vec::new();
     for service in services.iter().flat_map(|one| std::iter::repeat_n(one, plan.workers)) {
-        let (stage, service, transfers) = (stage.clone(), service.clone(), transfers.clone());
+        let stage = stage.clone();
+        let service = service.clone();
+        let transfers = transfers.clone();
         workers.push(madsim::task::spawn(async move {
             while let Some(transfer) = transfers.next().await {
                 submit(&stage, &service, transfer).await;
@@ -132,7 +136,8 @@ async fn transfer(stage: &Stage, services: &[Service<SimRuntime>]) {
         }));
     }
     drop(transfers);
-    let (accounts, partitions) = (accounts(stage), plan.shape.partitions);
+    let accounts = accounts(stage);
+    let partitions = plan.shape.partitions;
     let work = Transfers::new(stage.seed, accounts, partitions, plan.operations);
     spread(plan, work, sender, workers).await;
 }
@@ -146,7 +151,8 @@ fn accounts(stage: &Stage) -> u64 {
 async fn submit(stage: &Stage, service: &Service<SimRuntime>, operation: Operation) -> BankEnding {
     let operations: &Operations = &stage.operations;
     // Nobody kills a service of the bank: each of its operations is told its end.
-    let (number, life) = (Number(operation.number()), operations.live());
+    let number = Number(operation.number());
+    let life = operations.live();
     operations.begin(number, operation.account().partition(stage.plan.shape.partitions), life);
     let Ended { ending, .. } = service.perform(operation).await;
     operations.end(
@@ -163,7 +169,8 @@ async fn submit(stage: &Stage, service: &Service<SimRuntime>, operation: Operati
 
 /// Every partition takes one more entry, and every follower reaches the end.
 async fn prove_alive(stage: &Stage, staff: &Staff) -> Vec<String> {
-    let (plan, mut unfinished) = (&stage.plan, Vec::new());
+    let plan = &stage.plan;
+    let mut unfinished = Vec::new();
     let partitions = plan.shape.partitions;
     for partition in 0..partitions {
         let account = (0..).map(AccountId).find(|a| a.partition(partitions).0 == partition);

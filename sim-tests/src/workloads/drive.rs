@@ -149,7 +149,9 @@ async fn work<W: Workload>(stage: &Stage, workload: &W, instances: &[Instance<W:
     let (sender, steps) = Queue::<Step>::new();
     let mut workers = Vec::new();
     for instance in instances.iter().flat_map(|one| std::iter::repeat_n(one, plan.workers)) {
-        let (workload, instance, steps) = (workload.clone(), instance.clone(), steps.clone());
+        let workload = workload.clone();
+        let instance = instance.clone();
+        let steps = steps.clone();
         workers.push(madsim::task::spawn(async move {
             while let Some(mut step) = steps.next().await {
                 if step.random.bits().is_multiple_of(FLUSH_EVERY) {
@@ -160,7 +162,8 @@ async fn work<W: Workload>(stage: &Stage, workload: &W, instances: &[Instance<W:
         }));
     }
     drop(steps);
-    let (mut random, partitions) = (stage.world.random(), plan.shape.partitions);
+    let mut random = stage.world.random();
+    let partitions = plan.shape.partitions;
     let step = |_| Step { partitions, random: Random::new(random.bits()) };
     spread(plan, (0..plan.operations).map(step), sender, workers).await;
     // Whatever had no time to happen during the storm happens after it.

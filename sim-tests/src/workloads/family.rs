@@ -65,7 +65,8 @@ impl Workload for Family {
     type State = Children;
 
     async fn step(&self, instance: &Instance<Children>, mut step: Step) {
-        let (partition, parent) = (step.partition(), step.below(PARENTS));
+        let partition = step.partition();
+        let parent = step.below(PARENTS);
         match step.below(10) {
             0..6 => {
                 let body = [parent, 0].map(u64::to_le_bytes).concat();

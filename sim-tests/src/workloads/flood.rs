@@ -23,7 +23,8 @@ impl Workload for Flood {
     async fn step(&self, instance: &Instance<()>, mut step: Step) {
         let mut appends = Vec::new();
         for _ in 0..RECORDS {
-            let (instance, partition) = (instance.clone(), step.partition());
+            let instance = instance.clone();
+            let partition = step.partition();
             let intent = Intent { body: vec![step.below(256) as u8; 20], ..Intent::default() };
             appends.push(madsim::task::spawn(async move {
                 drop(instance.append(partition, Timeout::Endless, |()| intent).await);

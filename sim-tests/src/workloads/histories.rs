@@ -75,7 +75,8 @@ impl Workload for Histories {
     type State = ();
 
     async fn step(&self, instance: &Instance<()>, mut step: Step) {
-        let (partition, mut intent) = (step.partition(), random_intent(&mut step));
+        let partition = step.partition();
+        let mut intent = random_intent(&mut step);
         if self.has_groups {
             intent.following = (0..step.below(MOST_MEMBERS))
                 .map(|_| self::random_intent(&mut step).locks)
@@ -92,7 +93,8 @@ impl Workload for Histories {
                 _ => {}
             }
         }
-        let (applied, mut search) = (instance.app().mark(partition), Search::new(query(&mut step)));
+        let applied = instance.app().mark(partition);
+        let mut search = Search::new(query(&mut step));
         let earlier = Mark::before(TransactionId(step.below(applied.count() + 1)));
         let conditional = Intent { unless: Some(search.query.clone()), ..intent.clone() };
         match step.below(8) {

@@ -88,7 +88,8 @@ impl<S: State> Instance<S> {
         let witness = app.witness.clone();
         let calls = Calls { operations: operations.clone(), witness, narrowed: Arc::default() };
         let questions = Questions::start(calls.clone(), clients.clone());
-        let (world, restarting) = (world.clone(), Arc::default());
+        let world = world.clone();
+        let restarting = Arc::default();
         Self {
             world,
             host,
@@ -163,7 +164,8 @@ impl<S: State> Instance<S> {
         order: Option<(u64, Duration)>,
         compute: impl Fn(&S) -> Option<Intent> + Send + Sync + 'static,
     ) -> Ending {
-        let (number, (key, takes)) = (self.numbers.next(), order.unzip());
+        let number = self.numbers.next();
+        let (key, takes) = order.unzip();
         let Living { client, life } = self.clients.now();
         self.operations.begin(number, partition, life);
         self.operations.set_lane(number, key.map(Lane::Key));
@@ -251,7 +253,8 @@ impl<S: State> Instance<S> {
                 call.fails(&error);
                 if let AppendError::Conflict { id, lock, exact } = error {
                     let conflict = Conflict { id, lock, exact };
-                    let (unless, looks_up) = (intent.checked(), intent.unless.is_some());
+                    let unless = intent.checked();
+                    let looks_up = intent.unless.is_some();
                     self.operations.meets(Met {
                         partition,
                         computed_at,
@@ -280,7 +283,8 @@ impl<S: State> Instance<S> {
         let attempt = || {
             let at = self.app.mark(partition);
             let request = intent.request(data.clone(), self.app.event_in(&data), at);
-            let (reaches, is_at_limit) = (since.max(at), intent.is_at_limit());
+            let reaches = since.max(at);
+            let is_at_limit = intent.is_at_limit();
             let needs = Needs { reaches, reads_after: Some(since.min(at)), is_at_limit };
             let call = self.calls.begin(partition, needs);
             let append = client.append_once(partition, request, name, None);
@@ -346,7 +350,8 @@ impl<S: State> Instance<S> {
 
     /// Flushes, and notes how far every partition was applied then. Says what went wrong.
     pub(crate) async fn flush(&self, partitions: u32) -> Result<(), String> {
-        let (client, invoked) = (self.client(), self.operations.now());
+        let client = self.client();
+        let invoked = self.operations.now();
         let call = self.calls.begin(PartitionId(0), Needs::default());
         let flushed = client.flush().await.inspect_err(|error| call.fails(error));
         flushed.map_err(|error| error.to_string())?;

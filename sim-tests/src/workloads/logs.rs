@@ -31,15 +31,18 @@ const RECORDS: u64 = 8;
 
 /// Has one process keep logs until the storm is over, and once more after it. Says what was not as it must be.
 pub(crate) async fn keep(stage: &Stage, random: Random) -> Vec<String> {
-    let (until, config) = (stage.world.now() + stage.plan.storm, stage.client_config());
-    let (world, replicas) = (stage.world.clone(), stage.plan.shape.replicas);
+    let until = stage.world.now() + stage.plan.storm;
+    let config = stage.client_config();
+    let world = stage.world.clone();
+    let replicas = stage.plan.shape.replicas;
     let (done, end) = oneshot::channel();
     drop(stage.world.start(&Address("keeper".to_owned()), move |host| async move {
         let runtime = host.runtime();
         let operator = config.clone().partitions(Partitions::none());
         let operator = Client::connect_on(runtime.clone(), operator, NoDatabase::newest()).await;
         let operator = operator.expect("nobody gives up");
-        let (last, former) = (LogId(0), None);
+        let last = LogId(0);
+        let former = None;
         let mut keeper = Keeper { runtime, config, operator, replicas, random, last, former };
         let mut broken = Vec::new();
         loop {
@@ -101,7 +104,8 @@ impl<R: Runtime + Clone> Keeper<R> {
         let id = self.make(name).await;
         let mut broken = Vec::new();
         let client = self.connect(name, &mut broken).await;
-        let (mut committed, mut sent) = (BTreeSet::new(), BTreeSet::new());
+        let mut committed = BTreeSet::new();
+        let mut sent = BTreeSet::new();
         for number in 0..1 + self.random.bits() % RECORDS {
             let data = format!("{name} {} {number}", id.0);
             sent.insert(data.clone());
@@ -146,7 +150,8 @@ impl<R: Runtime + Clone> Keeper<R> {
 
     async fn make(&mut self, name: &str) -> LogId {
         loop {
-            let (name, settings) = (name.to_owned(), LogSettings::default());
+            let name = name.to_owned();
+            let settings = LogSettings::default();
             let log = Log { name: name.clone(), partitions: 1, replicas: self.replicas, settings };
             // Whatever is answered, it may have been made.
             drop(self.operator.operate(OperatorRequest::CreateLog { log }).await);

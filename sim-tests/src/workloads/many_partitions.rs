@@ -28,7 +28,8 @@ impl Workload for ManyPartitions {
     type State = ();
 
     async fn step(&self, instance: &Instance<()>, mut step: Step) {
-        let (partition, intent) = (step.partition(), any_intent(&mut step));
+        let partition = step.partition();
+        let intent = any_intent(&mut step);
         if step.below(2) == 0 {
             drop(instance.append(partition, Timeout::Endless, |()| intent).await);
         } else {

@@ -129,7 +129,8 @@ impl Stage {
             config = config.token(crate::kafka::readers::ADMIN);
         }
         if self.plan.tight {
-            let (credit_bytes, batch_bytes) = (16 << 10, 8 << 10);
+            let credit_bytes = 16 << 10;
+            let batch_bytes = 8 << 10;
             return ClientConfig { credit_bytes, batch_bytes, max_outstanding: 4, ..config };
         }
         config

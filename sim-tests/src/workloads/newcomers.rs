@@ -18,9 +18,12 @@ const BETWEEN: (Duration, Duration) = (Duration::from_millis(500), Duration::fro
 
 /// Has them come until the storm is over. Says where the last one is if that is not the end.
 pub(crate) async fn come(stage: &Stage, mut random: Random) -> Vec<String> {
-    let (until, host) = (stage.world.now() + stage.plan.storm, Address("newcomer".to_owned()));
+    let until = stage.world.now() + stage.plan.storm;
+    let host = Address("newcomer".to_owned());
     let start = |app: &Arc<App<()>>| {
-        let (stage, host, app) = (stage.clone(), host.clone(), app.clone());
+        let stage = stage.clone();
+        let host = host.clone();
+        let app = app.clone();
         async move { start_client(&stage.world, &host, stage.client_config(), &app).await }
     };
     let new = || App::<()>::new(host.clone(), stage.witness.clone(), Duration::ZERO);

@@ -69,8 +69,10 @@ async fn answer_all(
 /// Asks until a client answers: one that is closed or killed meanwhile has a successor.
 async fn answer(calls: Calls, clients: Succession, number: Number, in_doubt: InDoubt) {
     let needs = Needs { reads_after: Some(in_doubt.mark), ..Needs::default() };
-    let (call, operations) = (calls.begin(in_doubt.partition(), needs), &calls.operations);
-    let (mut resolution, mut living) = (None, clients.now());
+    let call = calls.begin(in_doubt.partition(), needs);
+    let operations = &calls.operations;
+    let mut resolution = None;
+    let mut living = clients.now();
     for _ in 0..MOST_CLIENTS {
         match living.client.outcome_of(&in_doubt).await.inspect_err(|error| call.fails(error)) {
             Ok(answer) => {

@@ -25,7 +25,8 @@ impl Workload for SlowConsumers {
     }
 
     async fn step(&self, instance: &Instance<()>, mut step: Step) {
-        let (partition, intent) = (step.partition(), any_intent(&mut step));
+        let partition = step.partition();
+        let intent = any_intent(&mut step);
         match step.random_timeout(500) {
             // Tried once: only a record without checked locks is sure to be committed by a client
             // that lags.

@@ -41,7 +41,8 @@ impl Workload for Storms {
                 drop(instance.append_at((partition, at), timeout, intent).await);
             }
             9..12 => {
-                let (intent, timeout) = (any_intent(&mut step), step.random_timeout(1_000));
+                let intent = any_intent(&mut step);
+                let timeout = step.random_timeout(1_000);
                 drop(instance.submit(partition, timeout, move |_| Some(intent.clone())).await);
             }
             12..15 => drop(instance.flush(step.partitions).await),

@@ -64,8 +64,10 @@ impl<S: State, F: Fn(&S) -> Option<Intent> + Send + Sync + 'static> TransactionC
     }
 
     fn on_lock_failure(&mut self, conflict: &Conflict) {
-        let (partition, computed_at) = (self.partition, self.computed_at.expect("it was executed"));
-        let (conflict, unless) = (*conflict, self.unless.clone());
+        let partition = self.partition;
+        let computed_at = self.computed_at.expect("it was executed");
+        let conflict = *conflict;
+        let unless = self.unless.clone();
         self.operations.meets(Met { partition, computed_at, conflict, unless, looks_up: false });
     }
 

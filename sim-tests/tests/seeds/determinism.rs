@@ -16,7 +16,8 @@ fn a_seed_gives_the_same_trace_in_two_processes() {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
         output.stdout
     };
-    let (one, other) = (trace(), trace());
+    let one = trace();
+    let other = trace();
     assert!(one.len() > 10_000, "a trace has thousands of lines");
     assert!(one == other, "the traces differ");
 }

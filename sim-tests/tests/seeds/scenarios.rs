@@ -322,7 +322,9 @@ fn overrides_change_the_run() {
 
 /// Reads of an archive that nobody makes, or that never fail, would prove nothing.
 fn assert_archives_are_read_and_fail(outcomes: &BTreeMap<u64, Outcome>) {
-    let (mut used, mut faults, mut runs) = (ArchiveUse::default(), BTreeSet::new(), 0);
+    let mut used = ArchiveUse::default();
+    let mut faults = BTreeSet::new();
+    let mut runs = 0;
     for (seed, outcome) in outcomes.range(400..800) {
         let plan = Request::new(*seed).plan();
         if plan.archive {
@@ -342,10 +344,13 @@ fn assert_archives_are_read_and_fail(outcomes: &BTreeMap<u64, Outcome>) {
 
 /// Servers that trim nothing, or consumers that never hold them back, would prove nothing.
 fn assert_servers_trim_and_wait_for_consumers(outcomes: &BTreeMap<u64, Outcome>) {
-    let (mut trimmed, mut committed, mut runs) = (0, 0, 0);
+    let mut trimmed = 0;
+    let mut committed = 0;
+    let mut runs = 0;
     for (seed, Outcome { summary, .. }) in outcomes.range(0..120) {
         if Request::new(*seed).plan().retention != RetentionConfig::default() {
-            (trimmed, committed) = (trimmed + summary.trimmed, committed + summary.committed);
+            trimmed = trimmed + summary.trimmed;
+            committed = committed + summary.committed;
             runs += usize::from(summary.trimmed > 0);
         }
     }

@@ -22,7 +22,8 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts a cluster. The arguments are the numbers of partitions and nodes. Every node replicates every partition.
     pub(crate) fn start(mut arguments: Arguments) -> Result<Call, Fault> {
-        let (partitions, nodes) = (arguments.number("partitions")?, arguments.number("nodes")?);
+        let partitions = arguments.number("partitions")?;
+        let nodes = arguments.number("nodes")?;
         let config = TestClusterConfig { nodes, replicas: nodes, partitions, ..Default::default() };
         let engine = Engine::start("waltz-cluster", Dispatch::none(), NoopRecorder)?;
         let entered = engine.handle().enter();
@@ -48,7 +49,8 @@ impl Target for Cluster {
                 }));
             }
             "advance_clock" => {
-                let (kept, by) = (self.clone(), arguments.duration("a duration")?);
+                let kept = self.clone();
+                let by = arguments.duration("a duration")?;
                 return Ok(self.engine.spawn(async move {
                     kept.cluster.advance_clock(by).await;
                     Ok(())

@@ -66,8 +66,11 @@ impl Connection {
         if arguments.flag("lazy")? {
             config = config.feed(FeedMode::Headers);
         }
-        let (closing, (sender, tasks)) = (Signal::new(), mpsc::unbounded_channel());
-        let (telling, tasks, client) = (sender.downgrade(), Mutex::new(tasks), OnceLock::new());
+        let closing = Signal::new();
+        let (sender, tasks) = mpsc::unbounded_channel();
+        let telling = sender.downgrade();
+        let tasks = Mutex::new(tasks);
+        let client = OnceLock::new();
         let lines = Lines(Asking { tasks: sender, closing: closing.listener() });
         let recorder = Arc::<ClientRecorder>::default();
         let engine = Engine::start("waltz-client", Dispatch::new(lines), recorder.clone())?;
@@ -109,7 +112,8 @@ impl Connection {
     /// Connects as a rebuild. Takes its name and whether it adopts a copy, and returns its reports and its consumer.
     async fn rebuild(self: Arc<Self>, mut given: Arguments) -> Result<Value, Fault> {
         let options = RebuildOptions::new(given.text("a name")?).adopt(given.flag("adopt")?);
-        let (config, callbacks) = (self.config.clone(), Callbacks::new(self.asking()?, None));
+        let config = self.config.clone();
+        let callbacks = Callbacks::new(self.asking()?, None);
         let rebuild = match self.cluster.as_deref() {
             Some(Cluster { cluster, .. }) => cluster.rebuild(config, callbacks, options).await?,
             None => Rebuild::connect(config, callbacks, options).await?,
@@ -151,7 +155,8 @@ impl Connection {
         name: Option<RequestName>,
         mut arguments: Arguments,
     ) -> Result<Call, Fault> {
-        let (partition, at) = (arguments.partition()?, arguments.optional(Arguments::mark)?);
+        let partition = arguments.partition()?;
+        let at = arguments.optional(Arguments::mark)?;
         let options = CallOptions::take(&mut arguments)?;
         let mut draft = Draft::take(&mut arguments)?;
         draft.declare_locks(client.lock_names());
@@ -197,11 +202,13 @@ impl Connection {
         Ok(match name {
             "flush" => client.flush().await?.into(),
             "find_request" => {
-                let (name, partition) = (take_request_name(&mut given)?, given.partition()?);
+                let name = take_request_name(&mut given)?;
+                let partition = given.partition()?;
                 client.find_request(partition, name).await?.into()
             }
             "wait_until_applied" => {
-                let (partition, mark) = (given.partition()?, given.mark()?);
+                let partition = given.partition()?;
+                let mark = given.mark()?;
                 let timeout =
                     given.optional(|it| it.duration("a timeout"))?.unwrap_or(request_timeout);
                 if let Some(id) = mark.id() {
@@ -225,11 +232,13 @@ impl Connection {
             }
             "end_of" => client.end_of(given.partition()?).await?.into(),
             "fetch" => {
-                let (partition, id) = (given.partition()?, TransactionId(given.number("an id")?));
+                let partition = given.partition()?;
+                let id = TransactionId(given.number("an id")?);
                 vec![client.fetch(partition, id).await?].into()
             }
             "history" => {
-                let (partition, query) = (given.partition()?, take_query(&mut given)?);
+                let partition = given.partition()?;
+                let query = take_query(&mut given)?;
                 let mut options = HistoryOptions::new().after(given.mark()?);
                 if let Some(limit) = given.optional(|it| it.number("a limit"))? {
                     options = options.limit(limit);
@@ -257,7 +266,8 @@ impl Connection {
             }
             "consumer_positions" => client.consumer_marks(&given.text("a name")?).await?.into(),
             "advance_consumer" => {
-                let (consumer, partition) = (given.text("a name")?, given.partition()?);
+                let consumer = given.text("a name")?;
+                let partition = given.partition()?;
                 match (given.mark()?, given.log()?) {
                     (mark, None) => client.advance_consumer(partition, consumer, mark).await?,
                     (mark, Some(log)) => {
@@ -267,7 +277,8 @@ impl Connection {
                 Value::Nothing
             }
             "remove_consumer" => {
-                let (consumer, partition) = (given.text("a name")?, given.partition()?);
+                let consumer = given.text("a name")?;
+                let partition = given.partition()?;
                 client.remove_consumer(partition, consumer).await?.into()
             }
             _ => return Err(Fault::unknown(name)),
@@ -315,7 +326,8 @@ impl Target for Connection {
             }
             "vault" => crate::vault::begin(client, arguments),
             "catch_up" => {
-                let (client, engine) = (client.clone(), self.engine.handle().clone());
+                let client = client.clone();
+                let engine = self.engine.handle().clone();
                 self.engine.spawn(async move {
                     Ok(Reports::new(Source::CatchUp(CatchUp::until_now(client)), &engine))
                 })
@@ -334,7 +346,9 @@ impl Target for Connection {
                 Call::answer(standstills.map(|(one, why)| list![one, why]).collect::<Value>())
             }
             _ => {
-                let (connection, client, name) = (self.clone(), client.clone(), name.to_owned());
+                let connection = self.clone();
+                let client = client.clone();
+                let name = name.to_owned();
                 self.engine.spawn(async move { connection.ask(client, &name, arguments).await })
             }
         })

@@ -41,11 +41,13 @@ impl Entities {
         jobs: RunningJobs,
         mut arguments: Arguments,
     ) -> Result<Call, Fault> {
-        let (kind, partitions) = (arguments.text("the kind")?, arguments.number("partitions")?);
+        let kind = arguments.text("the kind")?;
+        let partitions = arguments.number("partitions")?;
         if kind.is_empty() || partitions == 0 {
             return Err(Fault::invalid("entities need a kind and at least one partition"));
         }
-        let (closing, (sender, tasks)) = (Signal::new(), mpsc::unbounded_channel());
+        let closing = Signal::new();
+        let (sender, tasks) = mpsc::unbounded_channel();
         let remote = Remote::new(kind, sender, [closing.listener(), client_closing]);
         let mut engine = Engine::new(client.clone(), remote.clone(), partitions);
         if let Some(capacity) = arguments.optional(|it| it.number("the capacity"))? {
@@ -88,7 +90,8 @@ impl Target for Entities {
             "next" => Call::polled(async move { Ok(self.next().await.into()) }),
             "answer" => self.reply(Ok(arguments)),
             "fail" => {
-                let (reason, index) = (arguments.text("a message")?, arguments.number("a count")?);
+                let reason = arguments.text("a message")?;
+                let index = arguments.number("a count")?;
                 self.reply(Err(Rejected { index, reason }))
             }
             "once" => {
@@ -110,8 +113,8 @@ impl Target for Entities {
             // These calls are not spawned, because a task that ends with the client could not report a doubt.
             // A decision that was discarded because of its request name returns the earlier transaction.
             "decide" => {
-                let (decision, entities) =
-                    (arguments.number("a decision")?, arguments.pairs("a key")?);
+                let decision = arguments.number("a decision")?;
+                let entities = arguments.pairs("a key")?;
                 if entities.is_empty() {
                     return Err(Fault::invalid("a decision needs at least one key"));
                 }
@@ -126,7 +129,8 @@ impl Target for Entities {
                 })
             }
             "repair" => {
-                let (key, home) = (arguments.text("a key")?, arguments.text("a home")?);
+                let key = arguments.text("a key")?;
+                let home = arguments.text("a home")?;
                 let id = TransactionId(arguments.number("an id")?);
                 let changes = arguments.each("changes", |it| it.bytes("a change"))?;
                 let reason = arguments.text("the reason")?;
@@ -142,7 +146,8 @@ impl Target for Entities {
 /// Lists the keys and changes of a transaction. Takes the kind, and the transaction's partition, id, data, event,
 /// labels and locks.
 pub(crate) fn changes(mut arguments: Arguments) -> Result<Call, Fault> {
-    let (kind, partition) = (arguments.text("the kind")?, arguments.partition()?);
+    let kind = arguments.text("the kind")?;
+    let partition = arguments.partition()?;
     let id = TransactionId(arguments.number("an id")?);
     let mut request = AppendRequest::new(arguments.bytes("data")?);
     request = request.event(arguments.optional(|it| it.text("an event"))?.unwrap_or_default());

@@ -109,7 +109,8 @@ pub(crate) fn parse_attempt(text: &str) -> Result<InDoubt, Fault> {
         return Err(wrong());
     };
     let partition = PartitionId(partition.try_into().map_err(|_| wrong())?);
-    let (client, generation) = (ClientId(client), Generation(generation));
+    let client = ClientId(client);
+    let generation = Generation(generation);
     let req_id = ReqId { client, generation, partition, sequence };
     Ok(InDoubt { cluster: ClusterKey(cluster), req_id, mark: Mark::before(TransactionId(count)) })
 }

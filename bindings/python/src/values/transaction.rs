@@ -106,7 +106,8 @@ impl Transaction {
         if original.group_continues == group_continues {
             return Ok(this);
         }
-        let (transaction, lazy) = (original.transaction.clone(), original.lazy.clone());
+        let transaction = original.transaction.clone();
+        let lazy = original.lazy.clone();
         Bound::new(this.py(), Self { transaction, lazy, group_continues })
     }
 

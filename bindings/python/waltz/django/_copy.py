@@ -35,7 +35,8 @@ def copy_database(
 ) -> WatchedDatabase:
     """Creates the callbacks of a copy. What is `None` is taken from the setting, which describes the serving copy."""
     serving = database_alias()
-    alias, marks = alias or serving, marks_table(marks)
+    alias = alias or serving
+    marks = marks_table(marks)
     if alias not in connections:
         raise ImproperlyConfigured(f"--database has to be an alias of DATABASES, not {alias!r}")
     function = configured_apply() if apply is None else function_of(apply)
@@ -71,7 +72,8 @@ def copy_database(
 @contextlib.contextmanager
 def without_serving_client() -> Iterator[None]:
     """Gives `waltz.django.vault()` a client that mounts nothing, so it neither appends nor applies."""
-    former, process = _service.process, Process()
+    former = _service.process
+    process = Process()
     unmounted: dict[str, Any] = {**former.arguments(), "partitions": []}
     process.client = PerProcess(lambda: connect(**unmounted))
     process.keys = PerProcess(former.open_keys)
@@ -94,7 +96,8 @@ def _in_copy(apply: Callable[[T], object], alias: str, serving: str) -> Callable
     """Sends queries for the serving alias to the copy, so that the same models work. Drops `on_commit` hooks."""
 
     def apply_to_copy(argument: T) -> object:
-        copy, former = connections[alias], connections[serving]
+        copy = connections[alias]
+        former = connections[serving]
         connections[serving] = copy
         try:
             return apply(argument)

@@ -31,7 +31,8 @@ class _Borrowed:
     """The driver's connection. Django's cursors would write the keys to the query log."""
 
     def __init__(self, pool: Pool[BaseDatabaseWrapper]) -> None:
-        self._pool, self._pooled = pool, pool.take(for_snapshot=False)
+        self._pool = pool
+        self._pooled = pool.take(for_snapshot=False)
 
     def cursor(self) -> Any:
         return self._pooled.connection.connection.cursor()

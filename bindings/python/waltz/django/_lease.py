@@ -40,7 +40,8 @@ def open_connection(alias: str) -> BaseDatabaseWrapper:
         connect = connection.get_new_connection
         vars(connection)["get_new_connection"] = lambda parameters: connecting(lambda: connect(parameters))
     # Receivers of `connection_created` expect their queries to reach the new connection, also through the ORM.
-    former, connections[alias] = connections[alias], connection
+    former = connections[alias]
+    connections[alias] = connection
     try:
         connection.ensure_connection()
     finally:
@@ -56,9 +57,12 @@ class OrmLease(Lease):
     """Makes a connection of Waltz's pool the current thread's connection for `alias`."""
 
     def __init__(self, alias: str, pool: Pool[BaseDatabaseWrapper], apply: Callable[[Applied], object]) -> None:
-        self._alias, self._pool, self._apply = alias, pool, apply
+        self._alias = alias
+        self._pool = pool
+        self._apply = apply
         self._pooled: Pooled[BaseDatabaseWrapper] | None = None
-        self._atomic, self._wrappers = contextlib.ExitStack(), contextlib.ExitStack()
+        self._atomic = contextlib.ExitStack()
+        self._wrappers = contextlib.ExitStack()
         self._violation: DatabaseError | None = None
 
     def bypass_pool(self) -> None:
@@ -96,13 +100,16 @@ class OrmLease(Lease):
             self.guard.request_commit()
 
     def borrow(self, guard: LoanGuard) -> "OrmLease":
-        borrowed, connection = OrmLease(self._alias, self._pool, self._apply), copy.copy(self._connection)
-        connection.run_on_commit, connection.savepoint_ids = [], []
+        borrowed = OrmLease(self._alias, self._pool, self._apply)
+        connection = copy.copy(self._connection)
+        connection.run_on_commit = []
+        connection.savepoint_ids = []
         connection.atomic_blocks = connection.atomic_blocks.copy()
         connection.execute_wrappers = connection.execute_wrappers.copy()
         # If the decision was evicted just now, this keeps the copy from connecting or committing.
         connection.in_atomic_block = True
-        borrowed.guard, borrowed._mode = guard, "read"
+        borrowed.guard = guard
+        borrowed._mode = "read"
         borrowed._others = {alias: connections[alias] for alias in connections}
         connections[self._alias] = borrowed._connection = connection
         return borrowed
@@ -123,7 +130,8 @@ class OrmLease(Lease):
 
     def commit(self) -> None:
         # Django would run the hooks as part of the commit, and a hook's exception would look like a failed commit.
-        self._hooks, self._connection.run_on_commit = self._connection.run_on_commit, []
+        self._hooks = self._connection.run_on_commit
+        self._connection.run_on_commit = []
         self._atomic.close()
 
     def run_hooks(self, is_broken: bool) -> None:

@@ -82,7 +82,8 @@ def _new_log(partitions: int, checks: Checks | bool) -> Iterator[TestLog]:
         at_end.callback(setattr, _service, "process", _service.process)
         at_end.callback(_service.close)
         # A test that overrides the settings gets several clients, which have to share their `Checks`.
-        log, checks = TestLog(cluster), Checks() if checks is True else checks
+        log = TestLog(cluster)
+        checks = Checks() if checks is True else checks
         if checks:
             log._recording = cluster._recording_for(checks)
             log._recording.is_run_by_framework = True
@@ -116,7 +117,8 @@ class WaltzTestCase(TransactionTestCase):
 class _TestProcess(Process):
     def __init__(self, cluster: TestCluster, checks: Checks | bool) -> None:
         super().__init__(checks)
-        self._cluster, self._keys = cluster, MemoryKeyStore()
+        self._cluster = cluster
+        self._keys = MemoryKeyStore()
 
     def arguments(self) -> dict[str, Any]:
         kept = {name: value for name, value in super().arguments().items() if name in _KEPT_ARGUMENTS}

@@ -121,7 +121,8 @@ class AsyncDatabase(DatabaseCallbacks):
 
     def _with_own_pool(self) -> "AsyncDatabase":
         """A copy whose snapshots don't compete with these for connections."""
-        other, engine = copy.copy(self), self._engine.sync_engine
+        other = copy.copy(self)
+        engine = self._engine.sync_engine
         pools = other._pools = pools_for(engine)
         other._marks = self._marks.with_leases(lambda: SessionLease(engine, pools.get(), self._apply_on))
         return other

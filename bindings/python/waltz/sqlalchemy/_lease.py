@@ -68,7 +68,9 @@ class SessionLease(Lease):
     connection: _LeasedConnection
 
     def __init__(self, engine: Engine, pools: Pools, apply: Apply) -> None:
-        self._engine, self._pools, self._apply = engine, pools, apply
+        self._engine = engine
+        self._pools = pools
+        self._apply = apply
         self._pool: Pool | None = None
         self._is_lent = self._bypasses_pool = False
         self._awaits_first_statement = False
@@ -89,7 +91,8 @@ class SessionLease(Lease):
         except BaseException:
             pooled.invalidate()
             raise
-        self._pool, self._driver = pool, pooled.driver_connection
+        self._pool = pool
+        self._driver = pooled.driver_connection
         self.guard.watch.connection = self._driver
         # Listeners for "connect", "checkout" or "engine_connect" may have run statements that set up the connection.
         # The isolation level can't change in the transaction that those have opened.
@@ -131,7 +134,8 @@ class SessionLease(Lease):
         if self._awaits_first_statement:
             self._awaits_first_statement = False
             self._begin_with_listeners([sql.partition(";")[0]] if sql.startswith("SET TRANSACTION") else [])
-        dbapi, commits = self._dbapi(), self._mode == "autocommit"
+        dbapi = self._dbapi()
+        commits = self._mode == "autocommit"
         if not hasattr(self._driver, "pgconn"):
             return execute_on(dbapi, sql, commit=commits)
         try:
@@ -151,10 +155,15 @@ class SessionLease(Lease):
             _applying.reset(token)
 
     def borrow(self, guard: LoanGuard) -> "SessionLease":
-        borrowed, connection = SessionLease(self._engine, self._pools, self._apply), copy.copy(self.connection)
+        borrowed = SessionLease(self._engine, self._pools, self._apply)
+        connection = copy.copy(self.connection)
         # A new `Connection` would run the listeners for "engine_connect" inside the trial.
-        connection.lease, connection._transaction, connection._nested_transaction = borrowed, None, None
-        borrowed.connection, borrowed.guard, borrowed._mode = connection, guard, "read"
+        connection.lease = borrowed
+        connection._transaction = None
+        connection._nested_transaction = None
+        borrowed.connection = connection
+        borrowed.guard = guard
+        borrowed._mode = "read"
         borrowed._transaction = connection.begin()
         return borrowed
 

@@ -77,7 +77,8 @@ class Pools:
 
     def clear(self) -> None:
         """Closes the idle connections, and starts new pools."""
-        former, self._pools = self._pools, {key: copy_pool(self._engine) for key in self._pools}
+        former = self._pools
+        self._pools = {key: copy_pool(self._engine) for key in self._pools}
         for pool in former.values():
             pool.dispose()
 
@@ -89,7 +90,9 @@ def copy_pool(engine: Engine) -> Pool:
     methods of the copy. The application's listeners still run on the caller's thread.
     """
     pool = engine.pool.recreate()
-    create, get, driver_of = pool._invoke_creator, pool._do_get, engine.dialect.get_driver_connection
+    create = pool._invoke_creator
+    get = pool._do_get
+    driver_of = engine.dialect.get_driver_connection
 
     def get_watched() -> Any:
         if (watch := current_watch()) is None:

@@ -70,7 +70,8 @@ class _Service(Generic[C]):
             raise RuntimeError("the Waltz service is running already; start it once in each process, after the fork")
 
     def _finish(self) -> None:
-        self._client, self._declarations.are_running = None, False
+        self._client = None
+        self._declarations.are_running = False
         if isinstance(self.keys, PooledKeyStore):
             self.keys.close()
 

@@ -89,7 +89,8 @@ class Database(MarksCallbacks[SessionLease]):
 
     def _with_own_pool(self) -> "Database":
         """A copy whose snapshots don't compete with these for connections."""
-        other, engine = copy.copy(self), self._engine
+        other = copy.copy(self)
+        engine = self._engine
         pools = other._pools = pools_for(engine)
         other._marks = self._marks.with_leases(lambda: SessionLease(engine, pools.get(), self._apply_on))
         return other

@@ -56,7 +56,8 @@ pub(super) fn shifted(group: &Group, now: WallTime) -> Option<Group> {
         }
         let view = record.view();
         let data = shifted_text(str::from_utf8(record.data()).ok()?, now.0 / MICROS);
-        let (locks, mut labels) = (view.locks().collect::<Vec<_>>(), Labels::from(view.labels()));
+        let locks = view.locks().collect::<Vec<_>>();
+        let mut labels = Labels::from(view.labels());
         for (name, text) in view.labels().iter() {
             labels.set(name, shifted_text(text, now.0 / MICROS)).ok()?;
         }

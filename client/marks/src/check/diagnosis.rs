@@ -106,7 +106,9 @@ fn likely_cause(mine: &Locks, theirs: &Locks, texts: &LockTexts) -> String {
         return format!("one of the locks {both} is misspelt.");
     }
     if let Some(((own, lock), (other, _))) = pairs().find(|(own, other)| own.1 == other.1) {
-        let (lock, own, other) = (texts.show(lock), kind_name(own), kind_name(other));
+        let lock = texts.show(lock);
+        let own = kind_name(own);
+        let other = kind_name(other);
         return format!(
             "{lock} is of the wrong kind ({own} does not conflict with {other}), or a further lock is \
              missing. {RULE}"
@@ -124,7 +126,8 @@ fn likely_cause(mine: &Locks, theirs: &Locks, texts: &LockTexts) -> String {
 
 /// Whether two names differ only in case, or in one stretch of at most two letters.
 fn is_similar(one: &str, other: &str) -> bool {
-    let (one, other) = (one.to_lowercase(), other.to_lowercase());
+    let one = one.to_lowercase();
+    let other = other.to_lowercase();
     let start = one.bytes().zip(other.bytes()).take_while(|(a, b)| a == b).count();
     let end = one.bytes().rev().zip(other.bytes().rev()).take_while(|(a, b)| a == b).count();
     start + end + 2 >= one.len().max(other.len())

@@ -35,8 +35,10 @@ impl LockTexts {
     pub(super) fn with_typos(mut self) -> Self {
         for name in self.names.clone().iter().filter(|name| name.is_ascii()) {
             for at in 1..name.len() {
-                let (start, end) = (&name[..at], &name[at + 1..]);
-                let (earlier, letter) = (&name[at - 1..at], &name[at..=at]);
+                let start = &name[..at];
+                let end = &name[at + 1..];
+                let earlier = &name[at - 1..at];
+                let letter = &name[at..=at];
                 self.names.extend([
                     format!("{start}{end}"),
                     format!("{start}{letter}{letter}{end}"),
@@ -49,7 +51,8 @@ impl LockTexts {
 
     /// Searches for the texts of the groups' locks, with the values that are a `wanted` key.
     pub(super) fn search(&mut self, groups: &[Group], wanted: fn(&str) -> bool) {
-        let (mut locks, mut keys) = (BTreeSet::new(), BTreeSet::from(["0"]));
+        let mut locks = BTreeSet::new();
+        let mut keys = BTreeSet::from(["0"]);
         for record in groups.iter().flat_map(Group::records) {
             let view = record.view();
             let tags = view.labels().tags();

@@ -60,7 +60,8 @@ impl Outcome {
     pub(super) fn differences(&self, other: &Self) -> BTreeSet<Field> {
         match (&self.appended, &other.appended) {
             (Ok(own), Ok(other)) => {
-                let (own, other) = (fields(own), fields(other));
+                let own = fields(own);
+                let other = fields(other);
                 let all = own.keys().chain(other.keys());
                 all.filter(|field| own.get(field) != other.get(field)).cloned().collect()
             }

@@ -83,7 +83,8 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
             }
             for (index, before) in exposed {
                 let after = self.outcome_at(index, position + 1).await?;
-                let (state, other) = (&self.log[..=position], self.log[position].main());
+                let state = &self.log[..=position];
+                let other = self.log[position].main();
                 let source = format!(
                     "transaction {} of partition {}",
                     other.view().id(),
@@ -104,7 +105,8 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
         }
         for Subject { decision, committed, deviation, .. } in &self.subjects {
             if let Some((group, deviation)) = committed.zip(deviation.as_ref()) {
-                let (name, record) = (&decision.name, group.main());
+                let name = &decision.name;
+                let record = group.main();
                 return Err(Stop::Unable(format!(
                     "the decision {name} has appended {record}, but on the same rows it now {deviation}. The \
                      Locks check executes decisions again after the test, so their variables and mocks must not \
@@ -131,7 +133,8 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
 
     /// The decisions, with their outcomes, that would commit after the log's group at this position.
     async fn exposed_to_next(&mut self, position: usize) -> Result<Vec<(usize, Outcome)>, Stop<E>> {
-        let (mut exposed, trial_lock) = (Vec::new(), self.test.trial_lock);
+        let mut exposed = Vec::new();
+        let trial_lock = self.test.trial_lock;
         // An erasure has no lock that a decision could check.
         let Some(other) = self.log.get(position).filter(|it| !it.is_erasure()) else {
             return Ok(exposed);
@@ -155,7 +158,8 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
     }
 
     async fn race_at_origin(&mut self, index: usize) -> Result<(), Stop<E>> {
-        let (log, origin) = (self.log, self.subjects[index].origin);
+        let log = self.log;
+        let origin = self.subjects[index].origin;
         let before = self.outcome_at(index, origin).await?;
         let Ok(own) = &before.appended else {
             // The vault refuses to encrypt for a person whom the test has erased since.
@@ -168,7 +172,8 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
         let subject = &mut self.subjects[index];
         if let (Ok(twin_group), Some(committed)) = (&twin.appended, subject.committed) {
             subject.noise.extend(before.differences(&twin));
-            let (stable, original) = (twin_group.locks(), committed.locks());
+            let stable = twin_group.locks();
+            let original = committed.locks();
             subject.has_other_locks =
                 own.locks().iter().any(|lock| stable.contains(lock) && !original.contains(lock));
             subject.deviation =
@@ -185,7 +190,8 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
                 self.race(index, &[&log[..origin], &[other]].concat(), &before, source).await?;
             }
         }
-        let (mut state, mut latest) = (log[..origin].to_vec(), Some(twin));
+        let mut state = log[..origin].to_vec();
+        let mut latest = Some(twin);
         for count in 1..EQUAL_CALLS {
             let Some(Outcome { appended: Ok(other), .. }) = latest else { break };
             state.push(other);
@@ -272,7 +278,9 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
 
 /// Finds the position of each decision in the log, and chooses those that are checked.
 fn subjects<'a>(test: &'a CheckedTest, log: &'a [Group]) -> Vec<Subject<'a>> {
-    let (mut subjects, mut counts, mut previous) = (Vec::new(), BTreeMap::new(), 0);
+    let mut subjects = Vec::new();
+    let mut counts = BTreeMap::new();
+    let mut previous = 0;
     for decision in &test.decisions {
         let is_own = |group: &Group| group.partition() == decision.partition;
         let is_seen = |group: &Group| group.last().view().id().0 < decision.mark.count();
@@ -282,7 +290,8 @@ fn subjects<'a>(test: &'a CheckedTest, log: &'a [Group]) -> Vec<Subject<'a>> {
                 && Some(group.last().data()) == decision.data.as_deref()
         });
         let seen = log.iter().rposition(|it| is_own(it) && is_seen(it)).map_or(0, |last| last + 1);
-        let (origin, committed) = (found.unwrap_or(seen.max(previous)), found.map(|it| &log[it]));
+        let origin = found.unwrap_or(seen.max(previous));
+        let committed = found.map(|it| &log[it]);
         previous = origin + usize::from(found.is_some());
         let count =
             counts.entry((&decision.name, committed.map(|it| it.main().event()))).or_insert(0);

@@ -58,7 +58,8 @@ impl<E> Replay<'_, '_, E> {
         if let Some(message) = date.or(self.drawn_rowid(self.log).await?) {
             return Ok(Err(message.into()));
         }
-        let (mut ascending, mut descending) = (self.log.to_vec(), self.log.to_vec());
+        let mut ascending = self.log.to_vec();
+        let mut descending = self.log.to_vec();
         ascending.sort_by_key(Group::partition);
         descending.sort_by_key(|group| Reverse(group.partition()));
         for (order, first) in [(&ascending, "lowest"), (&descending, "highest")] {
@@ -133,7 +134,8 @@ impl<E> Replay<'_, '_, E> {
         self.sandbox.rewind().await?;
         let partitions = groups.chunk_by(|a, b| a.partition() == b.partition());
         let batches: Vec<_> = partitions.flat_map(|groups| groups.chunks(size)).collect();
-        let (mut start, mut has_taken_batch) = (0, false);
+        let mut start = 0;
+        let mut has_taken_batch = false;
         for batch in batches {
             self.sandbox.move_to(&groups[..start]).await?.map_err(refused_after_batch)?;
             has_taken_batch |= self.sandbox.apply_together(batch).await?.unwrap_or(false);
@@ -277,7 +279,8 @@ fn failure<E>(mismatch: Mismatch<E>, groups: &[Group], pass: &str, cause: &str) 
     let (finding, error) = match mismatch {
         Mismatch::Refused(Refused { position, error }) => {
             let record = groups[position].main();
-            let (id, partition) = (record.view().id(), record.partition().0);
+            let id = record.view().id();
+            let partition = record.partition().0;
             let text = format!(
                 "{pass} stops at transaction {id} of partition {partition}, {record}: {error}"
             );

@@ -111,7 +111,8 @@ impl<'a, E> Sandbox<'a, E> {
             return Ok(());
         }
         self.session.begin(Mode::Write).await?;
-        let (options, column) = (self.session.options(), self.layout.column());
+        let options = self.session.options();
+        let column = self.layout.column();
         let lock = match options.dialect.has_server() {
             true => statement::lock_all_marks(options),
             false => format!("UPDATE {} SET {column} = {column}", options.table),

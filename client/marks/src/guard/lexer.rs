@@ -27,7 +27,8 @@ impl<'a> Lexer<'a> {
 
     /// Skips one comment, or one delimiter of an executed comment. Returns whether there was any.
     fn skip_comment(&mut self) -> bool {
-        let (rest, is_mysql) = (self.rest, self.dialect == Dialect::MySql);
+        let rest = self.rest;
+        let is_mysql = self.dialect == Dialect::MySql;
         // In MySQL, `1--1` is a subtraction.
         let is_line = rest
             .strip_prefix("--")
@@ -60,7 +61,8 @@ impl<'a> Lexer<'a> {
     /// Takes a quoted text whose opening delimiter has `opening` bytes.
     fn quoted(&mut self, opening: usize, closing: u8, has_escapes: bool) -> Token<'a> {
         self.take(opening);
-        let (bytes, mut end) = (self.rest.as_bytes(), 0);
+        let bytes = self.rest.as_bytes();
+        let mut end = 0;
         while let Some(&byte) = bytes.get(end) {
             let is_doubled = closing != b']' && bytes.get(end + 1) == Some(&closing);
             end += match byte {
@@ -99,7 +101,8 @@ impl<'a> Iterator for Lexer<'a> {
                 break;
             }
         }
-        let (dialect, first) = (self.dialect, self.rest.chars().next()?);
+        let dialect = self.dialect;
+        let first = self.rest.chars().next()?;
         let is_postgres = dialect == Dialect::Postgres;
         Some(match first {
             '\'' | '"' => self.quoted(1, first as u8, dialect == Dialect::MySql),
@@ -126,7 +129,9 @@ fn is_in_word(c: char) -> bool {
 
 /// Returns what follows a block comment whose `/*` has been read.
 fn after_block_comment(text: &str, nests: bool) -> &str {
-    let (bytes, mut at, mut depth) = (text.as_bytes(), 0, 1_usize);
+    let bytes = text.as_bytes();
+    let mut at = 0;
+    let mut depth = 1_usize;
     while let Some(pair) = bytes.get(at..at + 2) {
         match pair {
             b"*/" if depth == 1 => return &text[at + 2..],

@@ -155,7 +155,8 @@ impl Guard {
         let statements = rules::judge(self.dialect, &tokens);
         let effects = Effects::of(self.dialect, sql, &tokens, &statements);
         let mut state = self.lock();
-        let (mut savepoints, mut failure) = (state.savepoints.clone(), state.failure.as_ref());
+        let mut savepoints = state.savepoints.clone();
+        let mut failure = state.failure.as_ref();
         if let Some((_, reason)) = failure.filter(|(it, _)| self.ends_transaction(*it)) {
             return Err(Refusal::Aborted(reason.clone()));
         }
@@ -184,7 +185,8 @@ impl Guard {
         {
             return Err(Refusal::Statement { word: word.to_owned(), allowed: READING });
         }
-        (state.failure, state.savepoints) = (failure.cloned(), savepoints);
+        state.failure = failure.cloned();
+        state.savepoints = savepoints;
         state.has_changed_setting |= state.phase.is_some() && effects.changes_setting;
         if state.phase != Some(Phase::Decision) && effects.inserts {
             state.inserts.add(sql);

@@ -98,7 +98,8 @@ impl Dialect {
 
 /// Returns the first word and the verdict of each statement in the text.
 pub(super) fn judge<'a>(dialect: Dialect, tokens: &[Token<'a>]) -> Vec<(&'a str, Verdict)> {
-    let (mut verdicts, mut is_in_body) = (Vec::new(), false);
+    let mut verdicts = Vec::new();
+    let mut is_in_body = false;
     for mut tokens in tokens.split(|token| *token == Token::Symbol(";")) {
         while let [Token::Symbol("("), rest @ ..] = tokens {
             tokens = rest;

@@ -145,7 +145,8 @@ fn a_transaction_can_not_roll_back_an_earlier_one_of_the_batch() {
 
 #[test]
 fn nothing_runs_after_a_deadlock_unless_the_database_kept_the_savepoints() {
-    let (sqlstate, code) = (Some("40001".to_owned()), Some(1213));
+    let sqlstate = Some("40001".to_owned());
+    let code = Some(1213);
     let deadlock = Failure { sqlstate, code, ..Failure::new(FailureKind::Database, "deadlock") };
     for (dialect, recovers) in [(MySql, false), (Postgres, true)] {
         let guard = guard(dialect);

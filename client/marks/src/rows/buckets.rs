@@ -41,7 +41,8 @@ pub(super) async fn sample_differences(
         };
     })
     .await?;
-    let (chosen, mut unmatched) = (choose(buckets), Unmatched::default());
+    let chosen = choose(buckets);
+    let mut unmatched = Unmatched::default();
     if !chosen.is_empty() {
         visit_rows(sources, tables, |side, row| {
             if chosen.contains(&bucket_of(&row)) {
@@ -56,7 +57,8 @@ pub(super) async fn sample_differences(
 fn choose(buckets: BTreeMap<u16, Bucket>) -> BTreeSet<u16> {
     let mut differing = Vec::from_iter(buckets.into_iter().filter(|(_, it)| it.balance != 0));
     differing.sort_by_key(|(_, bucket)| bucket.rank);
-    let (mut chosen, mut bytes) = (BTreeSet::new(), 0);
+    let mut chosen = BTreeSet::new();
+    let mut bytes = 0;
     for (number, bucket) in differing {
         chosen.insert(number);
         bytes += bucket.bytes;

@@ -111,7 +111,8 @@ pub(super) async fn read(source: &Source, schemas: &[String]) -> Result<Vec<Tabl
         return Err(RowsError::Incomplete(format!("{side} has cut off the list of its tables")));
     }
     let tables = tables.into_iter().map(|((name, schema, database, is_visible, kind), columns)| {
-        let (qualified_name, quoted) = (format!("{schema}.{name}"), identifier(dialect, &name));
+        let qualified_name = format!("{schema}.{name}");
+        let quoted = identifier(dialect, &name);
         let (name, sql_name) = match is_visible {
             true => (name, quoted),
             false => (qualified_name.clone(), format!("{}.{quoted}", identifier(dialect, &schema))),

@@ -105,7 +105,8 @@ pub(super) async fn compare_snapshots(
     sources: [&Source; 2],
     scope: &Scope,
 ) -> Result<Comparison, RowsError> {
-    let (mut comparison, schemas) = (Comparison::default(), scope.schemas());
+    let mut comparison = Comparison::default();
+    let schemas = scope.schemas();
     let original = scope.select(&catalog::read(sources[0], &schemas).await?, Side::Original)?;
     let copy = scope.select(&catalog::read(sources[1], &schemas).await?, Side::Copy)?;
     let pairs = match scope.is_explicit() {

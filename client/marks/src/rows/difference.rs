@@ -114,7 +114,8 @@ impl Unmatched {
         } else if let Some((other, at)) = counterpart(table, row, &extra) {
             difference.cause = cause_of(table, at, row, other);
             difference.column = Some(table.columns[at].name.clone());
-            (difference.original, difference.copy) = (row[at].clone(), other[at].clone());
+            difference.original = row[at].clone();
+            difference.copy = other[at].clone();
         }
         Some(difference)
     }

@@ -33,8 +33,10 @@ pub(super) async fn open_at_equal_marks(
     gate: &Gate,
     timeout: Duration,
 ) -> Result<(), RowsError> {
-    let (channel, planted) = (&copy.channel, copy.options.planted);
-    let (began, tables) = (channel.now(), [marks_table(original).await?, marks_table(copy).await?]);
+    let channel = &copy.channel;
+    let planted = copy.options.planted;
+    let began = channel.now();
+    let tables = [marks_table(original).await?, marks_table(copy).await?];
     if tables[0].is_same(&tables[1]) {
         let problem = "the copy and the original have the same marks table, so they are one copy";
         return Err(RowsError::Invalid(problem.to_owned()));
@@ -93,7 +95,8 @@ async fn open(source: &Source, table: &Table) -> Result<Positions, RowsError> {
         let text = |column: Option<usize>| row[column?].clone();
         let number = |column| {
             let number = text(column).and_then(|text| text.parse::<i64>().ok());
-            let (name, side) = (&table.name, source.side);
+            let name = &table.name;
+            let side = source.side;
             number.ok_or_else(|| RowsError::Invalid(format!("{name} in {side} is no marks table")))
         };
         // The rows of imports and of the rebuild's owner are no marks.
@@ -101,7 +104,8 @@ async fn open(source: &Source, table: &Table) -> Result<Positions, RowsError> {
         else {
             continue;
         };
-        let (partition, stored) = (PartitionId(partition), number(mark)?);
+        let partition = PartitionId(partition);
+        let stored = number(mark)?;
         let invalid = || RowsError::Invalid(describe_invalid_mark(partition, stored));
         positions.applied.insert(partition, layout.decode(stored).ok_or_else(invalid)?.0);
         positions.logs.extend(text(table.column("log_id")).map(|log| (partition, log)));

@@ -70,7 +70,8 @@ impl<T> Reading<T> {
     where
         F: Future<Output = Result<T, RowsError>> + Send + 'static,
     {
-        let (channel, options) = (Channel::new(), options.clone());
+        let channel = Channel::new();
+        let options = options.clone();
         let source = Source { channel: channel.clone(), side: Side::Original, options };
         Self { rules: Box::pin(rules(source)), channel }
     }
@@ -82,7 +83,8 @@ impl<T> Reading<T> {
     pub fn resume(&mut self, now: Time, answer: Option<String>) -> ReadStep<T> {
         {
             let mut exchange = self.channel.lock();
-            (exchange.now, exchange.answer) = (now, answer);
+            exchange.now = now;
+            exchange.answer = answer;
         }
         if let Poll::Ready(end) = self.rules.as_mut().poll(&mut Context::from_waker(Waker::noop()))
         {

@@ -50,7 +50,8 @@ impl<'a> Scan<'a> {
                 Option::from_iter(table.key_columns.iter().map(mysql_literal)).unwrap_or_default()
             }
         };
-        let (after, is_done) = (Row::new(), count == 0);
+        let after = Row::new();
+        let is_done = count == 0;
         Ok(Self { source, table, order, cursor, after, limit: 500, read: 0, is_done, count })
     }
 
@@ -92,17 +93,20 @@ impl<'a> Scan<'a> {
     }
 
     fn query(&self) -> String {
-        let (dialect, table) = (self.source.options.dialect, &self.table.sql_name);
+        let dialect = self.source.options.dialect;
+        let table = &self.table.sql_name;
         let value = |it: &Column| comparable(dialect, &format!("t.{}", it.sql_name), &it.sql_type);
         let mut values = Vec::from_iter(self.table.columns.iter().map(value));
         values.extend(self.cursor.iter().cloned());
         if values.is_empty() {
             values.push("0".to_owned());
         }
-        let (row, limit) = (pack(dialect, &values), self.limit.min(PAGE_VALUES / values.len()));
+        let row = pack(dialect, &values);
+        let limit = self.limit.min(PAGE_VALUES / values.len());
         let aliases = Vec::from_iter((0..self.order.len()).map(|index| format!("k{index}")));
         let keys = self.order.iter().zip(&aliases).map(|(key, alias)| format!(", {key} {alias}"));
-        let (keys, order) = (String::from_iter(keys), order_by(&aliases));
+        let keys = String::from_iter(keys);
+        let order = order_by(&aliases);
         let range = match dialect {
             Dialect::Other => format!("FETCH FIRST {limit} ROWS ONLY"),
             _ if self.cursor.is_empty() => format!("LIMIT {limit} OFFSET {}", self.read),

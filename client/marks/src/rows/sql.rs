@@ -120,7 +120,8 @@ pub(super) fn join_rows(
 
 /// Removes the complete rows of `width` cells from the beginning of a packed text, and returns them.
 pub(super) fn unpack(packed: &mut &str, width: usize) -> Vec<Row> {
-    let (mut rows, mut rest) = (Vec::new(), *packed);
+    let mut rows = Vec::new();
+    let mut rest = *packed;
     while !rest.is_empty()
         && let Some(row) = (0..width).map(|_| take_cell(&mut rest)).collect()
     {

@@ -113,11 +113,13 @@ impl<E> Session<E> {
         let boundaries = Boundaries(boundaries);
         self.longest_step =
             self.instance.known().longest_steps.get(&partition).copied().unwrap_or_default();
-        let (mut progress, mut together) =
-            (Progress::new(boundaries), self.options().apply_together);
+        let mut progress = Progress::new(boundaries);
+        let mut together = self.options().apply_together;
         while let Some(offsets) = progress.next(self.batch_limit(partition)) {
             let id = |offset: usize| TransactionId(first.0.saturating_add(offset as u64));
-            let (start, first, last) = (offsets.start, id(offsets.start), id(offsets.end - 1));
+            let start = offsets.start;
+            let first = id(offsets.start);
+            let last = id(offsets.end - 1);
             let batch = Batch { partition, offsets, selection, boundaries, first, last };
             let attempt = match self.attempt(&batch, together).await {
                 Ok(attempt) => attempt,
@@ -182,8 +184,11 @@ impl<E> Session<E> {
         selection: &Selection,
     ) -> Result<Vec<usize>, Error<E>> {
         let &Options { max_transactions, max_bytes, planted, .. } = self.options();
-        let (most, count) = (count.min(max_transactions).get(), count.get());
-        let (mut boundaries, mut length, mut bytes) = (Vec::new(), 0, 0_usize);
+        let most = count.min(max_transactions).get();
+        let count = count.get();
+        let mut boundaries = Vec::new();
+        let mut length = 0;
+        let mut bytes = 0_usize;
         let mut ahead = VecDeque::new();
         while length < count {
             let skipped = selection.skipped(length);
@@ -222,10 +227,12 @@ impl<E> Session<E> {
         batch: &Batch<'_>,
         together: bool,
     ) -> Result<Attempt<E>, Setback<E>> {
-        let (partition, dialect, planted) =
-            (batch.partition, self.options().dialect, self.options().planted);
+        let partition = batch.partition;
+        let dialect = self.options().dialect;
+        let planted = self.options().planted;
         let layout = self.layout().await?;
-        let (first, last) = (bigint(partition, batch.first)?, bigint(partition, batch.last)?);
+        let first = bigint(partition, batch.first)?;
+        let last = bigint(partition, batch.last)?;
         let claim = match planted.has(MarksBug::MarkBeforeApply) {
             true => layout.encode(last + 1),
             false => claim_of(first),
@@ -268,7 +275,8 @@ impl<E> Session<E> {
     /// Remembers the longest step of an attempt, from which the next one gets its idle timeout. Returns a warning if the
     /// attempt may have exceeded its own.
     fn note_pace(&mut self, batch: &Batch<'_>, is_disconnected: bool) -> Option<String> {
-        let (&Batch { partition, first, .. }, longest) = (batch, self.port.longest_step());
+        let &Batch { partition, first, .. } = batch;
+        let longest = self.port.longest_step();
         self.longest_step = self.longest_step.max(longest);
         self.instance.known().longest_steps.insert(partition, longest);
         let timeout = self.backend.lock().idle_timeout;
@@ -297,7 +305,8 @@ impl<E> Session<E> {
             ControlFlow::Continue(end) => end,
             ControlFlow::Break(failed) => return Ok(failed),
         };
-        let (partition, length) = (batch.partition, end - batch.offsets.start);
+        let partition = batch.partition;
+        let length = end - batch.offsets.start;
         let last = bigint(partition, TransactionId(batch.first.0 + (length as u64 - 1)))?;
         // After a failed statement, only a separate check can tell an aborted transaction from one that has ended.
         if (self.guard.has_failed() || !self.check_with_finish())
@@ -539,7 +548,8 @@ impl<E> Session<E> {
         partition: PartitionId,
         first: TransactionId,
     ) -> Result<(), Setback<E>> {
-        let (layout, claim) = (self.layout().await?, claim_of(bigint(partition, first)?));
+        let layout = self.layout().await?;
+        let claim = claim_of(bigint(partition, first)?);
         self.begin(Mode::Autocommit).await?;
         self.execute("stop the partition", layout, Purpose::Stop { partition, claim }).await?;
         self.release().await;

@@ -125,9 +125,11 @@ impl<E> Session<E> {
         claim: Purpose,
     ) -> Statement {
         let options = self.options();
-        let (dialect, mut statement) = (options.dialect, Statement::new(options, layout, claim));
+        let dialect = options.dialect;
+        let mut statement = Statement::new(options, layout, claim);
         if dialect == Dialect::Postgres {
-            let (identity, seqscan) = (Identity::expression(dialect), postgres::RESTORE_SEQSCAN);
+            let identity = Identity::expression(dialect);
+            let seqscan = postgres::RESTORE_SEQSCAN;
             statement.sql +=
                 &format!(" RETURNING {identity}, {seqscan}, {}", postgres::RESTORE_LOCK_TIMEOUT);
             if self.uses_optional_locks {
@@ -211,7 +213,8 @@ impl<E> Session<E> {
         if self.options().dialect != Dialect::Postgres {
             return;
         }
-        let (table, seconds) = (&self.options().table, 2 * settings::IDLE_TIMEOUT.as_secs());
+        let table = &self.options().table;
+        let seconds = 2 * settings::IDLE_TIMEOUT.as_secs();
         // `COPY ... FROM STDIN` waits for its client in the same way.
         let sql = format!(
             "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \

@@ -53,7 +53,8 @@ impl<E> Session<E> {
     }
 
     async fn dump(&mut self, table: &Table) -> Result<Option<String>, Setback<E>> {
-        let (dialect, name) = (self.options().dialect, &table.sql_name);
+        let dialect = self.options().dialect;
+        let name = &table.sql_name;
         let computed = self.query(READ, computed_columns(dialect, table)).await?;
         let computed: Vec<_> = computed.text(0).unwrap_or_default().split(',').collect();
         let (columns, literals): (Vec<_>, Vec<_>) = (table.columns.iter())
@@ -103,7 +104,8 @@ fn computed_columns(dialect: Dialect, table: &Table) -> String {
 
 /// The expression that writes a column's value as an SQL literal.
 fn literal(dialect: Dialect, column: &Column) -> String {
-    let (name, sql_type) = (&column.sql_name, column.sql_type.to_lowercase());
+    let name = &column.sql_name;
+    let sql_type = column.sql_type.to_lowercase();
     let is_binary = ["binary", "blob", "bit"].iter().any(|word| sql_type.contains(word));
     match dialect {
         Dialect::Postgres => format!("quote_nullable({name})"),

@@ -239,7 +239,8 @@ impl<E> Session<E> {
     /// Records the session's [`Identity`], before statements that may take long. It asks the server, unless an earlier
     /// statement has `returned` the identity.
     pub(crate) async fn identify(&mut self, returned: Option<&str>) -> Result<(), Setback<E>> {
-        let (dialect, mut identity) = (self.options().dialect, returned.and_then(Identity::parse));
+        let dialect = self.options().dialect;
+        let mut identity = returned.and_then(Identity::parse);
         if identity.is_none() && dialect.has_server() {
             let sql = format!("SELECT {}", Identity::expression(dialect));
             identity =
@@ -340,7 +341,8 @@ impl<E> Session<E> {
             Setback::Transient { reason, cause, .. } => (reason, cause),
             Setback::Final(error) => return Err(error),
         };
-        let (now, options) = (self.port.now(), self.instance.options());
+        let now = self.port.now();
+        let options = self.instance.options();
         let pause = self.backoff.failed(now, options, &mut self.instance.known().random);
         let pause = pause.ok_or(Error::Unavailable { timeout: options.timeout, reason, cause })?;
         if !pause.is_zero() {

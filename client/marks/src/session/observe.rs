@@ -30,7 +30,8 @@ impl<E> Session<E> {
         if !self.instance.known().observed.contains(&partition) {
             return None;
         }
-        let (planted, mut pause) = (self.options().planted, FIRST_PAUSE);
+        let planted = self.options().planted;
+        let mut pause = FIRST_PAUSE;
         loop {
             let applied = self.read_progress(partition, first, count).await;
             self.release().await;

@@ -76,8 +76,8 @@ impl<E> Session<E> {
             return Ok(false);
         }
         self.begin(Mode::Autocommit).await?;
-        let (action, follow) =
-            ("store which log is followed", Purpose::Follow { partition, log, former });
+        let action = "store which log is followed";
+        let follow = Purpose::Follow { partition, log, former };
         self.execute(action, layout, follow).await?;
         let stored = self.read(layout, partition).await?.and_then(|position| position.log);
         self.release().await;

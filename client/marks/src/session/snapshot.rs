@@ -28,7 +28,8 @@ impl<E> Session<E> {
             self.begin(Mode::Read).await?;
             return self.identify(None).await.map(|()| None);
         };
-        let (layout, dialect) = (self.layout().await?, self.options().dialect);
+        let layout = self.layout().await?;
+        let dialect = self.options().dialect;
         let mut version = self.instance.known().schema_version;
         if dialect == Dialect::MySql && version.is_none() {
             version = self.mysql_table_names().await?;
@@ -46,13 +47,15 @@ impl<E> Session<E> {
         self.check(partition, position, applied)?;
         self.identify(rows.text(layout.columns_read())).await?;
         let mut backend = self.backend.lock();
-        (backend.is_for_decision, backend.schema_version) = (true, version);
+        backend.is_for_decision = true;
+        backend.schema_version = version;
         Ok(Some(position.mark))
     }
 
     /// Judges the snapshot that `self.backend` and `self.guard` describe.
     pub(crate) async fn end_snapshot(&mut self, is_open: bool) -> Result<(), Stale> {
-        let (snapshot, options) = (self.backend.lock().clone(), self.options());
+        let snapshot = self.backend.lock().clone();
+        let options = self.options();
         let dialect = options.dialect;
         if !dialect.has_server() || options.planted.has(MarksBug::DecideOnRewrittenTable) {
             return Ok(());
@@ -91,8 +94,8 @@ impl<E> Session<E> {
             self.begin(Mode::Autocommit).await?;
         }
         let has_changed = if self.options().dialect == Dialect::MySql {
-            let ([version @ .., opened], [before @ .., opened_before]) =
-                (self.mysql_counters().await?, snapshot.mysql_counters);
+            let [version @ .., opened] = self.mysql_counters().await?;
+            let [before @ .., opened_before] = snapshot.mysql_counters;
             // The names are read in any case, so that one migration does not repeat the decision twice.
             let is_renamed = opened != opened_before
                 && self.mysql_table_names().await? != snapshot.schema_version;

@@ -133,10 +133,11 @@ impl<E> Session<E> {
         partition: PartitionId,
         applied: Mark,
     ) -> Result<Option<Trial>, Setback<E>> {
-        let (layout, joins) = (self.layout().await?, self.instance.joins_statements);
+        let layout = self.layout().await?;
+        let joins = self.instance.joins_statements;
         self.begin_batch(partition, Writer::Trial).await?;
-        let (dialect, waited) =
-            (self.options().dialect, if self.is_queued { statement::WAITED } else { "'0'" });
+        let dialect = self.options().dialect;
+        let waited = if self.is_queued { statement::WAITED } else { "'0'" };
         let further = joins.then(|| format!("{}, {waited}", Identity::expression(dialect)));
         let mut sql = statement::read(self.options(), layout, partition, further);
         sql.extend(dialect.has_server().then_some(" FOR UPDATE"));
@@ -271,7 +272,8 @@ impl<E> Session<E> {
         if trial.missing > 0 {
             self.execute_all(&[SAVE]).await?;
             self.guard.enter(Phase::Apply);
-            (trial.decisions, trial.is_unchecked) = (1, true);
+            trial.decisions = 1;
+            trial.is_unchecked = true;
             self.apply_records(trial, trial.missing).await?;
             if !self.takes_another(trial).await? {
                 return self.finish(trial).await;
@@ -285,8 +287,9 @@ impl<E> Session<E> {
             else {
                 return Err(Spoiled::Interrupted);
             };
-            (trial.end, trial.decisions, trial.is_unchecked) =
-                (end, trial.decisions + 1, count > 0);
+            trial.end = end;
+            trial.decisions = trial.decisions + 1;
+            trial.is_unchecked = count > 0;
             let has_failed = self.close_decision().await?;
             if has_failed && self.retries_alone(trial).await {
                 return Err(Spoiled::RetriedAlone);
@@ -422,10 +425,8 @@ impl<E> Session<E> {
     async fn finish(&mut self, trial: &Trial) -> Result<(), Spoiled<E>> {
         let &Trial { partition, layout, start, end, .. } = trial;
         let finishing = async {
-            let (from, to) = (
-                claim_of(bigint(partition, start.next())?),
-                layout.encode(bigint(partition, end.next())?),
-            );
+            let from = claim_of(bigint(partition, start.next())?);
+            let to = layout.encode(bigint(partition, end.next())?);
             if self.options().dialect == Dialect::Postgres {
                 for sql in [RELEASE, SAVE, postgres::RESTORE_ROLE] {
                     self.send_with_next(FINISH, sql.to_owned()).await?;

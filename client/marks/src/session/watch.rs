@@ -58,7 +58,8 @@ impl<E> Session<E> {
     }
 
     async fn watch_session(&mut self, identity: Identity, idle_timeout: Duration) -> String {
-        let (mut working_at, mut pause) = (self.port.now(), SILENCE - WATCH_AFTER);
+        let mut working_at = self.port.now();
+        let mut pause = SILENCE - WATCH_AFTER;
         // A batch's idle timeout grows with each abandoned attempt, so a long statement finishes in the end.
         let unreachable = UNREACHABLE.max(self.options().timeout.min(UNKNOWN)).max(idle_timeout);
         loop {

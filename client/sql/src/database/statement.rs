@@ -33,7 +33,8 @@ impl<DB: SqlDatabase> Statement<DB> {
     /// A statement of the application, which still has to pass [`Self::checked`].
     pub(crate) fn unchecked<'q>(mut query: impl Execute<'q, DB>) -> Result<Self, sqlx::Error> {
         let arguments = query.take_arguments().map_err(sqlx::Error::Encode)?;
-        let (prepared, persistent) = (query.statement().cloned(), query.persistent());
+        let prepared = query.statement().cloned();
+        let persistent = query.persistent();
         Ok(Self { sql: query.sql(), arguments, prepared, persistent })
     }
 

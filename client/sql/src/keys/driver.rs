@@ -128,8 +128,9 @@ impl<DB: KeyDatabase> KeyDriver for Driver<DB> {
             self.discard();
         } else if let Some(mut connection) = self.connection.take() {
             // The pool pings a returned connection without a timeout, so a silent one would keep its place for ever.
-            let (pool, limit, returned) =
-                (self.pool.clone(), self.timeout, connection.return_to_pool());
+            let pool = self.pool.clone();
+            let limit = self.timeout;
+            let returned = connection.return_to_pool();
             tokio::spawn(async move { bounded(&pool, limit, returned.map(Ok)).await });
         }
     }

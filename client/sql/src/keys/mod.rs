@@ -67,7 +67,8 @@ async fn perform<DB: KeyDatabase>(
     store: &SqlKeyStore<DB>,
     operation: KeyOperation,
 ) -> Result<KeyRows, CallbackError> {
-    let (rules, mut driver) = (store.rules.clone(), Driver::new(pool_for(store, &operation)));
+    let rules = store.rules.clone();
+    let mut driver = Driver::new(pool_for(store, &operation));
     let task = tokio::spawn(async move { rules.perform(&mut driver, &operation).await });
     task.await?.map_err(|failure| match failure {
         KeyFailure::Permanent(error)

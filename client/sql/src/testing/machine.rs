@@ -69,7 +69,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> Machine<DB> for CheckMachine<'_, DB, A> {
         reply: Reply<Cause>,
         mut connection: Option<Connection<'_, DB>>,
     ) -> Next<Self::Output> {
-        let (now, application) = (|| Time::ZERO + began.elapsed(), &self.shared.application);
+        let now = || Time::ZERO + began.elapsed();
+        let application = &self.shared.application;
         let mut step = self.operation.resume(now(), reply);
         loop {
             let lent = connection.as_mut();

@@ -59,7 +59,8 @@ struct Service<DB: TestDatabase> {
 
 impl<DB: TestDatabase> Service<DB> {
     async fn start(schema: &str) -> Self {
-        let (place, cluster) = (DB::place().await, TestCluster::start());
+        let place = DB::place().await;
+        let cluster = TestCluster::start();
         let database = SqlCallbacks::new(DB::connect(&place).await, Statements);
         database.migrate().await.unwrap();
         DB::execute(database.pool(), schema).await;
@@ -83,7 +84,8 @@ impl<DB: TestDatabase> Service<DB> {
     ) {
         let database = self.database.clone();
         let deciding = self.client.submit_fn(P, move |mut builder| {
-            let (database, decide) = (database.clone(), decide.clone());
+            let database = database.clone();
+            let decide = decide.clone();
             async move {
                 let row = database.read(&mut builder).await?.fetch_optional(BALANCE).await?;
                 let balance = DB::integer(&row.expect("the wallet exists"));
@@ -308,7 +310,8 @@ async fn checks_that_cannot_run_or_see_nothing_fail() {
         .fails(replay().ignore("wallets"), &["nothing to compare"], service.append(P, DEBIT))
         .await;
 
-    let (service, calls) = (Service::<Sqlite>::start(WALLET).await, Arc::new(AtomicI64::new(0)));
+    let service = Service::<Sqlite>::start(WALLET).await;
+    let calls = Arc::new(AtomicI64::new(0));
     let only_once = service.decide(move |_, _| calls.fetch_add(1, Ordering::Relaxed) == 0);
     service.fails(Checks::new(), &["could not run", "it now declines"], only_once).await;
 }

@@ -12,8 +12,10 @@ use crate::support::TestDatabase;
 crate::on_every_database!(a_copy_is_compared_while_the_service_writes);
 
 async fn a_copy_is_compared_while_the_service_writes<DB: TestDatabase>() {
-    let (books, node) = ([Books::<DB>::new().await, Books::new().await], TestNode::start(1));
-    let (serving, copy) = (books[0].instance(1).await, books[1].instance(2).await);
+    let books = [Books::<DB>::new().await, Books::new().await];
+    let node = TestNode::start(1);
+    let serving = books[0].instance(1).await;
+    let copy = books[1].instance(2).await;
     let client = Client::connect(node.config(), serving.clone()).await.expect("it connects");
     let rebuild = Rebuild::connect(node.config(), copy.clone(), RebuildOptions::new("v2")).await;
     let rebuild = rebuild.expect("it starts");

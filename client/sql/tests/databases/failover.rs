@@ -80,7 +80,8 @@ impl<DB: TestDatabase> Service<DB> {
 
 async fn the_last_seat_is_sold_once_though_a_database_goes_back<DB: TestDatabase>() {
     let node = TestNode::start(1);
-    let [one, other] = [Service::<DB>::start(&node).await, Service::<DB>::start(&node).await];
+    let one = Service::<DB>::start(&node).await;
+    let other = Service::<DB>::start(&node).await;
     let bought = other.buy().await;
     assert!(matches!(bought, Outcome::Committed(_)), "{bought:?}");
     assert_eq!(one.free().await, 0);

@@ -41,8 +41,10 @@ async fn database(people: u32) -> SqlCallbacks<Sqlite, People> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rehearsal_and_an_empty_database_get_the_rows_that_the_original_skips() {
-    let (node, original) = (TestNode::start(2), database(4).await);
-    let (rehearsed, replacement) = (database(0).await, database(0).await);
+    let node = TestNode::start(2);
+    let original = database(4).await;
+    let rehearsed = database(0).await;
+    let replacement = database(0).await;
     let rows = [1, 2, 3, 4].map(|id: u32| {
         ImportRow::new(id.to_string(), PartitionId(id % 2), AppendRequest::new("").header(id))
     });

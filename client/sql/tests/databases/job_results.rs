@@ -50,7 +50,8 @@ struct Service<DB: TestDatabase> {
 
 impl<DB: TestDatabase> Service<DB> {
     async fn with_orders(count: usize) -> Self {
-        let (place, node) = (DB::place().await, TestNode::start(1));
+        let place = DB::place().await;
+        let node = TestNode::start(1);
         let pool = DB::connect(&place).await;
         DB::execute(&pool, "CREATE TABLE receipts (id BIGINT PRIMARY KEY)").await;
         let callbacks = SqlCallbacks::with_options(
@@ -104,8 +105,10 @@ async fn a_result_that_the_database_refuses_fails_only_its_own_attempt<DB: TestD
 }
 
 async fn a_tried_result_is_checked_from_the_mark_of_its_handler<DB: TestDatabase>() {
-    let (service, lock) = (Service::<DB>::with_orders(2).await, LockId::new("order", 1));
-    let (one, other) = (service.job().await, service.job().await);
+    let service = Service::<DB>::with_orders(2).await;
+    let lock = LockId::new("order", 1);
+    let one = service.job().await;
+    let other = service.job().await;
     let expiry = AppendRequest::new("").event("expired").append_lock(lock);
     let conflict =
         Err(JobError::Conflict(service.client.append(P, expiry).await.expect("it commits")));

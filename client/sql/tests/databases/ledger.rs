@@ -83,7 +83,8 @@ pub(crate) fn on_pool<DB: TestDatabase>(
     instance: i64,
     options: SqlOptions,
 ) -> SqlCallbacks<DB, Ledger> {
-    let (waits, go_on) = (Arc::default(), watch::Sender::new(false));
+    let waits = Arc::default();
+    let go_on = watch::Sender::new(false);
     SqlCallbacks::with_options(pool, Ledger { instance, waits, go_on }, options)
 }
 
@@ -155,7 +156,8 @@ impl Ledger {
         transaction: &Transaction,
         connection: &mut Connection<'_, DB>,
     ) -> Result<(), StatementError> {
-        let (partition, id) = (transaction.partition().0, transaction.id().0);
+        let partition = transaction.partition().0;
+        let id = transaction.id().0;
         let sql = format!("SELECT entries FROM counters WHERE partition_id = {partition}");
         let counter = connection.fetch_optional(AssertSqlSafe(sql)).await?;
         let position = counter.as_ref().map_or(0, DB::integer);

@@ -58,7 +58,8 @@ async fn a_migration_is_noticed_however_apply_reads_the_table() {
     ];
     let books = Books::<Postgres>::new().await;
     books.pool.execute(deferred).await.expect(deferred);
-    let (callbacks, mut ids) = (books.instance(1).await, 0..);
+    let callbacks = books.instance(1).await;
+    let mut ids = 0..;
     for migration in MIGRATIONS {
         for (read, id) in reads.iter().zip(&mut ids) {
             books.execute("DROP TABLE IF EXISTS accounts, shadow, former, seen").await;
@@ -102,7 +103,8 @@ impl TransactionContext for FindBalance {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_decision_is_repeated_after_a_migration_even_beside_a_long_transaction() {
     waltz_databases::needs!(Kind::Postgres.programs());
-    let (books, node) = (Books::<Postgres>::new().await, TestNode::start(1));
+    let books = Books::<Postgres>::new().await;
+    let node = TestNode::start(1);
     let callbacks = books.instance(1).await;
     let client = Client::connect(node.config(), callbacks.clone()).await.expect("it connects");
     let mut long = books.pool.begin().await.expect("a transaction");

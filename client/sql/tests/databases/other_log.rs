@@ -117,7 +117,8 @@ async fn a_mark_goes_over_to_what_its_log_was_recovered_as<DB: TestDatabase>() {
 
 async fn instances_on_two_clusters_do_not_share_a_database<DB: TestDatabase>() {
     let books = Books::<DB>::new().await;
-    let [one, other] = [books.instance(1).await, books.instance(2).await];
+    let one = books.instance(1).await;
+    let other = books.instance(2).await;
     for instance in [&one, &other] {
         let start = instance.feed_start(P).await.expect("it is read");
         assert_eq!(start, position(Mark::NONE, None));

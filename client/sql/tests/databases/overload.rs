@@ -45,8 +45,8 @@ fn read_balance(
 #[tokio::test(flavor = "multi_thread")]
 async fn decisions_stop_waiting_for_the_pool_by_their_deadline() {
     let service = Service::<Sqlite>::start(SqlOptions::default(), 1).await;
-    let (held, (events, mut received)) =
-        (service.database.pool().acquire().await, unbounded_channel());
+    let held = service.database.pool().acquire().await;
+    let (events, mut received) = unbounded_channel();
     let options = SubmitOptions::default().timeout(Duration::from_millis(500));
     let _calls = [(); 3].map(|()| read_balance(&service, options, &events));
     drop(events);
@@ -65,7 +65,8 @@ async fn applying_overtakes_the_decisions_that_wait_for_the_pool() {
     let service = Service::<Sqlite>::start(SqlOptions::default(), 1).await;
     let database = service.database.clone();
     database.high_water_mark(P).await.expect("its row is inserted");
-    let (held, (events, mut received)) = (database.pool().acquire().await, unbounded_channel());
+    let held = database.pool().acquire().await;
+    let (events, mut received) = unbounded_channel();
     let calls = [(); 12].map(|()| read_balance(&service, SubmitOptions::default(), &events));
     for _ in &calls {
         received.recv().await;

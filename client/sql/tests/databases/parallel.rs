@@ -47,7 +47,8 @@ async fn mariadb_partitions_do_not_fail_each_other() {
 
 async fn check<DB: TestDatabase>(analyze: &str) {
     let books = Books::<DB>::new().await;
-    let (one, other) = (PartitionId(1), PartitionId(2));
+    let one = PartitionId(1);
+    let other = PartitionId(2);
     let meeting = Meeting { barrier: Barrier::new(2), calls: AtomicU64::new(0) };
     let callbacks = SqlCallbacks::new(DB::connect(&books.place).await, meeting);
     for partition in [one, other] {
@@ -55,7 +56,8 @@ async fn check<DB: TestDatabase>(analyze: &str) {
     }
     // From now on the database knows how small the table is.
     books.execute(analyze).await;
-    let (one, other) = (transaction(one, 0, ""), transaction(other, 0, ""));
+    let one = transaction(one, 0, "");
+    let other = transaction(other, 0, "");
     let applied =
         tokio::join!(callbacks.apply_transaction(&one), callbacks.apply_transaction(&other));
     applied.0.expect("it is applied");
@@ -143,7 +145,8 @@ async fn a_sqlite_instance_passes_over_what_is_applied_while_another_one_writes(
     let books = Books::<Sqlite>::new().await;
     let busy = books.instance(1).await;
     let other = books.instance_with(2, SqlOptions::default().patience(Duration::ZERO)).await;
-    let (applied, next) = (transactions(P, 0..3), transaction(P, 3, "wait"));
+    let applied = transactions(P, 0..3);
+    let next = transaction(P, 3, "wait");
     follow(&busy, &applied, 3).await;
     let meanwhile = async {
         busy.application().waits.notified().await;

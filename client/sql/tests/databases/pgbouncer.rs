@@ -24,7 +24,8 @@ impl PgBouncer {
     pub(crate) fn start(place: &OnServer, settings: &str) -> Self {
         let socket = place.server.socket();
         let directory = socket.parent().expect("a socket is in a directory");
-        let (at, name) = (directory.display(), &place.name);
+        let at = directory.display();
+        let name = &place.name;
         let config = format!(
             "[databases]\n{name} = host={at} user=waltz\n\n[pgbouncer]\nlisten_addr =\n\
              listen_port = {PORT}\nunix_socket_dir = {at}\nauth_type = any\n{settings}\n"

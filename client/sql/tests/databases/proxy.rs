@@ -61,7 +61,8 @@ async fn pass(
     mut server: UnixStream,
     cut: &Mutex<Option<Cut>>,
 ) -> std::io::Result<()> {
-    let (mut asked, mut answered) = (vec![0; 1 << 16], vec![0; 1 << 16]);
+    let mut asked = vec![0; 1 << 16];
+    let mut answered = vec![0; 1 << 16];
     loop {
         tokio::select! {
             read = client.read(&mut asked) => {

@@ -36,7 +36,8 @@ impl<DB: TestDatabase> SqlApply<DB> for Version {
         if !self.knows.contains(&event) {
             return Err(NotYetKnown::new(format!("event {event}")).into());
         }
-        let (id, version) = (transaction.id().0, self.number);
+        let id = transaction.id().0;
+        let version = self.number;
         let sql = format!("INSERT INTO events VALUES ({id}, {version})");
         connection.execute(AssertSqlSafe(sql)).await?;
         Ok(())

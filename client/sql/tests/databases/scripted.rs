@@ -78,7 +78,8 @@ pub(crate) fn callbacks<DB: TestDatabase>(
 impl<DB: TestDatabase> Service<DB> {
     /// Starts it on two partitions, with a pool of this many connections.
     pub(crate) async fn start(options: SqlOptions, connections: u32) -> Self {
-        let (place, node) = (DB::place().await, TestNode::start(2));
+        let place = DB::place().await;
+        let node = TestNode::start(2);
         let pool = DB::connect(&place).await;
         let accounts = Vec::from_iter((0..100).map(|id| format!("({id}, 0)"))).join(", ");
         let table = "CREATE TABLE accounts (id BIGINT PRIMARY KEY, cents BIGINT NOT NULL)";
@@ -98,7 +99,8 @@ impl<DB: TestDatabase> Service<DB> {
         self.client.submit_fn(PartitionId(partition), move |mut builder: TransactionBuilder| {
             let (database, reads, writes) = captured.clone();
             async move {
-                let (mut rows, mut value) = (database.read(&mut builder).await?, 0);
+                let mut rows = database.read(&mut builder).await?;
+                let mut value = 0;
                 for step in reads.split_terminator("; ") {
                     if step == "meet" {
                         database.application().meet().await;

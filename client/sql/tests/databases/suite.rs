@@ -28,7 +28,8 @@ crate::on_every_database!(
 
 async fn instances_that_share_a_database_apply_everything_once_together<DB: TestDatabase>() {
     let books = Books::<DB>::new().await;
-    let (one, other) = (PartitionId(1), PartitionId(2));
+    let one = PartitionId(1);
+    let other = PartitionId(2);
     let all = [transactions(one, 0..300), transactions(other, 0..300)];
     let mut instances = Vec::new();
     for instance in 1..=3 {
@@ -78,7 +79,8 @@ async fn progress_is_kept_before_a_transaction_that_fails<DB: TestDatabase>() {
 
 async fn another_instance_may_apply_what_failed_here<DB: TestDatabase>() {
     let books = Books::<DB>::new().await;
-    let (failing, other) = (books.instance(1).await, books.instance(2).await);
+    let failing = books.instance(1).await;
+    let other = books.instance(2).await;
     let mut batch = transactions(P, 0..4);
     follow(&other, &batch, 2).await;
     batch[1] = transaction(P, 1, "fail");

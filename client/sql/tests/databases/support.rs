@@ -192,7 +192,8 @@ pub(crate) fn transaction(partition: PartitionId, id: u64, data: &str) -> Transa
         data: data.as_bytes(),
     };
     let limits = Limits::default();
-    let (mut request, mut record_bytes) = (BytesMut::new(), BytesMut::new());
+    let mut request = BytesMut::new();
+    let mut record_bytes = BytesMut::new();
     record.encode(&limits, &mut request).expect("it is short");
     let (view, _) = RecordView::parse(&request).expect("it was just encoded");
     append_with_id(&view, TransactionId(id), None, &mut record_bytes);

@@ -46,7 +46,8 @@ struct Service<DB: TestDatabase> {
 
 impl<DB: TestDatabase> Service<DB> {
     async fn start() -> Self {
-        let (place, node) = (DB::place().await, TestNode::start(1));
+        let place = DB::place().await;
+        let node = TestNode::start(1);
         let pool = DB::connect(&place).await;
         DB::execute(&pool, "CREATE TABLE applied (id BIGINT PRIMARY KEY)").await;
         let callbacks = SqlCallbacks::new(pool.clone(), Ids);
@@ -153,9 +154,10 @@ impl SqlApply<Sqlite> for GroupEnds {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_ends_with_its_last_member_that_is_not_skipped() {
-    let (place, node) = (Sqlite::place().await, TestNode::start(1));
-    let (pool, options) =
-        (Sqlite::connect(&place).await, SqlOptions::default().skip(SkipRecords::Workers));
+    let place = Sqlite::place().await;
+    let node = TestNode::start(1);
+    let pool = Sqlite::connect(&place).await;
+    let options = SqlOptions::default().skip(SkipRecords::Workers);
     let callbacks = SqlCallbacks::with_options(pool, GroupEnds::default(), options);
     callbacks.migrate().await.expect("the table is made");
     let client = Client::connect(node.config(), callbacks.clone()).await.expect("it connects");

@@ -140,7 +140,8 @@ impl CallReceiver {
 
     /// Closes the queue, and returns the calls that are still in it.
     pub(crate) fn close(&mut self) -> VecDeque<Call> {
-        let (mut calls, mut state) = (std::mem::take(&mut self.taken), self.queue.lock());
+        let mut calls = std::mem::take(&mut self.taken);
+        let mut state = self.queue.lock();
         state.is_closed = true;
         calls.append(&mut state.calls);
         calls
@@ -181,7 +182,8 @@ mod tests {
     #[test]
     fn no_call_stays_in_the_queue_of_a_driver_that_ends_while_it_is_called() {
         for _ in 0..200 {
-            let ((sender, receiver), owned) = (call_queue(), Arc::new(()));
+            let (sender, receiver) = call_queue();
+            let owned = Arc::new(());
             let call = || {
                 let owned = owned.clone();
                 Call::Spawn(Box::pin(async move { drop(owned) }))

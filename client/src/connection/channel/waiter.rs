@@ -324,7 +324,8 @@ mod tests {
         #[error("it owns something")]
         struct Owning(Arc<()>);
 
-        let ((permits, calls), owned) = (call_permits(3), Arc::new(()));
+        let (permits, calls) = call_permits(3);
+        let owned = Arc::new(());
         let [_stays, mut early, mut late] =
             [(); 3].map(|()| permits.admit(0, &calls).expect("room"));
         let failure = || {

@@ -156,8 +156,11 @@ impl<R: Runtime> Driver<R> {
             return;
         };
         slot.executed_at = at;
-        let (partition, submitted, timeout) = (slot.partition, slot.since, slot.limits.timeout);
-        let (span, is_alone) = (slot.span.clone(), slot.is_tried_alone);
+        let partition = slot.partition;
+        let submitted = slot.since;
+        let timeout = slot.limits.timeout;
+        let span = slot.span.clone();
+        let is_alone = slot.is_tried_alone;
         if let Some(queue) = self.trial_queue(partition) {
             let ticket = Ticket {
                 call,
@@ -241,7 +244,8 @@ impl<R: Runtime> Driver<R> {
             Ran::Failed(error) if is_caused_by::<StaleSnapshot>(&error) => {
                 slot.span.in_scope(|| tracing::debug!(%error, "stale snapshot"));
                 self.shared.mark_checks.check_all();
-                let (now, at) = (self.timer.now(), slot.executed_at);
+                let now = self.timer.now();
+                let at = slot.executed_at;
                 let stale = StaleExecutions::after(slot.stale.take(), error, now);
                 if let Some(pause) = stale.next_pause(slot.limits, self.config.mount_timeout, now) {
                     slot.stale = Some(stale);

@@ -72,7 +72,9 @@ async fn execute<R: Runtime>(
                 ended.push(executed);
             }
             Poll::Pending => {
-                let (events, took, timer) = (events.clone(), took.clone(), runtime.timer());
+                let events = events.clone();
+                let took = took.clone();
+                let timer = runtime.timer();
                 runtime.spawn(async move {
                     let executed = poll_fn(|cx| running.poll(cx)).await;
                     took.record(timer.now() - running.began);

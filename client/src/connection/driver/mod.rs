@@ -216,7 +216,8 @@ struct Turn {
 impl<R: Runtime> Driver<R> {
     /// Returns a handle for the driver's own requests to the cluster, unless all handles were dropped.
     fn handle(&self) -> Option<Client> {
-        let (calls, shared) = (self.weak.upgrade()?, self.shared.clone());
+        let calls = self.weak.upgrade()?;
+        let shared = self.shared.clone();
         Some(Client::of_parts(ClientId(0), calls, shared, &self.runtime, &self.config, false))
     }
 
@@ -229,7 +230,8 @@ impl<R: Runtime> Driver<R> {
         if !self.has_application() || self.config.planted.has(ClientBug::TrustQuietPartition) {
             return;
         }
-        let (clock, interrupt) = (Clock::of(self.runtime.clone()), self.interrupt.clone());
+        let clock = Clock::of(self.runtime.clone());
+        let interrupt = self.interrupt.clone();
         self.shared.mark_checks.enable(clock.clone(), self.config.mount_timeout);
         let checks = mark_checks::background::run(self.shared.clone(), self.weak.clone(), clock);
         self.runtime.spawn(async move { _ = interrupt.run(pin!(checks)).await });
@@ -416,7 +418,8 @@ impl<R: Runtime> Driver<R> {
         let (id, slot, input) = match call {
             Call::Append { .. } | Call::Hurry(..) => unreachable!("`take_call` handles these"),
             Call::Submit { partition, options, submission } => {
-                let (call, limits) = (submission.waiter.call(), options.limits);
+                let call = submission.waiter.call();
+                let limits = options.limits;
                 // Trials keep the order of all calls.
                 if let Some(key) = options.order_key.filter(|_| self.trials.is_none()) {
                     self.order.submitted(call, (partition, key));
@@ -646,7 +649,8 @@ impl<R: Runtime> Driver<R> {
         let resolved_log = self.resolved_log.filter(|_| of.is_none());
         let log = of.or(config.log.clone());
         let credit_bytes = begun.credit_bytes.unwrap_or(config.credit_bytes);
-        let (needs_labels, ends_when_turned_away) = (begun.needs_labels, true);
+        let needs_labels = begun.needs_labels;
+        let ends_when_turned_away = true;
         let config =
             ClientConfig { log, ends_when_turned_away, needs_labels, credit_bytes, ..config };
         let id = ClientId(self.runtime.random());

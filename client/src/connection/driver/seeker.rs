@@ -56,7 +56,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_cluster_that_the_attempt_was_not_sent_to_is_not_asked() {
-        let (client, generation, sequence) = (ClientId(7), Generation(1), 0);
+        let client = ClientId(7);
+        let generation = Generation(1);
+        let sequence = 0;
         let req_id = ReqId { client, generation, partition: P, sequence };
         let attempt = ClusterKey(CLUSTER.0 + 1);
         let in_doubt = InDoubt { cluster: attempt, req_id, mark: Mark::NONE };

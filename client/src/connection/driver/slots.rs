@@ -114,7 +114,9 @@ mod tests {
         for seed in 0..2000 {
             let mut random = Random::new(seed);
             let mut below = |bound: usize| (random.bits() % bound as u64) as usize;
-            let (mut slots, mut numbered, mut there) = (Slots::default(), Vec::new(), Vec::new());
+            let mut slots = Slots::default();
+            let mut numbered = Vec::new();
+            let mut there = Vec::new();
             for next in 0..60 {
                 numbered.push(next);
                 while numbered.len() > below(6) {

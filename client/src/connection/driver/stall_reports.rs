@@ -42,7 +42,8 @@ impl StallReporter {
             let obstacle = |id| Some((id, machine.progress(id)?.obstacle));
             machine.attached_partitions().filter_map(obstacle).collect::<Vec<_>>()
         });
-        let (before, mut stalls) = (std::mem::take(&mut self.seen), Vec::new());
+        let before = std::mem::take(&mut self.seen);
+        let mut stalls = Vec::new();
         for (partition, obstacle) in obstacles.ok()? {
             let Some(stall) = self.diagnose(shared, partition, obstacle) else { continue };
             let since = before.get(&(partition, stall.transaction)).copied();

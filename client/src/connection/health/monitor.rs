@@ -51,7 +51,8 @@ pub(super) fn poll_ends(shared: &Arc<Shared>, calls: &CallSender) {
     if shared.monitor.is_polling.swap(true, Ordering::AcqRel) {
         return;
     }
-    let (shared, weak) = (shared.clone(), calls.downgrade());
+    let shared = shared.clone();
+    let weak = calls.downgrade();
     let task = async move {
         while poll_once(&shared, &weak).await.is_some() {}
         shared.monitor.ends().clear();

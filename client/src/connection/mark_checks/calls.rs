@@ -31,7 +31,8 @@ impl Client {
         limit: Duration,
         check: impl Future<Output = Checked>,
     ) -> Option<Checked> {
-        let (mut check, mut timer) = (pin!(check), pin!(self.pause(limit)));
+        let mut check = pin!(check);
+        let mut timer = pin!(self.pause(limit));
         poll_fn(|cx| match check.as_mut().poll(cx) {
             Poll::Ready(checked) => Poll::Ready(Some(checked)),
             Poll::Pending => {

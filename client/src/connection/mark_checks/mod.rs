@@ -165,7 +165,8 @@ impl MarkChecks {
 
     /// Returns why the database may lack transactions that were applied, if there is a reason to think so.
     pub(crate) fn doubt(&self, partition: PartitionId) -> Option<String> {
-        let (Settings { clock, timeout, .. }, state) = (self.settings.get()?, self.state());
+        let Settings { clock, timeout, .. } = self.settings.get()?;
+        let state = self.state();
         match state.partitions.get(&partition).filter(|entry| !entry.is_unsupported)? {
             Entry { failure: Some(reason), .. } => {
                 Some(format!("the database's mark can't be read: {reason}"))

@@ -39,7 +39,8 @@ struct Application {
 
 impl Application {
     fn new(journal: &Journal, failures: u32) -> Arc<Self> {
-        let (journal, client) = (journal.clone(), Mutex::new(None));
+        let journal = journal.clone();
+        let client = Mutex::new(None);
         Arc::new(Self { journal, failures: Mutex::new(failures), client })
     }
 }

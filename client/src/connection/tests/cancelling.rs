@@ -44,7 +44,8 @@ async fn others_run() {
 #[tokio::test]
 async fn a_dropped_submission_is_withdrawn_even_while_it_executes() {
     let (loopback, client) = connected(NoDatabase::newest()).await;
-    let (journal, release) = (Journal::default(), Arc::default());
+    let journal = Journal::default();
+    let release = Arc::default();
     let context = Endless { journal: journal.clone(), release: Arc::clone(&release) };
     let submission = client.submit(context);
     others_run().await;
@@ -75,8 +76,8 @@ async fn a_dropped_append_is_withdrawn_and_a_detached_one_goes_on() {
     client.flush().await.expect("it answers");
     assert_eq!(loopback.committed(), 1);
     loopback.hang();
-    let (sent, kept) =
-        (client.append(P, AppendRequest::new("x")), client.append(P, AppendRequest::new("x")));
+    let sent = client.append(P, AppendRequest::new("x"));
+    let kept = client.append(P, AppendRequest::new("x"));
     others_run().await;
     drop(sent);
     others_run().await;
@@ -96,7 +97,8 @@ async fn a_dropped_append_is_withdrawn_and_a_detached_one_goes_on() {
 #[tokio::test]
 async fn what_executes_while_its_client_closes_is_told_before_that_is_over() {
     let (loopback, client) = connected(NoDatabase::newest()).await;
-    let (journal, release) = (Journal::default(), Arc::default());
+    let journal = Journal::default();
+    let release = Arc::default();
     let context = Endless { journal: journal.clone(), release: Arc::clone(&release) };
     client.submit(context).detach();
     others_run().await;

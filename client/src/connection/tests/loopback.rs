@@ -94,7 +94,8 @@ impl Server {
     fn on_frame(&mut self, conn: ConnectionId, frame: &Frame) {
         match Message::decode(&frame.head).expect("a client's message") {
             Message::Hello(_) => {
-                let (version, cluster) = (Version::NEWEST, CLUSTER);
+                let version = Version::NEWEST;
+                let cluster = CLUSTER;
                 let welcome = Welcome { version, cluster, node: NODE };
                 self.tell(conn, &Message::Welcome(welcome), Bytes::new());
             }
@@ -112,10 +113,12 @@ impl Server {
             }
             ClientRequest::MountLog { mount, after, .. } => {
                 self.mount = Some((conn, mount));
-                let (session, log) = (SESSION, LOG);
+                let session = SESSION;
+                let log = LOG;
                 self.reply(conn, ServerReply::MountedLog { partition: P, mount, session, log });
                 self.feed(after.next());
-                let (session, mark) = (SESSION, self.mark());
+                let session = SESSION;
+                let mark = self.mark();
                 self.reply(conn, ServerReply::Ready { partition: P, mount, session, mark });
             }
             ClientRequest::Append { mount, .. } if !self.hung => {
@@ -131,7 +134,8 @@ impl Server {
                 self.tell(conn, &Message::Server(ServerReply::Fetched { call }), record);
             }
             ClientRequest::Status { call } => {
-                let (cluster, partitions) = (cluster(), Vec::new());
+                let cluster = cluster();
+                let partitions = Vec::new();
                 let status = NodeStatus { node: NODE, cluster, partitions, coordinator: true };
                 self.reply(conn, ServerReply::Status { call, status });
             }
@@ -186,7 +190,8 @@ impl Server {
             });
             if let Some((id, lock)) = blocking {
                 let sequence = record.req_id().sequence;
-                let (partition, exact) = (P, true);
+                let partition = P;
+                let exact = true;
                 let conflict =
                     ServerReply::Conflict { partition, mount, sequence, id, lock, exact };
                 self.reply(conn, conflict);
@@ -208,7 +213,8 @@ impl Server {
     fn feed(&mut self, first: TransactionId) {
         let records = &self.log[first.0 as usize..];
         let (Some((conn, mount)), false) = (self.mount, records.is_empty()) else { return };
-        let (payload, count) = (Bytes::from(records.concat()), records.len() as u32);
+        let payload = Bytes::from(records.concat());
+        let count = records.len() as u32;
         let feed = ServerReply::Feed { partition: P, mount, first, count };
         self.tell(conn, &Message::Server(feed), payload);
     }

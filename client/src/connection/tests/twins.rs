@@ -125,7 +125,8 @@ async fn a_lost_append_is_not_the_twins_that_was_committed() {
 #[tokio::test(start_paused = true)]
 async fn two_clients_with_one_id_work_side_by_side() {
     let cluster = cluster();
-    let (one, other) = (twin(&cluster).await, twin(&cluster).await);
+    let one = twin(&cluster).await;
+    let other = twin(&cluster).await;
     let breaking = async {
         loop {
             tokio::time::sleep(200 * TICK).await;

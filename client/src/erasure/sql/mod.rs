@@ -129,7 +129,8 @@ impl KeyRules {
         dialect: KeyDialect,
         operation: &KeyOperation,
     ) -> Outcome<D> {
-        let (mut attempt, request) = (Attempt::new(driver), Request::new(dialect, operation));
+        let mut attempt = Attempt::new(driver);
+        let request = Request::new(dialect, operation);
         let outcome = match dialect {
             KeyDialect::Postgres => postgres::perform(self, &mut attempt, request).await,
             KeyDialect::MySql => mysql::perform(self, &mut attempt, request).await,

@@ -30,7 +30,8 @@ pub(super) async fn perform<D: KeyDriver>(
         let set = |tables: &str, rows: &str| {
             format!("SET SESSION lock_wait_timeout = {tables}, innodb_lock_wait_timeout = {rows}")
         };
-        let ([tables, rows], short) = (attempt.row(LOCK_TIMEOUTS).await?, LOCK_TIMEOUT.to_string());
+        let [tables, rows] = attempt.row(LOCK_TIMEOUTS).await?;
+        let short = LOCK_TIMEOUT.to_string();
         attempt.set(&set(&short, &short), set(&tables, &rows)).await?;
     }
     if request.kind != Kind::Write {

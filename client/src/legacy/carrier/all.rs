@@ -31,7 +31,8 @@ pub struct Carriers<R> {
 impl Client {
     /// Creates a [`Carrier`] for each partition of this client's log. Call [`Carriers::run`] to start them.
     pub fn carriers<R: Recipient>(&self, recipient: R) -> Carriers<R> {
-        let (client, recipient) = (self.clone(), Arc::new(recipient));
+        let client = self.clone();
+        let recipient = Arc::new(recipient);
         Carriers { client, recipient, consumer: None, made: Arc::default() }
     }
 }
@@ -76,7 +77,8 @@ impl<R: Recipient> Carriers<R> {
     fn made(&self) -> MutexGuard<'_, Vec<Carrier<R>>> {
         let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
         for from in made.len() as u32..self.client.shared.partitions.load(Ordering::Acquire) {
-            let (client, recipient) = (self.client.clone(), self.recipient.clone());
+            let client = self.client.clone();
+            let recipient = self.recipient.clone();
             let carrier = Carrier::new(client.clone(), PartitionId(from), client, recipient);
             made.push(Carrier { consumer: self.consumer.clone(), ..carrier });
         }
@@ -90,7 +92,8 @@ async fn run_for<R: Recipient>(
     ends: mpsc::UnboundedSender<(PartitionId, CarrierError)>,
 ) {
     let from = carrier.from;
-    let (mut run, mut unwanted) = (pin!(carrier.run()), pin!(ends.closed()));
+    let mut run = pin!(carrier.run());
+    let mut unwanted = pin!(ends.closed());
     poll_fn(|cx| match unwanted.as_mut().poll(cx) {
         Poll::Pending => run.as_mut().poll(cx).map(|error| drop(ends.send((from, error)))),
         unwanted => unwanted,

@@ -163,7 +163,8 @@ impl<R: Recipient> Carrier<R> {
     pub async fn run(self) -> CarrierError {
         self.progress.send_modify(|progress| progress.ended = None);
         let Err(error) = {
-            let (mut carry, mut tell) = (pin!(self.carry()), pin!(self.tell()));
+            let mut carry = pin!(self.carry());
+            let mut tell = pin!(self.tell());
             poll_fn(|cx| match carry.as_mut().poll(cx) {
                 Poll::Pending => tell.as_mut().poll(cx),
                 ended => ended,
@@ -207,7 +208,8 @@ impl<R: Recipient> Carrier<R> {
 
     async fn carry(&self) -> Result<Infallible, CarrierError> {
         let mut feed = self.begin().await?;
-        let (mut attempts, mut lineage) = (0, None);
+        let mut attempts = 0;
+        let mut lineage = None;
         loop {
             match self.next(&mut feed).await {
                 Some(Ok(sent)) => {
@@ -272,7 +274,8 @@ impl<R: Recipient> Carrier<R> {
     fn advance(&self, feed: &Feed) {
         let mark = feed.mark().unwrap_or_default();
         self.progress.send_if_modified(|progress| {
-            let (before, log) = (progress.clone(), feed.log().or(progress.log));
+            let before = progress.clone();
+            let log = feed.log().or(progress.log);
             *progress = CarrierProgress { mark: mark.max(before.mark), log, ..Default::default() };
             *progress != before
         });
@@ -285,7 +288,8 @@ impl<R: Recipient> Carrier<R> {
         sent: Transaction,
         known: &mut Option<Lineage>,
     ) -> Result<(), CarrierError> {
-        let (id, mut attempts) = (sent.id(), 0);
+        let id = sent.id();
+        let mut attempts = 0;
         let destinations = loop {
             match self.recipient.destinations(&sent, self.partitions()).await {
                 Ok(destinations) => break destinations,
@@ -328,7 +332,9 @@ impl<R: Recipient> Carrier<R> {
         delivery: Delivery,
         known: &mut Option<Lineage>,
     ) -> Result<(), CarrierError> {
-        let (origin, at, mut attempts) = (delivery.origin, delivery.at, 0);
+        let origin = delivery.origin;
+        let at = delivery.at;
+        let mut attempts = 0;
         let id = loop {
             // Fetch the lineage again after a failure: a copied log inherits the original's ids only once the copy is
             // complete.
@@ -337,7 +343,8 @@ impl<R: Recipient> Carrier<R> {
                 None => self.lineage(origin).await?,
             };
             *known = Some(lineage.clone());
-            let (recipient, delivery) = (self.recipient.clone(), delivery.clone());
+            let recipient = self.recipient.clone();
+            let delivery = delivery.clone();
             let give = Give { recipient, delivery, lineage, planted: self.client.planted };
             let reason = match self.client.submit_with(give, SubmitOptions::internal()).await {
                 Outcome::Ignored => return Ok(()),
@@ -370,7 +377,8 @@ impl<R: Recipient> Carrier<R> {
         reason: String,
     ) -> Result<(), CarrierError> {
         *attempts += 1;
-        let (partition, attempts) = (self.from, *attempts);
+        let partition = self.from;
+        let attempts = *attempts;
         let id = transaction.map(tracing::field::display);
         tracing::warn!(%partition, id, attempts, reason, "a carrier is stuck and tries again");
         self.client.shared.telemetry.say(|| match transaction {

@@ -15,7 +15,9 @@ use waltz_protocol::locks::PartitionLocalLock;
 /// ```
 /// use waltz_client::{CreationId, Origin, PartitionId, TransactionId};
 ///
-/// let (log, partition, id) = (CreationId(0xc0ffee), PartitionId(3), TransactionId(41));
+/// let log = CreationId(0xc0ffee);
+/// let partition = PartitionId(3);
+/// let id = TransactionId(41);
 /// let origin = Origin { log, partition, id };
 /// assert_eq!(origin.to_string(), "0000000000c0ffee/3/41");
 /// assert_eq!("0000000000c0ffee/3/41".parse(), Ok(origin));

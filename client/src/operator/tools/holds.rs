@@ -38,7 +38,8 @@ pub async fn required_holds_with(
     options: HistoryOptions,
 ) -> Result<BTreeSet<(PartitionId, String)>, FeedError> {
     // The first partition has the layouts of entities, and the erasures that vaults replay.
-    let (first, mut holds) = (PartitionId::of(log, 0), BTreeSet::new());
+    let first = PartitionId::of(log, 0);
+    let mut holds = BTreeSet::new();
     let with_entities = partitions_with_entities(client, first, options.clone()).await?;
     for number in 0..partitions {
         let partition = PartitionId::of(log, number);
@@ -71,8 +72,8 @@ async fn workers_in(
     partition: PartitionId,
 ) -> Result<BTreeSet<String>, FeedError> {
     let query = Query::new().event(PROGRESS).event(TIMER).event(MESSAGE);
-    let (mut names, mut page) =
-        (BTreeSet::new(), HistoryOptions::new().partial().without_archive());
+    let mut names = BTreeSet::new();
+    let mut page = HistoryOptions::new().partial().without_archive();
     loop {
         let found = client.retained_history(partition, &query, page.clone()).await?;
         let labels = found.transactions.iter().filter_map(|record| record.label("worker"));

@@ -10,7 +10,8 @@ use crate::{Client, NodeId, PartitionId};
 /// Waits until the partition has no server, or its server does not answer within `timeout`, and returns a message that
 /// says which. A server that is only slow to deliver data still counts as answering.
 pub async fn silence(client: &Client, partition: PartitionId, timeout: Duration) -> String {
-    let (clock, half) = (client.clock(), timeout / 2);
+    let clock = client.clock();
+    let half = timeout / 2;
     loop {
         clock.sleep(half).await;
         let answer = async {

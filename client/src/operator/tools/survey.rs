@@ -51,8 +51,9 @@ impl Survey {
                 join(client.status_with_version(Some(node)), client.standing(node)).await;
             Ok((status?, info.ok()))
         };
-        let (mut answers, mut versions, mut infos) =
-            (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let mut answers = BTreeMap::new();
+        let mut versions = BTreeMap::new();
+        let mut infos = BTreeMap::new();
         for (node, told) in ask_all(client, &view, ask).await? {
             let status = told.map(|((status, version), info)| {
                 versions.insert(node, version);
@@ -191,14 +192,17 @@ where
     T: Send + 'static,
     F: Future<Output = Result<T, ClientError>> + Send + 'static,
 {
-    let (clock, mut answers) = (client.clock(), BTreeMap::new());
+    let clock = client.clock();
+    let mut answers = BTreeMap::new();
     let mut asked = FuturesUnordered::new();
     let live: Vec<_> = view.nodes.iter().filter(|node| node.live).map(|node| node.node).collect();
     for node in &live {
-        let (node, answer) = (*node, ask(client.clone(), *node));
+        let node = *node;
+        let answer = ask(client.clone(), node);
         asked.push(async move { (node, answer.await) });
     }
-    let (start, mut end) = (clock.now(), None);
+    let start = clock.now();
+    let mut end = None;
     loop {
         let given_up = async {
             match end {

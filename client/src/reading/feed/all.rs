@@ -38,7 +38,8 @@ pub struct FeedAll {
 impl FeedAll {
     pub(crate) fn begin(marks: Marks, options: FeedOptions) -> (Self, Begun) {
         let (calls, receiver) = call_queue();
-        let (mut feeds, mut sources) = (Vec::new(), BTreeMap::new());
+        let mut feeds = Vec::new();
+        let mut sources = BTreeMap::new();
         for partition in marks.partitions() {
             let mut options = options.clone();
             options.log = marks.log(partition).or(options.log);

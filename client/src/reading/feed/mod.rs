@@ -86,8 +86,10 @@ impl Begun {
         calls: CallReceiver,
         weak: WeakCallSender,
     ) -> Self {
-        let (of, headers) = (options.of.clone(), options.carries_headers());
-        let (until_now, search) = (options.until_now, options.search());
+        let of = options.of.clone();
+        let headers = options.carries_headers();
+        let until_now = options.until_now;
+        let search = options.search();
         let FeedOptions { needs_labels, credit_bytes, .. } = *options;
         Self {
             sources,
@@ -138,7 +140,8 @@ impl Feed {
             Start::After(mark) => Some(mark),
             Start::Newest => None,
         };
-        let (batch, loading) = (Vec::new().into_iter(), VecDeque::new());
+        let batch = Vec::new().into_iter();
+        let loading = VecDeque::new();
         let filled = source.clone();
         let feed = Self { partition, options, source, batches, batch, loading, seen, calls };
         (feed, filled)
@@ -273,7 +276,8 @@ impl Feed {
             return Loading::Here(transaction);
         }
         let (done, answer) = oneshot::channel();
-        let (partition, id) = (transaction.partition(), transaction.id());
+        let partition = transaction.partition();
+        let id = transaction.id();
         let question = Question::Fetch { partition, id };
         // A stopped driver drops the request, which the receiver sees as a closed channel.
         let _ = self.calls.send(Call::Ask { question, done });

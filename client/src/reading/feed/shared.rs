@@ -33,7 +33,8 @@ impl SharedFeed {
             (Self { feed, mounted: Arc::clone(&mounted) }, (partition, source))
         };
         let (feeds, sources) = starts.iter().map(open).unzip();
-        let (sources, partitions) = (Sources::new(sources, None), starts.keys().copied().collect());
+        let sources = Sources::new(sources, None);
+        let partitions = starts.keys().copied().collect();
         (feeds, Begun::new(sources, partitions, options, receiver, calls.downgrade()))
     }
 }

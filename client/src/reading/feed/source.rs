@@ -114,7 +114,8 @@ impl Source {
         let batches = lock(&self.batches);
         let is_open = batches.as_ref().is_some_and(|batches| !batches.is_closed());
         if is_open {
-            (*lock(&self.start), *lock(&self.searched)) = (Start::After(mark), Some(mark));
+            *lock(&self.start) = Start::After(mark);
+            *lock(&self.searched) = Some(mark);
         }
         is_open
     }

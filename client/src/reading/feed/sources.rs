@@ -242,7 +242,8 @@ mod tests {
     }
 
     fn cluster() -> ClusterView {
-        let (generation, version) = (Generation(1), SetVersion(1));
+        let generation = Generation(1);
+        let version = SetVersion(1);
         let replicas = ReplicaSet(Vec::new());
         let partition = PartitionView { partition: P, generation, owner: None, version, replicas };
         ClusterView { partitions: vec![partition], nodes: Vec::new() }

@@ -24,12 +24,15 @@ impl Client {
         log: Option<CreationId>,
         is_partial: bool,
     ) -> Result<History, FeedError> {
-        let (mut asked, mut trimmed) = (search.clone(), None);
+        let mut asked = search.clone();
+        let mut trimmed = None;
         let mut history = loop {
             match page(&self.calls, partition, &asked, log, trimmed.is_none()).await {
                 Err(FeedError::Trimmed { start, .. }) if start > asked.after => {
                     // The server still tells which log it is, and where the search ends.
-                    (asked.after, asked.limit, trimmed) = (start, 0, Some(start));
+                    asked.after = start;
+                    asked.limit = 0;
+                    trimmed = Some(start);
                     asked.upto = asked.upto.max(start);
                 }
                 found => break found?,
@@ -62,7 +65,9 @@ impl Client {
     ) -> Result<History, FeedError> {
         let options = FeedOptions::new().log(history.log).needs_labels();
         let mut feed = self.feed_of_any_log(partition, history.after.into(), options).await?;
-        let (mut found, mut bytes, mut at) = (VecDeque::new(), 0, history.after);
+        let mut found = VecDeque::new();
+        let mut bytes = 0;
+        let mut at = history.after;
         let size = |one: &Transaction| one.view().plain_bytes();
         while at < history.mark {
             let one = feed.next().await.ok_or(FeedError::Closed)??;

@@ -109,7 +109,8 @@ impl Client {
     /// ```
     /// # use waltz_client::{AppendRequest, Client, PartitionId, PartitionLocalLock, Query};
     /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// let (partition, seat) = (PartitionId(0), PartitionLocalLock::new("seat", 31));
+    /// let partition = PartitionId(0);
+    /// let seat = PartitionLocalLock::new("seat", 31);
     /// let sales = Query::new().event("sold").lock(seat);
     /// let history = client.history(partition, &sales).await?;
     /// if history.transactions.is_empty() {

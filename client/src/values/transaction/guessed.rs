@@ -56,7 +56,8 @@ impl Transaction {
             ReqId { client: ClientId(0), generation: Generation(0), partition, sequence: 0 };
         let guess = |(index, Draft { header, locks, labels, data }): (u32, &Draft)| {
             let in_group = (length > 1).then(|| labels.in_group(GroupPosition { index, length }));
-            let (labels, mut encoded) = (in_group.as_ref().unwrap_or(labels), BytesMut::new());
+            let labels = in_group.as_ref().unwrap_or(labels);
+            let mut encoded = BytesMut::new();
             NewRecord { req_id, header: *header, computed_at, locks, labels, data }
                 .encode(&Limits::WIDEST, &mut encoded)?;
             let id = TransactionId(first.0 + u64::from(index));

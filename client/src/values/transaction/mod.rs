@@ -86,7 +86,8 @@ impl Transaction {
         request: AppendRequest,
     ) -> Result<Self, RecordError> {
         let AppendRequest { draft, at, reserved_label, .. } = request;
-        let (client, generation) = (ClientId(0), Generation(0));
+        let client = ClientId(0);
+        let generation = Generation(0);
         let record = NewRecord {
             req_id: ReqId { client, generation, partition, sequence: id.0 },
             header: draft.header,

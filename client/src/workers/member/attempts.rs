@@ -169,7 +169,8 @@ impl Member {
     }
 
     pub(in crate::workers) fn take(&mut self, policy: Policy, now: Time) -> Option<Assignment> {
-        let (upto, applied) = (self.queue.startable(), self.applied()?);
+        let upto = self.queue.startable();
+        let applied = self.applied()?;
         let (job, slot, cached) = loop {
             let (job, slot, cached) = self.queue.backlog.take(self.open_slots(), upto, applied)?;
             // An operator can park and retry a job while it runs. It is offered again when that attempt ends.
@@ -180,9 +181,11 @@ impl Member {
         self.serial += 1;
         // An eviction may be applied before the next poll has seen the membership.
         self.has_joined = true;
-        let (ticket, watch) = (self.serial, self.watch_for(job));
+        let ticket = self.serial;
+        let watch = self.watch_for(job);
         let verdict = watch.is_err().then_some(Outcome::Crashed);
-        let (watch, phase) = (watch.unwrap_or(None), Phase::Taken);
+        let watch = watch.unwrap_or(None);
+        let phase = Phase::Taken;
         self.running
             .insert(ticket, Attempt { ticket, job, slot, policy, phase, watch, permit: None });
         Some(Assignment {
@@ -301,7 +304,8 @@ impl Member {
                 Finished { check, ..self.failure(attempt, error) }
             }
             Outcome::Stale(error) => {
-                let (step, output) = (Step::Done(attempt.job), Output::default());
+                let step = Step::Done(attempt.job);
+                let output = Output::default();
                 let discarded = Finished { attempt, step, note: None, output, check };
                 self.run_again(discarded, Rerun::Stale(error), now);
                 return true;
@@ -470,7 +474,8 @@ impl Member {
 
     /// The notes that make this member's claims in the log match its attempts.
     pub(super) fn claim_notes(&self, demand: Demand) -> Vec<Note> {
-        let (claims, member) = (&self.queue.claims, Some(self.id));
+        let claims = &self.queue.claims;
+        let member = Some(self.id);
         // A closing process may be killed before its jobs end, which says nothing about them.
         let is_closing =
             demand == Demand::Closing && !self.queue.planted.has(ClientBug::CloseIsCrash);
@@ -494,7 +499,8 @@ impl Member {
     pub(super) fn is_lagging(&mut self, now: Time) -> bool {
         if self.put_back_unchecked(self.lease, now) {
             // The application may have nothing to apply, so it has to show with a new record that it works.
-            (self.resumes_at, self.owes_heartbeat) = (Some(self.queue.mark.next().mark()), true);
+            self.resumes_at = Some(self.queue.mark.next().mark());
+            self.owes_heartbeat = true;
         } else if !self.has_job() && self.has_job_at(self.queue.mark) {
             if now.since(*self.starved_since.get_or_insert(now)) >= self.lease {
                 (self.starved_since, self.resumes_at) = (None, Some(self.queue.mark));

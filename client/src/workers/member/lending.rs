@@ -113,7 +113,8 @@ impl Member {
         let can_lend = !self.lending.waiting.is_empty() && self.can_lend();
         let Self { lending, queue, id, active, .. } = self;
         lending.gives_way_until.take_if(|end| *end <= now);
-        (lending.outgoing, lending.borrowed) = (0, 0);
+        lending.outgoing = 0;
+        lending.borrowed = 0;
         lending.waiting.retain(|job, Waiting { slot, deadline }| {
             let is_late = deadline.is_some_and(|deadline| deadline <= now);
             if is_late {

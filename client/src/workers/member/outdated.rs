@@ -44,7 +44,8 @@ impl Member {
 
     /// A job in this member's slots that waits for a newer process.
     pub(super) fn left_to_newer(&self) -> Option<TransactionId> {
-        let (backlog, owned) = (&self.queue.backlog, self.membership()?.owned);
+        let backlog = &self.queue.backlog;
+        let owned = self.membership()?.owned;
         let owns = |job| backlog.entry(job).is_some_and(|it| owned & 1 << slot_of(it.key) != 0);
         backlog.jobs_set_aside().take_while(|_| owned != 0).find(|job| owns(*job))
     }

@@ -58,7 +58,8 @@ impl Member {
         if self.queue.planted.has(ClientBug::SubmitResultOfLostJob) {
             return Some((record, self.queue.mark));
         }
-        let (attempt, owned) = (&results.first()?.attempt, self.membership()?.owned);
+        let attempt = &results.first()?.attempt;
+        let owned = self.membership()?.owned;
         let has_job = owned & 1 << attempt.slot != 0 && self.queue.backlog.contains(attempt.job);
         // With a condition in place of these read locks, every result would need a trial of its own.
         let record = record.read_lock(self.id.fence()).read_lock(self.queue.name.parked_lock());

@@ -71,7 +71,8 @@ impl Lookup<'_> {
         upto: Mark,
         may_exceed: bool,
     ) -> Result<Found, FeedError> {
-        let (client, partition) = (self.client, self.partition);
+        let client = self.client;
+        let partition = self.partition;
         if self.name.is_none() {
             return self.by_index(after, (!may_exceed).then_some(upto)).await;
         }
@@ -120,7 +121,8 @@ impl Lookup<'_> {
     }
 
     async fn by_index(&self, after: Mark, mut upto: Option<Mark>) -> Result<Found, FeedError> {
-        let (mut found, partition) = (Found::default(), self.partition);
+        let mut found = Found::default();
+        let partition = self.partition;
         for query in self.name.iter().chain(&self.conflicts) {
             let options = HistoryOptions::new().after(after).newest_first().limit(1);
             let options = upto.into_iter().fold(options, HistoryOptions::upto);
@@ -155,7 +157,8 @@ impl Lookup<'_> {
     }
 
     async fn by_feed(&self, after: Mark, upto: Mark) -> Result<Found, FeedError> {
-        let (mut found, partition) = (Found { upto: after, ..Found::default() }, self.partition);
+        let mut found = Found { upto: after, ..Found::default() };
+        let partition = self.partition;
         let mut feed =
             self.client.feed_with(partition, after, FeedOptions::new().headers_only().until_now());
         while found.upto < upto {

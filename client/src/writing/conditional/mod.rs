@@ -85,7 +85,8 @@ impl Client {
     /// ```
     /// # use waltz_client::{AppendRequest, Client, PartitionId, RequestName};
     /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// let (payment, name) = (AppendRequest::new("25").event("paid"), RequestName::new("payment-17"));
+    /// let payment = AppendRequest::new("25").event("paid");
+    /// let name = RequestName::new("payment-17");
     /// let first = client.append_once(PartitionId(0), payment.clone(), name, None).await?;
     /// let second = client.append_once(PartitionId(0), payment, name, None).await?;
     /// assert!(second.is_repeated && second.id == first.id);
@@ -344,7 +345,8 @@ async fn within<T>(
     time: Duration,
     work: impl Future<Output = T>,
 ) -> Result<Option<T>, FeedError> {
-    let (mut work, mut timeout) = (pin!(work), pin!(client.pause(time)));
+    let mut work = pin!(work);
+    let mut timeout = pin!(client.pause(time));
     poll_fn(|cx| match work.as_mut().poll(cx) {
         Poll::Ready(result) => Poll::Ready(Ok(Some(result))),
         Poll::Pending => timeout.as_mut().poll(cx).map(|ended| Ok(ended.map(|()| None)?)),

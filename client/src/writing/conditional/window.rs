@@ -177,7 +177,8 @@ impl Client {
 
     /// Logs a warning if retention will make a name fail that is searched after `since`. Nothing waits for this check.
     pub(super) fn warn_of_retention(&self, partition: PartitionId, since: Mark) {
-        let (state, now) = (self.shared.extensions.get::<SharedState>(), self.clock().now());
+        let state = self.shared.extensions.get::<SharedState>();
+        let now = self.clock().now();
         let mut state = state.lock();
         if since > Mark::NONE || state.next_warning.is_some_and(|due| now < due) {
             return;

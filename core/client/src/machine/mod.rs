@@ -209,7 +209,8 @@ impl ClientMachine {
                 if let Some(partition) = attached(&mut self.partitions, attachment) {
                     partition.began(&mut self.base, start);
                     if partition.wants_newest() {
-                        let (id, purpose) = (attachment.partition, MarkPurpose::Begin(attachment));
+                        let id = attachment.partition;
+                        let purpose = MarkPurpose::Begin(attachment);
                         self.requests.mark(&mut self.base, id, purpose);
                     }
                     self.stirred = true;
@@ -371,7 +372,9 @@ impl ClientMachine {
 
     /// Resolves an attempt in doubt. A client can only resolve attempts that carry its own client id.
     fn resolve(&mut self, call: CallId, in_doubt: &InDoubt) {
-        let (base, id, attempt) = (&mut self.base, in_doubt.partition(), in_doubt.cluster);
+        let base = &mut self.base;
+        let id = in_doubt.partition();
+        let attempt = in_doubt.cluster;
         if let Some(client) = base.cluster.filter(|client| *client != attempt) {
             return base.answer(call, Err(Unanswered::OtherCluster { attempt, client }));
         }
@@ -449,7 +452,8 @@ impl ClientMachine {
 
     /// Answers the pending `Describe` calls for which enough of the cluster is known.
     fn describe(&mut self) {
-        let (known, formed) = (self.cluster.is_known(), self.cluster.count() > 0);
+        let known = self.cluster.is_known();
+        let formed = self.cluster.count() > 0;
         let (told, waiting) = std::mem::take(&mut self.describes)
             .into_iter()
             .partition(|describe| known && (formed || !describe.formed));
@@ -502,7 +506,9 @@ impl ClientMachine {
     /// Returns the replicas of partitions whose server is unreachable or silent. These nodes may know of a new server,
     /// because a partition's next server is chosen from its replicas first.
     fn informants(&mut self) -> Vec<NodeId> {
-        let (base, links, cluster) = (&mut self.base, &self.links, &self.cluster);
+        let base = &mut self.base;
+        let links = &self.links;
+        let cluster = &self.cluster;
         let is_lost = |id| {
             let server = cluster.owner(id).and_then(|(node, _)| cluster.address(node));
             server.is_some_and(|address| links.failures(address) > 0)
@@ -569,7 +575,8 @@ impl ClientMachine {
                 partition.end_of_turn(base);
             }
         }
-        let (partitions, requests) = (&self.partitions, &mut self.requests);
+        let partitions = &self.partitions;
+        let requests = &mut self.requests;
         let flushing = self.flushes.len();
         self.flushes.retain_mut(|flush| !flush.advance(base, partitions, requests));
         self.stirred |= flushing > 0;

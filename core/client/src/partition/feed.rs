@@ -109,7 +109,9 @@ impl Feed {
     /// Asserts that credit is conserved. Too much credit would leave memory unbounded, and too little would stall the
     /// feed.
     fn check_credit(&self) {
-        let (lent, held, freed) = (self.lent, self.held as i64, self.freed as i64);
+        let lent = self.lent;
+        let held = self.held as i64;
+        let freed = self.freed as i64;
         assert_eq!(
             lent + held + freed,
             self.credit,
@@ -144,12 +146,14 @@ impl Feed {
     pub(super) fn skip(&mut self, upto: Mark) {
         self.runs.clear();
         self.freed += std::mem::take(&mut self.held);
-        (self.received, self.skipped) = (upto, upto);
+        self.received = upto;
+        self.skipped = upto;
     }
 
     /// Begins a batch that ends at `last`, and returns this client's calls that were committed in it.
     fn begin_batch(&mut self, base: &Base, last: Mark) -> Vec<(TransactionId, CallId)> {
-        (self.applying, self.given_at) = (true, base.now);
+        self.applying = true;
+        self.given_at = base.now;
         self.owned.drain(..self.owned.partition_point(|(id, _)| last.includes(*id))).collect()
     }
 
@@ -202,7 +206,8 @@ impl Feed {
                 owned,
             });
         }
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         for run in &self.runs {
             bytes += run.plain_bytes();
             let is_last = bytes >= base.config.batch_bytes as usize
@@ -232,7 +237,8 @@ impl Feed {
     /// Why the application makes no progress: the next transaction fails, or a batch takes longer than the
     /// mount timeout.
     pub(super) fn stall(&self, base: &Base) -> Option<String> {
-        let (next, timeout) = (self.applied.next(), base.config.mount_timeout);
+        let next = self.applied.next();
+        let timeout = base.config.mount_timeout;
         let hangs = self.applying && base.now > self.given_at + timeout;
         let slow =
             || format!("applying the batch from transaction {next} on takes over {timeout:?}");
@@ -264,7 +270,8 @@ impl Feed {
             self.applied,
             self.received
         );
-        (self.applying, self.rest.has_backlog) = (false, false);
+        self.applying = false;
+        self.rest.has_backlog = false;
         let was_left = self.is_left_to_newer();
         if mark > self.applied {
             self.failures = 0;

@@ -122,7 +122,9 @@ impl Partition {
             self.fork = Some(fork);
         }
         if let Some(mount) = self.mount {
-            let (partition, mount, conn) = (self.id(), mount.id, mount.conn);
+            let partition = self.id();
+            let conn = mount.conn;
+            let mount = mount.id;
             base.ask(conn, ClientRequest::Unmount { partition, mount });
         }
         let text = format!("the application can't store that it follows log {log}: {error}");

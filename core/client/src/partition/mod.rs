@@ -436,7 +436,8 @@ impl Partition {
     /// Unmounts the partition and ends all its calls. Returns the state that a later attachment continues from.
     pub(super) fn detach(mut self, base: &mut Base, failure: &Failure) -> Past {
         if let Some(mount) = self.mount.take() {
-            let (partition, id) = (self.id(), mount.id);
+            let partition = self.id();
+            let id = mount.id;
             base.ask(mount.conn, ClientRequest::Unmount { partition, mount: id });
         }
         self.window.end_all(base, failure);

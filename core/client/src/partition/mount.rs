@@ -66,7 +66,8 @@ impl Partition {
         if let Some(mount) = self.mount
             && owner.is_some_and(|owner| owner != (mount.node, mount.generation))
         {
-            let (partition, id) = (self.id(), mount.id);
+            let partition = self.id();
+            let id = mount.id;
             base.ask(mount.conn, ClientRequest::Unmount { partition, mount: id });
             self.unmount(base, "the partition's assignment changed".to_owned());
             self.retry_at = base.now;
@@ -123,8 +124,10 @@ impl Partition {
         (conn, version): (ConnectionId, Version),
     ) {
         self.mounts += 1;
-        let (partition, mount) = (self.id(), MountId(self.mounts));
-        let (after, mode) = (self.feed.received, base.config.feed);
+        let partition = self.id();
+        let mount = MountId(self.mounts);
+        let after = self.feed.received;
+        let mode = base.config.feed;
         let skip = if !base.is_append_only || version < Version::HOLDS {
             Skip::Nothing
         } else if self.window.is_settled()
@@ -134,7 +137,8 @@ impl Partition {
         } else {
             Skip::Others
         };
-        let (granted, log) = (self.feed.mounted(base), self.named_log());
+        let granted = self.feed.mounted(base);
+        let log = self.named_log();
         // The credit follows the request to skip, so that no backlog is sent before that arrives.
         let credit = if skip == Skip::Nothing { granted } else { 0 };
         let request = match version >= Version::HISTORY {
@@ -151,7 +155,8 @@ impl Partition {
         }
         self.problem = unanswered_by(node);
         base.wake_by(base.now + base.config.nudge_interval);
-        let (id, heard) = (mount, base.now);
+        let id = mount;
+        let heard = base.now;
         let mount =
             Mount { conn, version, node, id, generation, session: None, ready: false, skip, heard };
         self.mount = Some(mount);

@@ -104,7 +104,9 @@ impl Partition {
         let text = format!("the application's database went back, so the feed is rewound: {why}");
         base.report(Level::Warning, Some(self.id()), text.clone());
         if let Some(mount) = self.mount {
-            let (partition, mount, conn) = (self.id(), mount.id, mount.conn);
+            let partition = self.id();
+            let conn = mount.conn;
+            let mount = mount.id;
             base.ask(conn, ClientRequest::Unmount { partition, mount });
         }
         self.window.went_back();

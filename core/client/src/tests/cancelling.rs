@@ -34,7 +34,9 @@ fn a_context_cancelled_while_executing_blocked_or_paused_is_not_sent() {
     rig.turn(calls);
     rig.turn([executed(2), executed(3)]);
     rig.conflict(1, 1, 0, 5);
-    let (partition, mount, reason) = (P, MountId(1), AppendRefusal::Busy);
+    let partition = P;
+    let mount = MountId(1);
+    let reason = AppendRefusal::Busy;
     rig.reply(1, ServerReply::AppendRefused { partition, mount, first: 1, last: 1, reason });
     assert_eq!(
         rig.turn([cancel(1), cancel(2), cancel(3)]),

@@ -48,9 +48,11 @@ fn every_address_is_dialled_in_time_when_no_dial_completes() {
     for (count, timeout) in [(2, seconds(3)), (20, seconds(3)), (3, Duration::from_millis(200))] {
         let addresses = (0..count).map(|number| format!("n{number}"));
         let mut rig = Rig::with(ClientConfig::new(addresses).connect_timeout(timeout));
-        let (deadline, mut dialled) = (rig.now + timeout / 2, 0);
+        let deadline = rig.now + timeout / 2;
+        let mut dialled = 0;
         while rig.now <= deadline {
-            let (now, mut effects) = (rig.now, Vec::new());
+            let now = rig.now;
+            let mut effects = Vec::new();
             for input in [ClientInput::Timer, ClientInput::EndOfTurn] {
                 rig.machine.step(now, input, &mut effects);
             }

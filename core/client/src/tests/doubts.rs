@@ -13,7 +13,9 @@ fn mark(id: u64) -> Mark {
 }
 
 fn in_doubt(sequence: u64, mark: Mark) -> InDoubt {
-    let (client, generation, partition) = (ME, Generation(1), P);
+    let client = ME;
+    let generation = Generation(1);
+    let partition = P;
     let req_id = ReqId { client, generation, partition, sequence };
     InDoubt { cluster: CLUSTER, req_id, mark }
 }
@@ -119,7 +121,8 @@ fn resolving_fails_for_an_attempt_sent_to_another_cluster() {
     let mut rig = Rig::ready();
     rig.feed(1, 1, 0, &[(ME, 7)]);
     let elsewhere = InDoubt { cluster: ClusterKey(6), ..in_doubt(7, mark(0)) };
-    let (attempt, own) = (ClusterKey(6), CLUSTER);
+    let attempt = ClusterKey(6);
+    let own = CLUSTER;
     let why = format!(
         "the attempt was sent to cluster {attempt}; this client is connected to cluster {own}"
     );

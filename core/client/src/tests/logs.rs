@@ -49,7 +49,8 @@ fn a_client_that_is_already_served_fails_if_another_log_had_the_name() {
 
 #[test]
 fn an_unconfirmed_client_fails_if_nodes_keep_denying_the_name() {
-    let (mut rig, denial) = (unconfirmed(), ServerReply::Log { result: Err(LogRefusal::Unknown) });
+    let mut rig = unconfirmed();
+    let denial = ServerReply::Log { result: Err(LogRefusal::Unknown) };
     rig.reply(1, denial.clone());
     assert!(!rig.machine.is_spent(), "the node may be lagging");
     rig.after(Duration::from_secs(1));

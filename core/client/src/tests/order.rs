@@ -35,7 +35,9 @@ fn appends_that_are_refused_one_by_one_are_resent_in_order() {
     for refused in [&[0, 1, 2][..], &[1, 2], &[2]] {
         let mut rig = with_three_in_flight();
         for &first in refused {
-            let (mount, last, reason) = (MountId(1), first, AppendRefusal::Stale);
+            let mount = MountId(1);
+            let last = first;
+            let reason = AppendRefusal::Stale;
             rig.reply(1, ServerReply::AppendRefused { partition: P, mount, first, last, reason });
         }
         mount_again(&mut rig);

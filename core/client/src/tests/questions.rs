@@ -118,7 +118,8 @@ fn status(call: CallId, node: Option<u32>) -> ClientInput {
 fn requests_for_an_unknown_partition_or_node_fail_immediately() {
     let mut rig = Rig::ready();
     let call = CallId(1);
-    let (partition, id) = (PartitionId(9), TransactionId(0));
+    let partition = PartitionId(9);
+    let id = TransactionId(0);
     assert_eq!(
         rig.turn([ClientInput::Fetch { call, partition, id }]),
         ["c1 unanswered: the cluster has no partition p9"]

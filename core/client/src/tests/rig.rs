@@ -134,18 +134,22 @@ impl Rig {
     }
 
     pub(super) fn mounted(&mut self, n: u64, mount: u64, epoch: u64) -> Vec<String> {
-        let (mount, session) = (MountId(mount), session(epoch));
+        let mount = MountId(mount);
+        let session = session(epoch);
         self.reply(n, ServerReply::Mounted { partition: P, mount, session })
     }
 
     /// Like [`Self::mounted`], but the server also reports its log id.
     pub(super) fn mounted_log(&mut self, mount: u64, log: CreationId) -> Vec<String> {
-        let (mount, session) = (MountId(mount), session(1));
+        let mount = MountId(mount);
+        let session = session(1);
         self.reply(1, ServerReply::MountedLog { partition: P, mount, session, log })
     }
 
     pub(super) fn make_ready(&mut self, n: u64, mount: u64, epoch: u64, to: u64) -> Vec<String> {
-        let (mount, session, mark) = (MountId(mount), session(epoch), mark(to));
+        let mount = MountId(mount);
+        let session = session(epoch);
+        let mark = mark(to);
         self.reply(n, ServerReply::Ready { partition: P, mount, session, mark })
     }
 
@@ -156,7 +160,8 @@ impl Rig {
         first: u64,
         by: &[(ClientId, u64)],
     ) -> Vec<String> {
-        let (count, mount) = (by.len() as u32, MountId(mount));
+        let count = by.len() as u32;
+        let mount = MountId(mount);
         let first_id = TransactionId(first);
         let reply = ServerReply::Feed { partition: P, mount, first: first_id, count };
         let by: Vec<_> = by.iter().map(|(client, n)| (*client, self.sequence(*n))).collect();
@@ -254,7 +259,8 @@ fn words(effect: &ClientEffect) -> Option<String> {
         }
         ClientEffect::Attached { mark, .. } => format!("attached at {mark}"),
         ClientEffect::Apply { runs, owned, .. } => {
-            let (first, last) = (runs.first().expect("a run"), runs.last().expect("a run"));
+            let first = runs.first().expect("a run");
+            let last = runs.last().expect("a run");
             let owned: Vec<_> =
                 owned.iter().map(|(id, call)| format!("{id}=c{}", call.0)).collect();
             let to = last.last().id().expect("not empty");

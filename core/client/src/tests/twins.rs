@@ -26,7 +26,8 @@ fn sent_after(nanoseconds: u64) -> Rig {
 
 #[test]
 fn clients_with_the_same_id_and_seed_send_different_sequences() {
-    let (one, other) = (sent_after(0), sent_after(1));
+    let one = sent_after(0);
+    let other = sent_after(1);
     assert_ne!(one.sequence(0), other.sequence(0), "they were not ready at the same moment");
     assert_eq!(one.sequence(0), sent_after(0).sequence(0), "it is no accident");
 }

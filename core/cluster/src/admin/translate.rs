@@ -304,7 +304,8 @@ mod tests {
     }
 
     fn recover(survivors: &[u32], version: u64) -> Result<Edit, OperatorRefusal> {
-        let (survivors, version) = (nodes(survivors), SetVersion(version));
+        let survivors = nodes(survivors);
+        let version = SetVersion(version);
         let request = OperatorRequest::Recover { partition: PARTITION, survivors, version };
         edit_of(&directory(), request)
     }
@@ -353,7 +354,8 @@ mod tests {
     fn any_disk_can_begin_a_log_anew_once_no_replica_is_left() {
         let mut directory = directory();
         let recover = |directory: &Directory, node| {
-            let (survivors, version) = (nodes(&[node]), SetVersion(4));
+            let survivors = nodes(&[node]);
+            let version = SetVersion(4);
             let request = OperatorRequest::Recover { partition: PARTITION, survivors, version };
             edit_of(directory, request)
         };

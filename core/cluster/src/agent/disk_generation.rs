@@ -110,14 +110,16 @@ impl Agent {
         cx: &mut Context<'_>,
         events: &mut Vec<AgentEvent>,
     ) -> Option<MetadataEntry> {
-        let (generations, disk) = (self.generations.as_mut()?, self.config.storage?);
+        let generations = self.generations.as_mut()?;
+        let disk = self.config.storage?;
         let recorded = self.mirror.directory.entries.disks.get(&disk).copied().unwrap_or_default();
         let is_foreign = recorded.newest.is_some_and(|newest| !generations.may_be_named(newest));
         if is_foreign
             && generations.status != DiskStatus::Suspect
             && !self.planted.has(ClusterBug::TrustSetBack)
         {
-            (generations.status, generations.renews_at) = (DiskStatus::Suspect, None);
+            generations.status = DiskStatus::Suspect;
+            generations.renews_at = None;
             let text = "this node's disk was rolled back to an older state, for example from a snapshot, \
              and has lost writes that it acknowledged. Its replicas can be read but do not \
              count towards a quorum; once the other replicas are complete, start this node \
@@ -133,8 +135,9 @@ impl Agent {
             let newest = generations.kept.last().copied().max(recorded.newest);
             let number = newest.map_or(1, |newest| newest.number + 1);
             generations.kept.push(DiskGeneration { number, nonce: cx.random.bits() });
-            (generations.is_durable, generations.taken_at, generations.renews_at) =
-                (Some(false), cx.now, None);
+            generations.is_durable = Some(false);
+            generations.taken_at = cx.now;
+            generations.renews_at = None;
             events.push(AgentEvent::Stamp { kept: generations.kept.clone() });
             return None;
         }

@@ -11,7 +11,8 @@ use crate::planted::ClusterBug;
 impl Agent {
     /// Takes the node's newest measurements.
     pub fn on_health_sample(&mut self, cx: &mut Context<'_>, sample: &HealthSample) {
-        let (here, directory) = (self.config.node, &self.mirror.directory);
+        let here = self.config.node;
+        let directory = &self.mirror.directory;
         let before = self.health.report().clone();
         self.health.observe(&self.mirror, here, sample);
         self.health.judge(directory, here, sample.elapsed, self.planted);
@@ -31,7 +32,8 @@ impl Agent {
         if let Some(controller) = &mut self.controller
             && controller.set_silent(silent.map(|(node, _)| *node).collect())
         {
-            (self.is_plan_stale, self.is_stirred) = (true, true);
+            self.is_plan_stale = true;
+            self.is_stirred = true;
         }
     }
 
@@ -40,11 +42,13 @@ impl Agent {
         if self.namesake().is_some() {
             return None;
         }
-        let (node, mut report) = (self.config.node, self.health.report().clone());
+        let node = self.config.node;
+        let mut report = self.health.report().clone();
         if self.planted.has(ClusterBug::GivePartitionBack) {
             report.probation = None;
         }
-        let (name, recorded) = (Name::Health(node), self.directory().entries.health.get(&node));
+        let name = Name::Health(node);
+        let recorded = self.directory().entries.health.get(&node);
         let mut others = self.directory().entries.health.iter().filter(|(of, _)| **of != node);
         if report == HealthReport::default() && !others.any(|(_, other)| other.has_symptom()) {
             return recorded.map(|_| Write::Delete(name));

@@ -18,7 +18,8 @@ impl Agent {
     }
 
     pub(super) fn wanted_broker(&self) -> Option<MetadataEntry> {
-        let (node, address) = (self.config.node, self.config.kafka.as_ref()?);
+        let node = self.config.node;
+        let address = self.config.kafka.as_ref()?;
         let is_missing =
             self.registered && self.mirror.lease(Name::Broker(node)) != Some(self.lease);
         is_missing.then(|| MetadataEntry::Broker(node, address.clone()))

@@ -225,7 +225,8 @@ impl Agent {
         if now <= known.map(|known| known.age).unwrap_or_default() {
             return None;
         }
-        let (logs, holds) = (directory.logs().clone(), directory.terms().clone());
+        let logs = directory.logs().clone();
+        let holds = directory.terms().clone();
         let recorded = MetadataCopy { age: now, logs, terms: holds };
         // The node remembers what the metadata has lost until an operator gives it back.
         Some(match known {
@@ -633,7 +634,8 @@ impl Agent {
             Write::Set(entry) => Some(entry.value()),
             Write::Delete(_) | Write::Confirm(_) => None,
         };
-        let (key, expected) = (name.key(), self.mirror.revision(name));
+        let key = name.key();
+        let expected = self.mirror.revision(name);
         let is_read = matches!(write, Write::Confirm(_));
         let request = self.in_flight.add(Pending { write, expected, edits });
         out.push(match is_read {

@@ -50,7 +50,8 @@ mod tests {
     #[test]
     fn a_lease_counts_from_when_it_was_asked_for() {
         let at = |seconds| Time::ZERO + Duration::from_secs(seconds);
-        let (ttl, mut lease) = (Duration::from_secs(3), Prolonged::default());
+        let ttl = Duration::from_secs(3);
+        let mut lease = Prolonged::default();
         assert!(!lease.is_certain(at(0)));
         lease.ask(at(1));
         lease.ask(at(2));

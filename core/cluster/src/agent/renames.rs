@@ -12,16 +12,15 @@ use crate::metadata::{Directory, Edit, MetadataEntry, Survived};
 impl Agent {
     /// Returns whether renames are pending. Until they are recorded, the node must keep `known` on its disk.
     pub fn repeat_lost_renames(&mut self, known: &MetadataCopy) -> bool {
-        let (directory, own) = (
-            self.directory(),
-            Survived { fork: known.terms.metadata_fork(), revision: known.age.1 },
-        );
+        let directory = self.directory();
+        let own = Survived { fork: known.terms.metadata_fork(), revision: known.age.1 };
         let is_behind =
             |survived: &Survived| survived.fork == own.fork && survived.revision < own.revision;
         if !self.is_synced() || !directory.entries.survived.get(&()).is_some_and(is_behind) {
             return false;
         }
-        let (renames, mut renamed) = (lost_renames(directory, known), directory.logs().clone());
+        let renames = lost_renames(directory, known);
+        let mut renamed = directory.logs().clone();
         renamed.rename_all(&renames);
         let is_pending = renamed != *directory.logs();
         let edit = if is_pending {

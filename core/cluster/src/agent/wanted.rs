@@ -52,7 +52,8 @@ impl Agent {
         if self.namesake().is_some() || self.stays_away() {
             return wanted;
         }
-        let (address, preferred) = (address.clone(), preferred.clone());
+        let address = address.clone();
+        let preferred = preferred.clone();
         // The node before its disk: whoever counts disks then knows the node as well.
         let record =
             NodeRecord { address: address.clone(), storage: *storage, server: *server, preferred };

@@ -339,7 +339,8 @@ impl Coordinator {
         let former = match value {
             Some((value, lease)) => {
                 self.state_bytes += limits::entry_bytes(key, value);
-                let (value, lease) = (value.clone(), *lease);
+                let value = value.clone();
+                let lease = *lease;
                 let versioned = Versioned { revision: *revision, value, lease };
                 self.entries.insert(key.clone(), versioned)
             }

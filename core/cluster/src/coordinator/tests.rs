@@ -50,7 +50,8 @@ impl Rig {
         &mut self,
         act: impl FnOnce(&mut Coordinator, &mut Context<'_>, &mut Vec<(Caller, FromCoordinator)>),
     ) -> Vec<(Caller, FromCoordinator)> {
-        let (mut effects, mut replies) = (Vec::new(), Vec::new());
+        let mut effects = Vec::new();
+        let mut replies = Vec::new();
         let mut cx = Context {
             now: self.now,
             time: None,
@@ -82,7 +83,8 @@ impl Rig {
 
     /// Lives until then, its timer coming whenever it is due.
     fn at(&mut self, ms: u64) -> Vec<(Caller, FromCoordinator)> {
-        let (until, mut said) = (Time::ZERO + Duration::from_millis(ms), Vec::new());
+        let until = Time::ZERO + Duration::from_millis(ms);
+        let mut said = Vec::new();
         while let Some(due) = self.coordinator.deadline().filter(|due| *due <= until) {
             self.now = due;
             said.extend(self.step(|coordinator, cx, replies| coordinator.on_timer(cx, replies)));
@@ -201,7 +203,8 @@ fn a_watch_begins_with_a_snapshot_and_misses_nothing_after_it() {
     rig.ask(ALICE, set("a/2", None, "y"));
     rig.ask(ALICE, delete("a/1", Some(1)));
     rig.ask(ALICE, set("b/1", Some(2), "y"));
-    let (prefix, entries) = ("a/".to_owned(), vec![("a/1".to_owned(), versioned(1, "x"))]);
+    let prefix = "a/".to_owned();
+    let entries = vec![("a/1".to_owned(), versioned(1, "x"))];
     let told: Vec<FromCoordinator> =
         rig.sync_all().into_iter().filter(|(to, _)| *to == bob()).map(|(_, reply)| reply).collect();
     assert_eq!(

@@ -14,8 +14,9 @@ pub fn bump_counters<'a>(
     left: impl Iterator<Item = (&'a Key, &'a Versioned)>,
     fork: Fork,
 ) -> Vec<MetadataEntry> {
-    let (mut entries, mut logs, mut holds) =
-        (Vec::new(), Logs::default(), RetentionHolds::default());
+    let mut entries = Vec::new();
+    let mut logs = Logs::default();
+    let mut holds = RetentionHolds::default();
     let mut logs_revision = Revision::default();
     let left = left.filter_map(|(key, now)| {
         Some((MetadataEntry::decode(Name::parse(key)?, &now.value).ok()?, now.revision))

@@ -228,7 +228,8 @@ impl Edit {
                     meta.creation == *creation && meta.version < *version
                 };
                 if let Some(meta) = known.filter(older) {
-                    (meta.version, meta.replicas) = (*version, replicas.clone());
+                    meta.version = *version;
+                    meta.replicas = replicas.clone();
                 }
             }
             Self::Target { partition, target } => {
@@ -269,7 +270,8 @@ impl Edit {
             }
             Self::AddPartitions { partitions: count } => {
                 let cluster = entries.cluster.get_mut(&()).ok_or(OperatorRefusal::NoCluster)?;
-                let (count, now) = (*count, cluster.partitions);
+                let count = *count;
+                let now = cluster.partitions;
                 if count <= now {
                     return Err(OperatorRefusal::NotMorePartitions { count, now });
                 }
@@ -318,7 +320,8 @@ impl Edit {
                 let known = entries.descents.get(partition);
                 let begun = known.map(|known| known.start).filter(|start| *start > Mark::NONE);
                 let end = known.filter(|known| known.original == *original).and_then(|it| it.end);
-                let (original, start) = (original.clone(), begun.unwrap_or(*start));
+                let original = original.clone();
+                let start = begun.unwrap_or(*start);
                 let descent = Descent { original, start, end };
                 entries.descents.insert(*partition, descent);
             }

@@ -139,7 +139,9 @@ impl Edits {
         if let Name::ConsumerLogs(partition) = name {
             changed.drop_orphaned_logs(partition, entries);
         }
-        let (mut made, mut refused, mut is_fenced) = (Vec::new(), Vec::new(), false);
+        let mut made = Vec::new();
+        let mut refused = Vec::new();
+        let mut is_fenced = false;
         let mut is_read = false;
         for (&id, waiting) in self.waiting.iter().filter(|(_, one)| one.edit.name() == name) {
             if waiting.reader.is_some() {
@@ -224,18 +226,21 @@ mod tests {
     }
 
     fn committed(creation: CreationId, version: u64, nodes: &[u32]) -> Edit {
-        let (version, replicas) = (SetVersion(version), set(nodes));
+        let version = SetVersion(version);
+        let replicas = set(nodes);
         Edit::Committed { partition: PARTITION, creation, version, replicas }
     }
 
     fn advance(consumer: &str, id: u64) -> Edit {
-        let (consumer, mark) = (consumer.to_owned(), TransactionId(id).mark());
+        let consumer = consumer.to_owned();
+        let mark = TransactionId(id).mark();
         Edit::AdvanceConsumer { partition: PARTITION, consumer, mark }
     }
 
     fn directory() -> Directory {
         let mut directory = Directory::default();
-        let (version, replicas) = (SetVersion(2), set(&[1, 2]));
+        let version = SetVersion(2);
+        let replicas = set(&[1, 2]);
         let meta = PartitionMeta { creation: CREATION, version, replicas };
         directory.entries.partitions.insert(PARTITION, meta);
         directory
@@ -295,7 +300,8 @@ mod tests {
 
     #[test]
     fn a_read_writes_nothing_and_takes_a_place_of_its_log() {
-        let (mut edits, name) = (Edits::default(), Name::Partition(PARTITION));
+        let mut edits = Edits::default();
+        let name = Name::Partition(PARTITION);
         let read = edits.add_read(name, LogId(1), Time(5)).expect("there is room");
         let folded = edits.fold(name, &directory().entries);
         assert_eq!((folded.write, folded.made), (Some(Write::Confirm(name)), vec![read]));
@@ -324,7 +330,8 @@ mod tests {
     fn busy_logs_leave_places_for_other_logs_and_for_the_system() {
         let mut edits = Edits::default();
         let of_log = |log| {
-            let (partition, consumer) = (PartitionId::of(LogId(log), 0), "a".to_owned());
+            let partition = PartitionId::of(LogId(log), 0);
+            let consumer = "a".to_owned();
             Edit::RemoveConsumer { partition, consumer }
         };
         let accepted: Vec<_> = (1..=3).map(|log| fill(&mut edits, &of_log(log))).collect();
@@ -357,13 +364,15 @@ mod tests {
         let mut directory = directory();
         let logs = directory.entries.logs.entry(()).or_default();
         for number in 0..99 {
-            let (name, settings) = (format!("team-{number}"), LogSettings::default());
+            let name = format!("team-{number}");
+            let settings = LogSettings::default();
             logs.create(Log { name, partitions: 1, replicas: 1, settings }).expect("it is new");
         }
         let mut edits = Edits::default();
         for number in 0..64 {
             let hold = ArchiveHold { archive: ArchiveId(7), is_whole: false };
-            let (log, consumer) = (LogId(1), format!("{number:064}"));
+            let log = LogId(1);
+            let consumer = format!("{number:064}");
             let edit = Edit::Terms(HoldsChange::Archive { log, consumer, terms: hold });
             edits.add(edit, None).expect("there is room");
         }
@@ -383,10 +392,12 @@ mod tests {
 
     #[test]
     fn an_advance_that_waits_through_the_migration_uses_the_new_name() {
-        let (mut directory, mut edits) = (directory(), Edits::default());
+        let mut directory = directory();
+        let mut edits = Edits::default();
         edits.add(advance(ARCHIVE_HOLD, 4), None).expect("there is room");
         for name in [ARCHIVE_CONSUMER, ARCHIVE_HOLD] {
-            let (consumer, archive) = (name.to_owned(), ArchiveId(7));
+            let consumer = name.to_owned();
+            let archive = ArchiveId(7);
             let claim = Edit::Terms(HoldsChange::ArchiveNewLogs { consumer, archive });
             claim.apply(&mut directory.entries).expect("the name is free");
             let folded = edits.fold(Name::Consumers(PARTITION), &directory.entries);

@@ -108,7 +108,8 @@ impl Directory {
         }
         let health =
             |node| {
-                let (report, sickness) = (self.entries.health.get(&node), self.sickness(node));
+                let report = self.entries.health.get(&node);
+                let sickness = self.sickness(node);
                 let probation = report.and_then(|report| report.probation);
                 let is_disk_stalled =
                     report.is_some_and(|it| it.stalled_percent >= STALLED_PERCENT);

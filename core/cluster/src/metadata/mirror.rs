@@ -87,7 +87,8 @@ impl Mirror {
     /// have lost everything.
     fn forget_removed(&mut self) {
         if self.directory.cluster().is_some() {
-            let (named, entries) = (self.directory.replicas_on_nodes(), &self.entries);
+            let named = self.directory.replicas_on_nodes();
+            let entries = &self.entries;
             self.directory.addresses.retain(|&node, _| {
                 let names = [Name::Node(node), Name::Storage(node), Name::Locality(node)];
                 named.contains_key(&node) || names.iter().any(|name| entries.contains_key(name))

@@ -198,7 +198,8 @@ mod tests {
 
     fn holds() -> RetentionHolds {
         let mut holds = RetentionHolds::default();
-        let (log, consumer) = (waltz_protocol::id::LogId(2), "archive".to_owned());
+        let log = waltz_protocol::id::LogId(2);
+        let consumer = "archive".to_owned();
         let archive = waltz_protocol::id::ArchiveId(u64::MAX);
         let kept = ArchiveHold { archive, is_whole: true };
         for change in [
@@ -213,7 +214,8 @@ mod tests {
     }
 
     fn entries() -> Vec<MetadataEntry> {
-        let (partition, mark) = (PartitionId(7), |id| TransactionId(id).mark());
+        let partition = PartitionId(7);
+        let mark = |id| TransactionId(id).mark();
         let replicas = ReplicaSet(vec![waltz_protocol::id::Member {
             node: NodeId(2),
             storage: StorageId(u64::MAX),

@@ -63,7 +63,8 @@ pub(crate) fn next(directory: &Directory, processes: &Processes) -> Option<Step>
     if growing.is_empty() || is_copying(directory) {
         return None;
     }
-    let (storages, load) = (directory.placement(), directory.replicas_on_nodes());
+    let storages = directory.placement();
+    let load = directory.replicas_on_nodes();
     growing.into_iter().find_map(|(partition, count, set)| {
         let mut grown = set.clone();
         while let Some(new) = addition(&storages, processes, &load, &grown)

@@ -168,7 +168,8 @@ impl MissingReplicas {
     /// Counts them, as far as a directory tells.
     pub fn of(directory: &Directory) -> Self {
         let mut count = Self::default();
-        let (storages, load) = (directory.placement(), BTreeMap::new());
+        let storages = directory.placement();
+        let load = BTreeMap::new();
         let processes = directory.processes();
         let mut needed = BTreeMap::new();
         for (partition, meta) in directory.partitions() {
@@ -230,7 +231,8 @@ fn next(
     processes: &Processes,
     has_waited: impl Fn(Member) -> bool,
 ) -> Option<Replacement> {
-    let (mut needed, mut places) = (BTreeMap::new(), None);
+    let mut needed = BTreeMap::new();
+    let mut places = None;
     for (partition, meta) in directory.partitions() {
         let Some(wanted) = wanted(directory, partition, meta) else { continue };
         for old in wanted.0.iter().copied().filter(|disk| !directory.is_there(*disk)) {

@@ -176,7 +176,8 @@ fn place_one(
     let count = request.replicas as usize;
     let most = usable.iter().map(|one| processes.of(one.node)).collect::<BTreeSet<_>>().len();
     if most < count || count == 0 {
-        let (partition, replicas) = (request.partition, request.replicas);
+        let partition = request.partition;
+        let replicas = request.replicas;
         let storages = u32::try_from(most).unwrap_or(u32::MAX);
         return Err(PlacementError { partition, replicas, storages });
     }

@@ -26,13 +26,15 @@ pub fn target_voters(
     let processes = directory.processes();
     let is_out = |node| gone.contains(&node) || processes.of(node) != node;
     for storage in storages.iter_mut().filter(|one| is_out(one.node)) {
-        (storage.takes, storage.keeps) = (false, false);
+        storage.takes = false;
+        storage.keeps = false;
     }
     let load = directory.replicas_on_nodes();
     let most = storages.iter().filter(|one| one.keeps || one.takes).count();
     let counts = [5, 3, 1].into_iter().filter(|count| *count as usize <= most);
     let sets = counts.filter_map(|replicas| {
-        let (partition, current) = (PartitionId::RECORD, current.clone());
+        let partition = PartitionId::RECORD;
+        let current = current.clone();
         let request = PlacementRequest { partition, replicas, current };
         place(&storages, &processes, &load, &[request]).remove(&partition)?.ok()
     });

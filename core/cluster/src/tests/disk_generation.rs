@@ -42,14 +42,16 @@ fn a_disk_that_was_set_back_to_before_its_last_start_is_noticed_at_every_start()
     }
     // Another disk has disk generations of its own.
     let config = &mut network.peers.get_mut(&NODE).expect("known").config;
-    (config.storage, config.stamps) = (Some(waltz_protocol::id::StorageId(7)), Some(Vec::new()));
+    config.storage = Some(waltz_protocol::id::StorageId(7));
+    config.stamps = Some(Vec::new());
     assert_eq!(start(&mut network), Some(false));
 }
 
 #[test]
 fn a_disk_in_use_takes_a_new_generation_every_minute_and_an_idle_one_none() {
     let mut network = three_nodes(52);
-    let (minute, first) = (Duration::from_secs(61), generations(&network));
+    let minute = Duration::from_secs(61);
+    let first = generations(&network);
     network.run(2 * minute);
     assert_eq!(generations(&network), first);
     network.keep(NODE);

@@ -16,7 +16,8 @@ const PARTITION: PartitionId = PartitionId(0);
 const SOON: Duration = Duration::from_secs(2);
 
 fn advance(consumer: &str, id: u64) -> Edit {
-    let (consumer, mark) = (consumer.to_owned(), TransactionId(id).mark());
+    let consumer = consumer.to_owned();
+    let mark = TransactionId(id).mark();
     Edit::AdvanceConsumer { partition: PARTITION, consumer, mark }
 }
 
@@ -33,7 +34,8 @@ fn target(nodes: &[u32]) -> Edit {
 
 fn committed(directory: &Directory, version: u64, nodes: &[u32]) -> Edit {
     let creation = directory.partition(PARTITION).expect("it was created").creation;
-    let (version, replicas) = (SetVersion(version), set(nodes));
+    let version = SetVersion(version);
+    let replicas = set(nodes);
     Edit::Committed { partition: PARTITION, creation, version, replicas }
 }
 

@@ -39,7 +39,8 @@ fn follow(network: &mut Network) {
 }
 
 fn create(name: &str, replicas: u32) -> OperatorRequest {
-    let (name, settings) = (name.to_owned(), LogSettings::default());
+    let name = name.to_owned();
+    let settings = LogSettings::default();
     OperatorRequest::CreateLog { log: Log { name, partitions: 1, replicas, settings } }
 }
 

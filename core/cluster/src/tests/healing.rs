@@ -43,7 +43,8 @@ pub(super) fn commit(
     meta: &PartitionMeta,
     set: ReplicaSet,
 ) {
-    let (creation, version) = (meta.creation, meta.version.next());
+    let creation = meta.creation;
+    let version = meta.version.next();
     let edit = Edit::Committed { partition, creation, version, replicas: set };
     network.edit(HOST, edit, None);
     network.run(SOON);
@@ -62,7 +63,8 @@ fn boot_with(network: &mut Network, node: NodeId, storage: StorageId) {
 #[test]
 fn a_new_disk_gets_the_replicas_of_the_old_one_one_after_the_other() {
     let mut network = network(41, 3);
-    let (node, new) = (NodeId(3), StorageId(7));
+    let node = NodeId(3);
+    let new = StorageId(7);
     network.crash(node);
     boot_with(&mut network, node, new);
     for left in (1..=6).rev() {

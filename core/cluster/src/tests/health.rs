@@ -61,7 +61,8 @@ fn a_verdict_ends_when_most_nodes_are_about_as_slow() {
 
 #[test]
 fn a_hung_disk_stays_sick_while_all_nodes_are_starved() {
-    let (monitor, elapsed) = (&mut HealthMonitor::default(), SAMPLE_INTERVAL);
+    let monitor = &mut HealthMonitor::default();
+    let elapsed = SAMPLE_INTERVAL;
     for percent in [0, 90] {
         let paused = elapsed * u32::from(percent) / 100;
         let sample = HealthSample { elapsed, paused, disk_wait: Duration::MAX, peers: [].into() };
@@ -72,7 +73,8 @@ fn a_hung_disk_stays_sick_while_all_nodes_are_starved() {
 
 #[test]
 fn one_long_pause_is_no_symptom() {
-    let (monitor, pause) = (&mut HealthMonitor::default(), Duration::from_secs(60));
+    let monitor = &mut HealthMonitor::default();
+    let pause = Duration::from_secs(60);
     verdict(monitor, 0, Some(0));
     sample(monitor, pause, pause, Some(0));
     assert_eq!(*monitor.report(), HealthReport::default());
@@ -81,7 +83,8 @@ fn one_long_pause_is_no_symptom() {
 #[test]
 fn pauses_of_most_of_a_second_are_a_symptom_within_four_seconds() {
     let monitor = &mut HealthMonitor::default();
-    let (elapsed, paused) = (Duration::from_millis(950), Duration::from_millis(700));
+    let elapsed = Duration::from_millis(950);
+    let paused = Duration::from_millis(700);
     verdict(monitor, 0, Some(0));
     (0..4).for_each(|_| sample(monitor, elapsed, paused, Some(0)));
     assert!(monitor.report().has_symptom(), "{:?}", monitor.report());

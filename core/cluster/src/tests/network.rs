@@ -62,7 +62,9 @@ pub(super) struct Peer {
 
 impl Peer {
     fn new(config: AgentConfig) -> Self {
-        let (agent, events, generations) = (None, Vec::new(), None);
+        let agent = None;
+        let events = Vec::new();
+        let generations = None;
         Self { config, agent, events, generations, is_alone: false, connects_at: Time::ZERO }
     }
 }
@@ -272,7 +274,8 @@ impl Network {
             for change in &self.journal {
                 coordinator.replay(change).expect("what was journalled replays");
             }
-            let (tickets, unsynced) = (Tickets::default(), VecDeque::new());
+            let tickets = Tickets::default();
+            let unsynced = VecDeque::new();
             self.host = Some(Host { coordinator, tickets, unsynced });
             self.coordinate(|coordinator, cx, _| coordinator.start(cx));
         }
@@ -441,7 +444,8 @@ impl Network {
             HOST => Caller::Local,
             _ => Caller::Peer(ConnectionId::accepted(self.connections)),
         };
-        let (up, down) = (VecDeque::new(), VecDeque::new());
+        let up = VecDeque::new();
+        let down = VecDeque::new();
         self.wires.insert(caller, Wire { node, up, down, cut: false });
         self.act(node, |agent, cx, out, _| agent.on_connected(cx, out));
     }
@@ -498,7 +502,8 @@ impl Network {
     /// Lets the coordinator do something.
     fn coordinate(&mut self, act: impl FnOnce(&mut Coordinator, &mut Context<'_>, &mut Replies)) {
         let Some(host) = &mut self.host else { return };
-        let (mut effects, mut replies) = (Vec::new(), Vec::new());
+        let mut effects = Vec::new();
+        let mut replies = Vec::new();
         let mut cx = Context {
             now: self.now,
             time: None,
@@ -535,7 +540,9 @@ impl Network {
         node: NodeId,
         act: impl FnOnce(&mut Agent, &mut Context<'_>, &mut Vec<ToCoordinator>, &mut Vec<AgentEvent>),
     ) {
-        let (mut effects, mut out, mut events) = (Vec::new(), Vec::new(), Vec::new());
+        let mut effects = Vec::new();
+        let mut out = Vec::new();
+        let mut events = Vec::new();
         let mut tickets = Tickets::default();
         let agent = self.peers.get_mut(&node).and_then(|peer| peer.agent.as_mut());
         let mut cx = Context {

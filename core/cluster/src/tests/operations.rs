@@ -286,7 +286,8 @@ fn a_log_is_served_soon_after_a_large_one_was_deleted() {
     let mut network = three_nodes(33);
     network.may_delete(|name| name.partition().is_some());
     let create = |name: &str, partitions| {
-        let (name, settings) = (name.to_owned(), LogSettings::default());
+        let name = name.to_owned();
+        let settings = LogSettings::default();
         OperatorRequest::CreateLog { log: Log { name, partitions, replicas: 3, settings } }
     };
     operate(&mut network, 2, create("large", LARGE)).expect("there is room");
@@ -314,7 +315,8 @@ fn a_log_is_served_soon_after_a_large_one_was_deleted() {
 #[test]
 fn a_node_knows_that_it_is_registered_wherever_its_first_connection_ends() {
     for ticks in 0..60 {
-        let (mut network, node) = (three_nodes(34), NodeId(2));
+        let mut network = three_nodes(34);
+        let node = NodeId(2);
         network.crash(node);
         network.boot(node);
         (0..ticks).for_each(|_| network.tick());
@@ -331,7 +333,8 @@ fn nodes_remember_names_of_logs_however_often_the_record_is_lost() {
     }
     network.may_restore();
     network.may_delete(|_| true);
-    let (name, settings) = ("orders".to_owned(), LogSettings::default());
+    let name = "orders".to_owned();
+    let settings = LogSettings::default();
     let log = Log { name, partitions: 1, replicas: 3, settings };
     operate(&mut network, 2, OperatorRequest::CreateLog { log }).expect("it is new");
     network.run(SOON);
@@ -358,7 +361,8 @@ fn nodes_remember_a_lost_log_while_the_record_changes_without_it() {
     network.may_restore();
     network.may_delete(|_| true);
     let create = |name: &str| {
-        let (name, settings) = (name.to_owned(), LogSettings::default());
+        let name = name.to_owned();
+        let settings = LogSettings::default();
         OperatorRequest::CreateLog { log: Log { name, partitions: 1, replicas: 3, settings } }
     };
     let restore = OperatorRequest::RestoreCluster { replicas: 3, partitions: known(9) };
@@ -409,7 +413,8 @@ fn lost_metadata_accepts_no_second_id_for_the_archive() {
     }
     network.run(SOON);
     let claims = |archive| {
-        let (consumer, terms) = (ARCHIVE_HOLD.to_owned(), ArchiveHold { archive, is_whole: true });
+        let consumer = ARCHIVE_HOLD.to_owned();
+        let terms = ArchiveHold { archive, is_whole: true };
         let new_logs = HoldsChange::ArchiveNewLogs { consumer: consumer.clone(), archive };
         [new_logs, HoldsChange::Archive { log: LogId::DEFAULT, consumer, terms }]
             .map(|change| OperatorRequest::ChangeTerms { change })

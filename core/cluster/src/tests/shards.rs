@@ -74,7 +74,8 @@ fn a_new_shard_gets_its_share_of_its_process_and_gives_it_back_when_it_leaves() 
 
     network.crash(shard);
     let config = &mut network.peers.get_mut(&shard).expect("known").config;
-    (config.server, config.locality.capacity) = (false, Some(0));
+    config.server = false;
+    config.locality.capacity = Some(0);
     network.boot(shard);
     network.run(SOON);
     assert_eq!(follow(&mut network), 3);

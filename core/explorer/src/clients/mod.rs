@@ -37,7 +37,8 @@ struct Run {
 impl Run {
     fn new(seed: u64, planted: Planted) -> Self {
         let mut random = Random::new(seed);
-        let (calls, between) = (1 + random.below(CALLS), 1 + random.below(BETWEEN));
+        let calls = 1 + random.below(CALLS);
+        let between = 1 + random.below(BETWEEN);
         Self { calls, between, world: World::new(seed, random, planted) }
     }
 }

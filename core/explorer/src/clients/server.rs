@@ -208,7 +208,9 @@ impl Server {
         let decided = self.committed().count() >= served.drained;
         if !served.ready && decided && served.fed == self.committed() {
             served.ready = true;
-            let (mount, session, mark) = (served.id, self.session, served.fed);
+            let mount = served.id;
+            let session = self.session;
+            let mark = served.fed;
             self.tell(served.conn, ServerReply::Ready { partition: P, mount, session, mark });
         }
         self.mount = Some(served);
@@ -224,7 +226,8 @@ impl Server {
         if let Some(served) = self.mount.take()
             && self.random.chance(2)
         {
-            let (mount, reason) = (served.id, MountRefusal::SessionEnded);
+            let mount = served.id;
+            let reason = MountRefusal::SessionEnded;
             self.tell(served.conn, ServerReply::Unmounted { partition: P, mount, reason });
         }
         let view = view(self.generation, self.owner());

@@ -100,7 +100,8 @@ impl Model {
         expected: Expected,
     ) -> Result<(), Broken> {
         let may_be_damaged = expected == Expected::Damage;
-        let (there, all) = (found.entries.len(), self.written.len());
+        let there = found.entries.len();
+        let all = self.written.len();
         for (index, ((segment, entry), is_damaged)) in found.entries.iter().enumerate() {
             let Some((written_in, written)) = self.written.get(index) else {
                 return Err(format!("{there} entries are found, {all} were written"));

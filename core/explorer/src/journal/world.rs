@@ -61,7 +61,8 @@ impl World {
     /// A batch is written, after the one before is durable.
     pub(super) fn write(&mut self) {
         self.sync();
-        let (mut batch, mut entries) = (Batch::default(), Vec::new());
+        let mut batch = Batch::default();
+        let mut entries = Vec::new();
         for _ in 0..1 + self.random.below(4) {
             let most = [1, 100, 3_000, 12_000][self.random.below(4)];
             let entry = self.model.entry(self.random.below(most));
@@ -170,12 +171,14 @@ impl World {
 
     /// Everything that the files tell, what a new segment is to follow, and what to write again.
     fn recover(&self) -> Result<(RecoveredEntries, Option<Previous>, Option<Rewrite>), Broken> {
-        let (headers, mut found) = (self.headers()?, RecoveredEntries::default());
+        let headers = self.headers()?;
+        let mut found = RecoveredEntries::default();
         let mut previous = headers.first().and_then(|header| header.previous);
         let mut rewrite = None;
         for (index, header) in headers.iter().enumerate() {
             let later = headers.get(index + 1).and_then(|later| later.previous);
-            let (bytes, end) = (self.files[&header.segment].read(), later.map(|later| later.end));
+            let bytes = self.files[&header.segment].read();
+            let end = later.map(|later| later.end);
             let mut scan = SegmentScan::new(*header, bytes, end).with_planted(self.planted);
             while let Some(batch) = scan.next_batch().map_err(|error| error.to_string())? {
                 batch.entries.into_iter().for_each(|entry| found.push(header.segment, entry));
@@ -207,7 +210,8 @@ impl World {
     fn rotate(&mut self, first_segment: u32) {
         let Some(Tail { header, writer }) = self.tail.take() else { return };
         let end = writer.end();
-        let (previous, segment) = (Previous { segment: header.segment, end }, header.segment + 1);
+        let previous = Previous { segment: header.segment, end };
+        let segment = header.segment + 1;
         self.begin(SegmentHeader {
             segment,
             first_batch: end.next_batch,
@@ -223,7 +227,8 @@ impl World {
         let mut file = spare.unwrap_or_else(|| File::zeros(SEGMENT_BYTES));
         file.write(0, header.encode());
         file.write(header.layout.copy_offset(), header.encode());
-        let (segment, writer) = (header.segment, SegmentWriter::new(&header));
+        let segment = header.segment;
+        let writer = SegmentWriter::new(&header);
         file.sync();
         self.files.insert(segment, file);
         self.tail = Some(Tail { header, writer });

@@ -33,7 +33,8 @@ impl Client {
 
     /// Its mount is over.
     pub(super) fn unmount(&mut self) {
-        (self.session, self.is_ready) = (None, false);
+        self.session = None;
+        self.is_ready = false;
     }
 }
 
@@ -73,7 +74,8 @@ impl World {
         let it = self.client(client);
         let Some(session) = it.session.filter(|_| it.is_ready) else { return Ok(()) };
         it.sequence += 1;
-        let (mount, sequence) = (MountId(it.mount), it.sequence);
+        let mount = MountId(it.mount);
+        let sequence = it.sequence;
         let record = locks.encode(ReqId { client, generation, partition: PARTITION, sequence });
         self.oracle.appended((client, sequence), locks);
         let request = ClientRequest::Append { partition: PARTITION, mount, session, count: 1 };

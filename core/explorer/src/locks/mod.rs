@@ -138,7 +138,8 @@ impl Run {
             Action::Settle => self.world.drain(),
             Action::Wait => self.world.wait(),
             Action::FailOver => {
-                let (arriving, with_node) = (self.random.below(4), self.random.chance(2));
+                let arriving = self.random.below(4);
+                let with_node = self.random.chance(2);
                 self.world.fail_over(arriving, with_node)
             }
             Action::Grow => {
@@ -212,13 +213,16 @@ mod tests {
     /// The runs go somewhere: they commit, and servers refuse.
     #[test]
     fn the_runs_reach_what_they_are_for() {
-        let (mut committed, mut exact, mut false_positives) = (0, 0, 0);
+        let mut committed = 0;
+        let mut exact = 0;
+        let mut false_positives = 0;
         for seed in 0..50 {
             let mut run = Run::new(seed, Planted::NONE);
             explore(seed, &mut run).expect("nothing is broken");
             committed += run.world.oracle.committed().count();
             let refused = run.world.oracle.refused_so_far();
-            (exact, false_positives) = (exact + refused.0, false_positives + refused.1);
+            exact = exact + refused.0;
+            false_positives = false_positives + refused.1;
         }
         let reached = [committed, exact, false_positives];
         assert!(reached.iter().all(|count| *count > 50), "{reached:?}");

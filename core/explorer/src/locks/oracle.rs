@@ -162,7 +162,8 @@ impl Oracle {
             let run = Run::verify(session, first, count, body);
             let run = run.map_err(|error| error.to_string())?;
             for record in run.records() {
-                let (id, req_id) = (record.id().0 as usize, record.req_id());
+                let id = record.id().0 as usize;
+                let req_id = record.req_id();
                 ensure(id == self.records.len(), "an id is left out, or given out twice")?;
                 self.stored((req_id.client, req_id.sequence), Locks::of(&record))?;
                 self.records.push(record.to_plain());

@@ -104,7 +104,8 @@ impl World {
         } else {
             self.rig.close(self.caller());
         }
-        (self.requests, self.answers) = (VecDeque::new(), VecDeque::new());
+        self.requests = VecDeque::new();
+        self.answers = VecDeque::new();
         self.oracle.lost_server();
         self.clients.values_mut().for_each(Client::unmount);
         self.generation.0 += 1;
@@ -230,7 +231,8 @@ impl World {
         &mut self,
         action: impl FnOnce(&mut PartitionServer, &mut Context<'_>, &mut PartitionOutputs),
     ) -> PartitionOutputs {
-        let (mut tickets, mut effects) = (Tickets::default(), Vec::new());
+        let mut tickets = Tickets::default();
+        let mut effects = Vec::new();
         let mut outputs = PartitionOutputs::new();
         let mut cx = Context {
             now: self.now,

@@ -28,7 +28,8 @@ impl World {
         match output {
             MountsOutput::Confirm { round } => {
                 ensure(!self.round_in_flight, "two rounds at a time")?;
-                (self.round_in_flight, self.rounds) = (true, self.rounds + 1);
+                self.round_in_flight = true;
+                self.rounds = self.rounds + 1;
                 ensure(round == self.rounds, "a round is left out")
             }
             MountsOutput::Read { request, first, to, max_bytes } => {
@@ -143,7 +144,8 @@ impl World {
         count: u32,
         payload: &Bytes,
     ) -> Result<(), Broken> {
-        let (committed, log) = (self.committed(), self.log.clone());
+        let committed = self.committed();
+        let log = self.log.clone();
         let told = self.told.values_mut().find(|told| told.name.conn == conn);
         let told = told.ok_or("a feed for nobody")?;
         ensure(first == told.next, "a gap or a repetition in a feed")?;

@@ -41,7 +41,8 @@ impl Run {
     fn new(seed: u64, planted: Planted) -> Self {
         let mut random = Random::new(seed);
         let weights = random.weather(&WEIGHTS, Step::must);
-        let (committed, has_archive) = (random.below(20) as u64, random.below(2) == 0);
+        let committed = random.below(20) as u64;
+        let has_archive = random.below(2) == 0;
         Self { weights, world: World::new(committed, has_archive, planted), steps: 0, random }
     }
 }

@@ -335,7 +335,8 @@ impl World {
                 self.step(Step::Credit { client, bytes: 100 })?;
             }
         }
-        let (reads, mounted) = (&self.reads, self.mounts.mounted());
+        let reads = &self.reads;
+        let mounted = self.mounts.mounted();
         Err(format!("it does not end: reads {reads:?}, {mounted} mounted of {:?}", self.told))
     }
 

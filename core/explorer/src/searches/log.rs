@@ -33,7 +33,8 @@ pub(super) struct Log {
 
 impl Log {
     pub(super) fn new(random: &mut Random) -> Self {
-        let (locks, events) = ([3, 30, 300][random.below(3)], [2, 10, 100][random.below(3)]);
+        let locks = [3, 30, 300][random.below(3)];
+        let events = [2, 10, 100][random.below(3)];
         Self { records: Vec::new(), ever: Vec::new(), locks, events }
     }
 
@@ -88,10 +89,12 @@ impl Log {
             let event = (!random.chance(4)).then(|| self.event(random));
             let mut labels = Labels::default();
             labels.set_event(event.clone().unwrap_or_default());
-            let (client, generation) = (ClientId(session.epoch.0), Generation(1));
+            let client = ClientId(session.epoch.0);
+            let generation = Generation(1);
             let req_id = ReqId { client, generation, partition: PARTITION, sequence: id as u64 };
             let data = vec![b'x'; random.below(longest)];
-            let (header, computed_at) = (0, Mark::NONE);
+            let header = 0;
+            let computed_at = Mark::NONE;
             let new = NewRecord {
                 req_id,
                 header,

@@ -116,12 +116,18 @@ impl Run {
         if random.chance(3) {
             rig.segment_entries = 16;
             rig.config.checkpoints.every_bytes = 64 << 10;
-            (rig.config.space.segment_bytes, rig.config.space.slack_bytes) = (256 << 10, 0);
+            rig.config.space.segment_bytes = 256 << 10;
+            rig.config.space.slack_bytes = 0;
         }
         rig.restart();
         rig.begin(1, &[], Mark::NONE);
-        let (log, asked, queries) = (Log::new(&mut random), BTreeMap::new(), Vec::new());
-        let (requests, is_corrupted, failures, steps) = (0, false, 0, 0);
+        let log = Log::new(&mut random);
+        let asked = BTreeMap::new();
+        let queries = Vec::new();
+        let requests = 0;
+        let is_corrupted = false;
+        let failures = 0;
+        let steps = 0;
         Self {
             random,
             weights,
@@ -219,7 +225,8 @@ impl Run {
 
     fn append(&mut self, count: usize, longest: usize) -> Result<(), Broken> {
         let (start, durable) = self.readable();
-        let (first, committed) = (self.log.last().count(), self.between(start, durable));
+        let first = self.log.last().count();
+        let committed = self.between(start, durable);
         let run = self.log.grow(&mut self.random, session(self.epoch), count, longest);
         self.ask(append(first, count as u64, committed), run)
     }
@@ -256,7 +263,9 @@ impl Run {
             return Ok(());
         }
         for run in self.log.runs(self.replica().summary().start) {
-            let (origin, first, count) = (run.session, run.first, run.count);
+            let origin = run.session;
+            let first = run.first;
+            let count = run.count;
             self.ask(ReplicaRequest::Repair { origin, first, count }, run.bytes)?;
         }
         Ok(())
@@ -290,7 +299,8 @@ impl Run {
             return Ok(());
         }
         self.requests += 1;
-        let (request, search) = (self.requests, Box::new(asked.search.clone()));
+        let request = self.requests;
+        let search = Box::new(asked.search.clone());
         self.asked.insert(request, asked);
         self.ask(ReplicaRequest::Search { request, search }, Bytes::new())
     }
@@ -328,7 +338,8 @@ impl Run {
             self.repair()?;
             let replies = self.rig.sync_all();
             self.hear(replies)?;
-            let (before, (after, upto)) = (self.failures, self.readable());
+            let before = self.failures;
+            let (after, upto) = self.readable();
             let query = self.log.draw_query(&mut self.random);
             self.search(Search { after, upto, ..Search::new(query) })?;
             while !self.rig.reads.is_empty() || !self.rig.index.jobs.is_empty() {

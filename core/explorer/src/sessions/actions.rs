@@ -189,7 +189,8 @@ impl Run {
             Action::Forge => return self.forge(),
             Action::Sync => {
                 let unsynced = self.attended_nodes(|cluster, node| cluster.unsynced(node) > 0);
-                let (node, count) = (self.one_of(&unsynced)?, 1 + self.below(4));
+                let node = self.one_of(&unsynced)?;
+                let count = 1 + self.below(4);
                 self.cluster.sync(node, count);
             }
             _ => {
@@ -242,7 +243,8 @@ impl Run {
         let open: Vec<_> = open.map(|(epoch, _)| *epoch).collect();
         let epoch = self.one_of(&open)?;
         let sequencer = &self.cluster.sessions[&epoch];
-        let (session, committed) = (sequencer.session(), sequencer.committed());
+        let session = sequencer.session();
+        let committed = sequencer.committed();
         self.asked += 1;
         match action {
             Action::Strand => self.strand(epoch),
@@ -285,7 +287,8 @@ impl Run {
             members.remove(gone);
         }
         self.cluster.aim(epoch, Some(ReplicaSet(members)));
-        let (now, nodes) = (Whose::Session(epoch), self.nodes());
+        let now = Whose::Session(epoch);
+        let nodes = self.nodes();
         let begun = Turn { whose: Whose::New, nodes: first };
         match self.below(4) {
             0 => self.agenda = [Turn { whose: now, nodes }, begun].into(),
@@ -331,7 +334,8 @@ impl Run {
         let others: Vec<_> = self.nodes().into_iter().filter(|node| *node != left).collect();
         self.open(&others);
         let without = self.majority(|node| node != left);
-        let (with, whose) = (self.majority(|node| node == left), self.below(3));
+        let with = self.majority(|node| node == left);
+        let whose = self.below(3);
         let whose = [Whose::Newest, Whose::New][whose.min(1)];
         if self.below(2) == 0 {
             let now = Turn { whose: Whose::Newest, nodes: without };

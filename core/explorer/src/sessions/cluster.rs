@@ -117,10 +117,12 @@ impl Cluster {
     pub(crate) fn link(&mut self, epoch: u64, node: NodeId) {
         assert!(!self.is_linked(epoch, node), "one connection at a time");
         self.connected += 1;
-        let (requests, answers) = (VecDeque::new(), VecDeque::new());
+        let requests = VecDeque::new();
+        let answers = VecDeque::new();
         let is_old = self.old_sessions.contains(&epoch) || self.is_old(node);
         let version = if is_old { Version::OLDEST } else { Version::NEWEST };
-        let (is_up, is_dead) = (true, false);
+        let is_up = true;
+        let is_dead = false;
         let connection = Connection { epoch, node, is_up, is_dead, version, requests, answers };
         self.connections.insert(self.connected, connection.into());
         self.reach(epoch, node, version);
@@ -135,13 +137,15 @@ impl Cluster {
     /// without requests: the node notices.
     pub(crate) fn deliver_request(&mut self, number: u64) {
         let connection = self.connections.get_mut(&number).expect("a connection");
-        let (node, next) = (connection.node, connection.requests.pop_front());
+        let node = connection.node;
+        let next = connection.requests.pop_front();
         let Some((request, payload)) = next else {
             assert!(!connection.is_up, "a request is on its way");
             self.close(number);
             return;
         };
-        let (session, asked) = (request.session, request.request.clone());
+        let session = request.session;
+        let asked = request.request.clone();
         self.events.push(Event::Request { session, node, request: asked });
         let caller = Caller::Peer(ConnectionId::accepted(number));
         self.at(node, |rig| rig.send(caller, request, payload));
@@ -164,7 +168,8 @@ impl Cluster {
     /// The next answer on a connection reaches its session.
     pub(crate) fn deliver_answer(&mut self, number: u64) {
         let connection = self.connections.get_mut(&number).expect("a connection");
-        let (epoch, node) = (connection.epoch, connection.node);
+        let epoch = connection.epoch;
+        let node = connection.node;
         let (answer, payload) = connection.answers.pop_front().expect("an answer is on its way");
         let session = self.sessions[&epoch].session();
         self.events.push(Event::Answer { session, node, answer: answer.clone() });
@@ -349,7 +354,8 @@ impl Cluster {
         let written = rig.journal.len();
         let replies = action(rig);
         let wrote = rig.journal[written..].iter().map(|Written { head, body, .. }| {
-            let (head, body) = (head.clone(), body.clone());
+            let head = head.clone();
+            let body = body.clone();
             Event::Wrote { node, head, body }
         });
         let wrote: Vec<_> = wrote.collect();

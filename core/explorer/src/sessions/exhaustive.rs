@@ -163,7 +163,8 @@ impl Start {
         let told = self.story.split("; ").count();
         let farthest = told.saturating_add(depth);
         for distance in 1..=farthest {
-            let (mut next, known_before) = (Vec::new(), links.len());
+            let mut next = Vec::new();
+            let known_before = links.len();
             for (number, mut asleep, state) in level {
                 if !goes_on(found.states) {
                     return found;
@@ -215,7 +216,8 @@ impl Start {
         let choices: Vec<_> = back.map(|(_, choice)| choice).collect();
         let steps = choices.len().saturating_sub(self.story.split("; ").count());
         let mut state = State::new(self, planted);
-        let (mut lines, mut what) = (Vec::new(), String::new());
+        let mut lines = Vec::new();
+        let mut what = String::new();
         for choice in choices.into_iter().rev() {
             let command = state.commands().swap_remove(choice);
             what = state.step(&command).err().unwrap_or_default();
@@ -277,8 +279,10 @@ impl State {
             return commands;
         }
         for (number, connection) in &self.cluster.connections {
-            let (epoch, node) = (connection.epoch, connection.node);
-            let (session, name) = (format!("s{epoch}"), node.short());
+            let epoch = connection.epoch;
+            let node = connection.node;
+            let session = format!("s{epoch}");
+            let name = node.short();
             if !connection.is_up {
                 let lost = self.cluster.lost(epoch, node);
                 let which = lost.iter().take_while(|other| *other <= number).count();
@@ -313,7 +317,8 @@ impl State {
             commands.extend(away.map(|node| format!("link {session} {}", node.short())));
         }
         for (node, rig) in &self.cluster.nodes {
-            let (name, unsynced) = (node.short(), self.cluster.unsynced(*node));
+            let name = node.short();
+            let unsynced = self.cluster.unsynced(*node);
             commands.extend((unsynced > 0).then(|| format!("sync {name}")));
             commands.extend((!rig.reads.is_empty()).then(|| format!("finish read {name}")));
             if self.once.contains(&"kill") {

@@ -79,7 +79,8 @@ impl Run {
     pub(super) fn smear(&mut self) -> Option<()> {
         let node = self.troubled;
         let rig = &self.cluster.nodes[&node];
-        let (member, durable) = (rig.member, rig.durable);
+        let member = rig.member;
+        let durable = rig.durable;
         if durable == 0 || self.oracle.is_lost(member) {
             return None;
         }

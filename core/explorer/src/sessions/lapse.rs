@@ -64,7 +64,8 @@ impl Run {
         self.cluster.deliver_answers(number, usize::MAX);
         self.cluster.crash(self.troubled);
         if !turns.is_empty() {
-            (self.attention, self.agenda) = (None, turns.into());
+            self.attention = None;
+            self.agenda = turns.into();
         }
     }
 
@@ -139,7 +140,8 @@ impl Run {
     fn contend(&mut self, first: NodeId) {
         self.open(&[]);
         self.vote(first);
-        let (higher, node) = (self.epoch, self.troubled);
+        let higher = self.epoch;
+        let node = self.troubled;
         self.cluster.link(higher, node);
         for number in self.cluster.connections_of(|c| (c.epoch, c.node) == (higher, node)) {
             self.lapse_on(number);

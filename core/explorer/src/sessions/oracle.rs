@@ -50,7 +50,8 @@ impl Disk {
         self.entries = rig.durable;
         let mut was_cut = false;
         for written in newly {
-            let (head, body) = (&written.head, written.intact());
+            let head = &written.head;
+            let body = written.intact();
             match head {
                 EntryHead::Records { session, first, count, low_water, .. } => {
                     assert_eq!(first.0 as usize, self.log.len());
@@ -198,7 +199,8 @@ impl Oracle {
 
     /// Checks what happened in a step, by the cluster's events, and what it left.
     pub(crate) fn check(&mut self, cluster: &Cluster) -> Result<(), Broken> {
-        let (mut was_cut, mut wrote) = (false, BTreeSet::new());
+        let mut was_cut = false;
+        let mut wrote = BTreeSet::new();
         for rig in cluster.nodes.values() {
             let disk = self.disks.entry(rig.member).or_default();
             if disk.entries < rig.durable && !disk.is_lost {
@@ -308,7 +310,8 @@ impl Oracle {
                 false => Err(format!("{session} commits another set {}", change.version)),
             };
         }
-        let (before, after) = (&self.set.replicas.0, &change.replicas.0);
+        let before = &self.set.replicas.0;
+        let after = &change.replicas.0;
         let gone = before.iter().filter(|member| !after.contains(member)).count();
         let new = after.iter().filter(|member| !before.contains(member)).count();
         if change.version != self.set.version.next() || gone + new != 1 {
@@ -356,7 +359,8 @@ impl Oracle {
         let Some(replica) = rig.replica().filter(|_| !self.is_lost(rig.member)) else {
             return Ok(());
         };
-        let (log, known) = (replica.summary(), replica.low_water());
+        let log = replica.summary();
+        let known = replica.low_water();
         let numbered = |id: u64| self.committed.get(id as usize).map(|(session, _)| *session);
         let mut ids = log.start.count()..known.count();
         let is_so = ids

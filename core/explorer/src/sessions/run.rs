@@ -163,7 +163,8 @@ impl Run {
         for node in self.nodes_where(Cluster::is_old) {
             self.cluster.roll(node, false);
         }
-        (self.attention, self.agenda) = (None, VecDeque::new());
+        self.attention = None;
+        self.agenda = VecDeque::new();
         self.recover()?;
         // What a session did not trim itself it may miss, until a newer one knows.
         if self.has_trimmed || !self.cluster.sessions.contains_key(&self.epoch) {
@@ -191,7 +192,8 @@ impl Run {
         if !sequencer.is_open() || !intact.iter().all(|member| joined(member)) {
             return Err(format!("not all joined the newest session: {:?}", sequencer.replicas()));
         }
-        let (committed, sequenced) = (sequencer.committed(), sequencer.sequenced());
+        let committed = sequencer.committed();
+        let sequenced = sequencer.sequenced();
         if committed != sequenced {
             return Err(format!("{sequenced} was sequenced and {committed} is committed"));
         }
@@ -199,7 +201,8 @@ impl Run {
             let rig = &self.cluster.nodes[node];
             let replica = rig.replica().ok_or("a replica is missing")?;
             if (replica.last(), replica.low_water()) != (committed, committed) {
-                let (last, low_water) = (replica.last(), replica.low_water());
+                let last = replica.last();
+                let low_water = replica.low_water();
                 return Err(format!("{node} ends at {last}, knows {low_water} of {committed}"));
             }
         }

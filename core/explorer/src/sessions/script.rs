@@ -136,7 +136,8 @@ fn open(cluster: &mut Cluster, session: &str, server: &str, nodes: &[&str]) {
 fn deliver(cluster: &mut Cluster, from: &str, to: &str, count: usize) {
     let is_answer = from.starts_with('n');
     let (session, node) = if is_answer { (to, from) } else { (from, to) };
-    let (epoch, node) = (epoch(session), node_of(node));
+    let epoch = epoch(session);
+    let node = node_of(node);
     let is_linked = cluster.is_linked(epoch, node);
     let is_it = |c: &Connection| (c.epoch, c.node, c.is_up) == (epoch, node, is_linked);
     for number in cluster.connections_of(is_it) {

@@ -12,9 +12,12 @@ use waltz_protocol::record::{Labels, NewRecord, RecordView};
 use super::{LockTable, LockWindow};
 
 fn record(labels: &Labels, locks: &[(LockKind, LockId)], computed_at: u64) -> Bytes {
-    let (client, generation, partition) = (ClientId(1), Generation(1), PartitionId(0));
+    let client = ClientId(1);
+    let generation = Generation(1);
+    let partition = PartitionId(0);
     let req_id = ReqId { client, generation, partition, sequence: 0 };
-    let (computed_at, mut bytes) = (Mark::before(TransactionId(computed_at)), BytesMut::new());
+    let computed_at = Mark::before(TransactionId(computed_at));
+    let mut bytes = BytesMut::new();
     let record = NewRecord { req_id, header: 0, computed_at, locks, labels, data: &[] };
     record.encode(&Limits::default(), &mut bytes).unwrap();
     bytes.freeze()
@@ -34,7 +37,8 @@ fn a_condition_that_needs_too_many_lookups_gets_an_inexact_conflict() {
         );
     }
     let check = |alternatives, computed_at| {
-        let (mut labels, both) = (Labels::default(), Query::new().lock(LockId(0)).lock(LockId(1)));
+        let mut labels = Labels::default();
+        let both = Query::new().lock(LockId(0)).lock(LockId(1));
         (0..alternatives).for_each(|_| labels.add_condition(&both));
         table.check(&view(&record(&labels, &[], computed_at))).map_err(|conflict| conflict.exact)
     };
@@ -63,7 +67,8 @@ proptest! {
         (window, behind) in (1..40_u64, 0..30_u64),
     ) {
         let mut table = LockTable::new(LockWindow { records: window, locks: 1000 }, Mark::NONE);
-        let (last, mut newest) = (log.len() as u64, None);
+        let last = log.len() as u64;
+        let mut newest = None;
         for (id, (event, locks)) in (0..).zip(log) {
             let mut labels = Labels::default();
             labels.set_event(event);
@@ -73,7 +78,8 @@ proptest! {
             newest = query.matches(&view(&record), false).then_some(id).or(newest);
         }
         table.assert_sound();
-        let (computed_at, floor) = (last.saturating_sub(behind), last.saturating_sub(window));
+        let computed_at = last.saturating_sub(behind);
+        let floor = last.saturating_sub(window);
         let expected = match newest.filter(|id| *id >= computed_at.max(floor)) {
             Some(id) => Err((id, true)),
             None if computed_at < floor => Err((floor - 1, false)),

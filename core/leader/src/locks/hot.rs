@@ -50,7 +50,8 @@ mod tests {
     fn refused(locks: impl IntoIterator<Item = u64>) -> HotLocks {
         let mut hot = HotLocks::default();
         for (id, lock) in locks.into_iter().enumerate() {
-            let (id, lock) = (TransactionId(id as u64), LockId(lock));
+            let id = TransactionId(id as u64);
+            let lock = LockId(lock);
             hot.note(&LockConflict { id, lock, exact: true });
         }
         hot

@@ -88,7 +88,8 @@ impl LockTable {
     /// A table that knows nothing of the records up to `floor`.
     pub fn new(window: LockWindow, floor: Mark) -> Self {
         let (changes, events) = Default::default();
-        let (window_start, last) = (floor, floor);
+        let window_start = floor;
+        let last = floor;
         Self { window, window_start, floor, last, changes, events, planted: Planted::NONE }
     }
 

@@ -154,7 +154,8 @@ mod tests {
         /// Few locks in few slots, so that chains of neighbours form and wrap around.
         #[test]
         fn acts_like_a_map(steps in prop::collection::vec((any::<bool>(), 0u64..60), 1..400)) {
-            let (mut newest, mut model) = (Newest::default(), BTreeMap::new());
+            let mut newest = Newest::default();
+            let mut model = BTreeMap::new();
             for (n, (set, lock)) in steps.into_iter().enumerate() {
                 // Multiplying by the inverse of the hash multiplier makes the locks collide at the table's end.
                 let lock = LockId((u64::MAX - lock).wrapping_mul(0xf1de_83e1_9937_733d));

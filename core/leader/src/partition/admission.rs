@@ -68,7 +68,8 @@ impl Serving {
         let time = if knows_history { self.times.next(append.shown) } else { None };
         let is_full = self.sequencer.is_full();
         let knows_labels = self.sequencer.speaks(Version::LABELS);
-        let (mut held, mut group) = (0, Vec::new());
+        let mut held = 0;
+        let mut group = Vec::new();
         for record in parse(payload) {
             let record = match record {
                 Ok(record) => record,
@@ -125,7 +126,8 @@ impl Serving {
                     self.count_refusal(&reason);
                     let partition = self.partition;
                     let is_verdict = matches!(reason, AppendRefusal::Ahead { .. });
-                    let (first, last) = (members[0].req_id().sequence, req_id.sequence);
+                    let first = members[0].req_id().sequence;
+                    let last = req_id.sequence;
                     let reply =
                         ServerReply::AppendRefused { partition, mount, first, last, reason };
                     match is_verdict {
@@ -176,7 +178,8 @@ impl Serving {
         is_full: bool,
         limits: &Limits,
     ) -> Option<AppendRefusal> {
-        let (computed_at, log) = (record.computed_at(), self.sequencer.committed());
+        let computed_at = record.computed_at();
+        let log = self.sequencer.committed();
         if let Some(error) = over_limit(record, limits) {
             Some(AppendRefusal::Limit(error))
         } else if computed_at > log {
@@ -241,7 +244,8 @@ impl Serving {
                         || self.planted.has(LeaderBug::CheckBeforeBackfill),
                     "an append was refused before the lock table reached back to its mark"
                 );
-                let (sequence, mut said) = (members[last].req_id().sequence, MountsOutputs::new());
+                let sequence = members[last].req_id().sequence;
+                let mut said = MountsOutputs::new();
                 match conflict.exact {
                     true => self.counts.conflicts += 1,
                     false => self.counts.cautious_conflicts += 1,
@@ -256,7 +260,8 @@ impl Serving {
 }
 
 fn over_limit(record: &RecordView<'_>, limits: &Limits) -> Option<String> {
-    let (bytes, locks) = (record.plain_bytes(), record.lock_count());
+    let bytes = record.plain_bytes();
+    let locks = record.lock_count();
     // The record and its timestamp must fit in a frame. Lock digests don't count towards the record size limit.
     let frame = limits.frame_payload.saturating_sub(TIME_BYTES as u32) as usize;
     let most = frame.min(limits.record as usize);

@@ -199,17 +199,20 @@ fn check(
     read: &ArchiveRead,
     bytes: Bytes,
 ) -> Result<Run, String> {
-    let (mut next, mut count) = (read.first, 0);
+    let mut next = read.first;
+    let mut count = 0;
     for record in parse(&bytes) {
         let record = record.map_err(|error| error.to_string())?;
-        let (id, of) = (record.id(), record.req_id().partition);
+        let id = record.id();
+        let of = record.req_id().partition;
         if (id, of) != (next, partition.within_log()) {
             return Err(format!("it returned {id} of partition {of} instead of {next}"));
         }
         if !read.to.includes(id) {
             return Err(format!("it returned {id}, past the requested end {}", read.to));
         }
-        (next, count) = (TransactionId(id.0 + 1), count + 1);
+        next = TransactionId(id.0 + 1);
+        count = count + 1;
     }
     match count {
         0 => Err("it returned no records".to_owned()),
@@ -228,7 +231,8 @@ mod tests {
     const PARTITION: PartitionId = PartitionId(0);
 
     fn read(first: u64, to: u64, max_bytes: u32) -> ArchiveRead {
-        let (first, to) = (TransactionId(first), Mark::at(TransactionId(to)));
+        let first = TransactionId(first);
+        let to = Mark::at(TransactionId(to));
         ArchiveRead { creation: CreationId(7), first, to, max_bytes }
     }
 

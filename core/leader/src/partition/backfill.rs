@@ -44,7 +44,8 @@ impl Backfill {
     /// Returns `None` if `locks` is complete.
     pub(super) fn new(locks: &LockTable, now: Time) -> Option<Box<Self>> {
         (!locks.is_complete()).then(|| {
-            let (older, held) = (locks.older_part(), HeldAppends::default());
+            let older = locks.older_part();
+            let held = HeldAppends::default();
             let start = now + START_DELAY;
             Box::new(Self { older, read_at: Some(start), progress_at: start, failure: None, held })
         })
@@ -61,11 +62,14 @@ impl Backfill {
         for record in run.records() {
             self.older.note(record.id(), &record);
         }
-        (self.read_at, self.progress_at, self.failure) = (done.then_some(now), now, None);
+        self.read_at = done.then_some(now);
+        self.progress_at = now;
+        self.failure = None;
     }
 
     pub(super) fn on_read_failed(&mut self, now: Time, reason: String) {
-        (self.read_at, self.failure) = (Some(now + RETRY), Some(reason));
+        self.read_at = Some(now + RETRY);
+        self.failure = Some(reason);
     }
 
     pub(super) fn deadline(&self, timeout: Duration) -> Time {

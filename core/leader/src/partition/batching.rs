@@ -37,7 +37,8 @@ impl Batching {
             return false;
         }
         if sequenced > self.sent {
-            (self.sent, self.until) = (sequenced, now + LONGEST_HOLD);
+            self.sent = sequenced;
+            self.until = now + LONGEST_HOLD;
         }
         self.is_shared = false;
         true
@@ -56,8 +57,8 @@ mod tests {
 
     #[test]
     fn only_appends_of_several_clients_wait_for_the_previous_commit() {
-        let (mut batching, mark) =
-            (Batching::default(), |count| Mark::before(TransactionId(count)));
+        let mut batching = Batching::default();
+        let mark = |count| Mark::before(TransactionId(count));
         let mut append = |client, now, sequenced, committed| {
             batching.appended(ClientId(client));
             batching.releases(now, mark(sequenced), mark(committed))

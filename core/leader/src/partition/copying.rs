@@ -56,7 +56,8 @@ impl Copying {
     }
 
     pub(super) fn obey(&mut self, instructions: &Instructions) {
-        (self.is_on, self.is_sealed) = (instructions.is_copy, instructions.is_sealed);
+        self.is_on = instructions.is_copy;
+        self.is_sealed = instructions.is_sealed;
         self.is_being_deleted = instructions.is_being_deleted;
     }
 
@@ -111,7 +112,8 @@ impl Serving {
             self.copying.last = Some(record.req_id());
         }
         self.counts.appended += records.len() as u64;
-        let (end, is_empty) = (self.sequencer.sequenced(), records.is_empty());
+        let end = self.sequencer.sequenced();
+        let is_empty = records.is_empty();
         self.copying.waiting.push_back(Batch { conn, call, end, is_empty });
         self.answer_copies(outputs);
     }
@@ -131,7 +133,8 @@ impl Serving {
     }
 
     fn check_place(&self, after: Mark, previous: Option<ReqId>) -> Result<(), OperatorRefusal> {
-        let (end, last) = (self.sequencer.sequenced(), self.copying.last);
+        let end = self.sequencer.sequenced();
+        let last = self.copying.last;
         let is_blind = self.planted.has(LeaderBug::CopyAfterAnything);
         let refused = |reason: &str| Err(OperatorRefusal::Refused { reason: reason.to_owned() });
         // While batches are uncommitted, only their direct successor is accepted. Any other batch must be retried once
@@ -165,7 +168,9 @@ impl Serving {
         if let Some(reason) = self.copying.copy_refusal().filter(|_| !bytes.is_empty()) {
             return Err(refused(reason.to_owned()));
         }
-        let (mut records, mut rest, mut next) = (Vec::new(), bytes, after.next());
+        let mut records = Vec::new();
+        let mut rest = bytes;
+        let mut next = after.next();
         while !rest.is_empty() {
             let (record, left) = RecordView::parse(rest)
                 .map_err(|error| refused(format!("copied record {next}: {error}")))?;

@@ -30,7 +30,8 @@ impl Admissions {
         counts.committed += u64::from(run.count);
         counts.committed_bytes += run.bytes.len() as u64;
         counts.run_records.add(run.count.into(), 1);
-        let (mut from, end) = (run.first.0, run.last().count());
+        let mut from = run.first.0;
+        let end = run.last().count();
         while let Some((last, at)) = self.waiting.front() {
             let to = last.count().min(end);
             let latency = u64::try_from(now.since(*at).as_micros()).unwrap_or(u64::MAX);
@@ -57,7 +58,8 @@ mod tests {
 
     #[test]
     fn commit_latency_is_measured_from_the_admission_of_each_record() {
-        let (mut admissions, mut counts) = (Admissions::default(), PartitionCounts::default());
+        let mut admissions = Admissions::default();
+        let mut counts = PartitionCounts::default();
         for (id, now) in [(5, 100), (6, 100), (7, 200), (8, 300)] {
             admissions.admitted(TransactionId(id), at(now));
         }

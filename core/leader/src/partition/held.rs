@@ -100,7 +100,8 @@ impl Serving {
         outputs: &mut PartitionOutputs,
     ) -> bool {
         let Some(backfill) = &mut self.backfill else { return false };
-        let (held, &Append { name, session, count, at, .. }) = (&mut backfill.held, append);
+        let held = &mut backfill.held;
+        let &Append { name, session, count, at, .. } = append;
         // A request of a mount that is not ready must be refused now, because the mount may be ready later.
         if !self.mounts.admits(name, session) || self.planted.has(LeaderBug::CheckBeforeBackfill) {
             return false;

@@ -42,7 +42,9 @@ pub(super) struct InheritedLog {
 
 impl InheritedLog {
     pub(super) fn new(end: Mark) -> Self {
-        let (due, search, is_reading) = (Mark::NONE, None, false);
+        let due = Mark::NONE;
+        let search = None;
+        let is_reading = false;
         Self { end, due, search, is_reading, look_at: None, weighed_at: None }
     }
 
@@ -107,7 +109,8 @@ impl InheritedLog {
 
     /// Handles a failed read for `Question::Age`. The search restarts after a delay.
     pub(super) fn on_no_age(&mut self, now: Time, config: &RetentionConfig) {
-        (self.is_reading, self.search) = (false, None);
+        self.is_reading = false;
+        self.search = None;
         self.look_at = config.age.map(|age| now + grain(age));
     }
 

@@ -66,7 +66,8 @@ impl PartitionServer {
             }
         };
         let locks = LockTable::new(window, floor).with_window_start(Mark::before(oldest));
-        let (locks, times) = (Box::new(locks.with_planted(planted)), Times::default());
+        let locks = Box::new(locks.with_planted(planted));
+        let times = Times::default();
         let boundaries = Box::new(Boundaries::new(Mark::before(first)));
         self.state = State::Rebuilding { sequencer, locks, boundaries, times, last: None };
         self.opening = Opening::default();

@@ -120,7 +120,8 @@ impl PartitionServer {
         else {
             return;
         };
-        let (wanted, first) = (pending.wanted, attempt.read.first);
+        let wanted = pending.wanted;
+        let first = attempt.read.first;
         let found = match result {
             Ok(bytes) => check_after_gap(ticket, &attempt.read, bytes).map(Some),
             Err(ArchiveFailure::Lacks) => Ok(None),
@@ -155,7 +156,8 @@ impl PartitionServer {
         answer: Result<Option<Run>, String>,
         outputs: &mut PartitionOutputs,
     ) {
-        let (now, mut failure) = (cx.now, None);
+        let now = cx.now;
+        let mut failure = None;
         self.with_sequencer(cx, outputs, |sequencer, said| {
             failure = answer.and_then(|run| sequencer.on_archived(now, wanted, run, said)).err();
         });

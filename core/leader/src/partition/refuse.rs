@@ -70,7 +70,8 @@ pub fn refuse_appends(
         if record.req_id().client != client {
             continue;
         }
-        let (first, last) = (record.req_id().sequence, record.req_id().sequence);
+        let first = record.req_id().sequence;
+        let last = record.req_id().sequence;
         let reason = reason.clone();
         reply(ServerReply::AppendRefused { partition, mount, first, last, reason });
     }

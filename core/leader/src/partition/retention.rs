@@ -48,7 +48,8 @@ impl RetentionConfig {
     /// Overrides the node's retention settings with those that are set for the log.
     #[must_use]
     pub fn of_log(self, settings: &LogSettings) -> Self {
-        let (bytes, age) = (settings.retain_bytes.or(self.bytes), settings.retain_age.or(self.age));
+        let bytes = settings.retain_bytes.or(self.bytes);
+        let age = settings.retain_age.or(self.age);
         Self { bytes, age, ..self }
     }
 }

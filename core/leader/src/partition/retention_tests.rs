@@ -51,7 +51,9 @@ proptest! {
         before in 0..100_u64,
         steps in prop::collection::vec(step(), 1..80),
     ) {
-        let (mut now, mut committed, mut consumed) = (Time::ZERO, before, None);
+        let mut now = Time::ZERO;
+        let mut committed = before;
+        let mut consumed = None;
         let mut retention = Retention::new(config, now, mark(committed));
         for step in steps {
             match step {
@@ -82,7 +84,8 @@ proptest! {
     ) {
         let age = Duration::from_millis(6_400);
         let config = RetentionConfig { age: Some(age), ..RetentionConfig::default() };
-        let (mut now, mut commits) = (Time::ZERO, Vec::new());
+        let mut now = Time::ZERO;
+        let mut commits = Vec::new();
         let mut retention = Retention::new(config, now, Mark::NONE);
         for pause in pauses.into_iter().chain([7_000]) {
             commits.push(now);

@@ -176,7 +176,8 @@ impl Serving {
 
     /// Sends the pages whose quorum round has succeeded, and starts queued searches up to the limit.
     fn go_on_searching(&mut self, next: &mut SequencerOutputs, outputs: &mut PartitionOutputs) {
-        let (log, start) = (self.mounts.lineage().log(), self.sequencer.start());
+        let log = self.mounts.lineage().log();
+        let start = self.sequencer.start();
         let Searches { waiting, in_flight, numbered, confirmed, .. } = &mut self.searches;
         let mut trimmed = Vec::new();
         let leaves = |call: &mut SearchCall, outputs: &mut PartitionOutputs| {

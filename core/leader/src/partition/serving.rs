@@ -196,8 +196,10 @@ impl Serving {
     ) {
         let ReplicaRequest::Append { first, .. } = request.request else { return };
         if self.mounts.is_next(first) {
-            let (session, bytes) = (request.session, payload.clone());
-            let (mut said, mut next) = (MountsOutputs::new(), SequencerOutputs::new());
+            let session = request.session;
+            let bytes = payload.clone();
+            let mut said = MountsOutputs::new();
+            let mut next = SequencerOutputs::new();
             self.mounts.committed(&Run::of_verified(session, first, bytes), &mut said);
             self.on_mounts(said, &mut next, outputs);
         }
@@ -235,7 +237,8 @@ impl Serving {
     ) {
         let is_append = matches!(reply, ServerReply::AppendRefused { .. });
         let next_id = is_append.then(|| self.sequencer.sequenced().next());
-        let (mut said, mut sent) = (MountsOutputs::new(), SequencerOutputs::new());
+        let mut said = MountsOutputs::new();
+        let mut sent = SequencerOutputs::new();
         self.mounts.send_verdict(conn, reply, next_id, &mut said);
         self.on_mounts(said, &mut sent, outputs);
         let events = outputs.pass_on(sent);
@@ -244,7 +247,8 @@ impl Serving {
 
     /// Builds the message that requests a read from the archive.
     pub(super) fn archive_message(&self, request: u64, read: ArchiveRead) -> OutboundMessage {
-        let (partition, session) = (self.partition, self.sequencer.session());
+        let partition = self.partition;
+        let session = self.sequencer.session();
         OutboundMessage::ReadArchive { ticket: ArchiveTicket { partition, session, request }, read }
     }
 }

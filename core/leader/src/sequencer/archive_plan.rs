@@ -205,7 +205,8 @@ mod tests {
         for (survived, archived) in
             [(0, 0), (0, 1), (10, 4), (10, 10), (10, 11), (10, 30), (7, 1 << 40)]
         {
-            let (mut bounds, mut reads) = (Bounds::after(Mark::before(TransactionId(survived))), 0);
+            let mut bounds = Bounds::after(Mark::before(TransactionId(survived)));
+            let mut reads = 0;
             while let Some(id) = bounds.next() {
                 bounds.note(id, id.0 < archived);
                 reads += 1;

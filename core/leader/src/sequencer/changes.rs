@@ -104,7 +104,8 @@ impl Sequencer {
 
     fn change(&mut self, replicas: ReplicaSet, outputs: &mut SequencerOutputs) {
         self.flush(outputs);
-        let (session, at) = (self.session, self.pipeline.sealed());
+        let session = self.session;
+        let at = self.pipeline.sealed();
         let Phase::Open { pending, log } = &mut self.phase else {
             return;
         };

@@ -183,7 +183,8 @@ pub(super) fn choose_with_archive(
     let of_fork = votes.values().filter(|vote| vote.log.set().version.fork() == archived);
     let known = of_fork.filter_map(|vote| Some(log.common(&vote.log)?.last.min(vote.low_water)));
     let committed = known.fold(log.start, Mark::max);
-    let (mut rest, mut unreadable) = (log.clone(), Vec::new());
+    let mut rest = log.clone();
+    let mut unreadable = Vec::new();
     while let Some(first) = first_unreadable(votes, suspects, best, &rest) {
         let first = first.max(rest.start.next());
         let Some(limit) = committed.id().filter(|limit| first <= *limit) else {
@@ -195,7 +196,8 @@ pub(super) fn choose_with_archive(
         unreadable.push(IdRange { first, last });
         rest.trim(last.mark());
     }
-    let (start, last) = (log.start, log.last);
+    let start = log.start;
+    let last = log.last;
     Some((log, SurvivingLog { source, start, committed, last, unreadable }))
 }
 
@@ -303,7 +305,8 @@ fn trim(log: &mut LogSummary, votes: &Votes) {
 
 /// Returns `log` truncated just before the record `id`.
 fn before(log: &LogSummary, id: TransactionId) -> LogSummary {
-    let (mut log, last) = (log.clone(), Mark::before(id));
+    let mut log = log.clone();
+    let last = Mark::before(id);
     let set = log.sets.iter().rev().find(|set| set.at <= last);
     let version = set.expect("a log's first set is at its start").version;
     log.cut(Position { last, version });
@@ -394,7 +397,8 @@ mod tests {
             assert_eq!(log.last, mark(last));
             known_up_to(&votes, &log).count()
         };
-        let (one, other) = (vote(1, &[(1, 0)], 9, 5), vote(1, &[(1, 0)], 7, 7));
+        let one = vote(1, &[(1, 0)], 9, 5);
+        let other = vote(1, &[(1, 0)], 7, 7);
         assert_eq!(known(std::slice::from_ref(&one), 9), 5);
         assert_eq!(known(&[one.clone(), other.clone()], 9), 7);
         assert_eq!(known(&[damaged(3, 3, one)], 3), 3, "as far as it can be read");
@@ -417,7 +421,8 @@ mod tests {
 
     #[test]
     fn within_a_session_the_longer_log_wins_and_a_tie_goes_to_the_lowest_node() {
-        let (short, long) = (vote(1, &[(1, 0)], 4, 0), vote(1, &[(1, 0)], 5, 0));
+        let short = vote(1, &[(1, 0)], 4, 0);
+        let long = vote(1, &[(1, 0)], 5, 0);
         assert_eq!(chosen(&[(1, short), (3, long.clone())]), (3, 5));
         assert_eq!(chosen(&[(2, long.clone()), (3, long)]), (2, 5));
     }
@@ -458,13 +463,15 @@ mod tests {
 
     #[test]
     fn an_unreadable_record_that_cannot_have_been_committed_is_truncated() {
-        let (long, short) = (damaged(4, 4, vote(1, &[(1, 0)], 6, 0)), vote(1, &[(1, 0)], 4, 0));
+        let long = damaged(4, 4, vote(1, &[(1, 0)], 6, 0));
+        let short = vote(1, &[(1, 0)], 4, 0);
         assert_eq!(chosen(&[(1, long), (2, short.clone()), (3, short)]), (1, 4));
     }
 
     #[test]
     fn the_choice_waits_for_an_unreadable_record_that_may_be_committed() {
-        let (long, short) = (damaged(4, 4, vote(1, &[(1, 0)], 6, 0)), vote(1, &[(1, 0)], 4, 0));
+        let long = damaged(4, 4, vote(1, &[(1, 0)], 6, 0));
+        let short = vote(1, &[(1, 0)], 4, 0);
         let waiting = Choice::Waiting { id: TransactionId(4) };
         assert_eq!(outcome(&[(1, long.clone()), (2, short.clone())]), waiting);
         let known = Vote { low_water: mark(5), ..long };

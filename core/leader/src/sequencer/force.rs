@@ -146,7 +146,8 @@ impl Sequencer {
         let is_newest = log.set().version >= self.hint.version;
         let is_whole = is_newest && usual == Choice::Log { source, log: log.clone() };
         let mut fork = self.fork_after(votes, &log).filter(|_| !is_whole);
-        let (from, mut origin) = (self.hint.version.fork(), format!("the log of {source}"));
+        let from = self.hint.version.fork();
+        let mut origin = format!("the log of {source}");
         // A survivor may know a newer fork than the metadata, whose transactions the archive has under another name.
         let is_archived = fork.is_some() && votes[&source].log.set().version.fork() <= from;
         if let Some(hold) = self.recovery.hold.filter(|_| is_archived) {
@@ -157,7 +158,9 @@ impl Sequencer {
             fork = self.fork_after(votes, &log);
             if let Some((_, point)) = fork.as_mut().filter(|_| is_extended) {
                 // The archive has only committed transactions.
-                (point.from, point.at, origin) = (from, log.last, "the archived log".to_owned());
+                point.from = from;
+                point.at = log.last;
+                origin = "the archived log".to_owned();
             }
         } else {
             self.recovery.plan = None;
@@ -254,7 +257,8 @@ impl Sequencer {
     /// forks, or the fork numbers are exhausted.
     fn fork_after(&self, votes: &Votes, log: &LogSummary) -> Option<(SetVersion, ForkPoint)> {
         // The new version must exceed every known version, even one that no survivor has.
-        let (before, newest) = (log.set().version, log.set().version.max(self.hint.version));
+        let before = log.set().version;
+        let newest = log.set().version.max(self.hint.version);
         let random = stable_hash(self.session.nonce.to_le_bytes()) as u32;
         let forks =
             self.speaks(Version::IDENTITIES) && !self.config.planted.has(LeaderBug::KeepLogName);

@@ -29,7 +29,8 @@ impl Sequencer {
     pub(super) fn sample_commit_time(&mut self, now: Time) {
         let committed = self.committed();
         let slowest = self.replicas.values().map(|progress| progress.last).min();
-        let (slowest, samples) = (slowest.unwrap_or(committed), &mut self.commit_times.0);
+        let slowest = slowest.unwrap_or(committed);
+        let samples = &mut self.commit_times.0;
         while samples.pop_front_if(|(mark, _)| *mark <= slowest).is_some() {}
         match samples.back_mut() {
             Some((mark, time)) if *mark == committed || now.since(*time) < SAMPLE_INTERVAL => {
@@ -41,7 +42,8 @@ impl Sequencer {
         // Drops the sample that adds the least precision for its age. The oldest and the newest stay.
         if samples.len() > MOST_SAMPLES {
             let redundancy = |index: &usize| {
-                let (before, after) = (samples[index - 1].1, samples[index + 1].1);
+                let before = samples[index - 1].1;
+                let after = samples[index + 1].1;
                 now.since(before).as_nanos() / after.since(before).as_millis().max(1)
             };
             if let Some(index) = (1..MOST_SAMPLES).max_by_key(redundancy) {

@@ -253,7 +253,9 @@ impl Sequencer {
         if self.phase != Phase::Over && self.replicas.contains_key(&node) {
             let progress = self.progress(node);
             progress.keeps_index = false;
-            (progress.speaks, progress.is_full, progress.is_over_quota) = (version, false, false);
+            progress.speaks = version;
+            progress.is_full = false;
+            progress.is_over_quota = false;
             self.begin_with(node, outputs);
         }
     }
@@ -398,7 +400,9 @@ impl Sequencer {
         outputs: &mut SequencerOutputs,
     ) {
         assert!(request.since() <= self.replicas[&node].speaks, "{node}: {request:?}");
-        let (partition, creation, session) = (self.partition, self.creation, self.session);
+        let partition = self.partition;
+        let creation = self.creation;
+        let session = self.session;
         let request = ToReplica { partition, creation, session, request };
         outputs.send(OutboundMessage::ToReplica { node, request, payload });
     }

@@ -95,7 +95,8 @@ impl Sequencer {
             return;
         }
         let full = self.replicas.iter().filter(|(_, progress)| progress.is_full);
-        let (full, planted) = (full.map(|(node, _)| *node).collect(), self.config.planted);
+        let full = full.map(|(node, _)| *node).collect();
+        let planted = self.config.planted;
         match choose_within_room(votes, &self.suspects(), &self.hint.replicas, &full, planted) {
             Choice::Undecided { ask } => {
                 for node in ask.nodes() {

@@ -170,8 +170,10 @@ impl Progress {
 
     /// Resets the progress: the replica durably has everything up to `at`, and nothing is in flight to it.
     pub(super) fn stands_at(&mut self, at: Position) {
-        (self.last, self.version) = (at.last, at.version);
-        (self.sent, self.sent_version) = (at.last, at.version);
+        self.last = at.last;
+        self.version = at.version;
+        self.sent = at.last;
+        self.sent_version = at.version;
         self.unacknowledged.clear();
         self.unacknowledged_bytes = 0;
     }

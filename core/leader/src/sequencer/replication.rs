@@ -27,8 +27,10 @@ impl Sequencer {
 
     fn open(&mut self, node: NodeId, version: SetVersion, outputs: &mut SequencerOutputs) {
         let progress = self.progress(node);
-        (progress.stage, progress.opened_with) = (Stage::Opening, version);
-        let (replicas, learner) = (self.set().replicas.clone(), self.learner(node));
+        progress.stage = Stage::Opening;
+        progress.opened_with = version;
+        let replicas = self.set().replicas.clone();
+        let learner = self.learner(node);
         self.ask(node, ReplicaRequest::Open { version, replicas, learner }, Bytes::new(), outputs);
     }
 
@@ -105,7 +107,8 @@ impl Sequencer {
     }
 
     pub(super) fn adopt(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
-        let (chosen, goal) = (self.chosen().clone(), self.chosen().position());
+        let chosen = self.chosen().clone();
+        let goal = self.chosen().position();
         let adopt = ReplicaRequest::Adopt { chosen };
         let is_deferred = self.recovery.deferred.contains(&node);
         let progress = self.progress(node);
@@ -114,7 +117,8 @@ impl Sequencer {
             progress.stage = Stage::Answered;
             return;
         }
-        (progress.stage, progress.goal) = (Stage::Adopting, goal);
+        progress.stage = Stage::Adopting;
+        progress.goal = goal;
         self.ask(node, adopt, Bytes::new(), outputs);
     }
 
@@ -163,8 +167,8 @@ impl Sequencer {
     /// Gives a copying replica the next part of the chosen log, or asks it to join at its end.
     pub(super) fn copy_or_join(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
         let progress = self.progress(node);
-        let (at, end) =
-            (Position { last: progress.last, version: progress.version }, progress.goal);
+        let at = Position { last: progress.last, version: progress.version };
+        let end = progress.goal;
         if at == end {
             progress.stage = Stage::Joining;
             self.ask(node, ReplicaRequest::Join { at: end }, Bytes::new(), outputs);
@@ -206,7 +210,8 @@ impl Sequencer {
         if joined.count() < self.quorum() {
             return;
         }
-        let (log, committed) = (log.clone(), log.last);
+        let committed = log.last;
+        let log = log.clone();
         self.pipeline = super::Pipeline::new(self.session, committed, self.config.keep_bytes);
         let set = log.set().clone();
         self.phase = Phase::Open { log, pending: None };
@@ -306,7 +311,8 @@ impl Sequencer {
     }
 
     fn commit(&mut self, to: Mark, outputs: &mut SequencerOutputs) {
-        let (session, first) = (self.session, self.committed().next());
+        let session = self.session;
+        let first = self.committed().next();
         self.pipeline.commit(to, |run| outputs.push(SequencerOutput::Committed(run)));
         if let Phase::Open { log, .. } = &mut self.phase {
             log.extend(session, first, to);
@@ -315,7 +321,8 @@ impl Sequencer {
 
     /// Sends a joined replica the records and membership changes that it lacks, up to its flow-control window.
     pub(super) fn supply(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
-        let (sealed, committed) = (self.pipeline.sealed(), self.pipeline.committed());
+        let sealed = self.pipeline.sealed();
+        let committed = self.pipeline.committed();
         let window = self.config.window_bytes;
         loop {
             if self.start_over(node, outputs) {

@@ -207,7 +207,8 @@ impl Sequencer {
         let read = self.reads.find(request).expect("it was found before");
         read.sources.push(node);
         read.hedges_at = None;
-        let (first, max_bytes) = (read.next, read.max_bytes);
+        let first = read.next;
+        let max_bytes = read.max_bytes;
         let request = match wanted.search {
             Some(search) => ReplicaRequest::Search { request, search },
             None => ReplicaRequest::Read { request, first, to, max_bytes },

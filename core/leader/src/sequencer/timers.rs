@@ -52,7 +52,8 @@ impl Sequencer {
         self.hedge_reads(now, outputs);
         self.repair_all(outputs);
         if now >= self.quiet_since + self.config.idle_commit {
-            let (committed, untold) = (self.committed(), self.untold().collect::<Vec<_>>());
+            let committed = self.committed();
+            let untold = self.untold().collect::<Vec<_>>();
             self.quiet_since = now;
             for node in untold {
                 self.progress(node).told = committed;
@@ -67,7 +68,8 @@ impl Sequencer {
     /// disk space would never learn that a higher session has fenced it.
     fn untold(&self) -> impl Iterator<Item = NodeId> + '_ {
         let committed = self.committed();
-        let (open, waits) = (self.is_open(), self.pipeline.sealed() > committed);
+        let open = self.is_open();
+        let waits = self.pipeline.sealed() > committed;
         let waits = waits && !self.config.planted.has(LeaderBug::SilentWhileFull);
         self.replicas.iter().filter_map(move |(node, progress)| {
             let untold = progress.stage == Stage::Joined

@@ -70,7 +70,8 @@ impl Sequencer {
     /// replica is lost or no joined replica supports the request.
     pub fn weigh(&mut self, keep: u64, outputs: &mut SequencerOutputs) {
         let can_say = |node: &NodeId| self.replicas[node].speaks >= Version::HISTORY;
-        let (own, able) = (self.config.node, self.joined().into_iter().filter(can_say));
+        let own = self.config.node;
+        let able = self.joined().into_iter().filter(can_say);
         if let Some(node) = able.max_by_key(|node| *node == own) {
             self.ask(node, ReplicaRequest::Weigh { keep }, Bytes::new(), outputs);
         }
@@ -81,7 +82,8 @@ impl Sequencer {
     /// when it returns or has them. A session has no committed mark until it is open, so it tells its joined replicas
     /// only then. A replica that waits for disk space before it can join trims by its own low-water mark.
     pub(super) fn tell_start(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
-        let (start, committed) = (self.start(), self.committed());
+        let start = self.start();
+        let committed = self.committed();
         let progress = self.progress(node);
         let is_behind = progress.trimmed < start && progress.last >= start;
         let can_commit = progress.stage == Stage::Joined && start <= committed;

@@ -92,7 +92,8 @@ impl Measurements {
         missing.extend(whole.into_iter().filter(|(lacks, _)| *lacks).map(|(_, what)| what));
         missing.extend(self.health.sickness.map(Missing::Health));
         missing.extend(self.partitions.iter().filter_map(|served| {
-            let (partition, state) = (served.partition, served.state);
+            let partition = served.partition;
+            let state = served.state;
             match (state, served.has_quorum) {
                 (ServingState::Open, true) => None,
                 (ServingState::Open, false) => Some(Missing::Quorum { partition }),

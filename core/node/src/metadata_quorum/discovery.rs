@@ -130,7 +130,9 @@ impl Search {
     /// Whoever was asked coordinates.
     pub(super) fn on_found(&mut self) {
         self.is_found = true;
-        (self.pause, self.timeout, self.passes_at) = (SHORTEST, FIRST_TIMEOUT, None);
+        self.pause = SHORTEST;
+        self.timeout = FIRST_TIMEOUT;
+        self.passes_at = None;
         self.resumes_at = None;
         self.asked.clear();
     }
@@ -167,7 +169,8 @@ impl Search {
 
     /// Stops: this node coordinates.
     pub(super) fn stop(&mut self) {
-        let (own, seeds) = (self.own.clone(), std::mem::take(&mut self.seeds));
+        let own = self.own.clone();
+        let seeds = std::mem::take(&mut self.seeds);
         let members = std::mem::take(&mut self.members);
         *self = Self { members, ..Self::new(own, seeds) };
     }

@@ -63,7 +63,9 @@ impl Entry {
     /// The parts that a snapshot is written in, of about so many bytes each; at least one.
     pub(super) fn parts(snapshot: Snapshot, part_bytes: usize) -> Vec<Self> {
         let Snapshot { revision, entries } = snapshot;
-        let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut parts = Vec::new();
+        let mut part = Vec::new();
+        let mut bytes = 0;
         for (key, versioned) in entries {
             bytes += key.len() + versioned.value.len();
             part.push((key, versioned));
@@ -75,7 +77,8 @@ impl Entry {
         if !part.is_empty() || parts.is_empty() {
             parts.push(part);
         }
-        let (count, numbered) = (parts.len() as u32, (0..).zip(parts));
+        let count = parts.len() as u32;
+        let numbered = (0..).zip(parts);
         numbered
             .map(|(part, entries)| Self::Part { revision, part, parts: count, entries })
             .collect()
@@ -84,7 +87,9 @@ impl Entry {
     /// As a record for the sequencer; `sequence` is another one for each.
     pub(super) fn record(&self, sequence: u64) -> Bytes {
         let data = encoding::versioned(VERSION, self);
-        let (client, generation, partition) = (ClientId(0), Generation(0), PartitionId::RECORD);
+        let client = ClientId(0);
+        let generation = Generation(0);
+        let partition = PartitionId::RECORD;
         let record = NewRecord {
             req_id: ReqId { client, generation, partition, sequence },
             header: 0,

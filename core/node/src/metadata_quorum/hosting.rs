@@ -228,8 +228,8 @@ impl MetadataQuorum {
         };
         let replicas = ReplicaSet(vec![self.config.member]);
         let set = SetChange::initial(version, replicas);
-        let (sequencer, run_bytes) =
-            (self.sequence(cx, log, set.clone()), self.config.sequencer.run_bytes);
+        let sequencer = self.sequence(cx, log, set.clone());
+        let run_bytes = self.config.sequencer.run_bytes;
         let Role::Hosting(hosting) = &mut self.role else {
             unreachable!("the node that creates the metadata log hosts the coordinator");
         };
@@ -249,7 +249,8 @@ impl MetadataQuorum {
         out: &mut MetadataQuorumOutputs,
     ) {
         self.survivors = None;
-        let (set, is_founded) = (sequencer.set().clone(), read.is_some());
+        let set = sequencer.set().clone();
+        let is_founded = read.is_some();
         let text = format!("coordinates the cluster: session {}", sequencer.session());
         cx.report(Level::Info, None, text);
         // A log without a whole snapshot was being begun: what it was begun from is still here.

@@ -78,7 +78,8 @@ impl RecordLog {
     /// `is_founded`: the log was read, and the coordinator's state comes from it. `run_bytes` bounds the
     /// runs that the sequencer sends.
     pub(super) fn new(sequencer: Sequencer, is_founded: bool, run_bytes: usize) -> Self {
-        let (awaited, part_bytes) = (VecDeque::new(), PART_BYTES.min(run_bytes / 4));
+        let awaited = VecDeque::new();
+        let part_bytes = PART_BYTES.min(run_bytes / 4);
         Self { sequencer, awaited, snapshot: None, is_founded, bytes: 0, part_bytes }
     }
 
@@ -104,7 +105,8 @@ impl RecordLog {
             let last = self.sequencer.sequenced();
             self.snapshot = Some((first, last));
             self.awaited.push_back((last, coordinator.revision()));
-            (self.is_founded, self.bytes) = (true, 0);
+            self.is_founded = true;
+            self.bytes = 0;
         }
     }
 

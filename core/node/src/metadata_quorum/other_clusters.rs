@@ -60,7 +60,9 @@ impl MetadataQuorum {
     ) {
         let Some(own) = &self.voters else { return };
         assert_ne!(own.log, voters.log, "a node of another cluster has a different metadata log");
-        let (member, ours, theirs) = (self.config.member, own.log, voters.log);
+        let member = self.config.member;
+        let ours = own.log;
+        let theirs = voters.log;
         let is_counted = voters.members.iter().any(|voter| {
             let listens_here = voter.address.as_ref().is_none_or(|at| *at == self.config.address);
             voter.member.node == member.node && voter.member != member && listens_here

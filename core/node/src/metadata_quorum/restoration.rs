@@ -160,7 +160,8 @@ pub fn lacking(
     recorded: &BTreeMap<PartitionId, SetVersion>,
     served: &BTreeMap<PartitionId, &PartitionStatus>,
 ) -> (Vec<KnownPartition>, Vec<RestorationError>) {
-    let (mut lacking, mut untold) = (Vec::new(), Vec::new());
+    let mut lacking = Vec::new();
+    let mut untold = Vec::new();
     for (partition, found) in replicas(inspections) {
         if copy.is_deleted(partition.log()) {
             continue;
@@ -181,7 +182,8 @@ pub fn lacking(
 
 /// Whether a partition is open, and its replicas are on their way to other nodes.
 fn moves(status: &PartitionStatus) -> bool {
-    let (now, target) = (&status.members, status.target.as_ref());
+    let now = &status.members;
+    let target = status.target.as_ref();
     let is_there = |wanted: &ReplicaSet| {
         wanted.0.len() == now.0.len() && wanted.0.iter().all(|member| now.contains(*member))
     };
@@ -192,7 +194,8 @@ fn replicas(inspections: &[NodeInspection]) -> BTreeMap<PartitionId, Vec<Located
     let mut found = BTreeMap::<PartitionId, Vec<LocatedReplica<'_>>>::new();
     for inspection in inspections {
         let member = inspection.storage.map(|storage| Member { node: inspection.node, storage });
-        let (node, is_suspect) = (inspection.node, inspection.suspect);
+        let node = inspection.node;
+        let is_suspect = inspection.suspect;
         for replica in &inspection.replicas {
             let replica = LocatedReplica { node, member, is_suspect, replica };
             found.entry(replica.replica.partition).or_default().push(replica);
@@ -209,7 +212,8 @@ fn known(
     let first = replicas[0];
     let creation = first.replica.creation;
     if let Some(other) = replicas.iter().find(|found| found.replica.creation != creation) {
-        let (one, other) = (first.node, other.node);
+        let one = first.node;
+        let other = other.node;
         return Err(RestorationError::Creations { partition, one, other });
     }
     let newest = replicas.iter().map(|found| found.replica).max_by_key(|replica| replica.version);
@@ -358,7 +362,8 @@ mod tests {
 
     #[test]
     fn a_log_that_was_deleted_is_not_restored() {
-        let (name, settings) = ("drafts".to_owned(), LogSettings::default());
+        let name = "drafts".to_owned();
+        let settings = LogSettings::default();
         let mut copy = MetadataCopy::default();
         let log = Log { name, partitions: 1, replicas: 1, settings };
         let drafts = copy.logs.create(log).expect("there is room");

@@ -20,7 +20,8 @@ impl MetadataQuorum {
     /// Opens a session over the voters, or by force over those that an operator has left.
     pub(super) fn stand(&mut self, cx: &mut Context<'_>, out: &mut MetadataQuorumOutputs) {
         let Some(voters) = &self.voters else { return };
-        let (log, hint) = (voters.log, SetChange::initial(voters.version, voters.replicas()));
+        let log = voters.log;
+        let hint = SetChange::initial(voters.version, voters.replicas());
         let mut sequencer = self.sequence(cx, log, hint);
         if let Some(survivors) = &self.survivors {
             sequencer.force(survivors.clone());

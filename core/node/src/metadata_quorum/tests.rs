@@ -51,7 +51,8 @@ fn a_log_is_read_back_as_what_was_written() {
 
 #[test]
 fn a_snapshot_that_was_cut_short_counts_for_nothing() {
-    let (old, new) = (parts(7, 20), parts(9, 20));
+    let old = parts(7, 20);
+    let new = parts(9, 20);
     for whole in [None, Some(&old)] {
         let before: Vec<_> = whole.into_iter().flatten().collect();
         for cut in 1..new.len() {
@@ -69,7 +70,8 @@ fn entries_are_stored_as_they_always_were() {
     let change = |revision, value| Change { revision: Revision(revision), key: "k".into(), value };
     let value = Bytes::from_static(b"v");
     let versioned = Versioned { revision: Revision(6), value: value.clone(), lease: None };
-    let (revision, entries) = (Revision(300), vec![("k".to_owned(), versioned)]);
+    let revision = Revision(300);
+    let entries = vec![("k".to_owned(), versioned)];
     let part = Entry::Part { revision, part: 1, parts: 3, entries };
     let set = change(7, Some((value.clone(), Some(LeaseId(9)))));
     let deleted = change(8, None);
@@ -116,8 +118,9 @@ fn voters_that_only_the_replica_names_keep_their_addresses_after_a_restart() {
         planted: Planted::NONE,
     };
     let start = |notes, set| MetadataQuorum::new(config.clone(), notes, Some((log, set, None)));
-    let (random, tickets, effects) =
-        (&mut Random::new(1), &mut Tickets::default(), &mut Vec::new());
+    let random = &mut Random::new(1);
+    let tickets = &mut Tickets::default();
+    let effects = &mut Vec::new();
     let mut cx = Context { now: Time::ZERO, time: None, random, tickets, effects };
 
     let mut quorum = start(Coordinator::default(), first);

@@ -41,7 +41,8 @@ impl Body {
             if let (Role::Admin, ClientRequest::Operate { request, .. }) = (needed, &request)
                 && !self.is_routine(conn, request)
             {
-                let (who, described) = (self.links.shown(conn), request.told(&self.names));
+                let who = self.links.shown(conn);
+                let described = request.told(&self.names);
                 let text = format!("audit: {who} asks to {described}");
                 cx.report(Level::Info, request.partition(), text);
             }
@@ -61,7 +62,8 @@ impl Body {
         };
         match request {
             ClientRequest::Append { partition, mount, .. } if rights.is_client() => {
-                let (to, reason) = ((partition, mount), AppendRefusal::Access(refusal));
+                let to = (partition, mount);
+                let reason = AppendRefusal::Access(refusal);
                 refuse_appends(client, to, payload, &reason, |reply| replies.push(reply));
             }
             ClientRequest::Operate { call, .. } | ClientRequest::Inspect { call }

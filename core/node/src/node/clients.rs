@@ -53,7 +53,8 @@ impl Body {
             }
             ClientRequest::UseLog { name, id } => return self.use_log(cx, conn, name, *id),
             ClientRequest::Logs { call } => {
-                let (call, directory) = (*call, self.agent.directory());
+                let call = *call;
+                let directory = self.agent.directory();
                 let reply = match directory.cluster() {
                     Some(_) => {
                         let logs = directory.logs().iter().map(|(id, log)| (id, log.clone()));
@@ -89,12 +90,14 @@ impl Body {
                 return;
             }
             ClientRequest::Trend { call } => {
-                let (call, trend) = (*call, self.trend(self.links.scope(conn)));
+                let call = *call;
+                let trend = self.trend(self.links.scope(conn));
                 self.links.send(cx, conn, &Message::Server(ServerReply::Trend { call, trend }));
                 return;
             }
             ClientRequest::Terms { call } => {
-                let (call, directory) = (*call, self.agent.directory());
+                let call = *call;
+                let directory = self.agent.directory();
                 let reply = match directory.cluster() {
                     Some(_) => ServerReply::Terms { call, terms: directory.terms().clone() },
                     // This node has not heard yet; another one may have.
@@ -122,7 +125,8 @@ impl Body {
                 return;
             }
             ClientRequest::Inspect { call } => {
-                let (call, inspection) = (*call, self.inspection());
+                let call = *call;
+                let inspection = self.inspection();
                 let reply = ServerReply::Inspected { call, inspection };
                 self.links.send(cx, conn, &Message::Server(reply));
                 return;
@@ -131,7 +135,8 @@ impl Body {
                 return self.on_consumers_request(cx, (conn, call), payload);
             }
             ClientRequest::HotLocks { call } => {
-                let (call, locks) = (*call, self.hot_locks(self.links.scope(conn)));
+                let call = *call;
+                let locks = self.hot_locks(self.links.scope(conn));
                 let reply = ServerReply::HotLocks { call, locks };
                 self.links.send(cx, conn, &Message::Server(reply));
                 return;
@@ -156,7 +161,8 @@ impl Body {
                 return self.on_upgrade(cx, (conn, call), (node, to), restart);
             }
             ClientRequest::Operate { call, request } => {
-                let (call, request) = (*call, request.clone());
+                let call = *call;
+                let request = request.clone();
                 let checked =
                     self.check_hold(&request).and_then(|()| self.check_consumer(&request));
                 return match (checked, request.served()) {
@@ -185,7 +191,8 @@ impl Body {
             && is_served
             && !self.log_rates.admits(cx.now, partition.log(), payload)
         {
-            let (mut outputs, busy) = (PartitionOutputs::new(), AppendRefusal::Busy);
+            let mut outputs = PartitionOutputs::new();
+            let busy = AppendRefusal::Busy;
             refuse_appends(client, (partition, mount), payload, &busy, |reply| {
                 outputs.send(OutboundMessage::reply(conn, reply));
             });
@@ -206,7 +213,8 @@ impl Body {
 
     /// Says whether the client that the request names is connected, or else reports the node's health.
     fn standing_attachments(&self, now: Time, conn: ConnectionId, request: &[u8]) -> Bytes {
-        let (scope, version) = (self.links.scope(conn), self.links.agreed(conn));
+        let scope = self.links.scope(conn);
+        let version = self.links.agreed(conn);
         if let Some(client) = attachment::decode::<ClientId>(request) {
             let is_connected = self.links.clients().any(|other| {
                 self.links.client(other) == Some(client)
@@ -255,7 +263,8 @@ impl Body {
 
     /// A partition as its server sees it, and what is registered of its disks and consumers.
     fn partition(&self, server: &PartitionServer) -> PartitionStatus {
-        let (directory, mut status) = (self.agent.directory(), server.status());
+        let directory = self.agent.directory();
+        let mut status = server.status();
         for replica in &mut status.replicas {
             let wiped =
                 |member: &Member| member.node == replica.node && directory.is_replaced(*member);

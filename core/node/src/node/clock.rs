@@ -43,7 +43,8 @@ struct Origin(i64);
 
 impl Origin {
     fn of(now: Time, shown: WallTime) -> Option<Self> {
-        let (shown_us, now_us) = (i64::try_from(shown.0).ok()?, micros(now));
+        let shown_us = i64::try_from(shown.0).ok()?;
+        let now_us = micros(now);
         (shown >= EARLIEST).then_some(Self(shown_us - now_us))
     }
 

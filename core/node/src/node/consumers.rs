@@ -50,7 +50,8 @@ impl Body {
     }
 
     fn list_consumers(&mut self, cx: &mut Context<'_>, (conn, call): Asked) {
-        let (directory, time) = (self.agent.directory(), cx.time);
+        let directory = self.agent.directory();
+        let time = cx.time;
         let served = self.partitions.iter().flat_map(|(&partition, server)| {
             let listed = directory.listed_consumers(partition, self.config.archives);
             listed.into_iter().map(move |one| ConsumerStatus {

@@ -206,7 +206,9 @@ impl Body {
         let Some(meta) = self.agent.directory().partition(partition) else {
             return;
         };
-        let (creation, version, replicas) = (meta.creation, change.version, change.replicas);
+        let creation = meta.creation;
+        let version = change.version;
+        let replicas = change.replicas;
         let edit = Edit::Committed { partition, creation, version, replicas };
         if let Err(refusal) = self.agent.edit(edit, None) {
             cx.report(Level::Warning, Some(partition), refusal.to_string());

@@ -34,7 +34,8 @@ impl Body {
 
     /// Whoever answers with this node's number says where it listens.
     pub(super) fn on_duplicate(&mut self, cx: &mut Context<'_>, peer: Peer, address: &Address) {
-        let (node, own) = (self.config.node, &self.config.address);
+        let node = self.config.node;
+        let own = &self.config.address;
         if address == own {
             // This very process, by another address. It may have been known by that before.
             if peer == Peer::DuplicateId {

@@ -57,7 +57,8 @@ impl Body {
             return;
         }
         self.health.sampled_at = Some(cx.now);
-        let (paused, disk_wait) = (self.health.pauses.take(), self.health.disk.wait(cx.now));
+        let paused = self.health.pauses.take();
+        let disk_wait = self.health.disk.wait(cx.now);
         let peers = self.links.responses(cx.now);
         let is_silent = |node| peers.get(&node) == Some(&Response::Silent);
         let is_dialed_by = |node| self.links.is_dialed_by(cx.now, node);

@@ -94,7 +94,8 @@ impl Body {
 }
 
 fn replica((partition, replica): (PartitionId, &Replica)) -> ReplicaInspection {
-    let (summary, set) = (replica.summary(), replica.summary().set());
+    let summary = replica.summary();
+    let set = replica.summary().set();
     ReplicaInspection {
         partition,
         creation: replica.creation(),

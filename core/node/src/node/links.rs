@@ -370,7 +370,8 @@ impl Links {
         let frame = message.framed(payload).unwrap_or_else(|error| {
             // Whoever is told this closes the connection.
             cx.report(Level::Error, None, format!("can't send a message to a peer: {error}"));
-            let (oldest, newest) = (Version::OLDEST, self.newest);
+            let oldest = Version::OLDEST;
+            let newest = self.newest;
             Message::Refused(Refusal::Version { oldest, newest }).frame()
         });
         cx.effects.push(Effect::Send { conn, frame });
@@ -441,7 +442,8 @@ impl Links {
             return;
         };
         let silence = cx.now.since(std::mem::replace(&mut link.heard, cx.now));
-        let (link, state) = (*link, link.state);
+        let state = link.state;
+        let link = *link;
         if let State::Ours(peer) = state {
             self.hear(cx.now, peer, silence);
         }

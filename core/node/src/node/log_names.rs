@@ -109,7 +109,8 @@ impl Body {
     /// Unbinds the clients that want a log only under its former name, before another log can get that name.
     pub(super) fn leave_renamed(&mut self, cx: &mut Context<'_>) {
         let is_left = |conn: &ConnectionId| {
-            let (directory, scope) = (self.agent.directory(), self.links.scope(*conn));
+            let directory = self.agent.directory();
+            let scope = self.links.scope(*conn);
             let is_there = matches!(scope, Scope::Log(log) if !directory.logs().is_deleted(log));
             let name = directory.log_name(scope);
             is_there

@@ -44,7 +44,8 @@ impl Takeover {
         };
         let rest = match (self.served.is_empty(), self.has_served) {
             (false, _) => {
-                let (served, pause) = (names.partitions(&self.served), cx.now.since(self.since));
+                let served = names.partitions(&self.served);
+                let pause = cx.now.since(self.since);
                 format!("{here} serves {served} after {} ms", pause.as_millis())
             }
             (true, true) => "other nodes take over what it served".to_owned(),
@@ -58,7 +59,8 @@ impl Body {
     /// A node is gone.
     pub(super) fn on_lost(&mut self, node: NodeId, how: Loss, since: Time) {
         if let Some(has_served) = self.agent.on_lost(node) {
-            let (waiting, served) = (BTreeSet::new(), BTreeSet::new());
+            let waiting = BTreeSet::new();
+            let served = BTreeSet::new();
             let takeover = Takeover { how, since, has_served, waiting, served };
             self.takeovers.0.insert(node, takeover);
             self.is_directory_stale = true;
@@ -72,7 +74,8 @@ impl Body {
                 takeover.waiting.insert(partition);
             }
         }
-        let (here, directory) = (self.config.node, self.agent.directory());
+        let here = self.config.node;
+        let directory = self.agent.directory();
         let is_ours = |partition: &PartitionId| {
             directory.assignment(*partition).is_some_and(|(server, _)| server == here)
         };

@@ -54,7 +54,8 @@ impl Body {
     }
 
     fn measure(&self, now: Time) -> Measurements {
-        let (directory, time) = (self.agent.directory(), self.links.time(now));
+        let directory = self.agent.directory();
+        let time = self.links.time(now);
         let served = self.partitions.iter();
         let served = served.map(|(partition, server)| {
             let listed = directory.listed_consumers(*partition, self.config.archives);

@@ -82,7 +82,8 @@ impl Body {
 
     /// Chooses the best voters among the known nodes.
     pub(super) fn arrange_quorum(&mut self, cx: &mut Context<'_>) {
-        let (may_move, removed) = (self.may_move_record(), self.removed_keepers());
+        let may_move = self.may_move_record();
+        let removed = self.removed_keepers();
         let directory = self.agent.directory().clone();
         self.with_quorum(cx, |quorum, cx, out| {
             if let Some(voters) = directory.council() {
@@ -105,8 +106,8 @@ impl Body {
     /// The voters that an operator has removed for good. Metadata that is not read yet tells of none.
     pub(super) fn removed_keepers(&self) -> BTreeSet<NodeId> {
         let directory = self.agent.directory();
-        let (voters, known) =
-            (directory.council().filter(|_| self.agent.is_synced()), directory.known_nodes());
+        let voters = directory.council().filter(|_| self.agent.is_synced());
+        let known = directory.known_nodes();
         let keepers =
             voters.into_iter().flat_map(|voters| &voters.members).map(|voter| voter.member.node);
         keepers.filter(|node| !known.contains(node)).collect()
@@ -231,7 +232,8 @@ impl Body {
 
     /// Where this node listens, and who the voters are, if it knows.
     pub(super) fn introduction(&self) -> Message {
-        let (node, address) = (self.config.node, self.config.address.clone());
+        let node = self.config.node;
+        let address = self.config.address.clone();
         Message::Council { node, address, seats: self.quorum.seats().cloned() }
     }
 

@@ -384,13 +384,15 @@ impl Body {
                 Alarm::Links => self.with_links(|links, events| links.on_timer(cx, events)),
                 Alarm::MetadataQuorum => self.on_quorum_timer(cx),
                 Alarm::Agent => {
-                    let (mut out, mut events) = (Vec::new(), Vec::new());
+                    let mut out = Vec::new();
+                    let mut events = Vec::new();
                     self.agent.on_timer(cx, &mut out, &mut events);
                     self.tell_coordinator(cx, out);
                     self.hear_agent(events);
                 }
                 Alarm::Storage => {
-                    let (is_current, mut replies) = (self.agent.is_current(cx.now), Vec::new());
+                    let is_current = self.agent.is_current(cx.now);
+                    let mut replies = Vec::new();
                     self.storage.on_timer(cx, &mut replies);
                     self.storage.empty_departed(cx, is_current, &mut replies);
                     self.answer(cx, replies);

@@ -35,7 +35,8 @@ impl Body {
 
     /// Whether this node's retention would trim records of the partition that a search for a name needs.
     pub(super) fn are_names_at_risk(&self, partition: PartitionId) -> bool {
-        let (directory, log) = (self.agent.directory(), partition.log());
+        let directory = self.agent.directory();
+        let log = partition.log();
         let own = self.config.partition.retention;
         let retention = directory.logs().get(log).map_or(own, |log| own.of_log(&log.settings));
         let trims = retention != RetentionConfig::default() || self.share_bytes.is_some();

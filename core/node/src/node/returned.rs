@@ -99,7 +99,8 @@ impl Body {
 
     /// The cluster changed.
     pub(super) fn watch_returned(&mut self) {
-        let (directory, here) = (self.agent.directory(), self.config.node);
+        let directory = self.agent.directory();
+        let here = self.config.node;
         if directory.cluster().is_none() || !self.config.roles.storage {
             return;
         }

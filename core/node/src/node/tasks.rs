@@ -77,7 +77,8 @@ impl Body {
             if std::mem::take(&mut self.is_directory_stale) {
                 self.on_directory(cx);
             }
-            let (mut out, mut events) = (Vec::new(), Vec::new());
+            let mut out = Vec::new();
+            let mut events = Vec::new();
             self.agent.settle(cx, &mut out, &mut events);
             self.tell_coordinator(cx, out);
             self.hear_agent(events);

@@ -57,7 +57,8 @@ pub fn effect_text(effect: &Effect) -> String {
         Effect::Close { conn, reason } => format!("close {}: {reason}", connection(*conn)),
         Effect::Append { entry, ticket } => {
             let partition = entry.head.partition().map(|partition| format!("{partition} "));
-            let (partition, text) = (partition.unwrap_or_default(), entry_text(&entry.head));
+            let partition = partition.unwrap_or_default();
+            let text = entry_text(&entry.head);
             format!("append entry {}: {partition}{text}{}", ticket.0, bytes_text(entry.body.len()))
         }
         Effect::Read { ticket, places } => {
@@ -150,7 +151,8 @@ fn report_text(report: &Report) -> String {
     };
     let partition = report.partition.map(|partition| format!(" of {partition}"));
     let peer = report.peer.map(|peer| format!(" about {peer}"));
-    let (partition, peer) = (partition.unwrap_or_default(), peer.unwrap_or_default());
+    let partition = partition.unwrap_or_default();
+    let peer = peer.unwrap_or_default();
     format!("{level}{partition}{peer}: {}", report.text)
 }
 

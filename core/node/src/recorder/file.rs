@@ -227,7 +227,9 @@ impl<'a> Parts<'a> {
         let Some((mut header, rest)) = self.rest.split_at_checked(PART_HEADER_BYTES) else {
             return Err(truncated);
         };
-        let (kind, length, crc) = (header.get_u8(), header.get_u64_le(), header.get_u32_le());
+        let kind = header.get_u8();
+        let length = header.get_u64_le();
+        let crc = header.get_u32_le();
         let length = usize::try_from(length).ok();
         let Some((body, rest)) = length.and_then(|length| rest.split_at_checked(length)) else {
             return Err(truncated);

@@ -82,7 +82,8 @@ mod tests {
         let mut expected = Vec::new();
         for (number, input) in [Input::Timer, Input::Shutdown, Input::EndOfTurn].iter().enumerate()
         {
-            let (now, effects) = (Time(number as u64), Fingerprint::of(&number));
+            let now = Time(number as u64);
+            let effects = Fingerprint::of(&number);
             generation.push(now, input);
             let recorded = Recorded { now, input: input.clone(), effects: None };
             let unfinished = generation.encoded().last().unwrap();

@@ -97,7 +97,8 @@ impl Replay {
 
     fn step(&mut self, recorded: Recorded) -> Step {
         let Recorded { now, input, effects: expected } = recorded;
-        let (number, mut effects) = (self.number, Vec::new());
+        let number = self.number;
+        let mut effects = Vec::new();
         self.number += 1;
         self.node.step(now, input.clone(), &mut effects);
         let verdict = match expected {

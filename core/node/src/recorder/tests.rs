@@ -231,7 +231,9 @@ fn tokens_are_not_recorded_and_the_node_behaves_as_without_a_recorder() {
         let mut host = Host::new(generation_bytes);
         let mut rules = waltz_protocol::access::AccessConfig::default();
         rules.allow(Bearer::Token(TokenHash::of("sesame-valid")), Role::Admin);
-        let (oldest, newest, who) = (Version::OLDEST, Version::NEWEST, Who::Client(ClientId(5)));
+        let oldest = Version::OLDEST;
+        let newest = Version::NEWEST;
+        let who = Who::Client(ClientId(5));
         let hello = Message::Hello(Hello { oldest, newest, cluster: None, who });
         let token =
             |token: &str| Message::Client(ClientRequest::Authenticate { token: token.into() });
@@ -252,7 +254,8 @@ fn tokens_are_not_recorded_and_the_node_behaves_as_without_a_recorder() {
         }
         let mut unrecorded = host.node.clone();
         for input in inputs {
-            let (mut effects, mut expected) = (Vec::new(), Vec::new());
+            let mut effects = Vec::new();
+            let mut expected = Vec::new();
             unrecorded.step(host.now, input.clone(), &mut expected);
             host.recorder.step(&mut host.node, host.now, input, &mut effects);
             assert_eq!(effects, expected);

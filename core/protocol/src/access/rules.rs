@@ -303,7 +303,8 @@ mod tests {
     #[test]
     fn a_role_in_some_logs_is_none_in_others() {
         let mut access = rules(&[(Bearer::Name("all".into()), Role::Reader)]);
-        let (token, all) = (TokenHash::of("secret"), ["all"].into_iter().collect::<Identity>());
+        let token = TokenHash::of("secret");
+        let all = ["all"].into_iter().collect::<Identity>();
         let payments: LogPattern = "payments.*".parse().unwrap();
         for bearer in [Bearer::Token(token), Bearer::Name("all".into())] {
             access.allow_in(payments.clone(), bearer, Role::Writer).unwrap();

@@ -500,8 +500,10 @@ mod tests {
 
     #[test]
     fn logs_that_are_made_later_are_kept_as_well() {
-        let (mut holds, made) = (RetentionHolds::default(), LogId(9));
-        let (consumer, archive) = ("archive".to_owned(), ArchiveId(7));
+        let mut holds = RetentionHolds::default();
+        let made = LogId(9);
+        let consumer = "archive".to_owned();
+        let archive = ArchiveId(7);
         let change = HoldsChange::ArchiveNewLogs { consumer, archive };
         holds.change(&change).expect("it is the first");
         assert!(holds.keep_all(made, |_| false) && !holds.keep_all(made, |_| true));
@@ -517,11 +519,14 @@ mod tests {
     fn the_claim_of_a_command_never_becomes_that_of_the_nodes() {
         let mut holds = RetentionHolds::default();
         for (name, id) in [(ARCHIVE_HOLD, 7), (ARCHIVE_CONSUMER, 8)] {
-            let (consumer, archive) = (name.to_owned(), ArchiveId(id));
+            let consumer = name.to_owned();
+            let archive = ArchiveId(id);
             holds.change(&HoldsChange::ArchiveNewLogs { consumer, archive }).expect("it is new");
         }
         for name in [ARCHIVE_HOLD, ARCHIVE_CONSUMER] {
-            let (log, consumer, is_registered) = (LOG, name.to_owned(), false);
+            let log = LOG;
+            let consumer = name.to_owned();
+            let is_registered = false;
             holds
                 .change(&HoldsChange::NoArchive { log, consumer, is_registered })
                 .expect("it can be");

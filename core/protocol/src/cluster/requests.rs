@@ -364,7 +364,8 @@ mod tests {
             let change = HoldsChange::Archive { log, consumer: "archive".to_owned(), terms: hold };
             OperatorRequest::ChangeTerms { change }
         };
-        let (own, other) = (LogId(2), LogId(3));
+        let own = LogId(2);
+        let other = LogId(3);
         assert_eq!(archived(other).within(Scope::Log(own)), archived(own));
         assert_eq!(archived(other).within(Scope::default()), archived(LogId::DEFAULT));
         assert_eq!(archived(other).within(Scope::All), archived(other));

@@ -54,7 +54,8 @@ impl Listing {
         let mut objects: Vec<_> = objects.into_iter().collect();
         objects.sort_unstable_by_key(|object| (object.first, Reverse(object.last)));
         objects.dedup();
-        let (mut needed, mut spare) = (Vec::<IdRange>::new(), Vec::new());
+        let mut needed = Vec::<IdRange>::new();
+        let mut spare = Vec::new();
         for object in objects {
             match needed.last() {
                 Some(around) if object.last <= around.last => spare.push((object, *around)),
@@ -96,7 +97,8 @@ impl Listing {
         if let Some((pair, _)) = overlapping.find(|(_, two)| two[0] + two[1] <= MAX_MERGED_BYTES) {
             return pair;
         }
-        let (mut joined, mut total) = (0, 0);
+        let mut joined = 0;
+        let mut total = 0;
         for (count, bytes) in (1..).zip(newest) {
             let objects = &known[known.len() - count..];
             let has_hole = objects.get(1).is_some_and(|next| next.first > objects[0].last.next());
@@ -158,8 +160,11 @@ mod tests {
 
     #[test]
     fn a_year_of_an_object_a_minute_leaves_few_objects_and_writes_each_record_a_few_times() {
-        let (sizes, minutes) = (ObjectSizes { bytes: 1 << 17, joined: 16 }, 365 * 24 * 60);
-        let (mut objects, mut written, mut most) = (BTreeSet::new(), 0, 0);
+        let sizes = ObjectSizes { bytes: 1 << 17, joined: 16 };
+        let minutes = 365 * 24 * 60;
+        let mut objects = BTreeSet::new();
+        let mut written = 0;
+        let mut most = 0;
         for id in 0..minutes {
             objects.insert((id, id));
             written += compact(&mut objects, sizes);

@@ -57,12 +57,15 @@ impl Forks {
 
     /// The names of a partition's log that is of this fork.
     pub fn lineage(&self, creation: CreationId, fork: Fork) -> Lineage {
-        let (mut former, mut current, mut shared) = (Vec::new(), fork, None);
+        let mut former = Vec::new();
+        let mut current = fork;
+        let mut shared = None;
         // Forks only grow, so this ends.
         while let Some(point) = self.0.iter().find(|one| one.to == current && one.from < one.to) {
             let at = shared.map_or(point.at, |shared| point.at.min(shared));
             former.push((creation.forked(point.from), at));
-            (current, shared) = (point.from, Some(at));
+            current = point.from;
+            shared = Some(at);
         }
         Lineage { log: creation.forked(fork), former }
     }
@@ -215,7 +218,8 @@ mod tests {
     #[test]
     fn a_copy_is_its_original_up_to_where_it_ended_or_has_forked() {
         let original = forks(&[(0, 3, 4)]).lineage(CREATION, Fork(3));
-        let (copy, copied) = (CreationId(99), original.log());
+        let copy = CreationId(99);
+        let copied = original.log();
         let mut descent = Descent { original, start: Mark::NONE, end: None };
         let own = Lineage::unforked(copy);
         assert_eq!(descent.lineage(copy, own.clone()), own, "it is not complete");

@@ -208,7 +208,8 @@ impl LogSummary {
 
     /// The log as it was at its start: what a replica starts over from.
     pub fn base(&self) -> Self {
-        let (start, last) = (self.start, self.start);
+        let start = self.start;
+        let last = self.start;
         let wrote = self.sessions.first().filter(|_| start > Mark::NONE);
         let sets = self.sets.first().into_iter().cloned().collect();
         Self { start, sessions: wrote.into_iter().copied().collect(), sets, last }

@@ -79,7 +79,8 @@ mod tests {
     /// What is found among records with these times, and how many were looked at.
     fn find(times: &[Option<u64>], before: u64) -> (u64, usize) {
         let end = Mark::before(TransactionId(times.len() as u64));
-        let (mut search, mut looks) = (TimeSearch::new(WallTime(before), Mark::NONE, end), 0);
+        let mut search = TimeSearch::new(WallTime(before), Mark::NONE, end);
+        let mut looks = 0;
         while let Some(id) = search.next() {
             looks += 1;
             search.saw(id, times[id.0 as usize].map(WallTime));

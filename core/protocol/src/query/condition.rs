@@ -37,7 +37,8 @@ impl Condition {
             }
             let (digits, rest) = text.split_at_checked(DIGITS)?;
             text = rest;
-            let (alternative, hash) = (alternatives.last_mut()?, u64::from_str_radix(digits, 16));
+            let alternative = alternatives.last_mut()?;
+            let hash = u64::from_str_radix(digits, 16);
             match kind {
                 "e" => alternative.events.push(LockId(hash.ok()?)),
                 "l" => alternative.locks.push(LockId(hash.ok()?)),

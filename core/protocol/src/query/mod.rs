@@ -28,7 +28,8 @@ const NAME_BYTES: usize = 256 << 10;
 /// use waltz_protocol::locks::PartitionLocalLock;
 /// use waltz_protocol::query::Query;
 ///
-/// let (course, student) = (PartitionLocalLock::new("course", 7), PartitionLocalLock::new("student", 12));
+/// let course = PartitionLocalLock::new("course", 7);
+/// let student = PartitionLocalLock::new("student", 12);
 /// let capacity = Query::new().event("defined").event("resized").lock(course);
 /// let subscribed = Query::new().event("subscribed").lock(course).lock(student);
 /// assert_eq!(capacity.or(subscribed).alternatives().len(), 2);

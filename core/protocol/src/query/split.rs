@@ -27,7 +27,8 @@ impl Query {
     /// query matches, and possibly more.
     #[doc(hidden)]
     pub fn requests(&self) -> Vec<Self> {
-        let (mut requests, mut last) = (Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut last = Vec::new();
         for alternative in self.alternatives.iter().flat_map(widened) {
             last.push(alternative);
             if !fits(&last) {

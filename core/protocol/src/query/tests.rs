@@ -25,7 +25,8 @@ fn the_longest_search_needs_no_role() {
     let query = query.event("e".repeat(2048));
     assert_eq!(query.check_request(), Ok(()));
     assert!(query.clone().event("").check_request().is_err());
-    let (partition, search) = (PartitionId(u32::MAX), Search::new(query));
+    let partition = PartitionId(u32::MAX);
+    let search = Search::new(query);
     let message = Message::Client(ClientRequest::Search { partition, call: u64::MAX, search });
     assert!(message.framed(Bytes::new()).unwrap().payload.is_empty(), "it is no long message");
 }

@@ -104,7 +104,8 @@ impl OpenBundle {
             return false;
         }
         write(&self.last, head, body, out);
-        (self.count, self.last) = (self.count + 1, *head);
+        self.count = self.count + 1;
+        self.last = *head;
         true
     }
 
@@ -137,7 +138,8 @@ fn write(before: &RecordHead, head: &RecordHead, body: Body<'_>, out: &mut Bytes
     }
     if head.computed_at != before.computed_at {
         told |= COMPUTED;
-        let (now, then) = (head.computed_at.count(), before.computed_at.count());
+        let now = head.computed_at.count();
+        let then = before.computed_at.count();
         varint::write(&mut left, varint::zigzag(now.wrapping_sub(then) as i64));
     }
     if let Some(time) = head.time.filter(|_| head.time != before.time) {
@@ -191,7 +193,8 @@ impl<'a> Bundled<'a> {
             let need = ((said & !IS_BUNDLE) as usize).max(HEAD_BYTES);
             return Err(RecordError::Short { have: buffer.len(), need });
         };
-        let (found, computed) = (u32_at(buffer, 4), crc32c(&buffer[8..length]));
+        let found = u32_at(buffer, 4);
+        let computed = crc32c(&buffer[8..length]);
         if found != computed {
             return Err(RecordError::Checksum { found, computed });
         }
@@ -220,7 +223,8 @@ impl<'a> Bundled<'a> {
             }
             _ => return None,
         };
-        let ((body, rest), left) = (rest.split_at_checked(length)?, self.left.checked_sub(1)?);
+        let (body, rest) = rest.split_at_checked(length)?;
+        let left = self.left.checked_sub(1)?;
         let head = RecordHead {
             id: TransactionId(self.last.id.0.wrapping_add(1)),
             req_id: following(&self.last.req_id),
@@ -228,8 +232,10 @@ impl<'a> Bundled<'a> {
             labels_bytes: 0,
             ..self.last
         };
-        (self.last.id, self.last.req_id.sequence) = (head.id, head.req_id.sequence);
-        (self.rest, self.left) = (rest, left);
+        self.last.id = head.id;
+        self.last.req_id.sequence = head.req_id.sequence;
+        self.rest = rest;
+        self.left = left;
         Some(RecordView::new(head, body))
     }
 
@@ -262,13 +268,15 @@ impl<'a> Bundled<'a> {
                 labels.encoded_bytes() as u32
             }
         };
-        (self.rest, self.left) = (rest, self.left - 1);
+        self.rest = rest;
+        self.left = self.left - 1;
         Ok(Some(RecordView::new(self.last, body)))
     }
 
     /// Takes in what the next record tells before its body: what that is, and how long the body is.
     fn read_head(&mut self) -> Option<(u8, usize)> {
-        let (rest, last) = (&mut self.rest, &mut self.last);
+        let rest = &mut self.rest;
+        let last = &mut self.last;
         let told = *rest.split_off_first()?;
         last.id = TransactionId(last.id.0.wrapping_add(1));
         last.req_id = match told & CALLER {

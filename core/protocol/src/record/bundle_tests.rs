@@ -43,7 +43,8 @@ fn records() -> Vec<(RecordHead, Vec<u8>)> {
     push(&mut head, b"another", |head| head.req_id.client = ClientId(0));
     push(&mut head, &[7; 32], |head| head.locks = [1, 0, 3]);
     push(&mut head, b"\x0b\0\0\0\0\0\0\0\x03\0\0\0EURten", |head| {
-        (head.locks, head.labels_bytes) = ([0; 3], 15);
+        head.locks = [0; 3];
+        head.labels_bytes = 15;
     });
     push(&mut head, &[8; 5000], |head| head.labels_bytes = 0);
     push(&mut head, b"untimed", |head| head.time = None);
@@ -87,7 +88,8 @@ fn records_come_out_of_bundles_as_they_went_in() {
 
 #[test]
 fn both_encodings_say_and_count_the_same() {
-    let (plain, bundled) = (run(Encoding::Plain), run(Encoding::Bundled));
+    let plain = run(Encoding::Plain);
+    let bundled = run(Encoding::Bundled);
     assert!(plain.records().eq(bundled.records()));
     assert_eq!(plain.bytes.len(), plain.plain_bytes());
     assert_eq!(plain.plain_bytes(), bundled.plain_bytes());
@@ -145,17 +147,20 @@ fn the_longest_head_has_room() {
 
 #[test]
 fn any_part_of_a_run_is_a_run() {
-    let (whole, plain) = (run(Encoding::Bundled), run(Encoding::Plain));
+    let whole = run(Encoding::Bundled);
+    let plain = run(Encoding::Plain);
     for from in FIRST.0..whole.last().count() {
         for to in from + 1..=whole.last().count() {
-            let (from, to) = (TransactionId(from), Mark::before(TransactionId(to)));
+            let from = TransactionId(from);
+            let to = Mark::before(TransactionId(to));
             let part = whole.slice(from, to).expect("there are records between them");
             assert_eq!(verified(&part), Ok(part.clone()));
             assert_eq!((part.first, part.last()), (from, to));
             let expected = plain.slice(from, to).expect("there are records between them");
             assert!(part.records().eq(expected.records()));
             for max_bytes in [1, 150, 1200, 5000] {
-                let (part, expected) = (part.prefix(max_bytes), expected.prefix(max_bytes));
+                let part = part.prefix(max_bytes);
+                let expected = expected.prefix(max_bytes);
                 assert_eq!(verified(&part), Ok(part.clone()));
                 assert_eq!(
                     (part.count, part.plain_bytes()),
@@ -169,7 +174,9 @@ fn any_part_of_a_run_is_a_run() {
 #[test]
 fn whole_bundles_are_cut_off_without_a_copy() {
     let run = run(Encoding::Bundled);
-    let (mut at, mut first, mut bundles) = (0, FIRST, 0);
+    let mut at = 0;
+    let mut first = FIRST;
+    let mut bundles = 0;
     while at < run.bytes.len() {
         let part = run.slice(first, run.last()).expect("there is more");
         assert_eq!(part.bytes.as_ptr(), run.bytes[at..].as_ptr());
@@ -261,9 +268,13 @@ fn the_format_is_what_it_was() {
 fn a_record_that_tells_only_its_length_is_like_the_one_before_but_for_locks_and_labels() {
     let mut labelled = Labels::default();
     labelled.set_event("Paid");
-    let (lock, data) = ([(LockKind::Write, LockId(7))], [9; 4096]);
-    let (client, generation, partition) = (ClientId(1), Generation(1), PartitionId(0));
-    let (mut writer, mut expected) = (RunWriter::new(Encoding::Bundled), Vec::new());
+    let lock = [(LockKind::Write, LockId(7))];
+    let data = [9; 4096];
+    let client = ClientId(1);
+    let generation = Generation(1);
+    let partition = PartitionId(0);
+    let mut writer = RunWriter::new(Encoding::Bundled);
+    let mut expected = Vec::new();
     for (id, length) in [5, 0, 127, 128, 3, 4096, 1].into_iter().enumerate() {
         let is_named = id % 4 == 0;
         let record = NewRecord {
@@ -278,7 +289,8 @@ fn a_record_that_tells_only_its_length_is_like_the_one_before_but_for_locks_and_
         expected.push((id as u64, id as u64, 3, usize::from(is_named), is_named, length));
     }
     let said = |one: RecordView<'_>| {
-        let (id, sequence) = (one.id().0, one.req_id().sequence);
+        let id = one.id().0;
+        let sequence = one.req_id().sequence;
         (id, sequence, one.header(), one.lock_count(), one.is_labelled(), one.data().len())
     };
     let bytes = writer.finish_bytes();

@@ -35,10 +35,8 @@ impl Draft {
 
     /// Adds the records of `next` to the group. The last of them takes the place of this record.
     pub fn extend_group(&mut self, mut next: Self) {
-        let (mut preceding, between) = (
-            std::mem::take(&mut self.labels.preceding),
-            std::mem::take(&mut next.labels.preceding),
-        );
+        let mut preceding = std::mem::take(&mut self.labels.preceding);
+        let between = std::mem::take(&mut next.labels.preceding);
         preceding.push(std::mem::replace(self, next));
         preceding.extend(between);
         self.labels.preceding = preceding;

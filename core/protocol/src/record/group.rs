@@ -28,7 +28,8 @@ impl GroupPosition {
     #[inline]
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (index, length) = text.split_once('/')?;
-        let (index, length) = (index.parse().ok()?, length.parse().ok()?);
+        let index = index.parse().ok()?;
+        let length = length.parse().ok()?;
         (index < length).then_some(Self { index, length })
     }
 

@@ -252,9 +252,11 @@ impl<'a> LabelsView<'a> {
     pub(crate) fn parse(bytes: &'a [u8]) -> Option<Self> {
         let (length, rest) = bytes.split_first_chunk::<LENGTH_BYTES>()?;
         let labels = Self(rest.get(..u32::from_le_bytes(*length) as usize)?);
-        let (mut rest, mut last) = (labels.0, None);
+        let mut rest = labels.0;
+        let mut last = None;
         while !rest.is_empty() {
-            let (name, text) = (take(&mut rest)?, take(&mut rest)?);
+            let name = take(&mut rest)?;
+            let text = take(&mut rest)?;
             if !is_text(name) || !is_text(text) || last.replace(name) >= Some(name) {
                 return None;
             }

@@ -372,7 +372,8 @@ pub fn without_digests_and_groups(records: Bytes) -> (Bytes, usize) {
         return (records, 0);
     }
     let former_bytes = all().map(|record| record.plain_bytes()).sum();
-    let (mut bytes, mut before_data) = (BytesMut::with_capacity(former_bytes), BytesMut::new());
+    let mut bytes = BytesMut::with_capacity(former_bytes);
+    let mut before_data = BytesMut::new();
     for record in all() {
         let labels = Labels::from(record.labels()).without_digests();
         before_data.clear();

@@ -61,7 +61,8 @@ pub(super) fn parse(buffer: &[u8]) -> Result<(RecordView<'_>, &[u8]), RecordErro
         return Err(RecordError::Short { have: buffer.len(), need: length.max(HEADER_BYTES) });
     }
     let (bytes, rest) = buffer.split_at(length);
-    let (found, computed) = (u32_at(bytes, 4), crc32c(&bytes[8..]));
+    let found = u32_at(bytes, 4);
+    let computed = crc32c(&bytes[8..]);
     if found != computed {
         return Err(RecordError::Checksum { found, computed });
     }
@@ -145,7 +146,8 @@ impl NewRecord<'_> {
     /// [`RecordError::TooLong`] or [`RecordError::Locks`] when it is over a limit; `out` is
     /// untouched then.
     pub fn encode(&self, limits: &Limits, out: &mut BytesMut) -> Result<(), RecordError> {
-        let (head, mut before_data) = (self.head(limits)?, BytesMut::new());
+        let head = self.head(limits)?;
+        let mut before_data = BytesMut::new();
         self.encode_before_data(&mut before_data);
         write(&head, [&before_data, self.data], out);
         Ok(())

@@ -39,7 +39,9 @@ impl Run {
         count: u32,
         bytes: Bytes,
     ) -> Result<Self, RecordError> {
-        let (mut held, mut plain_bytes, mut labels) = (0, 0, LabelsView::default());
+        let mut held = 0;
+        let mut plain_bytes = 0;
+        let mut labels = LabelsView::default();
         for record in parse(&bytes) {
             let record = record?;
             let expected = TransactionId(first.0.wrapping_add(u64::from(held)));
@@ -102,14 +104,16 @@ impl Run {
     /// Like [`Self::slice`], but only as many records as fit in `max_bytes` when plain. It takes at least one record,
     /// and exceeds `max_bytes` to complete a group.
     pub fn part(&self, from: TransactionId, to: Mark, max_bytes: usize) -> Option<Self> {
-        let (first, last) = (self.first.max(from), self.last().min(to));
+        let first = self.first.max(from);
+        let last = self.last().min(to);
         if last.next() <= first {
             return None;
         }
         if first == self.first && last == self.last() && self.plain_bytes <= max_bytes {
             return Some(self.clone());
         }
-        let (mut start, mut rest) = (0, self.first);
+        let mut start = 0;
+        let mut rest = self.first;
         // What comes before is passed over, a bundle at once.
         loop {
             let (length, count) = extent(&self.bytes[start..]);
@@ -117,10 +121,12 @@ impl Run {
             if next > first {
                 break;
             }
-            (start, rest) = (start + length, next);
+            start = start + length;
+            rest = next;
         }
         let records = || {
-            let (mut bytes, mut is_first) = (0, true);
+            let mut bytes = 0;
+            let mut is_first = true;
             let records = Records::of_verified(&self.bytes[start..]);
             let records = records.skip((first.0 - rest.0) as usize);
             records.take((last.next().0 - first.0) as usize).take_while(move |record| {
@@ -129,13 +135,15 @@ impl Run {
             })
         };
         let (count, plain_bytes, unfinished) = measure(records());
-        let (mut end, mut left) = (start, count);
+        let mut end = start;
+        let mut left = count;
         while first == rest && left > 0 {
             let (length, count) = extent(&self.bytes[end..]);
             if count > left {
                 break;
             }
-            (end, left) = (end + length, left - count);
+            end = end + length;
+            left = left - count;
         }
         if first == rest && left == 0 {
             let bytes = self.bytes.slice(start..end);
@@ -180,7 +188,9 @@ impl Run {
 
 /// Returns `count`, `plain_bytes` and `unfinished` of the run of these records.
 fn measure<'a>(records: impl Iterator<Item = RecordView<'a>>) -> (u32, usize, u32) {
-    let (mut count, mut plain_bytes, mut labels) = (0, 0, LabelsView::default());
+    let mut count = 0;
+    let mut plain_bytes = 0;
+    let mut labels = LabelsView::default();
     for record in records {
         (count, plain_bytes, labels) =
             (count + 1, plain_bytes + record.plain_bytes(), record.labels());
@@ -210,7 +220,8 @@ pub fn said_extent(bytes: &[u8]) -> Option<(usize, u32)> {
 pub fn said_count(mut bytes: &[u8]) -> usize {
     let mut records = 0;
     while let Some((length, count)) = said_extent(bytes) {
-        (bytes, records) = (&bytes[length..], records + count as usize);
+        bytes = &bytes[length..];
+        records = records + count as usize;
     }
     records
 }
@@ -254,7 +265,8 @@ impl<'a> Iterator for Parsed<'a> {
         }
         let record = self.next_unlike();
         if record.is_err() {
-            (self.rest, self.bundled) = (&[], Bundled::NONE);
+            self.rest = &[];
+            self.bundled = Bundled::NONE;
         }
         record.transpose()
     }

@@ -19,9 +19,12 @@ fn labels() -> Labels {
 }
 
 fn encoded(labels: &Labels) -> BytesMut {
-    let (client, generation, partition) = (ClientId(1), Generation(2), PartitionId(3));
+    let client = ClientId(1);
+    let generation = Generation(2);
+    let partition = PartitionId(3);
     let req_id = ReqId { client, generation, partition, sequence: 4 };
-    let (header, computed_at) = (5, Mark::NONE);
+    let header = 5;
+    let computed_at = Mark::NONE;
     let new = NewRecord { req_id, header, computed_at, locks: &LOCKS, labels, data: b"ten" };
     let mut record = BytesMut::new();
     new.encode(&Limits::default(), &mut record).expect("it is small");

@@ -44,7 +44,9 @@ pub struct RunWriter {
 impl RunWriter {
     /// A run of records that are encoded like this.
     pub fn new(encoding: Encoding) -> Self {
-        let (bytes, before_data, next) = (BytesMut::new(), BytesMut::new(), TransactionId(0));
+        let bytes = BytesMut::new();
+        let before_data = BytesMut::new();
+        let next = TransactionId(0);
         Self {
             encoding,
             bytes,
@@ -111,7 +113,8 @@ impl RunWriter {
     fn write(&mut self, head: &RecordHead, body: Body<'_>) {
         let body_bytes = body.map(<[u8]>::len).iter().sum();
         let plain_bytes = head.plain_bytes(body_bytes);
-        (self.next, self.count) = (head.id.next(), self.count + 1);
+        self.next = head.id.next();
+        self.count = self.count + 1;
         self.plain_bytes += plain_bytes;
         self.unfinished = RecordView::new(*head, body[0]).position().unfinished();
         let is_bundled = self.encoding == Encoding::Bundled && body_bytes <= LONGEST_BODY;
@@ -142,7 +145,9 @@ impl RunWriter {
 
     /// The run, unless it has no records. What comes next begins another one.
     pub fn finish(&mut self, session: SessionId) -> Option<Run> {
-        let (count, plain_bytes, bytes) = (self.count, self.plain_bytes, self.finish_bytes());
+        let count = self.count;
+        let plain_bytes = self.plain_bytes;
+        let bytes = self.finish_bytes();
         let first = TransactionId(self.next.0 - u64::from(count));
         (count > 0).then_some(Run {
             session,
@@ -157,7 +162,8 @@ impl RunWriter {
     /// The same of records that belong to no session: only their bytes.
     pub fn finish_bytes(&mut self) -> Bytes {
         self.end_bundle();
-        (self.count, self.plain_bytes) = (0, 0);
+        self.count = 0;
+        self.plain_bytes = 0;
         self.bytes.split().freeze()
     }
 }

@@ -32,7 +32,8 @@ const UNITS: [(&[&str], f64); 10] = [
 /// # Errors
 /// When it is none.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let (mut seconds, mut rest) = (0.0, text.trim());
+    let mut seconds = 0.0;
+    let mut rest = text.trim();
     loop {
         let (number, after) = split(rest, char::is_alphabetic);
         let (unit, after) = split(after, |letter| !letter.is_alphabetic());
@@ -66,7 +67,8 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 /// }
 /// ```
 pub fn format_duration(duration: Duration) -> String {
-    let (mut text, mut rest) = (String::new(), duration.as_nanos());
+    let mut text = String::new();
+    let mut rest = duration.as_nanos();
     for (names, seconds) in UNITS.iter().rev().skip_while(|(names, _)| names[0] != "d") {
         let unit = Duration::from_secs_f64(*seconds).as_nanos();
         if rest >= unit {

@@ -94,7 +94,8 @@ pub fn escape_json(json: &mut Vec<u8>, start: usize) {
         return;
     }
     for chunk in json.split_off(start).utf8_chunks() {
-        let (text, mut written) = (chunk.valid(), 0);
+        let text = chunk.valid();
+        let mut written = 0;
         for (at, control) in text.char_indices().filter(|(_, character)| is_unescaped(*character)) {
             json.extend_from_slice(&text.as_bytes()[written..at]);
             json.extend_from_slice(format!("\\u{:04x}", u32::from(control)).as_bytes());

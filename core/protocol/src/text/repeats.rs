@@ -137,7 +137,9 @@ mod tests {
     #[test]
     fn what_goes_on_is_told_less_and_less_often_and_every_time_is_counted() {
         let mut repeats = Repeats::default();
-        let (mut said, mut told, mut counted) = (0, Vec::new(), 0);
+        let mut said = 0;
+        let mut told = Vec::new();
+        let mut counted = 0;
         let seconds = 6 * 3600;
         for second in 0..seconds {
             let now = Time::ZERO + Duration::from_secs(second);

@@ -45,7 +45,8 @@ impl fmt::Debug for Frame {
 impl Frame {
     /// The bytes that go before head and payload.
     pub fn header(&self) -> [u8; FRAME_HEADER_BYTES] {
-        let (head, payload) = (self.head.len() as u32, self.payload.len() as u32);
+        let head = self.head.len() as u32;
+        let payload = self.payload.len() as u32;
         let mut header = [0; FRAME_HEADER_BYTES];
         let mut out = &mut header[..];
         out.put_u32_le(head);
@@ -104,7 +105,9 @@ pub fn split_frame(buffer: &mut BytesMut, limits: &Limits) -> Result<Option<Fram
         return Ok(None);
     }
     let mut header = &buffer[..FRAME_HEADER_BYTES];
-    let (head, payload, found) = (header.get_u32_le(), header.get_u32_le(), header.get_u32_le());
+    let head = header.get_u32_le();
+    let payload = header.get_u32_le();
+    let found = header.get_u32_le();
     if head > limits.frame_head {
         return Err(FrameError::Head { length: head, limit: limits.frame_head });
     }
@@ -143,7 +146,8 @@ pub fn split_frame(buffer: &mut BytesMut, limits: &Limits) -> Result<Option<Fram
 /// ```
 pub fn announced_frame_bytes(bytes: &[u8]) -> Option<usize> {
     let mut header = bytes.get(..FRAME_HEADER_BYTES)?;
-    let (head, payload) = (header.get_u32_le() as usize, header.get_u32_le() as usize);
+    let head = header.get_u32_le() as usize;
+    let payload = header.get_u32_le() as usize;
     Some(FRAME_HEADER_BYTES.saturating_add(head).saturating_add(payload))
 }
 

@@ -100,7 +100,8 @@ impl Refusal {
 /// # Errors
 /// [`Refusal::Version`] when there is none.
 pub fn agree(hello: &Hello, newest: Version) -> Result<Version, Refusal> {
-    let (version, oldest) = (hello.newest.min(newest), Version::OLDEST);
+    let version = hello.newest.min(newest);
+    let oldest = Version::OLDEST;
     if version < hello.oldest || version < oldest {
         return Err(Refusal::Version { oldest, newest });
     }
@@ -114,7 +115,8 @@ mod tests {
     #[test]
     fn two_peers_speak_the_newest_version_that_both_know() {
         let agreed = |(oldest, newest), own| {
-            let (oldest, newest) = (Version(oldest), Version(newest));
+            let oldest = Version(oldest);
+            let newest = Version(newest);
             let hello = Hello { oldest, newest, cluster: None, who: Who::Node(NodeId(1)) };
             agree(&hello, Version(own))
         };

@@ -78,7 +78,8 @@ impl NodeRegistration {
     /// Returns the node as an input for replica placement, if it has a disk.
     pub fn placement(&self) -> Option<PlacementStorage> {
         let member = Member { node: self.node, storage: self.storage? };
-        let (locality, drained) = (self.locality.clone(), self.operations.storage_drained);
+        let locality = self.locality.clone();
+        let drained = self.operations.storage_drained;
         Some(PlacementStorage::registered(member, locality, self.live, drained))
     }
 }

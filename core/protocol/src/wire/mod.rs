@@ -201,7 +201,8 @@ impl Message {
     /// When the payload is damaged, or no message.
     pub fn open(self, payload: Bytes) -> Result<(Self, Bytes), MessageError> {
         let Self::Long { checksum: found } = self else { return Ok((self, payload)) };
-        let (bytes, computed) = (payload.len(), crc32c(&payload));
+        let bytes = payload.len();
+        let computed = crc32c(&payload);
         if found != computed {
             return Err(MessageError::Damaged { bytes, found, computed });
         }
@@ -240,7 +241,10 @@ mod tests {
     /// A message of about so many bytes.
     fn long(bytes: usize) -> Message {
         let value = Some(vec![7; bytes].into());
-        let (request, key, expected, lease) = (1, "loads".to_owned(), None, None);
+        let request = 1;
+        let key = "loads".to_owned();
+        let expected = None;
+        let lease = None;
         let set = ToCoordinator::CompareAndSet { request, key, expected, value, lease };
         Message::ToCoordinator(set)
     }
@@ -257,7 +261,8 @@ mod tests {
 
     #[test]
     fn a_short_message_is_a_head() {
-        let (message, payload) = (long(100), Bytes::from_static(b"records"));
+        let message = long(100);
+        let payload = Bytes::from_static(b"records");
         let frame = message.framed(payload.clone()).expect("it is short");
         assert_eq!(frame, message.with(payload.clone()));
         assert_eq!(message.clone().open(payload.clone()), Ok((message, payload)));

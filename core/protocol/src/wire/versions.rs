@@ -264,7 +264,8 @@ mod tests {
             Message::Client(ClientRequest::Consumers { call: 1 }),
             Message::Server(ServerReply::Operated { call: 1, result: Err(refusal) }),
         ];
-        let (agreed, since) = (Version::RELEASED, Version::HISTORY);
+        let agreed = Version::RELEASED;
+        let since = Version::HISTORY;
         for message in new {
             let too_new = Err(MessageError::TooNew { since, agreed });
             assert_eq!(message.clone().within(agreed), too_new);
@@ -276,12 +277,11 @@ mod tests {
 
     #[test]
     fn the_messages_of_version_12_keep_their_bytes_and_reach_no_older_peer() {
-        let (keepers, next_keepers) = ([NodeId(1), NodeId(2)].into(), Some([NodeId(1)].into()));
+        let keepers = [NodeId(1), NodeId(2)].into();
+        let next_keepers = Some([NodeId(1)].into());
         let info = NodeInfo { release: "1".to_owned(), keepers, next_keepers };
-        let (request, reply) = (
-            ClientRequest::Standing { call: 7 },
-            ServerReply::Standing { call: 7, standing: info },
-        );
+        let request = ClientRequest::Standing { call: 7 };
+        let reply = ServerReply::Standing { call: 7, standing: info };
         assert_eq!(postcard::to_stdvec(&request).unwrap(), [18, 7]);
         assert_eq!(postcard::to_stdvec(&reply).unwrap(), [21, 7, 1, b'1', 2, 1, 2, 1, 1, 1]);
         for message in [Message::Client(request), Message::Server(reply)] {
@@ -300,10 +300,13 @@ mod tests {
             order: Order::NewestFirst,
             limit: 9,
         };
-        let (call, upto, reached) = (7, search.upto, TransactionId(1).mark());
+        let call = 7;
+        let upto = search.upto;
+        let reached = TransactionId(1).mark();
         let step = TrendStep { end: WallTime(1), committed: 2, waited: 3, conflicts: 4, lag: 5 };
         let trend = NodeTrend { steps: vec![step], console: Some("c".to_owned()) };
-        let (partition, records) = (PartitionId(6), Bytes::from_static(b"r"));
+        let partition = PartitionId(6);
+        let records = Bytes::from_static(b"r");
         let lineage = Lineage::new(CreationId(8), vec![(CreationId(9), reached)]);
         let lineages =
             Lineages { source: Some(ArchiveId(4)), partitions: vec![(partition, lineage)] };
@@ -344,9 +347,11 @@ mod tests {
         assert_eq!(told(&operated(beyond.clone()), Version::RELEASED), Some(in_words));
         assert_eq!(told(&operated(beyond.clone()), Version::HISTORY), Some(operated(beyond)));
 
-        let (client, log) = (CreationId(1), CreationId(2));
+        let client = CreationId(1);
+        let log = CreationId(2);
         let unmounted = |reason| {
-            let (partition, mount) = (PartitionId(0), MountId(1));
+            let partition = PartitionId(0);
+            let mount = MountId(1);
             Message::Server(ServerReply::Unmounted { partition, mount, reason })
         };
         let forked = unmounted(MountRefusal::Forked { client, log, shared: Mark::NONE });

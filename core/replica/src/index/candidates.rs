@@ -73,7 +73,8 @@ impl<S: TableStore> Table<'_, S> {
             self.name.overlaps(search.after, search.upto),
             "only tables within a search are read"
         );
-        let (after, upto) = (search.after.max(self.name.after), search.upto.min(self.name.upto));
+        let after = search.after.max(self.name.after);
+        let upto = search.upto.min(self.name.upto);
         let mut window = mirror(search.order, after.count()..upto.count());
         let mut all = Matches::none(&window);
         for alternative in Condition::from(&search.query).0 {
@@ -121,7 +122,9 @@ impl<S: TableStore> Table<'_, S> {
         order: Order,
         window: &Range<u64>,
     ) -> Result<Matches, TableError> {
-        let (key, grain, ids) = (term.key(), term.grain(), mirror(order, window.clone()));
+        let key = term.key();
+        let grain = term.grain();
+        let ids = mirror(order, window.clone());
         let postings = self
             .entries(((key, ids.start - ids.start % grain), (key, ids.end - 1)), order, POSTINGS)
             .await?;

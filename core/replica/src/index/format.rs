@@ -150,7 +150,8 @@ impl Directory {
     pub(super) fn encode(blocks: &[Pointer], keys: &[u64]) -> Vec<u8> {
         let mut out = (blocks.len() as u32).to_le_bytes().to_vec();
         blocks.iter().for_each(|block| block.encode(&mut out));
-        let (begin, length) = (out.len(), (keys.len() * FILTER_BITS_PER_KEY).div_ceil(8));
+        let begin = out.len();
+        let length = (keys.len() * FILTER_BITS_PER_KEY).div_ceil(8);
         out.resize(begin + length, 0);
         for key in keys {
             probes(*key, length).for_each(|(byte, bit)| out[begin + byte] |= bit);
@@ -207,7 +208,8 @@ pub(super) fn decode_block(
     mut visit: impl FnMut(TableEntry) -> bool,
 ) -> Result<(), TableError> {
     let base = table.after.count();
-    let (mut key, mut value) = (0_u64, base);
+    let mut key = 0_u64;
+    let mut value = base;
     while !block.is_empty() {
         let Some((step, difference)) = varint::read(&mut block).zip(varint::read(&mut block))
         else {

@@ -17,8 +17,8 @@ pub async fn merge(
     tables: &[TableName],
     geometry: Geometry,
 ) -> Result<(), TableError> {
-    let (mut writer, mut inputs) =
-        (TableWriter::new(TableName::merged(tables), geometry), Vec::new());
+    let mut writer = TableWriter::new(TableName::merged(tables), geometry);
+    let mut inputs = Vec::new();
     for &table in tables {
         let root = decode_root(table, &store.read(table.root(), None).await?)?;
         inputs.push(Input {
@@ -76,7 +76,9 @@ impl Input {
     }
 
     fn decode(&mut self, directory: Pointer) -> Result<(), TableError> {
-        let (table, file, mut ascends) = (self.table, &self.file.1, true);
+        let table = self.table;
+        let file = &self.file.1;
+        let mut ascends = true;
         for block in Directory::decode(table, directory.verify(table, file, 0)?)?.blocks.iter() {
             decode_block(table, &block.verify(table, file, 0)?, |entry| {
                 self.entries.push_back(entry);

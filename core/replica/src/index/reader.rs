@@ -43,8 +43,10 @@ impl<'a, S: TableStore> Table<'a, S> {
             .chunk_by(|one, next| one.file == next.file && one.range().end == next.range().start)
             .collect();
         for directories in files {
-            let (first, last) = (directories[0], directories[directories.len() - 1]);
-            let (Range { start, .. }, Range { end, .. }) = (first.range(), last.range());
+            let first = directories[0];
+            let last = directories[directories.len() - 1];
+            let Range { start, .. } = first.range();
+            let Range { end, .. } = last.range();
             let keys: Vec<_> = directories.iter().map(|one| self.key(one)).collect();
             if self.store.with_cache(|cache| {
                 !cache.has_room_for(end - start) || keys.iter().all(|key| cache.get(key).is_some())
@@ -74,7 +76,8 @@ impl<'a, S: TableStore> Table<'a, S> {
             Order::OldestFirst => pointers.get(indexes.next()?),
             Order::NewestFirst => pointers.get(indexes.next_back()?),
         };
-        let (mut found, mut directories) = (Vec::new(), self.root.between(low, high));
+        let mut found = Vec::new();
+        let mut directories = self.root.between(low, high);
         while let Some(directory) = next(&self.root, &mut directories) {
             let directory = Directory::decode(self.name, self.load(directory).await?)?;
             if low.0 == high.0 && !directory.may_have(low.0) {

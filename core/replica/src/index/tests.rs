@@ -27,7 +27,8 @@ fn store(files: &mut MemoryFiles, ids: Range<u64>, locks: &[u64], geometry: Geom
             .filter(move |id| id % lock == 0)
             .map(move |id| (Term::Changed(LockId(lock)).key(), id))
     };
-    let (table, entries) = (name(ids.clone()), locks.iter().flat_map(of_lock).collect());
+    let table = name(ids.clone());
+    let entries = locks.iter().flat_map(of_lock).collect();
     let event = IndexWorker::default().run(IndexJob::Write { table, geometry, entries }, files);
     assert_eq!(event, Some(IndexEvent::Written { table, result: Ok(()) }));
     table
@@ -50,7 +51,8 @@ fn candidates(
     order: Order,
 ) -> Result<(BTreeSet<u64>, u64), TableError> {
     let mut search = Search { after: table.after, upto: table.upto, order, ..Search::new(query) };
-    let (mut ids, mut number) = (BTreeSet::new(), 0);
+    let mut ids = BTreeSet::new();
+    let mut number = 0;
     while !search.is_over() {
         let job = IndexJob::Lookup {
             number,
@@ -128,7 +130,10 @@ fn a_renamed_table_is_refused_and_an_incomplete_one_is_removed() {
 
 #[test]
 fn a_billion_transactions_have_few_tables_and_few_rewrites() {
-    let (mut random, mut tables, mut end, mut rewritten) = (Random::new(1), Vec::new(), 0, 0);
+    let mut random = Random::new(1);
+    let mut tables = Vec::new();
+    let mut end = 0;
+    let mut rewritten = 0;
     while end < 1_000_000_000 {
         let count = 1 + random.bits() % 260_000;
         tables.push(name(end..end + count));

@@ -103,9 +103,11 @@ impl Store<'_> {
         search: &Search,
     ) -> Result<StoredCandidates, TableError> {
         let most = search.limit.saturating_add(SPARE_RANGES).min(RANGES) as usize;
-        let (mut candidates, mut extents) = (Candidates::none(search), Vec::new());
+        let mut candidates = Candidates::none(search);
+        let mut extents = Vec::new();
         for &name in tables {
-            let (mut table, known) = (Table::open(self, name).await?, candidates.ranges().count());
+            let mut table = Table::open(self, name).await?;
+            let known = candidates.ranges().count();
             let goes_on = candidates.extend(table.candidates(search).await?, most);
             // Long ranges are read in whole runs.
             for ids in

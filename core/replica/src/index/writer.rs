@@ -109,7 +109,8 @@ impl TableWriter {
     }
 
     fn end_directory(&mut self) {
-        let (blocks, keys) = (take(&mut self.blocks), take(&mut self.keys));
+        let blocks = take(&mut self.blocks);
+        let keys = take(&mut self.keys);
         self.directories
             .extend(blocks.first().map(|block| (block.first, Directory::encode(&blocks, &keys))));
     }

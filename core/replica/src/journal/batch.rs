@@ -121,7 +121,8 @@ impl Batch {
         previous: u32,
         seal_offset: u32,
     ) -> (EncodedBatch, u32) {
-        let (length, seal_length) = (self.bytes(), self.seal_bytes());
+        let length = self.bytes();
+        let seal_length = self.seal_bytes();
         let mut chain = previous;
         let mut places = Vec::with_capacity(self.bodies.len());
         let mut at = BATCH_HEADER_BYTES;

@@ -182,7 +182,8 @@ impl<'a> Row<'a> {
     /// Removes the first row from `table` and returns it.
     fn split_off(table: &mut &'a [u8]) -> Option<Self> {
         let mut fixed = table.split_off(..TABLE_ENTRY_BYTES)?;
-        let (head_length, body_length) = (fixed.get_u32_le(), fixed.get_u32_le());
+        let head_length = fixed.get_u32_le();
+        let body_length = fixed.get_u32_le();
         let head = table.split_off(..head_length as usize)?;
         Some(Self { head, body_length, checksum: fixed.get_u32_le() })
     }

@@ -52,7 +52,8 @@ impl Layout {
     /// body no longer than a frame's payload.
     pub fn smallest_segment_bytes(limits: &Limits) -> u64 {
         let block = u64::from(BLOCK_BYTES);
-        let (head, body) = (u64::from(limits.frame_head), u64::from(limits.frame_payload));
+        let head = u64::from(limits.frame_head);
+        let body = u64::from(limits.frame_payload);
         let table = TABLE_ENTRY_BYTES as u64 + head;
         let batch = BATCH_HEADER_BYTES as u64 + table + body;
         let seal = SEAL_HEADER_BYTES as u64 + batch.div_ceil(SECTOR_BYTES as u64) * 4 + table;

@@ -111,7 +111,8 @@ impl SegmentScan {
         if self.torn.is_some() || self.suspect.is_some() || self.known_end == Some(self.end) {
             return Ok(None);
         }
-        let (start, limit) = (self.end, self.limit());
+        let start = self.end;
+        let limit = self.limit();
         let contents = Contents::new(&self.header, self.identity, &self.bytes, self.planted);
         let (decoded, damage) = match contents.batch(start, limit) {
             Ok(decoded) => (decoded, None),
@@ -194,7 +195,9 @@ fn judge<'a>(
     known_end: Option<SegmentEnd>,
     fault: BatchFault,
 ) -> Judgement<'a> {
-    let (segment, offset, number) = (contents.identity.segment, start.offset, start.next_batch);
+    let segment = contents.identity.segment;
+    let offset = start.offset;
+    let number = start.next_batch;
     let unknown = |index| Judgement::Unknown(UnknownEntry { segment, offset, index });
     if let BatchFault::Unknown { index } = fault {
         return unknown(index);

@@ -62,8 +62,11 @@ impl<'a> Seal<'a> {
         {
             return None;
         }
-        let (number, offset, length) = (input.get_u64_le(), input.get_u32_le(), input.get_u32_le());
-        let (seal_length, entries) = (input.get_u32_le() as usize, input.get_u32_le());
+        let number = input.get_u64_le();
+        let offset = input.get_u32_le();
+        let length = input.get_u32_le();
+        let seal_length = input.get_u32_le() as usize;
+        let entries = input.get_u32_le();
         let found = (&input[CHECKED_BYTES - FIELDS_BYTES..]).get_u32_le();
         let bytes = bytes.get(..seal_length)?;
         let rest = bytes.get(SEAL_HEADER_BYTES..)?;
@@ -132,7 +135,8 @@ impl Sectors {
             self.filled += now.len();
             if self.filled == SECTOR_BYTES {
                 self.checksums.put_u32_le(self.current);
-                (self.current, self.filled) = (0, 0);
+                self.current = 0;
+                self.filled = 0;
             }
             bytes = rest;
         }

@@ -188,12 +188,18 @@ impl SegmentHeader {
         let mut input = &block[8..longest];
         let version = HeaderVersion::decode(input.get_u32_le())?;
         let segment_bytes = input.get_u32_le();
-        let (cluster, node) = (ClusterKey(input.get_u64_le()), NodeId(input.get_u32_le()));
-        let (segment, storage) = (input.get_u32_le(), StorageId(input.get_u64_le()));
+        let cluster = ClusterKey(input.get_u64_le());
+        let node = NodeId(input.get_u32_le());
+        let segment = input.get_u32_le();
+        let storage = StorageId(input.get_u64_le());
         let incarnation = Incarnation(input.get_u64_le());
-        let (nonce, first_batch) = (input.get_u64_le(), input.get_u64_le());
-        let (before, offset, chain) = (input.get_u32_le(), input.get_u32_le(), input.get_u32_le());
-        let (first_segment, next_batch) = (input.get_u32_le(), input.get_u64_le());
+        let nonce = input.get_u64_le();
+        let first_batch = input.get_u64_le();
+        let before = input.get_u32_le();
+        let offset = input.get_u32_le();
+        let chain = input.get_u32_le();
+        let first_segment = input.get_u32_le();
+        let next_batch = input.get_u64_le();
         let replay_from = Some(input.get_u32_le()).filter(|&segment| segment != 0);
         let computed = crc32c(&block[..CHECKED_BYTES]);
         let found = input.get_u32_le();
@@ -244,7 +250,8 @@ impl SegmentHeader {
             return Err(HeaderError::Foreign { what, found, expected });
         }
         if self.first_segment > segment {
-            let (found, expected) = (self.first_segment.to_string(), format!("at most {segment}"));
+            let found = self.first_segment.to_string();
+            let expected = format!("at most {segment}");
             return Err(HeaderError::Foreign { what: "first segment", found, expected });
         }
         Ok(())

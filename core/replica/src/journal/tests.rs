@@ -151,7 +151,8 @@ fn scan(
     end: Option<SegmentEnd>,
 ) -> (Vec<Vec<ScannedEntry>>, Vec<Damage>, SegmentScan) {
     let mut scan = SegmentScan::new(header(), Bytes::copy_from_slice(segment), end);
-    let (mut batches, mut damaged) = (Vec::new(), Vec::new());
+    let mut batches = Vec::new();
+    let mut damaged = Vec::new();
     while let Some(batch) = scan.next_batch().expect("all kinds of entries are known") {
         batches.push(batch.entries.into_iter().map(ScannedEntry::from).collect());
         damaged.extend(batch.damage);
@@ -250,7 +251,8 @@ fn a_batch_refuses_entries_beyond_its_size_limit_except_the_first() {
     let mut batch = Batch::default();
     let entry = || records(7, &[1; 5000]);
     while batch.push(entry(), layout).is_ok() {}
-    let (length, before) = (batch.bytes(), batch.clone());
+    let length = batch.bytes();
+    let before = batch.clone();
     assert!((5000..=SEGMENT_BYTES as usize / 4).contains(&length));
     assert!(batch.push(entry(), layout).is_err());
     assert_eq!(batch, before, "what is not taken leaves nothing behind");
@@ -298,8 +300,10 @@ proptest! {
         seal_length in any::<u32>(),
         filling in any::<u8>(),
     ) {
-        let (segment_header, mut segment) = (header(), segment(Vec::new()));
-        let (identity, start) = (segment_header.identity(), segment_header.start());
+        let segment_header = header();
+        let mut segment = segment(Vec::new());
+        let identity = segment_header.identity();
+        let start = segment_header.start();
         let header = BatchHeader {
             number: start.next_batch,
             offset: start.offset,

@@ -87,7 +87,8 @@ impl Hosted {
 
     /// Applies a `Promise` entry, and forgets the chosen log and the connection of the lower session.
     pub(super) fn promise(&mut self, session: SessionId) -> Result<(), ReplayError> {
-        (self.adopted, self.server) = (None, None);
+        self.adopted = None;
+        self.server = None;
         self.replica.promise_session(session)
     }
 
@@ -104,7 +105,8 @@ impl Hosted {
 
     /// The recipient of notices about disk space and quotas: the promised session, if it is connected.
     pub(super) fn told(&self) -> Option<Asker> {
-        let (to, session) = (self.server?, self.replica.promise()?);
+        let to = self.server?;
+        let session = self.replica.promise()?;
         Some(Asker { to, partition: self.replica.partition(), session })
     }
 
@@ -273,7 +275,8 @@ impl Hosted {
     }
 
     fn on_resume(&self, session: SessionId, storage: StorageId) -> Decision {
-        let (joined, at) = (self.replica.joined(session), self.replica.summary().position());
+        let joined = self.replica.joined(session);
+        let at = self.replica.summary().position();
         Decision::answer(ReplicaAnswer::Resumed { storage, joined, at })
     }
 

@@ -102,7 +102,8 @@ impl Storage {
         let error = match result {
             Ok(bodies) if bodies.len() == wanted.len() => return Ok(bodies),
             Ok(bodies) => {
-                let (asked, came) = (wanted.len(), bodies.len());
+                let asked = wanted.len();
+                let came = bodies.len();
                 format!("the journal gave {came} bodies where {asked} were asked for")
             }
             Err(error) => format!("they can't be read: {error}"),

@@ -23,7 +23,8 @@ impl Storage {
         }
         for (partition, hosted) in &mut self.hosted {
             let replica = &hosted.replica;
-            let (first, last) = (replica.summary().start.next(), replica.last());
+            let first = replica.summary().start.next();
+            let last = replica.last();
             let damaged = Wanted::all(replica, first, last)
                 .filter(|wanted| places.contains(&wanted.extent.run.place));
             for wanted in damaged.collect::<Vec<_>>() {

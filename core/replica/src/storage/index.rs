@@ -124,7 +124,8 @@ impl RunIndex {
     /// index.
     fn replace(&mut self, wanted: IdRange, run: StoredRun) {
         let mut runs = self.stored.beginning_from(wanted.first);
-        let (stored, next) = (runs.next(), runs.next().map(|next| next.first));
+        let stored = runs.next();
+        let next = runs.next().map(|next| next.first);
         drop(runs);
         let next = next.or(self.awaited.front().map(|next| next.first));
         let is_whole = |stored: &StoredRun| {
@@ -302,7 +303,8 @@ impl RunIndex {
     /// Whether every run reaches up to the next one.
     pub(super) fn is_gapless(&self) -> bool {
         self.runs().windows(2).all(|pair| {
-            let ((first, count), (next, _)) = (pair[0], pair[1]);
+            let (first, count) = pair[0];
+            let (next, _) = pair[1];
             first < next && next.0 - first.0 <= u64::from(count)
         })
     }

@@ -260,7 +260,8 @@ impl Storage {
         let may_trim_damage =
             matches!(request, ReplicaRequest::Trim { .. }) && !hosted.replica.is_whole();
         let committed = request.committed();
-        let (kept, stored) = (hosted.replica.journal_bytes(), hosted.replica.stored_bytes());
+        let kept = hosted.replica.journal_bytes();
+        let stored = hosted.replica.stored_bytes();
         match hosted.decide(session, request, payload, context) {
             Ok(Decision::AtOnce(answer)) => replies.push(asker.reply(answer)),
             Ok(Decision::Durably { entry, answer }) => {
@@ -323,7 +324,8 @@ impl Storage {
             "every durable body has a place"
         );
         self.checkpoints.on_durable(up_to);
-        let (hosted, planted) = (&self.hosted, self.planted);
+        let hosted = &self.hosted;
+        let planted = self.planted;
         self.answers.release(up_to, |asker| judge(hosted, planted, asker), replies);
     }
 

@@ -133,7 +133,8 @@ impl SpaceConfig {
     /// take.
     fn goal_within(&self, live: &BTreeMap<u32, u64>, newest: u32, reserve: u64) -> Option<u32> {
         let (&lowest, _) = live.first_key_value()?;
-        let (mut moved, mut goal) = (0, None);
+        let mut moved = 0;
+        let mut goal = None;
         let ends = live.keys().copied().skip(1).chain([newest]);
         for (bytes, below) in live.range(..newest).map(|(_, bytes)| bytes).zip(ends) {
             moved += bytes;
@@ -291,7 +292,8 @@ fn old_extents(
     below: u32,
     looks: &mut usize,
 ) -> (Vec<Wanted>, TransactionId) {
-    let (mut old, mut bytes) = (Vec::new(), 0);
+    let mut old = Vec::new();
+    let mut bytes = 0;
     let mut next = first.max(replica.summary().start.next());
     *looks = looks.saturating_sub(1);
     for wanted in Wanted::all(replica, next, replica.last()) {

@@ -130,7 +130,8 @@ mod tests {
     proptest! {
         #[test]
         fn a_range_map_behaves_like_an_array(ops in prop::collection::vec(op(), 1..20)) {
-            let (mut map, mut model) = (RangeMap::default(), [None; 40]);
+            let mut map = RangeMap::default();
+            let mut model = [None; 40];
             for op in ops {
                 match op {
                     Op::Insert(first, more, value) => {

@@ -61,7 +61,8 @@ impl Replica {
     /// Restores a replica from a checkpoint. Its index is loaded separately.
     pub(super) fn restored(state: ReplicaState) -> Self {
         let ReplicaState { partition, creation, promise, normal, summary, low_water } = state;
-        let (index, damage) = (RunIndex::default(), RangeMap::default());
+        let index = RunIndex::default();
+        let damage = RangeMap::default();
         Self { partition, creation, promise, normal, summary, low_water, index, damage }
     }
 
@@ -163,7 +164,8 @@ impl Replica {
     /// are considered, so a very long log may have more surplus after that trim.
     pub(super) fn surplus(&self, keep: u64) -> Mark {
         const MOST_RUNS: usize = 1 << 16;
-        let (mut kept, mut surplus) = (self.stored_bytes(), self.summary.start);
+        let mut kept = self.stored_bytes();
+        let mut surplus = self.summary.start;
         for (ids, place) in self.places().take(MOST_RUNS) {
             kept = kept.saturating_sub(place.length.into());
             if kept < keep {
@@ -235,7 +237,8 @@ impl Replica {
         for ids in self.ids_in(run) {
             self.damage.remove(ids);
             for range in lost {
-                let (first, last) = (range.first.max(ids.first), range.last.min(ids.last));
+                let first = range.first.max(ids.first);
+                let last = range.last.min(ids.last);
                 if first <= last {
                     self.damage.insert(IdRange { first, last }, ());
                     needed.push(IdRange { first, last });
@@ -263,7 +266,8 @@ impl Replica {
     }
 
     pub(super) fn cut(&mut self, keep: Position) -> Result<(), ReplayError> {
-        let (low_water, own) = (self.low_water, self.summary.position());
+        let low_water = self.low_water;
+        let own = self.summary.position();
         let set = self.summary.set_at(keep.version);
         if keep.last < low_water
             || keep.last < self.summary.start

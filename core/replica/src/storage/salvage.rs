@@ -90,10 +90,12 @@ struct Stretch {
 
 fn intact_stretches(session: SessionId, run: StoredRun, body: &Bytes) -> Vec<Stretch> {
     let mut stretches: Vec<Stretch> = Vec::new();
-    let (mut start, mut first_bad) = (0, None);
+    let mut start = 0;
+    let mut first_bad = None;
     let mut held = 0;
     while let Some((length, count)) = said_extent(&body[start..]).filter(|_| held < run.count) {
-        let (first, end) = (TransactionId(run.first.0 + u64::from(held)), start + length);
+        let first = TransactionId(run.first.0 + u64::from(held));
+        let end = start + length;
         let is_intact = Run::verify(session, first, count, body.slice(start..end)).is_ok();
         match stretches.last_mut() {
             _ if !is_intact => {

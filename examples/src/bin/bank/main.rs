@@ -113,8 +113,10 @@ fn nth_account(n: i64) -> Account {
 
 /// The accounts of a branch pay in turn, each to another one in every round.
 fn nth_transfer(n: i64, bank: &Bank, conflicts: &Arc<AtomicU64>) -> Transfer {
-    let (branch, turn) = (n % BRANCHES, n / BRANCHES);
-    let (from, round) = (turn % ACCOUNTS_OF_A_BRANCH, turn / ACCOUNTS_OF_A_BRANCH);
+    let branch = n % BRANCHES;
+    let turn = n / BRANCHES;
+    let from = turn % ACCOUNTS_OF_A_BRANCH;
+    let round = turn / ACCOUNTS_OF_A_BRANCH;
     let to = (from + 1 + round % (ACCOUNTS_OF_A_BRANCH - 1)) % ACCOUNTS_OF_A_BRANCH;
     Transfer {
         bank: bank.clone(),
@@ -127,7 +129,8 @@ fn nth_transfer(n: i64, bank: &Bank, conflicts: &Arc<AtomicU64>) -> Transfer {
 
 async fn transfer(client: &Client, bank: &Bank, transfers: u64) -> anyhow::Result<()> {
     let conflicts = Arc::new(AtomicU64::new(0));
-    let (mut committed, mut declined) = (0, 0);
+    let mut committed = 0;
+    let mut declined = 0;
     let numbers: Vec<i64> = (0..i64::try_from(transfers)?).collect();
     for numbers in numbers.chunks(AT_ONCE) {
         let submissions: Vec<_> =

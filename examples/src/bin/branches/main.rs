@@ -73,7 +73,8 @@ async fn open(database: &Path) -> anyhow::Result<SqlitePool> {
 
 async fn open_accounts(client: &Client, books: &Books) -> anyhow::Result<()> {
     for n in 0..BRANCHES * ACCOUNTS_OF_A_BRANCH {
-        let (account, cents) = (nth_account(n), OPENING_CENTS);
+        let account = nth_account(n);
+        let cents = OPENING_CENTS;
         client.submit(Open { books: books.clone(), account, cents }).await.into_result()?;
     }
     Ok(())
@@ -86,7 +87,8 @@ fn nth_account(n: i64) -> Account {
 
 /// Every tenth one is to an account that nobody has.
 fn nth_transfer(number: i64) -> Transfer {
-    let (from, to) = (nth_account(number), nth_account(number * 7 + 1));
+    let from = nth_account(number);
+    let to = nth_account(number * 7 + 1);
     let to = if number % 10 == 9 { to + ACCOUNTS_OF_A_BRANCH } else { to };
     Transfer { number, from, to, cents: 100 + number * 997 % 800 }
 }

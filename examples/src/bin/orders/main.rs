@@ -84,7 +84,8 @@ async fn place(client: &Client, shop: &Shop, orders: i64) -> anyhow::Result<()> 
         .map(|number| Order { number, item: number % ITEMS, quantity: 1 + number % 4 })
         .map(|order| client.submit(Place { shop: shop.clone(), order }))
         .collect();
-    let (mut placed, mut known) = (0, 0);
+    let mut placed = 0;
+    let mut known = 0;
     for submission in submissions {
         match submission.await {
             Outcome::Committed(_) => placed += 1,

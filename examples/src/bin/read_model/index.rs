@@ -100,7 +100,8 @@ impl ClientCallbacks for SearchIndex {
             ARTICLE => transaction.data(&Utf8).await?,
             _ => String::new(),
         };
-        let (partition, id) = (transaction.partition().0, transaction.id().0);
+        let partition = transaction.partition().0;
+        let id = transaction.id().0;
         let mut contents = self.lock();
         for word in text.split_whitespace() {
             contents.articles.entry(word.to_owned()).or_default().insert((partition, id));

@@ -64,10 +64,12 @@ pub(super) fn check_log<S: Service>(
     let committed = responses.committed.iter();
     let mut acknowledged: BTreeMap<_, _> =
         committed.map(|it| ((it.0.event, it.0.key.as_str()), it)).collect();
-    let (mut expected, mut history) = (Expected::default(), BTreeMap::new());
+    let mut expected = Expected::default();
+    let mut history = BTreeMap::new();
 
     for Entry { transaction, event, data, .. } in log {
-        let (id, event) = (transaction.id().0, event.as_str());
+        let id = transaction.id().0;
+        let event = event.as_str();
         expected.ends.insert(transaction.partition().0.into(), id.try_into()?);
         let is_recurring =
             S::JOBS.is_some_and(|jobs| [jobs.schedule, jobs.recurring_result].contains(&event));
@@ -126,7 +128,8 @@ pub(super) async fn check_database<S: Service>(
     ensure!(applied.is_empty(), "these transactions were not applied once: {applied:?}");
 
     let balances: Vec<(String, i64)> = sqlx::query_as(S::SELECT_BALANCES).fetch_all(pool).await?;
-    let (balances, logged) = (BTreeMap::from_iter(balances), &expected.balances);
+    let balances = BTreeMap::from_iter(balances);
+    let logged = &expected.balances;
     ensure!(balances == *logged, "the balances are {balances:?}, but {logged:?} in the log");
     Ok(())
 }

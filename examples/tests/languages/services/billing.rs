@@ -67,7 +67,8 @@ impl Service for Billing {
             _ => None,
         };
         if let Some((subscription, _)) = earlier.filter(|(it, _)| it.event == "subscribed") {
-            let (method, event) = (Method::DELETE, "cancelled");
+            let method = Method::DELETE;
+            let event = "cancelled";
             return Operation { method, body: None, event, ..subscription.clone() };
         }
         let account = pick(random, &ACCOUNTS);
@@ -79,7 +80,8 @@ impl Service for Billing {
             let body = json!({"cents": 10, "subscriber": key, "email": address_of(&key)});
             ("subscriptions", "subscribed", 0, body)
         };
-        let (cents, subscriber) = (&body["cents"], &body["subscriber"]);
+        let cents = &body["cents"];
+        let subscriber = &body["subscriber"];
         Operation {
             method: Method::PUT,
             path: format!("/accounts/{account}/{resource}/{key}"),
@@ -114,7 +116,8 @@ fn command(launch: &Launch, program: &str, arguments: &[&str]) -> anyhow::Result
 
 /// Checks that each run has invoiced exactly the subscriptions that were active from before its deadline to its commit.
 fn check_invoices(log: &[Entry], deadlines: &Deadlines<'_>) -> anyhow::Result<()> {
-    let (mut active, mut invoiced) = (BTreeMap::new(), BTreeSet::new());
+    let mut active = BTreeMap::new();
+    let mut invoiced = BTreeSet::new();
     for Entry { event, data, time, .. } in log {
         match (event.as_str(), data["reference"].as_str().or(data.as_str())) {
             ("activated", Some(reference)) => _ = active.insert(reference, *time),

@@ -108,10 +108,11 @@ impl<S: Service> Deployment<S> {
         let keys_name = format!("{}_keys", S::LOG);
         let keys = PgPool::connect_lazy(&postgres.create_database(&keys_name)?)?;
         let provider = Provider::start(S::HAS_FLAKY_PROVIDER).await?;
-        let (mut instances, mut databases) = (Vec::new(), BTreeMap::new());
+        let mut instances = Vec::new();
+        let mut databases = BTreeMap::new();
         for (number, &database) in S::DATABASES.iter().enumerate() {
-            let (name, port) =
-                (format!("instance-{number}"), Held::new(Ipv4Addr::LOCALHOST.into())?);
+            let name = format!("instance-{number}");
+            let port = Held::new(Ipv4Addr::LOCALHOST.into())?;
             let launch = Launch {
                 name: name.clone(),
                 port: port.number(),
@@ -153,7 +154,8 @@ impl<S: Service> Deployment<S> {
             let instances = self.instances.iter().zip(S::DATABASES);
             instances.filter(|(_, its)| Some(*its) == database).map(|(it, _)| it.url()).collect()
         };
-        let (writers, readers) = (urls_on(S::DATABASES.first()), urls_on(S::DATABASES.last()));
+        let writers = urls_on(S::DATABASES.first());
+        let readers = urls_on(S::DATABASES.last());
         Endpoints { http: self.http.clone(), writers, readers }
     }
 
@@ -248,7 +250,8 @@ impl<S: Service> Deployment<S> {
 
     async fn drain(&mut self, instance: usize) -> anyhow::Result<()> {
         let client = self.connect().await?;
-        let (instance, provider) = (&mut self.instances[instance], &self.provider);
+        let instance = &mut self.instances[instance];
+        let provider = &self.provider;
         wait_for_retries(&client).await?;
         provider.delay(&instance.name).await?;
         let drain = async {

@@ -168,7 +168,8 @@ impl Jobs {
         let data_of = |event: &str| -> Vec<&str> {
             log.iter().filter(|it| it.event == event).filter_map(|it| it.data.as_str()).collect()
         };
-        let (runs, mut results) = (data_of(self.schedule), data_of(self.recurring_result));
+        let runs = data_of(self.schedule);
+        let mut results = data_of(self.recurring_result);
         // The last timer was cancelled.
         ensure!(!runs.is_empty() && runs.len() + 1 == timers.len(), "{runs:?} for {timers:?}");
         results.sort_unstable();
@@ -218,7 +219,8 @@ impl Jobs {
     ) -> anyhow::Result<()> {
         ensure!(!erased.is_empty(), "the load has erased nobody");
         let keys = SqlKeyStore::open(keys.clone()).await.map_err(|error| anyhow!("{error}"))?;
-        let (vault, mut remaining) = (client.vault(keys), BTreeSet::new());
+        let vault = client.vault(keys);
+        let mut remaining = BTreeSet::new();
         for Entry { data, .. } in log {
             if let Some(encrypted) = data["email"].as_str() {
                 let person = data[self.person_field].as_str().context("no person")?;

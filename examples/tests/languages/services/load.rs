@@ -135,7 +135,8 @@ impl Load {
 
 impl Shared {
     async fn call<S: Service>(self: Arc<Self>, caller: u64) -> anyhow::Result<Responses> {
-        let (mut random, mut responses) = (Random::new(caller), Responses::default());
+        let mut random = Random::new(caller);
+        let mut responses = Responses::default();
         for number in (0..).take_while(|_| !self.stopping.load(Ordering::Relaxed)) {
             drop(self.gate.read().await);
             let key = format!("{caller}-{number}");

@@ -168,7 +168,8 @@ async fn judge<S: Service>(
         checked.with_context(|| format!("in the database {name}"))?;
     }
     if let Some(jobs) = S::JOBS {
-        let (courses, runs) = (jobs.check_courses(&log, S::KEY_FIELD)?, jobs.check_schedule(&log)?);
+        let courses = jobs.check_courses(&log, S::KEY_FIELD)?;
+        let runs = jobs.check_schedule(&log)?;
         let erased = &responses.erased;
         jobs.check_mails(&log, deployment.provider(), erased, runs)?;
         for pool in deployment.databases().values() {

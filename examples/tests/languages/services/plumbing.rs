@@ -28,18 +28,23 @@ fn plumbing_of(source: &str) -> Vec<String> {
     let mut names: Vec<_> = imports_of_waltz.filter_map(|line| words(line).last()).collect();
     names.extend(["waltz", "client", "database", "lifespan", "vault"]);
 
-    let (mut counted, mut in_plumbing) = (Vec::new(), false);
+    let mut counted = Vec::new();
+    let mut in_plumbing = false;
     // The indentation of the enclosing business rule, YAML section `waltz`, and declaration of a worker.
-    let (mut rule, mut section, mut declaration) = (None, None, None);
+    let mut rule = None;
+    let mut section = None;
+    let mut declaration = None;
     for line in source.lines().filter(|line| !line.trim().is_empty()) {
-        let (code, indentation) = (line.trim(), line.len() - line.trim_start().len());
+        let code = line.trim();
+        let indentation = line.len() - line.trim_start().len();
         rule = rule.filter(|outer| indentation > *outer);
         section = section.filter(|outer| indentation > *outer);
         in_plumbing |= code == "# Plumbing" || code == "// Plumbing";
         let rules = ["def apply(", "def decide", "void apply(", "Long decide("];
         let is_handler = declaration == Some(indentation) && !code.starts_with(['@', ')']);
         if is_handler || rules.iter().any(|signature| code.contains(signature)) {
-            (rule, declaration) = (Some(indentation), None);
+            rule = Some(indentation);
+            declaration = None;
         } else if code.starts_with("@WaltzWorker(") || code.starts_with("@waltz.django.worker(") {
             declaration = Some(indentation);
         } else if code == "waltz:" {

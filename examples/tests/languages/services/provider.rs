@@ -42,7 +42,8 @@ impl Provider {
     /// It listens as long as the runtime lives. A flaky provider fails a quarter of its calls.
     pub(super) async fn start(is_flaky: bool) -> anyhow::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let (address, delayed) = (listener.local_addr()?, watch::Sender::new(None));
+        let address = listener.local_addr()?;
+        let delayed = watch::Sender::new(None);
         let provider = Self { address, calls: Arc::default(), delayed };
         let serving = provider.clone();
         tokio::spawn(async move {
@@ -91,7 +92,8 @@ impl Provider {
         let mut lines = BufReader::new(connection).lines();
         let first = lines.next_line().await?.unwrap_or_default();
         let instance = first.split([' ', '/']).nth(2).context("no path")?.to_owned();
-        let (mut key, mut body) = (String::new(), Vec::new());
+        let mut key = String::new();
+        let mut body = Vec::new();
         while let Some(line) = lines.next_line().await?.filter(|line| !line.is_empty()) {
             match line.to_lowercase().split_once(": ") {
                 Some(("idempotency-key", value)) => key = value.to_owned(),

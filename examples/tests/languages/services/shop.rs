@@ -69,7 +69,8 @@ impl Service for Shop {
             }
         }
         // More is ordered than delivered, so that orders compete for the last pieces.
-        let (product, quantity) = (pick(random, &PRODUCTS), pick(random, &[1, 2, 5]));
+        let product = pick(random, &PRODUCTS);
+        let quantity = pick(random, &[1, 2, 5]);
         let order = ("orders", "ordered", -quantity);
         let (resource, event, change) =
             pick(random, &[order, order, ("deliveries", "delivered", quantity)]);

@@ -13,7 +13,9 @@ pub(crate) const BODY_BYTES: usize = 8000;
 
 pub(crate) fn config() -> JournalConfig {
     let limits = Limits { frame_head: 1 << 10, frame_payload: 32 << 10, ..Limits::default() };
-    let (cluster, node, planted) = (ClusterKey(1), NodeId(2), Planted::NONE);
+    let cluster = ClusterKey(1);
+    let node = NodeId(2);
+    let planted = Planted::NONE;
     JournalConfig {
         cluster,
         node,

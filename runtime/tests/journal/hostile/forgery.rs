@@ -50,11 +50,13 @@ fn batch(bytes: &mut [u8], at: usize, seed: u32, previous: u32) -> u32 {
 }
 
 fn entries(bytes: &mut [u8], at: usize, mut chain: u32) -> Option<u32> {
-    let (count, table) = (number(bytes, at + 32), number(bytes, at + 36));
+    let count = number(bytes, at + 32);
+    let table = number(bytes, at + 36);
     let mut entry = at + BATCH_HEADER;
     let mut body = entry.checked_add(table)?;
     for index in 0..count {
-        let (head, length) = (number(bytes, entry), number(bytes, entry + 4));
+        let head = number(bytes, entry);
+        let length = number(bytes, entry + 4);
         let fields = [at, index, head, length].map(|field| (field as u32).to_le_bytes());
         let head_bytes = bytes.get(entry + TABLE_ENTRY..)?.get(..head)?;
         let body_bytes = bytes.get(body..)?.get(..length)?;
@@ -69,7 +71,8 @@ fn entries(bytes: &mut [u8], at: usize, mut chain: u32) -> Option<u32> {
 
 /// Writes the seal anew of a batch whose fields still say where it is.
 fn reseal(bytes: &mut [u8], at: usize, seed: u32) {
-    let (length, table) = (number(bytes, at + 28), number(bytes, at + 36));
+    let length = number(bytes, at + 28);
+    let table = number(bytes, at + 36);
     let range = seal(bytes, at);
     let Some(batch) = bytes.get(at..).and_then(|rest| rest.get(..length)) else { return };
     let Some(table) = batch.get(BATCH_HEADER..).and_then(|rest| rest.get(..table)) else { return };

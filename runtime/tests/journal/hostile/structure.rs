@@ -39,7 +39,8 @@ impl Structure {
 
 /// Where the seal of the batch at this offset is.
 pub(super) fn seal(segment: &[u8], batch: usize) -> Range<usize> {
-    let (offset, length) = (number(segment, batch + 40), number(segment, batch + 44));
+    let offset = number(segment, batch + 40);
+    let length = number(segment, batch + 44);
     offset..offset + length
 }
 

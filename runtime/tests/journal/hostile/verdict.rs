@@ -165,7 +165,8 @@ fn split<'a>(
 /// Whether what is left of one of the last batches can't be told from a write cut short.
 fn can_be_cut(intact: &Contents, changed: &Contents, batch: &Written) -> bool {
     let name = segment_name(batch.segment);
-    let (before, after) = (&intact[&name], &changed[&name]);
+    let before = &intact[&name];
+    let after = &changed[&name];
     let differs = |range: Range<usize>| before[range.clone()] != after[range];
     let is_lost = |start: usize| {
         let sector = start..(start + SECTOR_BYTES).min(batch.bytes.end);

@@ -19,7 +19,8 @@ pub fn nodes_are_healthy(survey: &Survey, health: &ClusterHealth) -> Check {
     for &(partition, node) in health.lags.keys() {
         let is_explained = !survey.is_up(node) || health.conditions.contains_key(&node);
         if !is_explained && let Some(lag) = health.excessive_lag(partition, node) {
-            let (partition, seconds) = (survey.names.partition(partition), lag.as_secs());
+            let partition = survey.names.partition(partition);
+            let seconds = lag.as_secs();
             check.warn(format!("partition {partition}: node {} is {seconds} s behind", node.0));
         }
     }

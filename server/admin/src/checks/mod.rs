@@ -108,7 +108,8 @@ pub async fn verify(
         writable
             .warn(format!("the cluster is a copy of archive {source}, and takes no appends yet"));
     }
-    let (holds, lags) = (terms(client).await?, consumer_lags(client, &survey.view).await?);
+    let holds = terms(client).await?;
+    let lags = consumer_lags(client, &survey.view).await?;
     checks.push(archives_keep_up(&survey, &holds, &lags, tolerances.max_archive_lag));
     if let Some(archive) = archive {
         checks.push(archive_is_own(&holds, archive).await);

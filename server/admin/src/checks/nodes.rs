@@ -56,7 +56,8 @@ pub(super) fn agreement(survey: &Survey) -> Check {
     let mut check = Check::new("nodes agree");
     let view = &survey.view;
     for status in survey.statuses() {
-        let (node, seen) = (status.node.0, &status.cluster);
+        let node = status.node.0;
+        let seen = &status.cluster;
         if seen.partitions.len() != view.partitions.len() {
             check.fail(format!(
                 "node {node} knows {} partitions, but the node contacted first knows {}",

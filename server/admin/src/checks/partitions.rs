@@ -67,7 +67,8 @@ pub(super) fn writable(survey: &Survey) -> Check {
     obstacles(survey).into_iter().for_each(|obstacle| check.fail(obstacle));
     for (id, status) in survey.served().into_iter().filter(|(_, one)| Obstacle::of(one).is_none()) {
         for replica in status.replicas.iter().filter(|replica| is_full(replica)) {
-            let (partition, node) = (survey.names.partition(id), replica.node.0);
+            let partition = survey.names.partition(id);
+            let node = replica.node.0;
             check.warn(format!("partition {partition}: the replica on node {node} has no room"));
         }
     }
@@ -80,8 +81,9 @@ pub(super) fn sets(survey: &Survey) -> Check {
     let served = survey.served();
     for view in &survey.view.partitions {
         let Some(status) = served.get(&view.partition) else { continue };
-        let (partition, known, recorded) =
-            (survey.names.partition(view.partition), status.version, view.version);
+        let partition = survey.names.partition(view.partition);
+        let known = status.version;
+        let recorded = view.version;
         let is_same = status.members.0.len() == view.replicas.0.len()
             && status.members.0.iter().all(|member| view.replicas.contains(*member));
         if known > recorded {
@@ -108,7 +110,8 @@ pub(super) fn targets(survey: &Survey) -> Check {
             && target.0.iter().all(|member| status.members.contains(*member));
         if !is_reached {
             let nodes: Vec<_> = target.nodes().map(|node| node.0.to_string()).collect();
-            let (partition, nodes) = (survey.names.partition(status.partition), nodes.join(","));
+            let partition = survey.names.partition(status.partition);
+            let nodes = nodes.join(",");
             check.warn(format!(
                 "partition {partition}: its replicas are being moved to nodes {nodes}"
             ));

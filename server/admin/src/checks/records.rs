@@ -104,7 +104,8 @@ pub(super) fn placement(survey: &Survey, inspections: &Inspections) -> Check {
     let usable = nodes().filter(|node| node.live && !node.operations.storage_drained);
     let zones: BTreeSet<_> = usable.map(|node| zone(node.node)).collect();
     for view in &survey.view.partitions {
-        let (partition, count) = (survey.names.partition(view.partition), view.replicas.0.len());
+        let partition = survey.names.partition(view.partition);
+        let count = view.replicas.0.len();
         let held: BTreeSet<_> = view.replicas.nodes().map(zone).collect();
         let possible = zones.len().min(count);
         if held.len() < possible {

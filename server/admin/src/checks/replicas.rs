@@ -20,8 +20,8 @@ fn replicas(survey: &Survey) -> impl Iterator<Item = (&PartitionStatus, &Replica
 pub(super) fn quorum(survey: &Survey) -> Check {
     let mut check = Check::new("quorums have joined");
     for status in survey.served().values() {
-        let (all, joined) =
-            (status.members.0.len(), status.replicas.iter().filter(|r| has_joined(r)).count());
+        let all = status.members.0.len();
+        let joined = status.replicas.iter().filter(|r| has_joined(r)).count();
         if joined <= all / 2 {
             let partition = survey.names.partition(status.partition);
             check.fail(format!("partition {partition}: {joined} of {all} replicas have joined"));
@@ -51,7 +51,8 @@ pub(super) fn joined(survey: &Survey) -> Check {
 pub(super) fn disks(survey: &Survey) -> Check {
     let mut check = Check::new("disks keep what they had");
     for (status, replica) in replicas(survey) {
-        let (partition, node) = (survey.names.partition(status.partition), replica.node.0);
+        let partition = survey.names.partition(status.partition);
+        let node = replica.node.0;
         if replica.wiped {
             check.fail(format!(
                 "partition {partition}: node {node} has come back with another disk, and its \

@@ -22,7 +22,8 @@ pub fn journal_directory(data: &Path) -> PathBuf {
 
 /// Whose journal it is.
 pub fn journal_config(node: NodeId, cluster: ClusterKey, limits: Limits) -> JournalConfig {
-    let (segment_bytes, planted) = (DEFAULT_SEGMENT_BYTES, Planted::NONE);
+    let segment_bytes = DEFAULT_SEGMENT_BYTES;
+    let planted = Planted::NONE;
     JournalConfig { cluster, node, segment_bytes, limits, planted, version: Default::default() }
 }
 

@@ -26,7 +26,9 @@ impl ServerArgs {
     /// When no node answers, or it refuses this client.
     pub async fn operator(&self) -> anyhow::Result<Operator> {
         let client = self.connector().connect().await?;
-        let (output, json, timeout) = (Output::aside(), self.json, self.timeout);
+        let output = Output::aside();
+        let json = self.json;
+        let timeout = self.timeout;
         let names = LogNames::default();
         Ok(Operator { client, output, json, timeout, dry_run: false, yes: false, names })
     }

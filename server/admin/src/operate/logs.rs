@@ -59,7 +59,8 @@ pub async fn create_log(operator: &mut Operator, wanted: NewLog) -> anyhow::Resu
 
 /// As many as the log `default` has now, if there are nodes for them; otherwise as many as it was made with.
 async fn usual_replicas(operator: &Operator) -> anyhow::Result<u32> {
-    let (recorded, view) = (operator.cluster().await?.replicas, operator.client.cluster().await?);
+    let recorded = operator.cluster().await?.replicas;
+    let view = operator.client.cluster().await?;
     let default = view.partitions.iter().filter(|one| one.partition.log() == LogId::DEFAULT);
     let replicas = replicas_beside(recorded, default.map(|one| &one.replicas));
     if replicas > recorded
@@ -76,7 +77,8 @@ async fn usual_replicas(operator: &Operator) -> anyhow::Result<u32> {
 /// Waits until a log has its partitions, which the next command needs. A new coordinator takes seconds for them.
 async fn until_made(operator: &Operator, name: &str) -> anyhow::Result<()> {
     loop {
-        let (logs, view) = (operator.client.logs().await?, operator.client.cluster().await?);
+        let logs = operator.client.logs().await?;
+        let view = operator.client.cluster().await?;
         let made = |id| view.partitions.iter().filter(|one| one.partition.log() == id).count();
         if logs.iter().any(|(id, log)| log.name == name && made(*id) >= log.partitions as usize) {
             return Ok(());
@@ -154,7 +156,8 @@ pub async fn delete_log(
 /// When there is no such log.
 pub async fn cancel_deletion(operator: &mut Operator, name: &str) -> anyhow::Result<Exit> {
     operator.coordinated().await?;
-    let (log, holds) = (find(operator, name).await?.0, terms(&operator.client).await?);
+    let log = find(operator, name).await?.0;
+    let holds = terms(&operator.client).await?;
     if !holds.is_being_deleted(log) {
         operator.say(format_args!("log {name} is not being deleted"))?;
     }

@@ -49,7 +49,8 @@ impl Stop<'_> {
                 .filter(|(_, set)| is_affected(set))
                 .collect(),
         };
-        let (served, mut by_cause) = (self.survey.served(), BTreeMap::<_, BTreeSet<_>>::new());
+        let served = self.survey.served();
+        let mut by_cause = BTreeMap::<_, BTreeSet<_>>::new();
         for (partition, set) in sets {
             let replica_fault = |node| {
                 let replica =

@@ -35,7 +35,8 @@ pub async fn drain_server(
 
 /// Waits until others serve what the node served. Where no other node can serve, it goes on.
 async fn wait_until_idle(operator: &mut Operator, node: NodeId) -> anyhow::Result<()> {
-    let (mut told, polling) = (None, operator.polling());
+    let mut told = None;
+    let polling = operator.polling();
     loop {
         let roster = Roster::take(&operator.client).await?;
         let can_serve = |other: &waltz_client::NodeRegistration| {

@@ -42,16 +42,18 @@ pub async fn wait_until_open(
     connector: &Connector,
     created: Option<usize>,
 ) -> anyhow::Result<()> {
-    let (mut progressed, mut most) = (operator.polling(), None);
+    let mut progressed = operator.polling();
+    let mut most = None;
     loop {
         let survey = connector.survey().await?;
-        let (served, partitions) =
-            (survey.served(), survey.view.partitions.len().max(created.unwrap_or(0)));
+        let served = survey.served();
+        let partitions = survey.view.partitions.len().max(created.unwrap_or(0));
         let is_open =
             |view: &&PartitionView| served.get(&view.partition).is_some_and(|status| status.open);
         let open = survey.view.partitions.iter().filter(is_open).count();
         if most < Some(open) {
-            (progressed, most) = (operator.polling(), Some(open));
+            progressed = operator.polling();
+            most = Some(open);
             operator.say(format_args!("{open} of {partitions} partitions are open"))?;
         }
         if open > 0 && open == partitions {
@@ -121,7 +123,8 @@ async fn tell(
         if operator.json {
             let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
             for partition in partitions.iter().map(|partition| partition.0) {
-                let (replicas, survivors) = (numbers(members), numbers(left));
+                let replicas = numbers(members);
+                let survivors = numbers(left);
                 let line = StrandedLine { log: name, partition, open: false, replicas, survivors };
                 operator.output.json(&line)?;
             }
@@ -140,7 +143,8 @@ fn what_to_do(
 ) -> String {
     let first = partitions.first().map_or(0, |partition| partition.0);
     let each = if partitions.len() > 1 { ", and so on for each" } else { "" };
-    let (partitions, members) = (ranges(partitions), nodes(members));
+    let partitions = ranges(partitions);
+    let members = nodes(members);
     let what = format!("partitions {partitions} of log {log} can't open");
     if left.is_empty() {
         return format!(
@@ -185,7 +189,8 @@ mod tests {
         };
         let partitions = (0..).zip(sets).map(partition).collect();
         let view = ClusterView { partitions, nodes: (1..=4).map(node).collect() };
-        let (answers, versions) = (BTreeMap::new(), BTreeMap::new());
+        let answers = BTreeMap::new();
+        let versions = BTreeMap::new();
         Survey { view, answers, versions, standings: [].into(), names: LogNames::default() }
     }
 

@@ -141,7 +141,9 @@ impl Operation {
         timeout: Duration,
         dry_run: bool,
     ) -> anyhow::Result<Outcome> {
-        let (output, json, yes) = (Output::kept(), false, true);
+        let output = Output::kept();
+        let json = false;
+        let yes = true;
         let names = LogNames::default();
         let mut operator = Operator { client, output, json, timeout, dry_run, yes, names };
         let exit = self.carry_out(&mut operator).await?;
@@ -167,7 +169,8 @@ impl Operation {
                 exchange(operator, partitions, NodeId(*from), NodeId(*to)).await?
             }
             Self::Trim { partitions, to, .. } => {
-                let (partitions, to) = (partitions.clone(), TransactionId(*to));
+                let partitions = partitions.clone();
+                let to = TransactionId(*to);
                 return Trim { partitions, to, force: false }.run(operator).await;
             }
         };

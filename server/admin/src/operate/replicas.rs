@@ -25,7 +25,8 @@ pub async fn drain(
     undo: bool,
 ) -> anyhow::Result<ControlFlow<Exit, Vec<Move>>> {
     let survey = Survey::take(&operator.client).await?;
-    let (layout, roster) = (Layout::of(&survey), Roster::take(&operator.client).await?);
+    let layout = Layout::of(&survey);
+    let roster = Roster::take(&operator.client).await?;
     // Planned before anything is recorded: a node whose replicas have nowhere to go stays as it is.
     let moves = if undo { Vec::new() } else { leaving(&layout, &roster, node)? };
     if !moves.is_empty() {
@@ -58,7 +59,8 @@ pub async fn replace(
     with: Option<NodeId>,
 ) -> anyhow::Result<Vec<Move>> {
     let survey = Survey::take(&operator.client).await?;
-    let (layout, roster) = (Layout::of(&survey), Roster::take(&operator.client).await?);
+    let layout = Layout::of(&survey);
+    let roster = Roster::take(&operator.client).await?;
     if roster.node(node).is_none() {
         return Err(PlanError::UnknownNode(node).into());
     }
@@ -115,7 +117,8 @@ pub async fn exchange(
     to: NodeId,
 ) -> anyhow::Result<Vec<Move>> {
     let survey = Survey::take(&operator.client).await?;
-    let (layout, mut moves) = (Layout::of(&survey), Vec::new());
+    let layout = Layout::of(&survey);
+    let mut moves = Vec::new();
     for partition in partitions.resolve(&survey.view)?.intersection(&layout.on(from)) {
         moves.extend(layout.exchange(*partition, from, to)?);
     }
@@ -132,7 +135,8 @@ pub async fn assigned(
     nodes: &[u32],
 ) -> anyhow::Result<Vec<Move>> {
     let survey = Survey::take(&operator.client).await?;
-    let (layout, partitions) = (Layout::of(&survey), partitions.resolve(&survey.view)?);
+    let layout = Layout::of(&survey);
+    let partitions = partitions.resolve(&survey.view)?;
     let nodes = layout.named(nodes)?;
     let planned = partitions.iter().map(|partition| layout.set(*partition, &nodes));
     Ok(planned.filter_map(Result::transpose).collect::<Result<_, _>>()?)
@@ -149,7 +153,8 @@ pub async fn spread(
     replicas: Option<u32>,
 ) -> anyhow::Result<Vec<Move>> {
     let survey = Survey::take(&operator.client).await?;
-    let (layout, partitions) = (Layout::of(&survey), partitions.resolve(&survey.view)?);
+    let layout = Layout::of(&survey);
+    let partitions = partitions.resolve(&survey.view)?;
     let roster = Roster::take(&operator.client).await?;
     Ok(Placing::new(&roster, &layout).sets(partitions, replicas)?)
 }

@@ -26,7 +26,8 @@ struct WindowLine {
 /// Lists a log's partitions in ascending order.
 async fn partitions_of(operator: &Operator, log: &str) -> anyhow::Result<Vec<PartitionId>> {
     operator.cluster().await?;
-    let (id, view) = (number_of(operator, log).await?, operator.client.cluster().await?);
+    let id = number_of(operator, log).await?;
+    let view = operator.client.cluster().await?;
     let all = view.partitions.iter().map(|one| one.partition);
     let partitions: Vec<_> = all.filter(|partition| partition.log() == id).collect();
     ensure!(!partitions.is_empty(), "log {log} has no partitions yet; run the command again");
@@ -128,7 +129,8 @@ async fn advance(
 /// # Errors
 /// When there is no such log, or a partition has no server.
 pub async fn show_name_window(operator: &mut Operator, log: &str) -> anyhow::Result<()> {
-    let (mut table, mut has_gap) = (Table::new("partition, window, expired, trimmed"), false);
+    let mut table = Table::new("partition, window, expired, trimmed");
+    let mut has_gap = false;
     for partition in partitions_of(operator, log).await? {
         let holds = operator.client.name_holds(partition).await?;
         let window = holds.consumers.iter().filter_map(|name| name_window(name)).max();

@@ -95,7 +95,8 @@ impl Trim {
         for partition in &partitions {
             wait_until_served(&client, *partition).await?;
         }
-        let (logs, mut is_done) = (Logs::ask(&client).await?, true);
+        let logs = Logs::ask(&client).await?;
+        let mut is_done = true;
         for partition in partitions {
             let kept = match logs.of(partition).await {
                 Ok(log) => self.keep(operator, keeping, logs.format(), log).await,
@@ -116,7 +117,8 @@ impl Trim {
         first: &str,
     ) -> anyhow::Result<Option<BTreeSet<PartitionId>>> {
         let partitions = self.partitions.resolve(&describe(&operator.client).await?)?;
-        let (to, count) = (self.to.0, partitions.len());
+        let to = self.to.0;
+        let count = partitions.len();
         operator.confirm(&format!("{first}trim everything up to {to} in {count} partitions?"))?;
         Ok(restore_holds(operator).await?.then_some(partitions))
     }
@@ -140,7 +142,9 @@ impl Trim {
         let archived = match operator.dry_run {
             true => None,
             false => {
-                let (client, start, timeout) = (&operator.client, status.start, operator.timeout);
+                let client = &operator.client;
+                let start = status.start;
+                let timeout = operator.timeout;
                 let archive = &archive.clone().expecting(archive.identify().await?);
                 let upload =
                     Upload { client, archive, format, log, start, to, accept_gap, timeout };

@@ -57,8 +57,8 @@ pub async fn upgrade(
         operator
             .confirm("restart the nodes? You can't roll back to the older release afterwards.")?;
     }
-    let (outcome, protocol) =
-        (if operator.dry_run { "planned" } else { "upgraded" }, Version::NEWEST.0);
+    let outcome = if operator.dry_run { "planned" } else { "upgraded" };
+    let protocol = Version::NEWEST.0;
     for node in behind {
         if !operator.dry_run {
             // The node may stop before its answer is sent.

@@ -45,7 +45,8 @@ impl Search<'_> {
             starts.insert((Mark::at(*id), *id));
             starts.extend(job.due_after.map(|due| (due, *id)));
         }
-        let (query, mut cursor) = (Query::new().event("waltz-jobs"), Mark::NONE);
+        let query = Query::new().event("waltz-jobs");
+        let mut cursor = Mark::NONE;
         let end = self.reader.client.end_of(partition).await?;
         for (start, id) in starts {
             let is_due = jobs[&id].due_after.is_none_or(|due| due == start);
@@ -68,7 +69,8 @@ impl Search<'_> {
                 for record in &page.transactions {
                     self.add_steps(record, &mut jobs).await?;
                 }
-                (cursor, count) = (page.mark, count + page.transactions.len() as u64);
+                cursor = page.mark;
+                count = count + page.transactions.len() as u64;
             }
         }
         for (id, job) in jobs {
@@ -92,8 +94,8 @@ impl Search<'_> {
             let Some(id) = step.job() else { continue };
             let Some(job) = jobs.get_mut(&id) else { continue };
             let failures = job.failures.entry(decoded.worker.clone()).or_default();
-            let (id, attempt) =
-                (JobId(record.partition(), id), (!job.has_gap).then_some(*failures + 1));
+            let id = JobId(record.partition(), id);
+            let attempt = (!job.has_gap).then_some(*failures + 1);
             match step {
                 BookkeepingEntry::Failed { .. } => *failures += 1,
                 BookkeepingEntry::Retried { .. } => *failures = 0,

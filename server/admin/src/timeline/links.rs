@@ -48,7 +48,8 @@ impl Search<'_> {
     /// Enqueues the other members of a transaction's atomic group, and the job whose result they are.
     pub(super) async fn follow_group(&mut self, member: &Transaction) -> anyhow::Result<()> {
         let (partition, Some(group)) = (member.partition(), member.group()) else { return Ok(()) };
-        let (head, last) = (JobId(partition, *group.start()), group.end().0);
+        let head = JobId(partition, *group.start());
+        let last = group.end().0;
         let record = self.reader.fetch(head).await?;
         let progress = record.and_then(|record| Bookkeeping::decode(&record).ok()?);
         let steps = progress.iter().flat_map(|progress| &progress.entries);
@@ -73,10 +74,12 @@ impl Search<'_> {
         transaction: &Transaction,
         envelope: &DecodedEnvelope,
     ) -> anyhow::Result<Job> {
-        let (partition, mut job) = (transaction.partition(), Job::default());
+        let partition = transaction.partition();
+        let mut job = Job::default();
         let is_job = match envelope.purpose {
             EnvelopePurpose::Timer(deadline) => {
-                let (after, options) = (Mark::at(transaction.id()), HistoryOptions::new().limit(1));
+                let after = Mark::at(transaction.id());
+                let options = HistoryOptions::new().limit(1);
                 let next =
                     self.reader.read(partition, &envelope.timer_query(), after, options).await?;
                 let replacement = next.transactions.first().filter(|next| !next.is_bookkeeping());
@@ -111,8 +114,8 @@ impl Search<'_> {
         };
         let id = JobId(message.partition(), message.id());
         let query = envelope.delivery_query();
-        let (mut after, mut count) =
-            (self.reader.client.mark_before(to, sent - CLOCK_SKEW).await?, 0);
+        let mut after = self.reader.client.mark_before(to, sent - CLOCK_SKEW).await?;
+        let mut count = 0;
         while count <= self.limits.scan {
             let page = self.reader.read(to, &query, after, HistoryOptions::new().partial()).await?;
             let delivery = page.transactions.iter().find(|delivery| {
@@ -126,7 +129,8 @@ impl Search<'_> {
             if page.mark >= page.newest {
                 break;
             }
-            (after, count) = (page.mark, count + page.transactions.len() as u64);
+            after = page.mark;
+            count = count + page.transactions.len() as u64;
         }
         self.note(format!("no delivery of message {id} was found"));
         Ok(false)
@@ -134,7 +138,8 @@ impl Search<'_> {
 
     /// Finds the workers whose current definitions have a transaction's event.
     async fn job_of_event(&mut self, transaction: &Transaction) -> Job {
-        let (partition, mut job) = (transaction.partition(), Job::default());
+        let partition = transaction.partition();
+        let mut job = Job::default();
         let Some(event) = transaction.event() else { return job };
         if !self.definitions.contains_key(&partition) {
             self.load_definitions(partition).await;

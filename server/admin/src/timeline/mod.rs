@@ -144,7 +144,8 @@ impl Search<'_> {
             "the log's partitions are not known yet; try again"
         );
         let share = scan.div_ceil(partitions.len() as u64);
-        let (mut found, mut unscanned) = (BTreeSet::new(), BTreeSet::new());
+        let mut found = BTreeSet::new();
+        let mut unscanned = BTreeSet::new();
         for partition in partitions {
             let end = self.reader.client.end_of(partition).await?;
             let recent = Mark::before(TransactionId(end.count().saturating_sub(share)));
@@ -154,7 +155,8 @@ impl Search<'_> {
             for (query, after, is_indexed) in
                 [(key.query(), Mark::NONE, true), (Query::new(), recent, false)]
             {
-                let (mut upto, mut count) = (end, 0);
+                let mut upto = end;
+                let mut count = 0;
                 while upto > after && count <= most {
                     let Some(page) =
                         self.reader.page_before(partition, &query, after, upto).await?

@@ -100,7 +100,8 @@ impl FromStr for PartitionRanges {
         }
         // Overlaps are skipped, so that each partition is visited once however often it is named.
         ranges.sort_unstable();
-        let (mut partitions, mut next) = (BTreeSet::new(), 0);
+        let mut partitions = BTreeSet::new();
+        let mut next = 0;
         for (first, last) in ranges {
             partitions.extend((first.max(next)..=last).map(PartitionId));
             next = next.max(last + 1);

@@ -30,9 +30,12 @@ fn timestamp(text: &str) -> Option<SystemTime> {
     let year = input.digits(4)?;
     // ISO 8601's basic format has no separators: 20261231T235959Z.
     let (dash, colon) = if input.0.starts_with('-') { ("-", ":") } else { ("", "") };
-    let (month, day) = (input.field(dash)?, input.field(dash)?);
+    let month = input.field(dash)?;
+    let day = input.field(dash)?;
     input.one_of(&['T', 't', ' '])?;
-    let (hour, minute, second) = (input.digits(2)?, input.field(colon)?, input.field(colon));
+    let hour = input.digits(2)?;
+    let minute = input.field(colon)?;
+    let second = input.field(colon);
     let fraction = if second.is_some() { input.fraction()? } else { Duration::ZERO };
     let second = second.unwrap_or(0);
     // humantime checks the calendar. It gets no other form, as it ignores what follows a fraction.
@@ -50,7 +53,8 @@ fn to_utc(local: SystemTime, zone: &str) -> Option<SystemTime> {
     let sign = input.one_of(&['+', '-', '\u{2212}'])?;
     let hours = input.digits(2)?;
     let colon = if input.0.starts_with(':') { ":" } else { "" };
-    let (minutes, seconds) = (input.field(colon).unwrap_or(0), input.field(colon).unwrap_or(0));
+    let minutes = input.field(colon).unwrap_or(0);
+    let seconds = input.field(colon).unwrap_or(0);
     if !input.0.is_empty() || hours > MAX_OFFSET_HOURS || minutes > 59 || seconds > 59 {
         return None;
     }
@@ -126,7 +130,8 @@ mod tests {
 
     #[test]
     fn a_duration_counts_back_from_now() {
-        let (before, parsed) = (SystemTime::now(), parse_moment("1h30m").unwrap());
+        let before = SystemTime::now();
+        let parsed = parse_moment("1h30m").unwrap();
         assert!((before..=SystemTime::now()).contains(&(parsed + Duration::from_secs(5_400))));
     }
 

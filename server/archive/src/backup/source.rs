@@ -28,7 +28,8 @@ pub async fn while_held<T>(
     interrupted: impl Future<Output = anyhow::Error>,
 ) -> anyhow::Result<T> {
     let hold = |&partition| {
-        let (consumer, mark) = (BACKUP_CONSUMER.to_owned(), Mark::NONE);
+        let consumer = BACKUP_CONSUMER.to_owned();
+        let mark = Mark::NONE;
         client.operate(OperatorRequest::AdvanceConsumer { partition, consumer, mark })
     };
     let done = async {
@@ -85,7 +86,8 @@ impl Source<'_> {
     pub async fn first_readable(&self, after: Mark) -> anyhow::Result<Mark> {
         let Some(start) = self.trimmed(after).await? else { return Ok(after) };
         // Servers before 0.1.3 tell only where the nodes' own disks begin. With others, the first probe settles it.
-        let (mut gone, mut readable) = (after.count(), start.count());
+        let mut gone = after.count();
+        let mut readable = start.count();
         let mut probe = readable.saturating_sub(1);
         while probe > gone {
             match self.trimmed(Mark::before(TransactionId(probe))).await? {

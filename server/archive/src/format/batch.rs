@@ -54,8 +54,8 @@ impl BatchName {
     pub(crate) fn parse(file: &str) -> Option<Self> {
         let (level, rest) = file.strip_suffix(".batch")?.split_once('-')?;
         let (since, random) = rest.split_once('-')?;
-        let (since, random) =
-            (WallTime(since.parse().ok()?), u64::from_str_radix(random, 16).ok()?);
+        let since = WallTime(since.parse().ok()?);
+        let random = u64::from_str_radix(random, 16).ok()?;
         Some(Self { level: level.parse().ok()?, since, random })
             .filter(|name| name.to_string() == file)
     }
@@ -134,7 +134,8 @@ pub(crate) fn parse_index(head: &[u8]) -> Result<Vec<Section>, StreamError> {
     if checksum.get_u32_le() != crc32c(index) {
         return Err(damaged("the checksum of its index is not what was written"));
     }
-    let (mut sections, mut offset) = (Vec::<Section>::new(), length as u64);
+    let mut sections = Vec::<Section>::new();
+    let mut offset = length as u64;
     for mut entry in index[FIXED_BYTES..].chunks_exact(ENTRY_BYTES) {
         let log = LogName {
             partition: PartitionId(entry.get_u32_le()),

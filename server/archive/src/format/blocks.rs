@@ -214,7 +214,9 @@ impl Index {
             return Err(damaged(end, reason));
         }
         object.check_fields(log, *index[12..].first_chunk().expect("the fixed part is there"))?;
-        let (mut blocks, mut records, mut offset) = (Vec::new(), 0, end as u64 + 4);
+        let mut blocks = Vec::new();
+        let mut records = 0;
+        let mut offset = end as u64 + 4;
         let mut left = MAX_OBJECT_BYTES;
         for entry in index[FIXED_BYTES..].chunks_exact(ENTRY_BYTES) {
             let [held, unpacked, stored, checksum] = [0, 4, 8, 12].map(|at| u32_at(entry, at));
@@ -229,8 +231,11 @@ impl Index {
                 first,
                 last: TransactionId(first.0.saturating_add(held as u64 - 1)),
             };
-            let (place, unpacked) = (offset..offset + u64::from(stored), unpacked as usize);
-            (records, offset, left) = (records + u64::from(held), place.end, left - unpacked);
+            let place = offset..offset + u64::from(stored);
+            let unpacked = unpacked as usize;
+            records = records + u64::from(held);
+            offset = place.end;
+            left = left - unpacked;
             let time = u64::from(u32_at(entry, 16)) | u64::from(u32_at(entry, 20)) << 32;
             let time = (time > 0).then_some(WallTime(time));
             blocks.push(Block { ids, unpacked, place, checksum, time });
@@ -270,13 +275,15 @@ impl Index {
         blocks: Range<usize>,
         bytes: &[u8],
     ) -> Result<VerifiedObject, StreamError> {
-        let (place, blocks) = (self.place(&blocks), &self.blocks[blocks]);
+        let place = self.place(&blocks);
+        let blocks = &self.blocks[blocks];
         if bytes.len() as u64 != place.end - place.start {
             let reason = format!("its blocks should end at byte {}", place.end);
             return Err(StreamError::Damaged { offset: place.start + bytes.len() as u64, reason });
         }
         let mut unpacked = vec![0; blocks.iter().map(|block| block.unpacked).sum()];
-        let (mut decompressor, mut seams) = (Decompressor::new()?, Seams::beginning_at(0));
+        let mut decompressor = Decompressor::new()?;
+        let mut seams = Seams::beginning_at(0);
         let mut begin = 0;
         for block in blocks {
             let damaged = |reason| StreamError::Damaged { offset: block.place.start, reason };
@@ -317,7 +324,8 @@ impl Index {
             let mut plain_bytes = 0;
             for record in parse(&records[..length]) {
                 let record = record.map_err(|error| error.to_string())?;
-                let (id, partition) = (record.id(), record.req_id().partition);
+                let id = record.id();
+                let partition = record.req_id().partition;
                 if (id.0, partition) != (expected, self.log.partition) || id > block.ids.last {
                     return Err(format!("record {id} of {partition} is where {expected} belongs"));
                 }

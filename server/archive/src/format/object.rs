@@ -122,7 +122,8 @@ impl ArchiveObject {
     pub fn parse(file_name: &str) -> Option<Self> {
         let (first, last) = file_name.strip_suffix(SUFFIX)?.split_once('-')?;
         let id = |digits: &str| (digits.len() == 20).then(|| digits.parse().ok()).flatten();
-        let (first, last) = (TransactionId(id(first)?), TransactionId(id(last)?));
+        let first = TransactionId(id(first)?);
+        let last = TransactionId(id(last)?);
         (first <= last && last.0 < u64::MAX).then_some(Self { first, last })
     }
 
@@ -331,7 +332,8 @@ fn offset(reader: &RecordReader<&[u8]>) -> usize {
 fn fields(bytes: [u8; 20]) -> (Holding, LogName) {
     let u32_at = |at| u32::from_le_bytes(std::array::from_fn(|index| bytes[at + index]));
     let u64_at = |at| u64::from_le_bytes(std::array::from_fn(|index| bytes[at + index]));
-    let (partition, creation) = (PartitionId(u32_at(0)), CreationId(u64_at(4)));
+    let partition = PartitionId(u32_at(0));
+    let creation = CreationId(u64_at(4));
     let holding = Holding { partition, first: TransactionId(u64_at(12)) };
     (holding, LogName { partition, creation })
 }
@@ -345,7 +347,8 @@ mod tests {
     use crate::testing::{FORMATS, LOG, object_in, plain, record, test_object};
 
     fn verify(bytes: &[u8]) -> Result<VerifiedObject, StreamError> {
-        let (name, bytes) = (test_object(10..14).0, Bytes::copy_from_slice(bytes));
+        let name = test_object(10..14).0;
+        let bytes = Bytes::copy_from_slice(bytes);
         let intact = VerifiedObject::verify(LOG, name, bytes.clone());
         assert_eq!(VerifiedObject::check(LOG, name, &bytes).is_ok(), intact.is_ok());
         intact

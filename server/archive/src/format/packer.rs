@@ -123,7 +123,8 @@ mod tests {
             thread::park();
         };
         for packer in [Packer::start(|| ()).unwrap(), Packer::start(starve).unwrap()] {
-            let (lead, format) = (packer.lead() as u64, ObjectFormat::Compressed);
+            let lead = packer.lead() as u64;
+            let format = ObjectFormat::Compressed;
             let mut writer = ObjectWriter::packed_by(packer, format, LOG, TransactionId::FIRST);
             ids.clone().for_each(|id| writer.push(&RecordView::parse(&record(id)).unwrap().0));
             assert!(writer.unpacked_bytes() > (lead + 2) << 17, "more blocks than may wait");

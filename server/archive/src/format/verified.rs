@@ -134,7 +134,8 @@ impl VerifiedObject {
     /// plain, but one at least. None when it does not hold `first`, or that comes after `to`.
     pub fn records(&self, first: TransactionId, to: Mark, max_bytes: u32) -> Option<Bytes> {
         let at = self.seam_before(first).filter(|_| to.includes(first))?;
-        let (begin, ends) = (self.seams[at], &self.seams[at + 1..]);
+        let begin = self.seams[at];
+        let ends = &self.seams[at + 1..];
         let next = |seam: &Seam| TransactionId(self.object.first.0 + seam.records);
         let fits = |end: &Seam| {
             Mark::before(next(end)) <= to
@@ -146,8 +147,8 @@ impl VerifiedObject {
             return Some(self.bytes.slice(begin.offset..end.offset));
         }
         // They begin or end within a bundle. What follows it is for the next read, which copies nothing.
-        let (mut part, to) =
-            (RunWriter::new(Encoding::Bundled), to.min(Mark::before(next(&ends[0]))));
+        let mut part = RunWriter::new(Encoding::Bundled);
+        let to = to.min(Mark::before(next(&ends[0])));
         for record in self.views(first).take_while(|record| to.includes(record.id())) {
             if part.count() > 0 && part.plain_bytes() + record.plain_bytes() > max_bytes as usize {
                 break;
@@ -175,7 +176,8 @@ mod tests {
 
     #[test]
     fn reads_of_any_length_from_anywhere_add_up_to_the_log() {
-        let (length, to) = (record(0).len(), Mark::before(TransactionId(9_990)));
+        let length = record(0).len();
+        let to = Mark::before(TransactionId(9_990));
         for (name, bytes) in FORMATS.map(|format| object_in(format, 10..10_000)) {
             let verified = VerifiedObject::verify(LOG, name, bytes).unwrap();
             for (first, most) in [(10, u32::MAX), (11, 0), (500, 999), (9_000, 50_000)] {

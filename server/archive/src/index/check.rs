@@ -18,7 +18,8 @@ impl Archive {
     /// # Errors
     /// When the store fails.
     pub async fn damaged_tables(&self, log: LogName) -> anyhow::Result<Vec<TableError>> {
-        let (cache, mut damaged) = (Mutex::default(), Vec::new());
+        let cache = Mutex::default();
+        let mut damaged = Vec::new();
         let mut store = DiscardWrites(Tables { store: self, cache: &cache });
         for table in self.tables(log).await? {
             // A merge reads and checks every block of its input.

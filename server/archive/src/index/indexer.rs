@@ -40,11 +40,13 @@ pub async fn run_indexer(
     store: &impl IndexSource,
     statistics: &ArchiveStatistics,
 ) {
-    let (clock, pause) = (client.clock(), config.lag.min(LONGEST_PAUSE));
+    let clock = client.clock();
+    let pause = config.lag.min(LONGEST_PAUSE);
     let least = (UNINDEXED * config.sizes.bytes / PIECE_BYTES as u64).max(1);
     // For each partition and session: the log's start and the archive's end when it was last indexed.
     let mut indexed = BTreeMap::new();
-    let (mut missed, mut recheck_at) = (0, clock.now());
+    let mut missed = 0;
+    let mut recheck_at = clock.now();
     loop {
         clock.sleep(pause).await;
         let Ok(status) = client.status(Some(config.node)).await else { continue };
@@ -86,7 +88,8 @@ pub async fn index_on_demand(
     archive: &Archive,
     statistics: &ArchiveStatistics,
 ) {
-    let (clock, mut missed) = (Clock::of(runtime.clone()), 0);
+    let clock = Clock::of(runtime.clone());
+    let mut missed = 0;
     loop {
         clock.sleep(LONGEST_PAUSE).await;
         if statistics.unindexed_searches() == missed {

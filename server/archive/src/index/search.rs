@@ -42,7 +42,8 @@ enum Segment {
 impl Segment {
     /// Divides the range of a search, in its order.
     fn all(tables: &[TableName], search: &Search) -> Vec<Self> {
-        let (mut segments, mut after) = (Vec::new(), search.after);
+        let mut segments = Vec::new();
+        let mut after = search.after;
         for table in tables.iter().filter(|table| table.overlaps(search.after, search.upto)) {
             segments
                 .extend((after < table.after).then_some(Self::Gap { after, upto: table.after }));
@@ -149,7 +150,8 @@ impl<A: IndexSource> ArchiveReader<A> {
         if listing.tables != tables {
             lock(&self.index.cache)
                 .forget(|table| LogName::from(*table) == log && !tables.contains(table));
-            (listing.cold, listing.tables) = (tables.iter().copied().collect(), tables);
+            listing.cold = tables.iter().copied().collect();
+            listing.tables = tables;
         }
         listing.upto = listing.upto.max(search.upto);
         Ok(Segment::all(&listing.tables, search))
@@ -195,8 +197,8 @@ impl<A: IndexSource> ArchiveReader<A> {
             candidates.ranges().map(|ids| self.first_block(log, ids, search.order)).collect();
         let mut loads =
             stream::iter(loads).buffered(search.limit.min(CONCURRENT_REQUESTS as u64) as usize);
-        let (mut page, mut blocks) =
-            (PageWriter { search, records: BytesMut::new(), matches: 0 }, BTreeSet::new());
+        let mut page = PageWriter { search, records: BytesMut::new(), matches: 0 };
+        let mut blocks = BTreeSet::new();
         while let Some(load) = loads.next().await {
             let (mut ids, mut block) = load?;
             loop {

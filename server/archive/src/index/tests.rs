@@ -26,7 +26,8 @@ const OBJECT_BYTES: u64 = 64 << 10;
 async fn store(archive: &Archive, ids: Range<u64>) {
     let mut run = RunWriter::new(Encoding::Bundled);
     for id in ids.clone() {
-        let (mut labels, mut plain) = (Labels::default(), BytesMut::new());
+        let mut labels = Labels::default();
+        let mut plain = BytesMut::new();
         labels.set_event(if id % 7 == 0 { "rare" } else { "" }.to_owned());
         let req_id = ReqId {
             client: ClientId(1),
@@ -53,8 +54,8 @@ async fn store(archive: &Archive, ids: Range<u64>) {
 }
 
 async fn indexed() -> (TempDir, Archive, ArchiveReader<Archive>) {
-    let (directory, statistics) =
-        (tempfile::tempdir().unwrap(), Arc::<ArchiveStatistics>::default());
+    let directory = tempfile::tempdir().unwrap();
+    let statistics = Arc::<ArchiveStatistics>::default();
     let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
     for first in (0..RECORDS).step_by(2000) {
         // Objects may overlap.

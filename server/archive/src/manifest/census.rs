@@ -58,7 +58,8 @@ impl HoldSearch {
             let required = match self.required.remove(&log.id) {
                 Some(required) => required,
                 None => {
-                    let (count, options) = (log.partitions.len() as u32, self.options.clone());
+                    let count = log.partitions.len() as u32;
+                    let options = self.options.clone();
                     required_holds_with(client, log.id, count, options).await.with_context(
                         || format!("log {} can't be searched for lost retention holds", log.name),
                     )?
@@ -100,11 +101,13 @@ impl Census {
         client: &Client,
         search: &mut HoldSearch,
     ) -> anyhow::Result<Option<(Self, Option<SessionId>)>> {
-        let (named, known) = (client.logs().await?, client.lineages(None).await?);
+        let named = client.logs().await?;
+        let known = client.lineages(None).await?;
         if known.source.is_some() {
             return Ok(None);
         }
-        let (holds, first) = (client.terms().await?, Survey::take(client).await?);
+        let holds = client.terms().await?;
+        let first = Survey::take(client).await?;
         let consumers = consumers(client, &first).await?;
         let time = client.clock().wall_time();
         let second = Survey::take(client).await?;
@@ -117,7 +120,8 @@ impl Census {
         ensure!(is_same, "the cluster's logs have changed meanwhile");
 
         let lineages: BTreeMap<_, _> = known.partitions.into_iter().collect();
-        let (served, mut archived) = ([first.served(), second.served()], BTreeMap::new());
+        let served = [first.served(), second.served()];
+        let mut archived = BTreeMap::new();
         let mut partition = |id: PartitionId, log: &str| -> anyhow::Result<ManifestPartition> {
             let place = || format!("partition {} of log {log}", id.within_log().0);
             let [before, after] = served.each_ref().map(|all| all.get(&id).filter(|it| it.open));
@@ -148,7 +152,8 @@ impl Census {
                     applied.insert(name.clone(), mark);
                 }
             }
-            let (start, before) = (before.start, before.committed);
+            let start = before.start;
+            let before = before.committed;
             let after = after.committed.max(before);
             Ok(ManifestPartition { lineage, start, before, after, consumers: applied })
         };

@@ -282,7 +282,8 @@ mod tests {
             consumers: [("audit".to_owned(), mark(5))].into(),
         };
         let log = |id, name: &str, settings| {
-            let (name, partitions) = (name.to_owned(), vec![partition.clone()]);
+            let name = name.to_owned();
+            let partitions = vec![partition.clone()];
             ManifestLog { id: LogId(id), name, settings, is_exempt: false, partitions }
         };
         let settings = LogSettings {

@@ -67,11 +67,13 @@ pub(crate) async fn run(
     statistics: &ArchiveStatistics,
 ) {
     let clock = client.clock();
-    let (mut written, mut report_at) = (Written::default(), None);
+    let mut written = Written::default();
+    let mut report_at = None;
     loop {
         let mut pause = (lag / WITHIN_LAG).min(LONGEST_PAUSE);
         if !serves_first_partition(&client, node).await {
-            (written, report_at) = (Written::default(), None);
+            written = Written::default();
+            report_at = None;
         } else if let Err(error) = written.renew(&client, &archive, (node, lag)).await {
             // Brief failures are part of every failover.
             if clock.now() >= *report_at.get_or_insert(clock.now() + lag.max(LONGEST_PAUSE)) {
@@ -84,7 +86,8 @@ pub(crate) async fn run(
                 tracing::warn!("can't publish a newer restore point: {}", explain(&error));
             }
         } else {
-            (pause, report_at) = (lag / WITHIN_LAG, None);
+            pause = lag / WITHIN_LAG;
+            report_at = None;
         }
         clock.sleep(pause).await;
     }
@@ -127,7 +130,9 @@ impl Written {
         }
         for log in census.catalog.logs.iter_mut().filter(|log| log.is_exempt) {
             for one in &mut log.partitions {
-                (one.start, one.before, one.after) = (Mark::NONE, Mark::NONE, Mark::NONE);
+                one.start = Mark::NONE;
+                one.before = Mark::NONE;
+                one.after = Mark::NONE;
                 one.consumers.values_mut().for_each(|applied| *applied = Mark::NONE);
             }
         }
@@ -288,11 +293,13 @@ mod tests {
         let mark = |count| Mark::before(TransactionId(count));
         // A log that has forked, and one that was restored without the transactions before a gap.
         for (start, expected) in [(mark(21), Mark::NONE), (mark(25), mark(25))] {
-            let (end, consumers) = (mark(30), [].into());
+            let end = mark(30);
+            let consumers = [].into();
             let lineage = Lineage::new(CreationId(1), vec![(LOG.creation, end)]);
             let one = ManifestPartition { lineage, start, before: end, after: end, consumers };
             let partitions = vec![one; LOG.partition.0 as usize + 1];
-            let (name, settings) = ("default".to_owned(), LogSettings::default());
+            let name = "default".to_owned();
+            let settings = LogSettings::default();
             let log =
                 ManifestLog { id: LogId::DEFAULT, name, settings, is_exempt: false, partitions };
             let mut manifest = Manifest::new(WallTime(1), vec![log]);

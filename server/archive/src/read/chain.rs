@@ -51,7 +51,8 @@ pub struct Chain {
 impl Chain {
     /// A chain that has listed nothing yet.
     pub(crate) fn new(archive: &Archive, partition: PartitionId, lineage: &Lineage) -> Self {
-        let (partition, lineage) = (partition.within_log(), lineage.clone());
+        let partition = partition.within_log();
+        let lineage = lineage.clone();
         Self { archive: archive.clone(), partition, lineage, objects: Resolver::default() }
     }
 
@@ -208,7 +209,8 @@ impl Chain {
     }
 
     async fn bisect(&self, at: WallTime) -> Result<(Mark, Option<WallTime>), Unreadable> {
-        let (mut early, mut late) = (0, self.objects.links().len());
+        let mut early = 0;
+        let mut late = self.objects.links().len();
         while early < late {
             let middle = early.midpoint(late);
             let link = self.objects.links()[middle];
@@ -223,7 +225,8 @@ impl Chain {
         };
         let verified =
             self.archive.read(link.log, link.object).await.map_err(|error| (*link, error))?;
-        let (mut early, mut late) = (link.object.first.0, link.last.0 + 1);
+        let mut early = link.object.first.0;
+        let mut late = link.last.0 + 1;
         while early + 1 < late {
             let middle = early.midpoint(late);
             match verified.time(TransactionId(middle)) <= Some(at) {

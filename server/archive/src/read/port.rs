@@ -111,7 +111,8 @@ async fn serve(
     let turns = Arc::new(Semaphore::new(UNDER_WAY));
     while let Some((ticket, read)) = to_read.recv().await {
         let Ok(turn) = turns.clone().acquire_owned().await else { return };
-        let (reader, answers) = (reader.clone(), answers.clone());
+        let reader = reader.clone();
+        let answers = answers.clone();
         tokio::spawn(async move {
             let result = answer(&reader, ticket, read).await;
             // A node that is gone needs no answer.
@@ -131,7 +132,8 @@ async fn serve_searches(
     let turns = Arc::new(Semaphore::new(SEARCHES));
     while let Some((ticket, creation, search)) = to_search.recv().await {
         let Ok(turn) = turns.clone().acquire_owned().await else { return };
-        let (reader, answers) = (reader.clone(), answers.clone());
+        let reader = reader.clone();
+        let answers = answers.clone();
         tokio::spawn(async move {
             let result = in_time(reader.search(ticket.partition, creation, search)).await;
             // A node that is gone needs no answer.

@@ -167,7 +167,8 @@ impl<A: ObjectSource> ArchiveReader<A> {
     ) -> Result<Option<(Mark, Mark)>, A::Error> {
         let holding = self.holding(log, id).await?;
         Ok(holding.first().map(|object| {
-            let (after, upto) = (Mark::before(object.first), object.last.mark());
+            let after = Mark::before(object.first);
+            let upto = object.last.mark();
             self.lock().listed.get(&log).map_or((after, upto), |objects| {
                 (objects.whole_after(after), objects.whole_up_to(upto))
             })
@@ -306,7 +307,8 @@ impl Memory {
     /// The first record after the load that has this one, if that was part of a scan and nobody loads the next.
     fn after_scanned(&self, log: LogName, id: TransactionId) -> Option<TransactionId> {
         let verified = self.kept_of(log).find(|verified| verified.piece().contains(id))?;
-        let (ArchiveObject { first, last }, bytes) = (verified.piece(), verified.unpacked_bytes());
+        let ArchiveObject { first, last } = verified.piece();
+        let bytes = verified.unpacked_bytes();
         let is_scan = bytes >= SCAN_BYTES && self.bytes_before(log, first) > 0;
         let lock = self.loading.get(&(log, last.next()));
         let is_loading = lock.is_some_and(|lock| Arc::strong_count(lock) > 1);
@@ -345,10 +347,12 @@ mod tests {
 
     /// What a reader reads from 0 on, until there is nothing more or it fails.
     async fn all(reader: &ArchiveReader<Archive>, to: u64) -> (Vec<u8>, Option<ArchiveError>) {
-        let (mut read, mut next) = (Vec::new(), 0);
+        let mut read = Vec::new();
+        let mut next = 0;
         let per_record = record(0).len();
         while next < to {
-            let (first, to) = (TransactionId(next), Mark::before(TransactionId(to)));
+            let first = TransactionId(next);
+            let to = Mark::before(TransactionId(to));
             match reader.read(LOG, first, to, 3 * per_record as u32).await {
                 Ok(Some(records)) => {
                     let records = plain(records);
@@ -386,10 +390,12 @@ mod tests {
     #[tokio::test]
     async fn one_record_costs_one_block_and_a_scan_few_loads() {
         let (_directory, reader) = rig(std::slice::from_ref(&(0..200_000))).await;
-        let (id, counted) = (TransactionId(165_432), reader.statistics());
+        let id = TransactionId(165_432);
+        let counted = reader.statistics();
         assert_eq!(plain(reader.read(LOG, id, id.mark(), 0).await.unwrap().unwrap()), record(id.0));
         assert!(counted.objects() == 1 && counted.bytes() < 64 << 10, "{counted:?}");
-        let (mut next, to) = (TransactionId(0), Mark::before(TransactionId(200_000)));
+        let mut next = TransactionId(0);
+        let to = Mark::before(TransactionId(200_000));
         let mut loads = 0;
         while to.includes(next) {
             let before = counted.objects();

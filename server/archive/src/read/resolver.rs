@@ -145,7 +145,9 @@ impl Resolver {
 
     /// The transactions after one mark and up to another that no object holds.
     pub(crate) fn missing(&self, after: Mark, to: Mark) -> Vec<IdRange> {
-        let (mut next, end, mut gaps) = (after.count(), to.count(), Vec::new());
+        let mut next = after.count();
+        let end = to.count();
+        let mut gaps = Vec::new();
         let ranges = self.links.iter().map(|link| (link.object.first.0.min(end), link.last.0 + 1));
         for (begin, beyond) in ranges.chain([(end, end)]) {
             if begin > next {

@@ -16,7 +16,8 @@ fn empty_log(id: u32, name: &str) -> ManifestLog {
         after: Mark::NONE,
         consumers: [].into(),
     };
-    let (name, settings) = (name.to_owned(), LogSettings::default());
+    let name = name.to_owned();
+    let settings = LogSettings::default();
     ManifestLog { id: LogId(id), name, settings, is_exempt: false, partitions: vec![partition] }
 }
 

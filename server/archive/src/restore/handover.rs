@@ -40,7 +40,8 @@ impl Restore<'_> {
         let handed_over = async {
             original.ask(OperatorRequest::Seal { sealed: true }).await?;
             let clock = original.client.clock();
-            let (end, mut search) = (clock.now() + limit, HoldSearch::default());
+            let end = clock.now() + limit;
+            let mut search = HoldSearch::default();
             while let Err(error) = check_archived(&original, archive, &mut search).await {
                 ensure!(clock.now() < end, error);
                 clock.sleep(POLL_INTERVAL).await;

@@ -152,7 +152,9 @@ pub(super) async fn make(
 }
 
 async fn make_one(asker: &Asker, log: &StateLog, own: Option<&Log>) -> anyhow::Result<()> {
-    let (id, name, partitions) = (log.id, log.name.clone(), log.partitions.len() as u32);
+    let id = log.id;
+    let name = log.name.clone();
+    let partitions = log.partitions.len() as u32;
     let Some(own) = own else {
         return Ok(asker.step(CopyStep::Log { id, name, partitions }).await?);
     };

@@ -170,7 +170,8 @@ impl<'a> Around<'a> {
         let Some(then) = self.then.as_ref().filter(|then| then.time < self.time) else {
             return Ok(Vec::new());
         };
-        let (mut folders, mut unlisted) = (self.archive.logs().await?, Vec::new());
+        let mut folders = self.archive.logs().await?;
+        let mut unlisted = Vec::new();
         for (id, one) in
             self.next.iter().chain(&self.complete).chain([then]).flat_map(Manifest::partitions)
         {
@@ -222,7 +223,8 @@ impl<'a> Around<'a> {
     pub(super) async fn log(&self, log: &ManifestLog) -> Result<Option<StateLog>, ArchiveError> {
         let count =
             |manifest: &Option<Manifest>| Some(manifest.as_ref()?.log(log.id)?.partitions.len());
-        let (then, next) = (count(&self.then), count(&self.next));
+        let then = count(&self.then);
+        let next = count(&self.next);
         let ids = (0..then.max(next).unwrap_or(0) as u32).map(|it| PartitionId::of(log.id, it));
         let looked_up = stream::iter(ids).map(|id| self.partition(id)).buffered(AT_ONCE);
         let mut partitions: Vec<_> = looked_up.try_collect().await?;
@@ -233,7 +235,9 @@ impl<'a> Around<'a> {
         if then.is_none() && self.is_restored_later(&mut partitions).await? {
             return Ok(None);
         }
-        let (id, name, settings) = (log.id, log.name.clone(), log.settings.clone());
+        let id = log.id;
+        let name = log.name.clone();
+        let settings = log.settings.clone();
         let is_exempt = log.is_exempt;
         Ok((!partitions.is_empty()).then_some(StateLog {
             id,

@@ -157,7 +157,8 @@ impl<'a> Restore<'a> {
             && let Some(stall) = archive.stall_after(point).await?
         {
             self.stall_reported = self.reached;
-            let (point, reason) = (shown_moment(point), stall.reason);
+            let point = shown_moment(point);
+            let reason = stall.reason;
             tracing::warn!("all logs are held back at the restore point {point}: {reason}");
         }
         Ok(FollowRound::Unchanged)
@@ -220,8 +221,9 @@ impl<'a> Restore<'a> {
 
     fn restored(&self) -> Restored {
         let Self { target, reached: time, .. } = self;
-        let (partitions, copied, is_held) =
-            (target.ends().len(), target.copied(), target.is_held());
+        let partitions = target.ends().len();
+        let copied = target.copied();
+        let is_held = target.is_held();
         Restored { time: *time, partitions, copied, is_held, ..Restored::default() }
     }
 
@@ -237,7 +239,8 @@ impl<'a> Restore<'a> {
         archive: &Archive,
         state: Result<State, RestoreTimeError>,
     ) -> anyhow::Result<State> {
-        let (state, url) = (state.map_err(|error| with_advice(archive, error))?, archive.url());
+        let state = state.map_err(|error| with_advice(archive, error))?;
+        let url = archive.url();
         for gap in state.gaps() {
             ensure!(
                 self.options.accept_gap,

@@ -60,7 +60,8 @@ impl Restore<'_> {
         for one in &mut log.partitions {
             one.id = PartitionId::of(log.id, one.id.within_log().0);
         }
-        let (log, settings) = (log.id, log.settings.clone());
+        let settings = log.settings.clone();
+        let log = log.id;
         self.target.hold(&state).await?;
         self.target.register_final_marks(&state).await?;
         match self.target.fill(&mut state, archive.planted, self.options.progress).await {
@@ -166,12 +167,14 @@ async fn last_manifest_with(
     archive: &Archive,
     name: &str,
 ) -> Result<Option<(Manifest, LogId)>, ArchiveError> {
-    let (newest, listed) = (archive.newest_catalog().await?, archive.catalogs().await?);
+    let newest = archive.newest_catalog().await?;
+    let listed = archive.catalogs().await?;
     let read = async |time| match &newest {
         Some(newest) if newest.time == time => Ok(newest.clone()),
         _ => archive.catalog(time).await,
     };
-    let (mut times, mut last_seen) = (listed.times, BTreeMap::new());
+    let mut times = listed.times;
+    let mut last_seen = BTreeMap::new();
     times.extend(newest.as_ref().map(|newest| newest.time));
     while let Some(time) = times.pop_last() {
         let manifest = read(time).await?;

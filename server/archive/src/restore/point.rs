@@ -154,7 +154,8 @@ impl State {
         for error in &damaged {
             tracing::warn!("{error}");
         }
-        let (time, copied) = (Some(around.time).filter(|time| time.0 < u64::MAX), around.copied);
+        let time = Some(around.time).filter(|time| time.0 < u64::MAX);
+        let copied = around.copied;
         let checks_time = !archive.planted.has(ArchiveBug::RestoreBeforeArchive);
         if checks_time {
             around.check_not_before_restore().await?;

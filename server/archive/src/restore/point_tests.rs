@@ -22,7 +22,8 @@ fn mark(count: u64) -> Mark {
 
 /// A partition that has so many records, of the log of this name.
 fn partition(name: u64, count: u64) -> ManifestPartition {
-    let (lineage, end) = (Lineage::unforked(CreationId(name)), mark(count));
+    let lineage = Lineage::unforked(CreationId(name));
+    let end = mark(count);
     let consumers = [("audit".to_owned(), end)].into();
     ManifestPartition { lineage, start: Mark::NONE, before: end, after: end, consumers }
 }
@@ -80,7 +81,8 @@ impl Site {
         let last = state.partitions().filter(|one| one.id.within_log() == PartitionId(3));
         last.map(|one| {
             assert!(one.consumers.values().all(|applied| *applied <= one.end));
-            let (name, lacks) = (one.chain.lineage().log().0, one.lacks.map(|id| id.0));
+            let name = one.chain.lineage().log().0;
+            let lacks = one.lacks.map(|id| id.0);
             (name, one.start.count(), one.end.count(), lacks)
         })
         .collect()
@@ -314,7 +316,8 @@ async fn a_log_is_not_pruned_while_the_newest_restore_point_has_it() {
     let site = Site::new();
     site.write(2, 0..3, 5).await;
     site.list(&[manifest(100, &[(0, partition(1, 0)), (4, partition(2, 3))])]).await;
-    let (archive, without) = (site.archive(), manifest(200, &[(0, partition(1, 0))]));
+    let archive = site.archive();
+    let without = manifest(200, &[(0, partition(1, 0))]);
     let prunable =
         async || archive.deleted_logs(WallTime(300), Duration::ZERO).await.unwrap().len();
     archive.add_catalog(&without).await.unwrap();

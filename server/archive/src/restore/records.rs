@@ -85,7 +85,8 @@ pub(super) async fn copy(
     CopyOptions { name, is_new, is_exempt, accept_gap }: CopyOptions<'_>,
     tally: &Tally<'_>,
 ) -> anyhow::Result<bool> {
-    let (partition, number) = (wanted.id, wanted.id.within_log().0);
+    let partition = wanted.id;
+    let number = wanted.id.within_log().0;
     let asker = room.asker;
     let current_end = || room.retry(partition, move || end_of(asker, partition));
     let mut at = current_end().await?;
@@ -160,8 +161,10 @@ async fn send_from(
     held: &mut Held,
     tally: &Tally<'_>,
 ) -> anyhow::Result<bool> {
-    let (partition, mut in_flight, mut next, mut is_in_place) =
-        (wanted.id, FuturesOrdered::new(), Some(after), true);
+    let partition = wanted.id;
+    let mut in_flight = FuturesOrdered::new();
+    let mut next = Some(after);
+    let mut is_in_place = true;
     let mut stride = Stride::default();
     loop {
         let answered = match next.filter(|_| is_in_place && in_flight.len() < tally.window) {
@@ -213,7 +216,8 @@ impl Batch {
         after: Mark,
         held: &mut Held,
     ) -> anyhow::Result<Self> {
-        let (next, end) = (after.next(), wanted.end);
+        let next = after.next();
+        let end = wanted.end;
         ensure!(
             after <= end,
             "it has transactions up to {after} here, and had {end} then: {AHEAD}"
@@ -264,7 +268,8 @@ async fn part(
 /// One batch of an object's records, and the last of them. A copy takes no bundles.
 fn plain_records(object: &VerifiedObject, first: TransactionId, to: Mark) -> (Bytes, Mark) {
     let run = object.records(first, to, BATCH_BYTES).expect("the object has the first record");
-    let (mut rest, mut next) = (&run[..], first);
+    let mut rest = &run[..];
+    let mut next = first;
     while let Some((length, count)) = said_extent(rest) {
         (rest, next) = (&rest[length..], TransactionId(next.0 + u64::from(count)));
     }

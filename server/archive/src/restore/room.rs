@@ -92,7 +92,8 @@ fn archived_mark(status: &PartitionStatus) -> Mark {
 impl<'a> Room<'a> {
     pub(super) async fn new(asker: &'a Asker, state: &State) -> anyhow::Result<Self> {
         let holds = terms(&asker.client).await?;
-        let (mut goals, mut archived) = (BTreeMap::new(), BTreeMap::new());
+        let mut goals = BTreeMap::new();
+        let mut archived = BTreeMap::new();
         for log in &state.logs {
             for one in &log.partitions {
                 let consumers = one.consumers.clone();
@@ -141,7 +142,8 @@ impl<'a> Room<'a> {
         let wanted = std::mem::replace(stride, Stride { after, bytes: 0 }).after;
         let clock = self.asker.client.clock();
         let current = || self.archived.borrow().get(&partition).copied();
-        let (mut last, mut changed_at) = (Mark::NONE, clock.now());
+        let mut last = Mark::NONE;
+        let mut changed_at = clock.now();
         while let Some(archived) = current().filter(|archived| *archived < wanted) {
             if std::mem::replace(&mut last, archived) != archived {
                 changed_at = clock.now();
@@ -159,13 +161,17 @@ impl<'a> Room<'a> {
     /// Runs beside the copy, and trims the partitions that are short of room. It returns only with an error, which is
     /// [`NoRoom`] if a partition stays full.
     pub(super) async fn keep<T>(&self) -> anyhow::Result<T> {
-        let (client, clock) = (&self.asker.client, self.asker.client.clock());
-        let (mut last_positions, mut changed_at) = (Vec::new(), clock.now());
+        let client = &self.asker.client;
+        let clock = self.asker.client.clock();
+        let mut last_positions = Vec::new();
+        let mut changed_at = clock.now();
         loop {
             clock.sleep(POLL_INTERVAL).await;
             let survey = self.asker.until(async || Survey::take(client).await).await?;
             let refused = self.refused.take();
-            let (mut positions, mut blocked, mut timeout) = (Vec::new(), None, Duration::ZERO);
+            let mut positions = Vec::new();
+            let mut blocked = None;
+            let mut timeout = Duration::ZERO;
             for (partition, status) in survey.served() {
                 let Some(goal) = self.goals.get(&partition) else { continue };
                 let archived = archived_mark(status);
@@ -181,7 +187,8 @@ impl<'a> Room<'a> {
                 let (cause, wait) = self.make_room(goal, status).await;
                 timeout = timeout.max(wait);
                 if was_refused || status.committed < goal.end && lacks_quorum_with_room(status) {
-                    let (partition, log) = (partition.within_log().0, goal.log.clone());
+                    let partition = partition.within_log().0;
+                    let log = goal.log.clone();
                     blocked.get_or_insert(NoRoom { partition, log, cause });
                 }
             }

@@ -62,7 +62,8 @@ impl Asker {
     pub(super) async fn ask(&self, request: OperatorRequest) -> Result<(), OperateError> {
         use OperatorRefusal::{FormerLogName, NoCopy, UnknownLog, UnknownPartition};
         let clock = self.client.clock();
-        let (end, mut pause) = (clock.now() + self.timeout, PAUSE);
+        let end = clock.now() + self.timeout;
+        let mut pause = PAUSE;
         loop {
             match self.client.operate(request.clone()).await {
                 // Another follower has renamed the log, so the caller has to list the logs again.
@@ -179,7 +180,8 @@ impl Target {
                     && manifest.partitions().all(|(_, it)| it.after == Mark::NONE),
                 "the cluster has logs or transactions of its own: restore into new, empty nodes"
             );
-            let (own, wanted) = (manifest.logs[0].partitions.len(), state.logs[0].partitions.len());
+            let own = manifest.logs[0].partitions.len();
+            let wanted = state.logs[0].partitions.len();
             ensure!(
                 own <= wanted,
                 "the log default had {wanted} partitions, and has {own} in this cluster: start \
@@ -275,12 +277,14 @@ impl Target {
                 if !is_new && self.ends.get(&one.id) == Some(&one.end) {
                     continue;
                 }
-                let (room, tally, name) = (&room, &tally, &log.name);
+                let room = &room;
+                let tally = &tally;
+                let name = &log.name;
                 let is_exempt = log.is_exempt && !planted.has(ArchiveBug::ExclusionStopsFollower);
                 let options = CopyOptions { name, is_new, is_exempt, accept_gap: self.accept_gap };
                 copies.push(async move {
-                    let (copied, number) =
-                        (records::copy(room, one, options, tally).await, one.id.within_log().0);
+                    let copied = records::copy(room, one, options, tally).await;
+                    let number = one.id.within_log().0;
                     let is_continued = copied.with_context(|| {
                         format!("partition {number} of log {name} is not copied")
                     })?;

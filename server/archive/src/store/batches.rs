@@ -160,7 +160,8 @@ impl Archive {
         object: ArchiveObject,
     ) -> Result<Option<Bytes>, ArchiveError> {
         for _ in 0..MAX_LISTINGS {
-            let (mut damaged, mut has_moved) = (None, false);
+            let mut damaged = None;
+            let mut has_moved = false;
             for (batch, section) in
                 self.known_sections(log).into_iter().filter(|(_, one)| one.object == object)
             {
@@ -207,7 +208,8 @@ impl Archive {
         (level, since): (u8, WallTime),
         sections: &Sections,
     ) -> Result<BatchName, ArchiveError> {
-        let (name, bytes) = (BatchName { level, since, random: (self.random)() }, encode(sections));
+        let name = BatchName { level, since, random: (self.random)() };
+        let bytes = encode(sections);
         let object = self.batch_path(name);
         self.put_object(&object, bytes.clone(), IfExists::Replaced).await?;
         self.check_written(&object, &bytes).await?;

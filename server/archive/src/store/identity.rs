@@ -30,7 +30,8 @@ impl Archive {
         if self.directory.is_some() || self.identity().await?.is_some() {
             return self.identify().await;
         }
-        let (id, body) = (ArchiveId((self.random)()), Bytes::from_static(b"\n"));
+        let id = ArchiveId((self.random)());
+        let body = Bytes::from_static(b"\n");
         let proposal = self.beside(&format!("{PROPOSALS}/{id}"));
         self.put_object(&proposal, body.clone(), IfExists::Replaced).await?;
         // Some stores reject the condition, and others ignore it.
@@ -115,7 +116,8 @@ mod tests {
     #[test]
     fn only_an_archive_that_is_up_to_date_gets_its_id_back() {
         let other = LogName { creation: CreationId(1), ..LOG };
-        let (ten, mark) = (test_object(0..10).0, |id| TransactionId(id).mark());
+        let ten = test_object(0..10).0;
+        let mark = |id| TransactionId(id).mark();
         let objects = Objects::from([LOG, other].map(|log| (log, [(ten, 1)].into())));
         assert_eq!(witness(&[(LOG, mark(9)), (other, mark(4))], &objects), Some((LOG, ten)));
         assert_eq!(witness(&[(LOG, mark(9)), (other, mark(10))], &objects), None, "an older copy");

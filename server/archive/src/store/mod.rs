@@ -140,7 +140,8 @@ impl Archive {
     /// An archive in a folder of any store. Its requests have no timeout. `random` draws its id if it has none.
     pub fn in_store(store: Arc<dyn ObjectStore>, folder: Path, random: fn() -> u64) -> Self {
         let requests = Requests { deadlines: None, statistics: Arc::default() };
-        let (url, planted) = (folder.to_string(), Planted::NONE);
+        let url = folder.to_string();
+        let planted = Planted::NONE;
         Self {
             store,
             requests,

@@ -118,7 +118,8 @@ impl Archive {
         name: &str,
         line: impl Display,
     ) -> Result<String, ArchiveError> {
-        let (object, bytes) = (self.beside(name), Bytes::from(format!("{line}\n")));
+        let object = self.beside(name);
+        let bytes = Bytes::from(format!("{line}\n"));
         for attempt in 0..CONFLICT_ATTEMPTS {
             self.put_object(&object, bytes.clone(), IfExists::Stays).await?;
             if self.planted.has(ArchiveBug::ConflictIsWritten) {

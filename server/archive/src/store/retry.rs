@@ -95,7 +95,8 @@ impl Attempt<'_> {
         found: GetResult,
     ) -> Result<object_store::Result<Bytes>, Stalled> {
         let length = found.range.end - found.range.start;
-        let (mut body, mut chunks) = (found.into_stream(), Vec::new());
+        let mut body = found.into_stream();
+        let mut chunks = Vec::new();
         let read = async {
             loop {
                 match self.step(0, body.try_next()).await? {

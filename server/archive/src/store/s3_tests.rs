@@ -59,7 +59,8 @@ async fn what_is_written_is_listed_and_read_back() {
     assert_eq!(objects, [(0, 9), (8, 11), (10, 13)]);
     assert_eq!(open(&server).pieces(LOG).await.unwrap(), logs[&LOG]);
     let reader = ArchiveReader::new(archive);
-    let (first, to) = (TransactionId(9), Mark::before(TransactionId(11)));
+    let first = TransactionId(9);
+    let to = Mark::before(TransactionId(11));
     let read = reader.read(LOG, first, to, u32::MAX).await.unwrap().unwrap();
     assert_eq!(plain(read), [record(9), record(10)].concat());
 }
@@ -77,8 +78,8 @@ async fn a_folder_of_a_bucket_gets_one_identity_for_good() {
 #[tokio::test]
 async fn a_conflict_of_conditional_writes_lets_only_one_cluster_take_over() {
     let server = server();
-    let (archive, [first, second]) =
-        (open(&server), [1, 2].map(|id| Lineage::unforked(CreationId(id))));
+    let archive = open(&server);
+    let [first, second] = [1, 2].map(|id| Lineage::unforked(CreationId(id)));
     server.set_quirks(Quirks { conflicts: u32::MAX, ..Quirks::default() });
     let error = archive.claim_takeover(&second, "Sunday").await.unwrap_err();
     assert!(error.to_string().contains("conflicting write"), "{error}");
@@ -217,7 +218,8 @@ fn an_endpoint_without_tls_has_to_be_wanted() {
 
 #[tokio::test]
 async fn stalled_requests_are_counted_and_retried_a_few_times() {
-    let (server, statistics) = (server(), Arc::<ArchiveStatistics>::default());
+    let server = server();
+    let statistics = Arc::<ArchiveStatistics>::default();
     let archive = open(&server).counting_in(statistics.clone());
     let stalls = |count| vec![(".waltz", Duration::MAX); count];
     let (name, bytes) = test_object(0..3);
@@ -237,7 +239,8 @@ async fn stalled_requests_are_counted_and_retried_a_few_times() {
 #[tokio::test]
 async fn an_object_in_glacier_is_not_blamed_on_the_keys() {
     let server = server();
-    let (archive, (name, bytes)) = (open(&server), test_object(0..3));
+    let archive = open(&server);
+    let (name, bytes) = test_object(0..3);
     archive.write(LOG, name, bytes).await.unwrap();
     server.set_quirks(Quirks { cold: vec![".waltz"], ..Quirks::default() });
     let error = archive.read(LOG, name).await.unwrap_err();

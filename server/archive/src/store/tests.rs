@@ -81,7 +81,8 @@ async fn an_archive_gets_one_identity_for_good() {
     let (name, bytes) = test_object(0..3);
     open().write(LOG, name, bytes).await.unwrap();
     assert_eq!(open().identity().await.unwrap(), None, "an older version has written to it");
-    let (one, other) = (open(), open());
+    let one = open();
+    let other = open();
     let (one, other) = tokio::join!(one.identify(), other.identify());
     let identity = one.unwrap();
     assert_eq!((other.unwrap(), open().identify().await.unwrap()), (identity, identity));

@@ -125,7 +125,8 @@ impl Manifests {
                 if timeline.is_excluded && !log.is_exempt {
                     timeline.resumed = partition.start;
                 }
-                (timeline.is_excluded, timeline.ended) = (log.is_exempt, None);
+                timeline.is_excluded = log.is_exempt;
+                timeline.ended = None;
                 timeline.name.clone_from(&log.name);
                 timeline.lineage.clone_from(&partition.lineage);
                 if partition.after > Mark::NONE || has_former_names(&partition.lineage) {
@@ -191,9 +192,11 @@ impl Manifests {
 
     /// The times at which a restore has the partition whose objects are in this folder.
     pub(crate) fn window_of(&self, folder: LogName) -> Option<RestoreWindow> {
-        let (timeline, newest) = (self.timelines.get(&folder)?, self.restore_point?);
+        let timeline = self.timelines.get(&folder)?;
+        let newest = self.restore_point?;
         let last = timeline.ended.map(|WallTime(micros)| WallTime(micros.saturating_sub(1)));
-        let (from, until) = (timeline.appeared, last.map_or(newest, |last| last.min(newest)));
+        let from = timeline.appeared;
+        let until = last.map_or(newest, |last| last.min(newest));
         (from <= until).then_some(RestoreWindow { from, until })
     }
 

@@ -22,11 +22,13 @@ fn folder(creation: u64) -> LogName {
 
 /// A log with one partition, which has the transactions `ids`.
 fn log(id: u32, creation: u64, ids: Range<u64>) -> ManifestLog {
-    let (start, end) = (mark(ids.start), mark(ids.end));
+    let start = mark(ids.start);
+    let end = mark(ids.end);
     let lineage = Lineage::unforked(CreationId(creation));
     let partitions =
         vec![ManifestPartition { lineage, start, before: end, after: end, consumers: [].into() }];
-    let (name, settings) = (format!("log-{id}"), LogSettings::default());
+    let name = format!("log-{id}");
+    let settings = LogSettings::default();
     ManifestLog { id: LogId(id), name, settings, is_exempt: false, partitions }
 }
 
@@ -105,7 +107,8 @@ fn transactions_trimmed_before_archiving_began_or_before_a_restore_are_not_misse
 
 #[test]
 fn transactions_after_the_restore_point_are_not_missed() {
-    let (before, after) = ([log(0, 1, 0..10)], [log(0, 1, 0..30), log(1, 2, 0..5)]);
+    let before = [log(0, 1, 0..10)];
+    let after = [log(0, 1, 0..30), log(1, 2, 0..5)];
     let manifests = manifests(&[&before, &after], Some((15, &before)));
     assert_eq!(gaps(&manifests, &[(1, 0..10)]), []);
     assert_eq!(manifests.missing(true, &objects(&[(1, 0..10)])), None);
@@ -140,7 +143,9 @@ fn a_deleted_log_is_checked_until_it_is_pruned() {
 
 #[test]
 fn what_was_trimmed_while_a_log_was_excluded_is_a_warning() {
-    let (on, off, again) = ([log(0, 1, 0..10)], [excluded(0, 1)], [log(0, 1, 20..30)]);
+    let on = [log(0, 1, 0..10)];
+    let off = [excluded(0, 1)];
+    let again = [log(0, 1, 20..30)];
     let still_off = manifests(&[&on, &off], Some((50, &off)));
     assert_eq!(gaps(&still_off, &[(1, 0..5)]), []);
     let resumed = manifests(&[&on, &off, &again], Some((50, &again)));
@@ -153,8 +158,10 @@ fn what_was_trimmed_while_a_log_was_excluded_is_a_warning() {
 
 #[test]
 fn missing_manifests_are_distinguished_from_the_first_upload() {
-    let (logs, more) = ([log(0, 1, 0..10)], [log(0, 1, 0..10), log(1, 2, 0..0)]);
-    let (whole, part) = (objects(&[(1, 0..10)]), objects(&[(1, 0..5)]));
+    let logs = [log(0, 1, 0..10)];
+    let more = [log(0, 1, 0..10), log(1, 2, 0..0)];
+    let whole = objects(&[(1, 0..10)]);
+    let part = objects(&[(1, 0..5)]);
     for (manifests, objects, expected) in [
         (manifests(&[], None), &whole, Finding::NoManifests),
         (manifests(&[&logs], None), &whole, Finding::NoRestorePoint),

@@ -159,7 +159,8 @@ impl Inventory {
         checked: impl Fn(),
     ) -> Result<Vec<ArchiveError>, ArchiveError> {
         let archive = &archive.reopened();
-        let (mut errors, mut unsound) = (damaged_batches(archive).await?, BTreeSet::new());
+        let mut errors = damaged_batches(archive).await?;
+        let mut unsound = BTreeSet::new();
         for (log, objects) in &self.logs {
             let mut furthest = None;
             for object in objects.keys() {
@@ -191,8 +192,8 @@ impl Inventory {
         let is_corrupt = |object: &ArchiveObject| {
             self.unsound.as_ref().is_some_and(|unsound| unsound.contains(&(log, *object)))
         };
-        let (first, last) =
-            (objects.keys().next()?.first.0, objects.keys().map(|p| p.last.0).max()?);
+        let first = objects.keys().next()?.first.0;
+        let last = objects.keys().map(|p| p.last.0).max()?;
         let intact = objects.keys().filter(|object| !is_corrupt(object));
         let absent = missing(log, first, last, objects.keys());
         let absent: u64 = absent.iter().map(|(first, last)| last - first + 1).sum();
@@ -309,11 +310,13 @@ async fn list_objects(
     let list = async || {
         let objects = archive.logs().await?;
         // A log is marked as pruned before its objects are removed, so the markers are read last.
-        let (pruned, tombstones) = (archive.catalogs().await?.pruned, archive.tombstones().await?);
+        let pruned = archive.catalogs().await?.pruned;
+        let tombstones = archive.tombstones().await?;
         let gaps = manifests.gaps(&objects, &pruned, &tombstones);
         Ok::<_, ArchiveError>((objects, gaps))
     };
-    let (mut listed, mut previous) = (list().await?, Vec::new());
+    let mut listed = list().await?;
+    let mut previous = Vec::new();
     for _ in 0..MAX_RELISTINGS {
         if listed.1.iter().all(|gap| gap.cause != GapCause::Lost || previous.contains(gap)) {
             break;

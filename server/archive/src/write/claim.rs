@@ -56,7 +56,8 @@ impl Claim<'_> {
         for (log, _) in &logs {
             let known = holds.of(*log).and_then(|holds| holds.archives.get(consumer));
             if known.is_none_or(|known| !known.is_whole && is_whole) {
-                let (log, consumer) = (*log, consumer.to_owned());
+                let log = *log;
+                let consumer = consumer.to_owned();
                 changes.push(HoldsChange::Archive { log, consumer, terms: wanted });
             }
         }

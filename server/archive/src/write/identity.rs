@@ -18,7 +18,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Runs until it is dropped. It sends no request while the archiver has no failures.
 pub(super) async fn keep(service: &ArchiveService, runtime: &impl Runtime) {
     let ArchiveService { archive, statistics, .. } = service;
-    let (clock, mut seen) = (Clock::of(runtime.clone()), 0);
+    let clock = Clock::of(runtime.clone());
+    let mut seen = 0;
     loop {
         clock.sleep(INTERVAL).await;
         let failures = statistics.failed_writes();
@@ -45,7 +46,8 @@ async fn repair(service: &ArchiveService, runtime: impl Runtime) -> anyhow::Resu
     let Some((name, id)) = claims.into_iter().next().filter(|_| is_unique) else { return Ok(()) };
     archive.settle_identity(id).await?;
 
-    let (survey, lineages) = (Survey::take(&client).await?, client.lineages(None).await?);
+    let survey = Survey::take(&client).await?;
+    let lineages = client.lineages(None).await?;
     let served = survey.served();
     let archived = lineages.partitions.iter().filter_map(|(partition, lineage)| {
         let log = LogName { partition: partition.within_log(), creation: lineage.log() };

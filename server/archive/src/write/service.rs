@@ -77,8 +77,9 @@ impl ArchiveService {
         report: impl Fn(Report, &LogNames) + Send + Sync,
     ) {
         let (client, identity) = self.claim_with_retries(&runtime).await;
-        let (config, packer, statistics) =
-            (self.config, self.packer.clone(), self.statistics.clone());
+        let config = self.config;
+        let packer = self.packer.clone();
+        let statistics = self.statistics.clone();
         tracing::info!("this node writes what it serves to the archive {}", self.archive.url());
         let store = self.archive.clone().expecting(identity);
         let batch_for = self.batch_for;
@@ -132,7 +133,8 @@ impl ArchiveService {
         let Self { archive, cluster, .. } = self;
         let client = Client::connect_on(runtime, self.client.clone(), NoDatabase::newest()).await;
         let client = client.context("this node does not answer its own archiver")?;
-        let (holds, owner) = (terms(&client).await?, archive.owner().await?);
+        let holds = terms(&client).await?;
+        let owner = archive.owner().await?;
         let claimed = |name| {
             let of_default = holds.archives(LogId::DEFAULT).get(name).map(|claim| claim.archive);
             of_default.or(holds.new_logs().get(name).copied())
@@ -152,7 +154,8 @@ impl ArchiveService {
             )
         };
         if let Some(owner) = owner {
-            let (found, known) = (archive.identity().await?, claimed(consumer));
+            let found = archive.identity().await?;
+            let known = claimed(consumer);
             ensure!(known.is_some() && known == found, foreign(&owner));
         }
         let log = Some(ALL_LOGS);

@@ -154,8 +154,8 @@ impl Upload<'_> {
         progress: Progress<'_>,
     ) -> anyhow::Result<Archived> {
         let Self { client, archive, log, to, .. } = *self;
-        let (after, options) =
-            (Mark::before(next), FeedOptions::new().until_now().log(log.creation));
+        let after = Mark::before(next);
+        let options = FeedOptions::new().until_now().log(log.creation);
         let feed = client.feed_with(log.partition, after, options);
         let mut tail =
             Tail::new(log, after, feed, (self.format, PIECE_BYTES as u64), Packer::default());
@@ -185,7 +185,8 @@ impl Upload<'_> {
         while !tail.is_full() && tail.next() <= self.to {
             match self.while_served(tail.grow(Some(self.to.mark()))).await? {
                 Err(FeedError::Closed) => {
-                    let (partition, end) = (self.log.partition.0, Mark::before(tail.next()));
+                    let partition = self.log.partition.0;
+                    let end = Mark::before(tail.next());
                     bail!("the log of partition {partition} ends with {end}, before {}", self.to)
                 }
                 Err(error @ FeedError::Trimmed { .. }) => {

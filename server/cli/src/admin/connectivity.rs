@@ -86,7 +86,8 @@ async fn reach(args: ServerArgs, node: NodeView) -> Reach {
             reach.round_trip_ms = Some(milliseconds(round_trip));
             reach.coordinator = Some(status.coordinator);
             let (peers, unreachable) = peers(&status);
-            (reach.peers, reach.unreachable) = (peers, unreachable);
+            reach.peers = peers;
+            reach.unreachable = unreachable;
         }
         Err(error) => reach.error = Some(waltz_admin::command::exit::explain(&error)),
     }

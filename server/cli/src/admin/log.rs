@@ -275,7 +275,8 @@ async fn warn_unless_archived(client: &Client, name: &str, id: Option<LogId>) {
 }
 
 async fn confirm(args: ConfirmLogArgs) -> anyhow::Result<Exit> {
-    let (mut operator, connector) = (args.change.operator().await?, args.change.server.connector());
+    let mut operator = args.change.operator().await?;
+    let connector = args.change.server.connector();
     let exit = confirm_log(&mut operator, &connector, &args.name).await?;
     operator.leave(exit).await
 }
@@ -327,7 +328,8 @@ async fn show(server: &ServerArgs, name: Option<&str>) -> anyhow::Result<Exit> {
         for (id, log) in &logs {
             let archives = holds.listed_archives(*id).into_iter();
             let archives = archives.map(|(name, kept)| (name, kept.archive.to_string())).collect();
-            let (log, held) = (LogLine::of(*id, log), is_held(*id));
+            let log = LogLine::of(*id, log);
+            let held = is_held(*id);
             operator.output.json(&KeptLine { log, held, archives })?;
         }
         return operator.leave(Exit::Success).await;

@@ -35,7 +35,8 @@ impl ChangeArgs {
     /// # Errors
     /// As [`ServerArgs::operator`].
     pub(super) async fn operator(&self) -> anyhow::Result<Operator> {
-        let (dry_run, yes) = (self.dry_run, self.yes);
+        let dry_run = self.dry_run;
+        let yes = self.yes;
         Ok(Operator { dry_run, yes, ..self.server.operator().await? })
     }
 }

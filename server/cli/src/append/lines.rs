@@ -116,7 +116,8 @@ impl Partial {
         let utf16 = Utf16::marked(&self.kept);
         if is_marked || utf16.is_some() {
             self.form = utf16.map_or(Form::Bytes, Form::Utf16);
-            (self.length, self.last) = (0, 0);
+            self.length = 0;
+            self.last = 0;
             self.kept.clear();
             return 1;
         }
@@ -132,7 +133,8 @@ impl Partial {
 
     /// The line, which a line feed ended or the input's end; the next one begins.
     fn end(&mut self, by_line_feed: bool) -> io::Result<Line> {
-        let (mut kept, length) = (std::mem::take(&mut self.kept), std::mem::take(&mut self.length));
+        let mut kept = std::mem::take(&mut self.kept);
+        let length = std::mem::take(&mut self.length);
         if kept.len() as u64 != length {
             let is_wide = matches!(self.form, Form::Utf16(_));
             return Ok(Line::TooLong(if is_wide { length / 2 } else { length }));

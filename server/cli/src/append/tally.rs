@@ -162,7 +162,8 @@ mod tests {
 
     #[test]
     fn the_first_line_that_is_not_committed_is_named_and_the_others_are_counted() {
-        let (mut tally, refused) = (Tally::default(), || Fate::Refused("too long".to_owned()));
+        let mut tally = Tally::default();
+        let refused = || Fate::Refused("too long".to_owned());
         assert_eq!(tally.summary(false, true), None);
         for fate in [Fate::Committed, refused(), Fate::InDoubt("silence".to_owned()), refused()] {
             let number = tally.read(&line(b"data"));

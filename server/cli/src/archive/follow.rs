@@ -69,7 +69,9 @@ pub(super) async fn run(args: FollowArgs) -> anyhow::Result<Exit> {
     let archive = Archive::open(&args.url)?;
     let config = args.server.config().partitions(Partitions::none());
     let client = connect(config, NoDatabase::newest()).await?;
-    let (logs, archived, output) = (BTreeMap::new(), BTreeMap::new(), Output::aside());
+    let logs = BTreeMap::new();
+    let archived = BTreeMap::new();
+    let output = Output::aside();
     let mut follower = Follower { args, archive, client, logs, archived, output };
     follower.run().await
 }
@@ -154,7 +156,8 @@ impl Follower {
                 let _ = wait_until_served(client, *partition).await;
             }
         }
-        let (logs, mut exit) = (Logs::ask(client).await?, Exit::Success);
+        let logs = Logs::ask(client).await?;
+        let mut exit = Exit::Success;
         for partition in partitions {
             let outcome = match logs.of(partition).await {
                 Ok((name, status)) => {
@@ -173,7 +176,8 @@ impl Follower {
     /// Makes sure that this is the archive that the logs are kept for, and that they are.
     async fn claim(&self) -> anyhow::Result<ArchiveId> {
         let Self { args: FollowArgs { server, partition, name, .. }, archive, client, .. } = self;
-        let (log, is_whole) = (server.log.as_deref(), *partition == PartitionRanges::All);
+        let log = server.log.as_deref();
+        let is_whole = *partition == PartitionRanges::All;
         Claim { client, archive, consumer: name, log, is_whole }.make().await
     }
 
@@ -186,9 +190,11 @@ impl Follower {
     ) -> anyhow::Result<()> {
         let LogName { partition, creation } = log;
         let archived = self.archived.get(&(identity, log)).copied();
-        let (client, accept_gap) = (&followed.client, self.args.accept_gap);
+        let client = &followed.client;
+        let accept_gap = self.args.accept_gap;
         let archive = &self.archive.clone().expecting(identity);
-        let (name, committed) = (&self.args.name, status.committed);
+        let name = &self.args.name;
+        let committed = status.committed;
         let start = match archived {
             Some(archived) => archived,
             None => {
@@ -227,7 +233,8 @@ impl Follower {
         to: u64,
         archived: &Archived,
     ) -> anyhow::Result<()> {
-        let (url, name) = (self.archive.url(), log.partition(partition));
+        let url = self.archive.url();
+        let name = log.partition(partition);
         match self.args.server.json {
             true => self.output.json(&ArchivedLine {
                 outcome: "archived",

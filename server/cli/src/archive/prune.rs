@@ -39,14 +39,18 @@ struct Pruned<'a> {
 }
 
 pub(super) async fn run(args: &PruneArgs) -> anyhow::Result<Exit> {
-    let (archive, now) = (Archive::open(&args.archive.url)?, wall_time(SystemTime::now()));
-    let (mut output, clock) = (Output::aside(), Clock::of(TokioRuntime::current()));
+    let archive = Archive::open(&args.archive.url)?;
+    let now = wall_time(SystemTime::now());
+    let mut output = Output::aside();
+    let clock = Clock::of(TokioRuntime::current());
     for log in archive.deleted_logs(now, args.grace).await? {
         if args.yes {
             archive.prune(&log, &clock).await?;
         }
-        let (objects, bytes) = (log.objects.len(), log.objects.values().sum());
-        let (log, deleted) = (&log.name, shown_moment(log.deleted));
+        let objects = log.objects.len();
+        let bytes = log.objects.values().sum();
+        let deleted = shown_moment(log.deleted);
+        let log = &log.name;
         let (outcome, what) = match args.yes {
             true => ("pruned", "removed"),
             false => ("planned", "to be removed by --yes"),

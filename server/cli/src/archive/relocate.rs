@@ -39,15 +39,15 @@ pub(super) async fn run(args: &MoveArgs) -> anyhow::Result<Exit> {
     };
     let overrides = variables()
         .filter_map(|(name, value)| Some((name.strip_prefix(TARGET_PREFIX)?.to_owned(), value)));
-    let (source, target) = (
-        Archive::open(&args.archive.url)?,
-        Archive::open_with(&args.to, variables().chain(overrides))?,
-    );
+    let source = Archive::open(&args.archive.url)?;
+    let target = Archive::open_with(&args.to, variables().chain(overrides))?;
     let bar = bar_of("objects copied");
     let moved = source.move_to(&target, &shown_in(&bar)).await;
     bar.finish_and_clear();
     moved?;
-    let (mut output, from, to) = (Output::aside(), source.url(), target.url());
+    let mut output = Output::aside();
+    let from = source.url();
+    let to = target.url();
     match args.archive.json {
         true => output.json(&Moved { outcome: "moved", from, to })?,
         false => output.line(format_args!(

@@ -191,7 +191,9 @@ mod tests {
     const HEAD: Holding = Holding { partition: PartitionId(3), first: TransactionId(10) };
 
     fn record(id: u64) -> Bytes {
-        let (client, generation, partition) = (ClientId(1), Generation(1), HEAD.partition);
+        let client = ClientId(1);
+        let generation = Generation(1);
+        let partition = HEAD.partition;
         let new = NewRecord {
             req_id: ReqId { client, generation, partition, sequence: id },
             header: 5,
@@ -200,7 +202,8 @@ mod tests {
             labels: Labels::NONE,
             data: b"ten euros",
         };
-        let (mut encoded, mut out) = (BytesMut::new(), BytesMut::new());
+        let mut encoded = BytesMut::new();
+        let mut out = BytesMut::new();
         new.encode(&Limits::default(), &mut encoded).unwrap();
         let (view, _) = RecordView::parse(&encoded).unwrap();
         append_with_id(&view, TransactionId(id), None, &mut out);

@@ -113,7 +113,8 @@ async fn restore(
     args: &RestoreArgs,
     records: u64,
 ) -> anyhow::Result<(u64, u64)> {
-    let (open, timeout) = (|| BackupReader::open(&args.from), args.server.timeout);
+    let open = || BackupReader::open(&args.from);
+    let timeout = args.server.timeout;
     let (mut reader, there) = compare(client, partition, open()?, timeout).await?;
     append(client, partition, &mut reader, there).await?;
     let (reader, restored) = compare(client, partition, open()?, timeout).await?;
@@ -183,13 +184,15 @@ async fn append(
     let mut unit = Unit::read(reader).await?;
     while unit.is_some() {
         let at = Mark::before(TransactionId(next));
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         let belongs = |unit: &Unit, count: usize, bytes: usize| {
             let fits = count < BATCH && bytes + unit.bytes <= BATCH_BYTES;
             count == 0 || fits && !unit.checks_locks
         };
         while let Some(one) = unit.take_if(|one| belongs(one, batch.len(), bytes)) {
-            (bytes, next) = (bytes + one.bytes, next + one.count);
+            bytes = bytes + one.bytes;
+            next = next + one.count;
             batch.push((next - 1, one.request.at(at)));
             unit = Unit::read(reader).await?;
         }

@@ -96,8 +96,8 @@ async fn print(archive: &Archive, json: bool) -> anyhow::Result<Exit> {
         records: state.partitions().map(|one| one.end.count() - one.start.count()).sum(),
         omitted: state.older(),
     };
-    let (mut output, Holds { moment, logs, partitions, records, omitted }) =
-        (Output::aside(), &holds);
+    let mut output = Output::aside();
+    let Holds { moment, logs, partitions, records, omitted } = &holds;
     let verdict = match omitted.iter().map(Omitted::to_string).collect::<Vec<_>>().join(", ") {
         none if none.is_empty() => "all valid".to_owned(),
         omitted => format!(

@@ -62,7 +62,8 @@ pub(super) fn run(args: &RecordsArgs) -> anyhow::Result<Exit> {
             }
         }
     }
-    let (committed, last) = (replica.low_water(), replica.last());
+    let committed = replica.low_water();
+    let last = replica.last();
     if committed < last && !args.directory.json {
         output.line(format_args!(
             "transactions after {committed} are not known to be committed on this disk"

@@ -65,7 +65,8 @@ struct PartitionLine {
 }
 
 pub(super) fn run(args: &StatsArgs) -> anyhow::Result<Exit> {
-    let (mut kinds, mut batches) = (BTreeMap::<_, Kind>::new(), 0);
+    let mut kinds = BTreeMap::<_, Kind>::new();
+    let mut batches = 0;
     let walked = walk(&args.directory.directory, |_, batch| {
         batches += 1;
         for entry in &batch.entries {
@@ -125,7 +126,8 @@ fn statistics(walked: &Walked, kinds: BTreeMap<&'static str, Kind>, batches: u64
 }
 
 fn partition_line(replica: &Replica) -> PartitionLine {
-    let (start, last) = (replica.summary().start, replica.last());
+    let start = replica.summary().start;
+    let last = replica.last();
     let set = replica.summary().set();
     PartitionLine {
         partition: replica.partition().0,

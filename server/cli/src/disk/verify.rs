@@ -47,7 +47,8 @@ pub(super) fn run(args: &VerifyArgs) -> anyhow::Result<Exit> {
     let DirectoryArgs { directory, json } = &args.directory;
     let further = further_directories(directory)
         .with_context(|| format!("could not read {}", directory.display()))?;
-    let (mut output, mut exit) = (Output::aside(), Exit::Success);
+    let mut output = Output::aside();
+    let mut exit = Exit::Success;
     for (number, directory) in [directory].into_iter().chain(&further).enumerate() {
         let verdict = judge(directory);
         if *json {
@@ -97,7 +98,10 @@ fn bad_records(entry: &FoundEntry<'_>) -> Option<String> {
 
 fn verdict(walked: anyhow::Result<Walked>, records: Vec<String>) -> Verdict {
     let check = |name, violations| Check { name, violations };
-    let (mut found, mut headers, mut batches, mut unknown) = (None, vec![], vec![], vec![]);
+    let mut found = None;
+    let mut headers = vec![];
+    let mut batches = vec![];
+    let mut unknown = vec![];
     let mut unreadable = Vec::new();
     match walked {
         Err(error) => unreadable.push(waltz_admin::command::exit::explain(&error)),

@@ -33,7 +33,8 @@ impl Picture {
         let name = node.storage().identity().map(|member| member.node.short());
         let mut notes = Notes::default();
         let node = notes.lane(&name.unwrap_or_else(|| "the node".to_owned()));
-        let (peers, pending) = (BTreeMap::new(), VecDeque::new());
+        let peers = BTreeMap::new();
+        let pending = VecDeque::new();
         Self { notes, node, peers, pending, has_begun: false }
     }
 

@@ -7,7 +7,8 @@ use waltz_core::wire::{CoordinatorRefusal, FromCoordinator, ToCoordinator};
 use super::{Node, Subject, key};
 
 pub(super) async fn a_key_changes_only_as_expected(subject: &mut impl Subject) {
-    let (mut one, mut other) = (Node::open(subject).await, Node::open(subject).await);
+    let mut one = Node::open(subject).await;
+    let mut other = Node::open(subject).await;
     let key = key("changes", "a");
     assert_eq!(one.get(&key).await, None);
     let first = one.set(&key, None, Some("first"), None).await.expect("there is none");
@@ -28,14 +29,16 @@ pub(super) async fn a_key_changes_only_as_expected(subject: &mut impl Subject) {
 }
 
 pub(super) async fn of_two_who_create_a_key_one_wins(subject: &mut impl Subject) {
-    let (mut one, mut other) = (Node::open(subject).await, Node::open(subject).await);
+    let mut one = Node::open(subject).await;
+    let mut other = Node::open(subject).await;
     for round in 0..20 {
         let key = key("races", round);
         let asked = (
             one.ask_to_set(&key, None, Some("one"), None),
             other.ask_to_set(&key, None, Some("other"), None),
         );
-        let (by_one, by_other) = (one.answer(asked.0).await, other.answer(asked.1).await);
+        let by_one = one.answer(asked.0).await;
+        let by_other = other.answer(asked.1).await;
         let current = one.get(&key).await;
         let (revision, value) = match (by_one, by_other) {
             (Ok(revision), Err(told)) if told == current => (revision, "one"),
@@ -66,7 +69,8 @@ pub(super) async fn a_deleted_key_is_not_the_one_before(subject: &mut impl Subje
 
 pub(super) async fn what_is_too_long_is_refused(subject: &mut impl Subject) {
     let mut node = Node::open(subject).await;
-    let (long, short) = ("x".repeat(129), key("limits", "a"));
+    let long = "x".repeat(129);
+    let short = key("limits", "a");
     let large = Bytes::from(vec![7; (128 << 10) + 1]);
     let set = |request, key: &str, value: &Bytes| ToCoordinator::CompareAndSet {
         request,

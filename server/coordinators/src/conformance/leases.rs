@@ -17,8 +17,10 @@ fn lease(number: u64) -> LeaseId {
 }
 
 pub(super) async fn a_lease_keeps_its_keys_while_it_is_kept_alive(subject: &mut impl Subject) {
-    let (mut node, mut watcher) = (Node::open(subject).await, Node::open(subject).await);
-    let (key, lease) = (key("kept", "a"), lease(1));
+    let mut node = Node::open(subject).await;
+    let mut watcher = Node::open(subject).await;
+    let key = key("kept", "a");
+    let lease = lease(1);
     assert!(watcher.watch(&key).await.is_empty());
     node.keep_alive(lease, TTL).await;
     node.set(&key, None, Some("x"), Some(lease)).await.expect("the lease is alive");
@@ -38,8 +40,10 @@ pub(super) async fn a_lease_keeps_its_keys_while_it_is_kept_alive(subject: &mut 
 }
 
 pub(super) async fn a_lease_that_is_given_back_ends_at_once(subject: &mut impl Subject) {
-    let (mut node, mut watcher) = (Node::open(subject).await, Node::open(subject).await);
-    let (keys, lease) = ([key("released", "a"), key("released", "b")], lease(2));
+    let mut node = Node::open(subject).await;
+    let mut watcher = Node::open(subject).await;
+    let keys = [key("released", "a"), key("released", "b")];
+    let lease = lease(2);
     node.keep_alive(lease, 20 * TTL).await;
     for key in &keys {
         node.set(key, None, Some("x"), Some(lease)).await.expect("the lease is alive");
@@ -58,8 +62,10 @@ pub(super) async fn a_lease_that_is_given_back_ends_at_once(subject: &mut impl S
 }
 
 pub(super) async fn a_dead_lease_holds_no_key(subject: &mut impl Subject) {
-    let (mut node, mut other) = (Node::open(subject).await, Node::open(subject).await);
-    let (key, lease) = (key("dead", "a"), lease(3));
+    let mut node = Node::open(subject).await;
+    let mut other = Node::open(subject).await;
+    let key = key("dead", "a");
+    let lease = lease(3);
     let never = node.set(&key, None, Some("x"), Some(lease)).await;
     assert_eq!(never, Err(None), "it never lived");
     node.keep_alive(lease, TTL).await;
@@ -72,8 +78,10 @@ pub(super) async fn a_dead_lease_holds_no_key(subject: &mut impl Subject) {
 }
 
 pub(super) async fn a_dead_lease_comes_back_without_its_keys(subject: &mut impl Subject) {
-    let (mut node, mut watcher) = (Node::open(subject).await, Node::open(subject).await);
-    let (key, lease) = (key("back", "a"), lease(4));
+    let mut node = Node::open(subject).await;
+    let mut watcher = Node::open(subject).await;
+    let key = key("back", "a");
+    let lease = lease(4);
     assert!(watcher.watch(&key).await.is_empty());
     node.keep_alive(lease, TTL).await;
     node.set(&key, None, Some("x"), Some(lease)).await.expect("it lives");
@@ -88,8 +96,11 @@ pub(super) async fn a_dead_lease_comes_back_without_its_keys(subject: &mut impl 
 }
 
 pub(super) async fn a_lost_connection_ends_no_lease(subject: &mut impl Subject) {
-    let (mut node, mut watcher) = (Node::open(subject).await, Node::open(subject).await);
-    let (key, lease, ttl) = (key("cut", "a"), lease(5), 3 * TTL);
+    let mut node = Node::open(subject).await;
+    let mut watcher = Node::open(subject).await;
+    let key = key("cut", "a");
+    let lease = lease(5);
+    let ttl = 3 * TTL;
     node.keep_alive(lease, ttl).await;
     let revision = node.set(&key, None, Some("x"), Some(lease)).await.expect("it lives");
     // Nodes watch: it is how they notice that they are alone.
@@ -114,8 +125,10 @@ pub(super) async fn a_lost_connection_ends_no_lease(subject: &mut impl Subject) 
 }
 
 pub(super) async fn a_lease_lives_through_many_requests(subject: &mut impl Subject) {
-    let (mut node, mut watcher) = (Node::open(subject).await, Node::open(subject).await);
-    let (held, lease) = (key("busy", "held"), lease(6));
+    let mut node = Node::open(subject).await;
+    let mut watcher = Node::open(subject).await;
+    let held = key("busy", "held");
+    let lease = lease(6);
     node.keep_alive(lease, TTL).await;
     node.set(&held, None, Some("x"), Some(lease)).await.expect("it lives");
     assert_eq!(watcher.watch(&held).await.len(), 1);

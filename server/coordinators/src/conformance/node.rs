@@ -28,7 +28,8 @@ pub(super) struct Node<T> {
 
 impl<T: Timer> Node<T> {
     pub(super) async fn open<S: Subject<Timer = T>>(subject: &mut S) -> Self {
-        let (port, timer) = (subject.open(), subject.timer());
+        let port = subject.open();
+        let timer = subject.timer();
         let mut node = Self { port, timer, events: VecDeque::new(), last_request: 0 };
         node.connected().await;
         node

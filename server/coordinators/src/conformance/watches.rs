@@ -27,8 +27,10 @@ pub(super) async fn a_watch_begins_with_what_there_is(subject: &mut impl Subject
 }
 
 pub(super) async fn changes_are_told_once_and_in_order(subject: &mut impl Subject) {
-    let (mut writer, mut watcher) = (Node::open(subject).await, Node::open(subject).await);
-    let (inside, outside) = (key("changes-told", "in/a"), key("changes-told", "out"));
+    let mut writer = Node::open(subject).await;
+    let mut watcher = Node::open(subject).await;
+    let inside = key("changes-told", "in/a");
+    let outside = key("changes-told", "out");
     assert!(watcher.watch(&key("changes-told", "in/")).await.is_empty());
     let mut written: Vec<(Option<Revision>, Option<String>)> = Vec::new();
     let mut last = None;

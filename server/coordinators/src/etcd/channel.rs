@@ -30,9 +30,13 @@ pub(super) async fn connect(
     let connected = match tls {
         None => endpoint.connect().await,
         Some(tls) => {
-            let (member, tls, failure) = (member.to_owned(), tls.clone(), failure.clone());
+            let member = member.to_owned();
+            let tls = tls.clone();
+            let failure = failure.clone();
             let dialled = service_fn(move |_: Uri| {
-                let (member, tls, failure) = (member.clone(), tls.clone(), failure.clone());
+                let member = member.clone();
+                let tls = tls.clone();
+                let failure = failure.clone();
                 async move {
                     let secured = dial(&member, &tls, &[HTTP_2], failure).await;
                     secured.map(TokioIo::new).map_err(io::Error::other)

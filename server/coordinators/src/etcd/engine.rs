@@ -40,8 +40,10 @@ impl EtcdSession {
     }
 
     fn start_watch(&self, prefix: Key) -> Call<Outcome> {
-        let (calls, is_first) = (self.calls.clone(), self.watch.is_none());
-        let (range, everything) = (self.keys.range(&prefix), self.keys.range(""));
+        let calls = self.calls.clone();
+        let is_first = self.watch.is_none();
+        let range = self.keys.range(&prefix);
+        let everything = self.keys.range("");
         Box::pin(async move {
             let found = calls.range(range).await.map_err(Fault::text)?;
             let watch = if is_first {

@@ -63,7 +63,8 @@ mod tests {
 
     #[test]
     fn clusters_share_no_key() {
-        let (one, other) = (Keys::new("pay"), Keys::new("payments"));
+        let one = Keys::new("pay");
+        let other = Keys::new("payments");
         assert_eq!(one.key(&one.bytes("nodes/1")), Some(Key::from("nodes/1")));
         assert_eq!(one.key(&other.bytes("nodes/1")), None);
         let all = one.range("");

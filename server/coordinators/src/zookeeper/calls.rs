@@ -205,7 +205,8 @@ impl Calls {
         version: Option<i32>,
         alive: &[LeaseName],
     ) -> Result<Written, Fault> {
-        let (path, bytes) = (self.place.key(key), envelope.encode());
+        let path = self.place.key(key);
+        let bytes = envelope.encode();
         let version = match version {
             Some(version) => version,
             None => self.create(&path).await?,

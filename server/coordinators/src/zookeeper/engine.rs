@@ -85,7 +85,8 @@ pub(super) enum Notification {
 impl<'a> ZooKeeperSession<'a> {
     pub(super) fn new(opened: Opened, leases: &'a mut Leases) -> Self {
         let Opened { calls, watcher, leases: alive } = opened;
-        let (reads, removals) = (FuturesUnordered::new(), JoinSet::new());
+        let reads = FuturesUnordered::new();
+        let removals = JoinSet::new();
         Self { calls, watcher, view: View::new(alive), leases, reads, removals }
     }
 
@@ -104,7 +105,8 @@ impl<'a> ZooKeeperSession<'a> {
             self.view.learn(&key, entry, asked_at, told);
         }
         if !deleted.is_empty() {
-            let (remains, calls) = (Remains::of(&self.view), self.calls.clone());
+            let remains = Remains::of(&self.view);
+            let calls = self.calls.clone();
             deleted.retain(|(key, _)| remains.contains(key));
             while self.removals.try_join_next().is_some() {}
             self.removals.spawn(async move { calls.remove(deleted).await });
@@ -125,7 +127,8 @@ impl<'a> ZooKeeperSession<'a> {
         told: &mut Vec<FromCoordinator>,
     ) -> Result<(), String> {
         if event.event_type == EventType::Session {
-            let (member, state) = (self.calls.member(), event.session_state);
+            let member = self.calls.member();
+            let state = event.session_state;
             return Err(format!("ZooKeeper at {member}: the connection is lost ({state})"));
         }
         match self.calls.place().spot(&event.path) {
@@ -144,7 +147,8 @@ impl<'a> ZooKeeperSession<'a> {
 
     /// Reads a key that changed.
     fn read(&self, key: Key) -> Call<FetchedKey> {
-        let (calls, asked_at) = (self.calls.clone(), self.view.now());
+        let calls = self.calls.clone();
+        let asked_at = self.view.now();
         Box::pin(async move {
             let entry = calls.read(&key).await.map_err(Fault::text)?;
             Ok(FetchedKey { key, entry, asked_at })
@@ -153,7 +157,8 @@ impl<'a> ZooKeeperSession<'a> {
 
     /// Reads a key for a request.
     fn read_for(&self, purpose: Purpose, key: Key) -> Call<Outcome> {
-        let (calls, asked_at) = (self.calls.clone(), self.view.now());
+        let calls = self.calls.clone();
+        let asked_at = self.view.now();
         Box::pin(async move {
             let entry = calls.read_latest(&key).await.map_err(Fault::text)?;
             Ok(Outcome(Step::Read(purpose, FetchedKey { key, entry, asked_at })))
@@ -161,7 +166,8 @@ impl<'a> ZooKeeperSession<'a> {
     }
 
     fn load(&self, prefix: Key) -> Call<Outcome> {
-        let (calls, asked_at) = (self.calls.clone(), self.view.now());
+        let calls = self.calls.clone();
+        let asked_at = self.view.now();
         Box::pin(async move {
             let found = calls.load(&prefix).await.map_err(Fault::text)?;
             Ok(Outcome(Step::Loaded { prefix, found, asked_at }))
@@ -169,7 +175,8 @@ impl<'a> ZooKeeperSession<'a> {
     }
 
     fn write(&self, set: Set, write: Write) -> Call<Outcome> {
-        let (calls, asked_at) = (self.calls.clone(), self.view.now());
+        let calls = self.calls.clone();
+        let asked_at = self.view.now();
         Box::pin(async move {
             let Write { version, envelope, alive } = write;
             let written = match calls.write(&set.key, &envelope, version, &alive).await {

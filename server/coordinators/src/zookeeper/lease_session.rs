@@ -109,7 +109,8 @@ impl<'a> LeaseSession<'a> {
 
     /// Makes the session's znode. It joins the lease's life if somebody else keeps it alive.
     async fn claim(&self, client: &Client) -> Result<LeaseName, Error> {
-        let (place, lease) = (&self.site.place, self.lease);
+        let place = &self.site.place;
+        let lease = self.lease;
         let session = client.session_id().0.cast_unsigned();
         loop {
             let others =
@@ -139,7 +140,8 @@ impl<'a> LeaseSession<'a> {
 /// The leases that are alive.
 async fn leases(client: &Client, place: &Place) -> Result<Vec<LeaseName>, Error> {
     let directory = place.leases();
-    let (synced, listed) = (client.sync(place.root()), client.list_children(&directory));
+    let synced = client.sync(place.root());
+    let listed = client.list_children(&directory);
     let ((), names) = try_join!(synced, listed)?;
     Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
 }

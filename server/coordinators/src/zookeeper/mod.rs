@@ -46,7 +46,8 @@ pub(crate) struct ZooKeeper {
 
 impl ZooKeeper {
     pub(crate) fn new(members: &[String], cluster: &str, security: Security) -> Self {
-        let (place, route) = (Place::new(cluster), Route::new(members, security));
+        let place = Place::new(cluster);
+        let route = Route::new(members, security);
         let leases = Leases::new(route.clone(), place.clone());
         Self { route, next: 0, place, leases }
     }

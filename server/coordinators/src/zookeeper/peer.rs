@@ -16,7 +16,8 @@ pub(super) fn is_ours(peer: SocketAddrV4, local: SocketAddrV4) -> io::Result<boo
 
 /// The user that a connection's end belongs to: the end at the first address.
 fn owner(table: &str, end: SocketAddrV4, other: SocketAddrV4) -> Option<u32> {
-    let (end, other) = (written(end), written(other));
+    let end = written(end);
+    let other = written(other);
     table.lines().find_map(|line| {
         let mut fields = line.split_whitespace().skip(1);
         let is_it = fields.next()? == end && fields.next()? == other;
@@ -47,7 +48,8 @@ mod tests {
     fn this_process_is_found_to_be_its_own() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let dialled = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let (peer, local) = (dialled.local_addr().unwrap(), dialled.peer_addr().unwrap());
+        let peer = dialled.local_addr().unwrap();
+        let local = dialled.peer_addr().unwrap();
         assert!(is_ours(v4(peer), v4(local)).unwrap());
     }
 
@@ -55,7 +57,8 @@ mod tests {
     fn ends_are_told_apart_by_both_addresses() {
         let at = |port| SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
         let line = |end, other, user| {
-            let (end, other) = (written(end), written(other));
+            let end = written(end);
+            let other = written(other);
             format!(
                 "   1: {end} {other} 01 00000000:00000000 00:00000000 00000000  {user}        0 9\n"
             )

@@ -64,7 +64,8 @@ impl Set {
         }
         if current.is_none() && self.value.is_none() {
             // Deleting what is not there changes nothing.
-            let (request, revision) = (self.request, view.latest());
+            let request = self.request;
+            let revision = view.latest();
             return Verdict::Answer(FromCoordinator::Set { request, revision });
         }
         let tied_to = tied_to.flatten();

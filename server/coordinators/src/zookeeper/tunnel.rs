@@ -66,7 +66,9 @@ async fn accept(listener: TcpListener, member: String, tls: Tls, failure: Failur
         };
         // Without descriptors the client can't be told anything: it gives up in time.
         let Ok((client, _)) = accepted else { continue };
-        let (member, tls, failure) = (member.clone(), tls.clone(), failure.clone());
+        let member = member.clone();
+        let tls = tls.clone();
+        let failure = failure.clone();
         passing.spawn(async move {
             let mut client = client;
             let passed = pass(&mut client, &member, &tls).await;

@@ -253,7 +253,8 @@ mod tests {
     impl Rig {
         fn new(known: Entry) -> Self {
             let mut view = View::new(vec![name(LEASE)]);
-            let (key, at) = (Key::from("a"), view.now());
+            let key = Key::from("a");
+            let at = view.now();
             view.learn(&key, known, at, &mut Vec::new());
             assert!(view.watch(&Key::new()).is_some());
             Self { view, told: Vec::new() }

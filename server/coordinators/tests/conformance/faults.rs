@@ -104,7 +104,8 @@ async fn a_cut_shorter_than_a_lease_does_not_end_it(kind: CoordinatorKind) {
 
 async fn a_node_that_just_stops_loses_its_lease_in_time(kind: CoordinatorKind) {
     let (_server, address) = start(kind);
-    let (mut node, mut other) = (Node::open(&address).await, Node::open(&address).await);
+    let mut node = Node::open(&address).await;
+    let mut other = Node::open(&address).await;
     node.keep_alive(LEASE, TTL).await;
     node.set("leased", None, Some(LEASE)).await.expect("it lives");
     assert!(other.watch("leased").await);
@@ -119,7 +120,8 @@ async fn a_node_that_just_stops_loses_its_lease_in_time(kind: CoordinatorKind) {
 
 async fn a_lease_is_kept_by_whoever_prolongs_it(kind: CoordinatorKind) {
     let (_server, address) = start(kind);
-    let (mut node, mut other) = (Node::open(&address).await, Node::open(&address).await);
+    let mut node = Node::open(&address).await;
+    let mut other = Node::open(&address).await;
     node.keep_alive(LEASE, TTL).await;
     let leased = node.set("leased", None, Some(LEASE)).await.expect("it lives");
     other.keep_alive(LEASE, TTL).await;

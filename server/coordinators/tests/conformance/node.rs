@@ -101,7 +101,8 @@ impl Node {
         value: Option<Bytes>,
         lease: Option<LeaseId>,
     ) -> Result<Revision, Option<Versioned>> {
-        let (number, key) = (self.number(), key.to_owned());
+        let number = self.number();
+        let key = key.to_owned();
         let set = ToCoordinator::CompareAndSet { request: number, key, expected, value, lease };
         self.port.ask(set);
         self.told(|told| match told {

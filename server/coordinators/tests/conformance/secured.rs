@@ -131,7 +131,8 @@ async fn refuses(
     wrong_password: &str,
     nobody: &[&str],
 ) {
-    let (ours, other) = (Authority::new("ours"), Authority::new("other"));
+    let ours = Authority::new("ours");
+    let other = Authority::new("other");
     let server = start(kind, &ours).await;
     let address: CoordinatorAddress = server.address().parse().expect("it has an address");
     let right = tls(ours.named("node")).with_login(login(PASSWORD));

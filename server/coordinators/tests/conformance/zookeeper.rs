@@ -63,7 +63,8 @@ async fn deleted_logs_leave_no_znodes() {
         let revision = node.set(&key, None, None).await.expect("there is none");
         node.write(&key, Some(revision), None, None).await.expect("it is there");
     };
-    let (mut logs, name) = (Logs::default(), "drafts".to_owned());
+    let mut logs = Logs::default();
+    let name = "drafts".to_owned();
     let log = Log { name, partitions: 2, replicas: 1, settings: LogSettings::default() };
     let drafts = logs.create(log).expect("there is room");
     logs.delete("drafts", drafts).expect("it is there");

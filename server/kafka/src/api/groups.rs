@@ -58,7 +58,8 @@ pub(super) async fn answer(group: GroupHandle<'_>, from: IpAddr, call: GroupCall
         }
         GroupCall::FetchOffsets(topics) => fetch_offsets(group, topics, w).await,
         GroupCall::DeleteOffsets(topics) => {
-            let (mut error, mut results) = (group.existing().await.err(), Vec::new());
+            let mut error = group.existing().await.err();
+            let mut results = Vec::new();
             for (topic, partitions) in topics {
                 if error.is_none() {
                     let deleted = group.delete_offsets(&topic, &numbers(&partitions)).await;
@@ -119,7 +120,8 @@ async fn fetch_offsets(group: GroupHandle<'_>, topics: Option<ByTopic<()>>, w: &
         Some(topics) => Ok(topics),
         None => group.committed_partitions().await,
     };
-    let (mut error, mut results) = (topics.as_ref().err().copied(), Vec::new());
+    let mut error = topics.as_ref().err().copied();
+    let mut results = Vec::new();
     for (topic, partitions) in topics.unwrap_or_default() {
         let offsets = match error {
             Some(code) => Err(code),

@@ -31,7 +31,9 @@ pub(super) async fn fetch(
     };
     w.by_topic(fetched, |w, one| {
         // Every record is committed, so the last stable offset is the high-water mark, and nothing is aborted.
-        let (end, unknown_start, no_read_replica) = (one.end.map_or(-1, |end| end as i64), -1, -1);
+        let end = one.end.map_or(-1, |end| end as i64);
+        let unknown_start = -1;
+        let no_read_replica = -1;
         w.error(one.error).i64(end).i64(end).since(5, |w| w.i64(unknown_start));
         w.empty_array().since(11, |w| w.i32(no_read_replica)).batches(one.batches)
     });

@@ -25,14 +25,16 @@ pub(super) async fn metadata(
 ) -> Result<(), ClientError> {
     let mut view =
         caller.view(names.as_ref().map_or(Selection::All, including), Selection::Nothing).await?;
-    let (topics, mut brokers, own) =
-        (Topics::take_from(&mut view), view.brokers, broker.config.node);
+    let topics = Topics::take_from(&mut view);
+    let mut brokers = view.brokers;
+    let own = broker.config.node;
     // A listener serves reads even while it can't register itself.
     brokers.retain(|(node, _)| *node != own);
     brokers.push((own, broker.config.advertised.clone()));
     brokers.sort_by_key(|(node, _)| *node);
     let cluster = caller.client.cluster_key().map(|key| format!("waltz-{key}"));
-    let (rack, controller) = (None, brokers[0].0);
+    let rack = None;
+    let controller = brokers[0].0;
     w.throttle(3).array(&brokers, |w, one| w.broker(one).since(1, |w| w.nullable_string(rack)));
     w.since(2, |w| w.nullable_string(cluster.as_deref())).since(1, |w| w.i32(controller.0 as i32));
     let names =
@@ -78,11 +80,14 @@ pub(super) async fn configs(
         let settings =
             if kind == TOPIC_RESOURCE { topics.get(&name).map(settings) } else { Ok(Vec::new()) };
         w.error(settings.as_ref().err().copied()).nullable_string(None).i8(kind).string(&name);
-        let (mut settings, keys) = (settings.unwrap_or_default(), keys.unwrap_or_default());
+        let mut settings = settings.unwrap_or_default();
+        let keys = keys.unwrap_or_default();
         settings.retain(|(key, _)| keys.is_empty() || keys.iter().any(|wanted| wanted == key));
         w.array(settings, |w, (key, value)| {
             // Version 0 says "not a default" where later versions say "set for this topic".
-            let (is_read_only, source, is_sensitive) = (true, i8::from(w.version > 0), false);
+            let is_read_only = true;
+            let source = i8::from(w.version > 0);
+            let is_sensitive = false;
             w.string(key).string(&value).bool(is_read_only).i8(source).bool(is_sensitive);
             w.since(1, Writer::empty_array)
         })

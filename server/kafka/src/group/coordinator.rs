@@ -336,7 +336,8 @@ impl Coordinator {
             group.expire(step);
             !group.members.is_empty() || step.now.since(group.used) < IDLE
         });
-        (self.swept, self.usage) = (Some(step.now), Usage::default());
+        self.swept = Some(step.now);
+        self.usage = Usage::default();
         self.groups.values().for_each(|group| self.usage.add(group));
     }
 }

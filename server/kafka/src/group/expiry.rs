@@ -49,7 +49,8 @@ impl Groups {
         client: ClientConfig,
         retention: Duration,
     ) {
-        let (mut caller, mut overdue) = (None::<Caller>, BTreeMap::new());
+        let mut caller = None::<Caller>;
+        let mut overdue = BTreeMap::new();
         loop {
             self.clock.sleep((retention / RESOLUTION).min(IDLE / 2)).await;
             if caller.as_ref().is_none_or(|caller| caller.client.is_spent()) {
@@ -76,12 +77,14 @@ impl Groups {
         let mut next = BTreeMap::new();
         let view = caller.view(Selection::All, Selection::All).await;
         let Some(mut view) = view.ok().filter(|view| view.is_current) else { return next };
-        let (topics, active) = (Topics::take_from(&mut view), self.take_active());
+        let topics = Topics::take_from(&mut view);
+        let active = self.take_active();
         let own = view.groups.iter().filter(|entry| self.coordinates(&view, &entry.group));
         for GroupOffsets { group, topic, token, offsets, .. } in own {
             let partitions = topics.get(topic).into_iter().flat_map(|topic| &topic.partitions);
             let is_held = partitions.flat_map(|one| &one.holds).any(|(name, _)| name == group);
-            let (now, handle) = (self.clock.wall_time(), self.get(caller, group));
+            let now = self.clock.wall_time();
+            let handle = self.get(caller, group);
             let handle =
                 handle.find(|group| group.has_written(*token)).unwrap_or(handle).reading(topic);
             // A write that fails is logged, and tried again at the next look.
@@ -115,7 +118,8 @@ mod tests {
 
     #[test]
     fn only_an_unused_group_with_a_known_time_expires() {
-        let (retention, now) = (Duration::from_secs(80), WallTime(1 << 50));
+        let retention = Duration::from_secs(80);
+        let now = WallTime(1 << 50);
         let verdicts = |is_in_use| {
             let times = [9, 10, 80].map(|seconds| now.0 - seconds * 1_000_000);
             [7, times[0], times[1], times[2]].map(|time| judge(time, is_in_use, now, retention))

@@ -42,7 +42,8 @@ impl<'a> Stored<'a> {
         if entry.is_none() {
             topics.get(topic)?;
         }
-        let (logs, token) = (topics.logs(topic), entry.as_ref().map(|entry| entry.token));
+        let logs = topics.logs(topic);
+        let token = entry.as_ref().map(|entry| entry.token);
         Ok(Self { group, topic, topics, logs, entry, token, planted })
     }
 

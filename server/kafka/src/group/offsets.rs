@@ -89,7 +89,8 @@ impl<'a> GroupHandle<'a> {
         purpose: Purpose<'_>,
         changes: Changes,
     ) -> Result<()> {
-        let (mut part, mut bytes) = (Vec::new(), 0);
+        let mut part = Vec::new();
+        let mut bytes = 0;
         for change in changes {
             let size = OFFSET_BYTES + change.1.as_ref().map_or(0, |offset| offset.metadata.len());
             if bytes + size > WRITE_BYTES {
@@ -149,8 +150,9 @@ impl<'a> GroupHandle<'a> {
         topic: &'a str,
         offsets: &[(u32, Offset)],
     ) -> Result<Vec<Result<()>>> {
-        let (mut stored, mut changes, mut results) =
-            (self.stored(topic).await?, Vec::new(), Vec::new());
+        let mut stored = self.stored(topic).await?;
+        let mut changes = Vec::new();
+        let mut results = Vec::new();
         self.step(|group, step| group.compare_logs(step, topic, stored.observed().logs));
         for (partition, offset) in offsets {
             results.push(

@@ -209,7 +209,8 @@ impl Members {
         let was_leader =
             previous.as_ref().is_some_and(|previous| previous.request.member.id == self.leader);
         let assignment = previous.map(|previous| previous.assignment).unwrap_or_default();
-        let (bytes, joining) = (request.bytes(), (!keeps_generation).then_some(ticket));
+        let bytes = request.bytes();
+        let joining = (!keeps_generation).then_some(ticket);
         self.members.insert(
             id.clone(),
             Member { request, bytes, heard: step.now, joining, syncing: None, assignment },
@@ -359,7 +360,8 @@ impl Members {
             .filter_map(|(id, member)| Some((member.joining?, Ok(self.joined(id)))));
         step.joined.extend(replies);
         for member in self.members.values_mut() {
-            (member.joining, member.heard) = (None, step.now);
+            member.joining = None;
+            member.heard = step.now;
         }
     }
 

@@ -206,7 +206,8 @@ impl<'a> GroupHandle<'a> {
     /// The members are expelled: librdkafka would otherwise keep its partitions without asking for their offsets again.
     pub(super) async fn resign_if_cut_off(self) -> Result<()> {
         self.topics(Selection::Nothing).await?;
-        let (since, now) = (lock(&self.groups.state).cut_off, self.groups.clock.now());
+        let since = lock(&self.groups.state).cut_off;
+        let now = self.groups.clock.now();
         if since.is_some_and(|since| now.since(since) >= CUT_OFF_TIMEOUT) {
             self.unload_all();
             return Err(ErrorCode::NotCoordinator);
@@ -234,7 +235,8 @@ impl<'a> GroupHandle<'a> {
         let mut view = self.caller.view(topics, groups).await.map_err(no_coordinator)?;
         // A read of offsets can also fail because its log has too many reads in flight.
         if view.is_current || groups == Selection::Nothing {
-            let (mut state, now) = (lock(&self.groups.state), self.groups.clock.now());
+            let mut state = lock(&self.groups.state);
+            let now = self.groups.clock.now();
             state.cut_off = (!view.is_current).then(|| state.cut_off.unwrap_or(now));
         }
         if !self.groups.coordinates(&view, self.name) {
@@ -267,8 +269,8 @@ impl<'a> GroupHandle<'a> {
         let (sender, mut reply) = oneshot::channel();
         self.groups.step(|state, step| {
             state.last_ticket += 1;
-            let (ticket, topic) =
-                (state.last_ticket, topics.first().map(|(log, name)| (*log, name.as_str())));
+            let ticket = state.last_ticket;
+            let topic = topics.first().map(|(log, name)| (*log, name.as_str()));
             let bytes = state
                 .coordinator
                 .step(step, self.id(), |group, _| growth(&group.members, &request));
@@ -345,7 +347,8 @@ impl<'a> GroupHandle<'a> {
 
     /// Describes the group, if it has offsets or has had members recently.
     pub(crate) async fn existing(self) -> Result<Description> {
-        let (mut all, mut was_joined) = (Members::default().describe(), false);
+        let mut all = Members::default().describe();
+        let mut was_joined = false;
         for handle in self.visible().await? {
             handle.step(|group, _| {
                 was_joined |= group.members.was_joined();

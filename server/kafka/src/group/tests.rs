@@ -42,7 +42,8 @@ fn join_alone(members: &mut Members, step: &mut Step, instance: &str) -> (Member
 
 #[test]
 fn a_restarted_static_member_keeps_its_assignment_and_fences_its_old_process() {
-    let (members, step) = (&mut Members::default(), &mut Step::new(Time::ZERO, 0, Planted::NONE));
+    let members = &mut Members::default();
+    let step = &mut Step::new(Time::ZERO, 0, Planted::NONE);
     let (old, assignment) = join_alone(members, step, "a");
     let (new, kept) = join_alone(members, step, "a");
     assert_eq!((new.generation, kept), (old.generation, assignment));
@@ -83,7 +84,8 @@ fn members_commit_only_if_no_other_coordinator_has_written_since_they_read() {
 
 #[test]
 fn the_memory_of_groups_is_divided_among_tokens_and_logs_and_returns_when_they_expire() {
-    let (mut coordinator, metadata) = (Coordinator::default(), Bytes::from(vec![0; 1 << 20]));
+    let mut coordinator = Coordinator::default();
+    let metadata = Bytes::from(vec![0; 1 << 20]);
     let mut names = 0..;
     let mut fill = |seconds, tenant, log| {
         let step = &mut Step::new(Time::ZERO + Duration::from_secs(seconds), 0, Planted::NONE);
@@ -92,15 +94,16 @@ fn the_memory_of_groups_is_divided_among_tokens_and_logs_and_returns_when_they_e
                 protocols: vec![("range".to_owned(), metadata.clone())],
                 ..request(MemberName::default(), &[])
             };
-            let (account, growth) =
-                ((tenant, Some(LogId(log))), Members::default().growth_by_join(&join));
+            let account = (tenant, Some(LogId(log)));
+            let growth = Members::default().growth_by_join(&join);
             coordinator.grow(step, (&name.to_string(), tenant), account, growth, |group, step| {
                 group.members.join(step, 0, join).unwrap();
             })
         });
         joins.count()
     };
-    let (one, other) = (Tenant::default(), Tenant::LISTENER);
+    let one = Tenant::default();
+    let other = Tenant::LISTENER;
     assert_eq!([fill(0, one, 1), fill(0, one, 2), fill(0, other, 1)], [35, 9, 11]);
     assert_eq!(fill(4, other, 3), 35);
 }
@@ -110,22 +113,23 @@ fn the_memory_of_groups_is_divided_among_tokens_and_logs_and_returns_when_they_e
 fn in_any_order_of_requests_each_gets_one_reply_and_a_generation_has_one_assignment() {
     let mut assigned = 0;
     for seed in 0..300 {
-        let (mut random, mut members, mut now) =
-            (Random::new(seed), Members::default(), Time::ZERO);
+        let mut random = Random::new(seed);
+        let mut members = Members::default();
+        let mut now = Time::ZERO;
         let mut clients = [None, None, Some("static"), Some("static")].map(|instance| Membership {
             generation: -1,
             member: MemberName { id: String::new(), instance: instance.map(str::to_owned) },
         });
-        let (mut waiting, mut assignments) =
-            (BTreeMap::new(), BTreeMap::<i32, BTreeSet<Bytes>>::new());
+        let mut waiting = BTreeMap::new();
+        let mut assignments = BTreeMap::<i32, BTreeSet<Bytes>>::new();
         for ticket in 0..420 {
             now = now
                 + random.between(
                     Duration::ZERO,
                     Duration::from_millis(if ticket < 400 { 300 } else { 9000 }),
                 );
-            let (mut step, index) =
-                (Step::new(now, random.bits(), Planted::NONE), random.bits() as usize % 4);
+            let mut step = Step::new(now, random.bits(), Planted::NONE);
+            let index = random.bits() as usize % 4;
             members.expire(&mut step);
             let who = &clients[index];
             let waits = match random.bits() % 16 {

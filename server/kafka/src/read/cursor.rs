@@ -167,7 +167,8 @@ impl Cursor {
 
 impl ReadAhead {
     async fn run(mut self, client: Client) -> Result<Infallible, Stop> {
-        let (partition, shared) = (self.feed.feed.partition(), self.shared.clone());
+        let partition = self.feed.feed.partition();
+        let shared = self.shared.clone();
         let confirmed = client.end_of(partition).await;
         let end = confirmed.map_err(|error| Stop::Failed(unavailable(error)))?;
         shared.end.store(end.count(), Relaxed);

@@ -105,10 +105,13 @@ impl Fetcher {
         caller: &Caller,
         fetch: Fetch,
     ) -> Result<ByTopic<Fetched>, ClientError> {
-        let (now, max_bytes) = (shared.clock.now(), fetch.max_bytes.min(RESPONSE_BYTES));
-        let (mut response, mut moved) = (Vec::new(), Vec::new());
+        let now = shared.clock.now();
+        let max_bytes = fetch.max_bytes.min(RESPONSE_BYTES);
+        let mut response = Vec::new();
+        let mut moved = Vec::new();
         for (topic, partitions) in fetch.topics {
-            let (mut entries, mut has_moved) = (Vec::new(), false);
+            let mut entries = Vec::new();
+            let mut has_moved = false;
             for (number, mut wanted) in partitions {
                 match self
                     .position(&topic, number)
@@ -132,8 +135,8 @@ impl Fetcher {
                 self.seek(shared, caller, &topics, topic, entries).await;
             }
         }
-        let (response, max_wait) =
-            (Response::new(response, now, max_bytes), fetch.max_wait.min(Self::IDLE));
+        let response = Response::new(response, now, max_bytes);
+        let max_wait = fetch.max_wait.min(Self::IDLE);
         Ok(response.complete(self, &shared.clock, fetch.min_bytes, max_wait).await)
     }
 
@@ -155,7 +158,8 @@ impl Fetcher {
             position.continues_with(entry.wanted).then_some(position.opened)
         });
         let keeps_feeds = feeds.collect::<BTreeSet<_>>().len() < FEEDS_PER_TOPIC;
-        let (mut starts, mut opening) = (BTreeMap::new(), BTreeMap::new());
+        let mut starts = BTreeMap::new();
+        let mut opening = BTreeMap::new();
         for (number, entry) in entries {
             match self.position(topic, *number) {
                 Some(position) if keeps_feeds && position.continues_with(entry.wanted) => continue,
@@ -192,8 +196,8 @@ impl Fetcher {
         let options =
             FeedOptions::new().needs_labels().credit_bytes(allowances[0].window() as u32 / 2);
         let feeds = client.shared_feeds(&starts, &options).into_iter().zip(allowances);
-        let (positions, used) =
-            (self.positions.entry(topic.to_owned()).or_default(), shared.clock.now());
+        let positions = self.positions.entry(topic.to_owned()).or_default();
+        let used = shared.clock.now();
         for ((number, (entry, mark, read, epochs)), (feed, allowance)) in
             opening.into_iter().zip(feeds)
         {
@@ -239,7 +243,8 @@ impl Fetcher {
                 "a Kafka client has read {topic}/{partition} up to offset {offset} in a log that was replaced since"
             );
             // The client is told once. Its reset may lead to this very offset.
-            (last.log, last.read) = (epochs.lineage.log(), mark);
+            last.log = epochs.lineage.log();
+            last.read = mark;
             return Err(ErrorCode::OffsetOutOfRange);
         }
         Ok((mark, epochs))

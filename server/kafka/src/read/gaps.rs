@@ -99,7 +99,8 @@ mod tests {
     fn a_gap_is_passed_only_after_its_error_and_a_reset_to_the_earliest_offset() {
         let gap = Gap { log: LOG, after: mark(10), end: mark(20) };
         let passes = |seconds, offset, again| {
-            let (gaps, later) = (Gaps::default(), Time::ZERO + Duration::from_secs(seconds));
+            let gaps = Gaps::default();
+            let later = Time::ZERO + Duration::from_secs(seconds);
             assert!(!gaps.meet(Time::ZERO, gap));
             gaps.seek(later, LOG, mark(offset));
             gaps.meet(later, again)

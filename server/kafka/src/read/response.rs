@@ -95,7 +95,8 @@ impl Response {
     }
 
     fn fill(&mut self, cx: &mut Context<'_>, fetcher: &mut Fetcher) -> Progress {
-        let (mut progress, Fetcher { positions, gaps }) = (Progress::default(), fetcher);
+        let mut progress = Progress::default();
+        let Fetcher { positions, gaps } = fetcher;
         for (topic, entries) in &mut self.topics {
             let mut positions = positions.get_mut(topic);
             for (number, entry) in entries {
@@ -161,13 +162,15 @@ impl Fetched {
                 }
                 // After records, the error waits for the next fetch.
                 Poll::Ready(Err(stop)) if self.batches.is_empty() => {
-                    (position.cursor, position.read) = (None, position.mark);
+                    position.cursor = None;
+                    position.read = position.mark;
                     let code = match stop {
                         Stop::Failed(code) => code,
                         Stop::Trimmed(end) => {
                             let gap = Gap { log: position.log, after: position.mark, end };
                             if end > gap.after && gaps.meet(position.used, gap) {
-                                (position.read, self.has_passed_gap) = (end, true);
+                                position.read = end;
+                                self.has_passed_gap = true;
                                 break;
                             }
                             tracing::warn!(
@@ -180,7 +183,8 @@ impl Fetched {
                             ErrorCode::OffsetOutOfRange
                         }
                     };
-                    (self.error, self.end) = (Some(code), None);
+                    self.error = Some(code);
+                    self.end = None;
                 }
                 Poll::Ready(_) => break,
             }

@@ -139,8 +139,8 @@ impl<'a> Reader<'a> {
         &mut self,
         mut value: impl FnMut(&mut Self) -> Decoded<T>,
     ) -> Decoded<Option<ByTopic<T>>> {
-        let (mut topics, mut seen) =
-            (ByTopic::new(), BTreeMap::<String, (usize, BTreeSet<u32>)>::new());
+        let mut topics = ByTopic::new();
+        let mut seen = BTreeMap::<String, (usize, BTreeSet<u32>)>::new();
         let listed = self.nullable_array(|r| {
             let (index, numbers) = seen.entry(r.string()?).or_insert_with_key(|topic| {
                 topics.push((topic.clone(), Vec::new()));
@@ -164,7 +164,8 @@ impl<'a> Reader<'a> {
     /// Skips the tagged fields at the end of a structure.
     pub(super) fn tags(&mut self) -> Decoded<()> {
         for _ in 0..if self.is_flexible { self.varint()? } else { 0 } {
-            let (_tag, length) = (self.varint()?, self.varint()?);
+            let _tag = self.varint()?;
+            let length = self.varint()?;
             self.take(length)?;
         }
         Ok(())

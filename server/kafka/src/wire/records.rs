@@ -43,7 +43,8 @@ struct Contents {
 
 impl Contents {
     fn of(record: &RecordView<'_>) -> Self {
-        let (offset, time) = (record.id().0, timestamp(record));
+        let offset = record.id().0;
+        let time = timestamp(record);
         Self {
             base_offset: offset,
             last_offset: offset,
@@ -54,7 +55,8 @@ impl Contents {
     }
 
     fn followed_by(self, next: Self) -> Self {
-        let (count, max_time) = (self.count + next.count, self.max_time.max(next.max_time));
+        let count = self.count + next.count;
+        let max_time = self.max_time.max(next.max_time);
         Self { last_offset: next.last_offset, count, max_time, ..self }
     }
 }
@@ -93,7 +95,8 @@ impl<'a> BatchBuilder<'a> {
     /// Adds the next record, unless the batch has records and would then exceed `limit` bytes.
     pub(crate) fn push(&mut self, record: &RecordView<'_>, limit: usize) -> bool {
         assert_eq!(record.id().0, self.next_offset, "a feed has no gaps");
-        let (own, data) = (Contents::of(record), record.data());
+        let own = Contents::of(record);
+        let data = record.data();
         let all = self.pushed.map_or(own, |pushed| pushed.followed_by(own));
         self.before.clear();
         self.before.put_u8(0); // attributes
@@ -114,14 +117,17 @@ impl<'a> BatchBuilder<'a> {
         self.out.extend_from_slice(data);
         put_signed(&mut self.out, headers as i64);
         self.out.extend_from_slice(&self.headers);
-        (self.pushed, self.marker, self.next_offset) = (Some(all), None, self.next_offset + 1);
+        self.pushed = Some(all);
+        self.marker = None;
+        self.next_offset = self.next_offset + 1;
         true
     }
 
     /// Leaves the next record out.
     pub(crate) fn skip(&mut self, record: &RecordView<'_>) {
         assert_eq!(record.id().0, self.next_offset, "a feed has no gaps");
-        (self.marker, self.next_offset) = (Some(Contents::of(record)), self.next_offset + 1);
+        self.marker = Some(Contents::of(record));
+        self.next_offset = self.next_offset + 1;
     }
 
     /// Encodes a record's headers, and returns their number.

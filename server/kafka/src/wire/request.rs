@@ -98,7 +98,9 @@ pub(crate) struct FetchPartition {
 
 pub(crate) fn decode(frame: &[u8]) -> Decoded<(Header, Request)> {
     let r = &mut Reader::new(frame);
-    let (key, version, correlation) = (r.i16()?, r.i16()?, r.i32()?);
+    let key = r.i16()?;
+    let version = r.i16()?;
+    let correlation = r.i32()?;
     let api = match APIS.iter().find(|(api, _)| *api as i16 == key) {
         Some((api, versions)) if versions.contains(&version) => *api,
         // The answer in version 0 tells the client which version to use instead.
@@ -134,7 +136,8 @@ fn body(r: &mut Reader<'_>, api: Api, client: String) -> Decoded<Request> {
         Api::DescribeLogDirs => Call::DescribeLogDirs,
         Api::Fetch => Call::Fetch(fetch(r, Filter::of_client(&client))?),
         Api::ListOffsets => {
-            let (_replica, _isolation) = (r.i32()?, r.since(2, Reader::i8)?);
+            let _replica = r.i32()?;
+            let _isolation = r.since(2, Reader::i8)?;
             Call::ListOffsets(r.by_topic(|r| {
                 let wanted = (epoch(r, 4)?, r.i64()?);
                 let _max_offsets = r.take(if r.version == 0 { 4 } else { 0 })?;
@@ -171,22 +174,26 @@ fn body(r: &mut Reader<'_>, api: Api, client: String) -> Decoded<Request> {
         Api::ListGroups => Call::ListGroups { states: r.since(4, names)?.unwrap_or_default() },
         Api::DeleteGroups => Call::DeleteGroups(names(r)?.into_iter().collect()),
         Api::Produce => {
-            let (_transaction, acks, _timeout) =
-                (r.since(3, Reader::nullable_string)?, r.i16()?, r.i32()?);
+            let _transaction = r.since(3, Reader::nullable_string)?;
+            let acks = r.i16()?;
+            let _timeout = r.i32()?;
             Call::Write(Write::Produce { acks, topics: r.by_topic(|r| r.slice().map(drop))? })
         }
         Api::InitProducerId => {
             Call::Write(Write::InitProducerId { is_transactional: r.nullable_string()?.is_some() })
         }
         Api::CreateTopics => Call::CreateTopics(r.array(|r| {
-            let (topic, _partitions, _replicas) = (r.string()?, r.i32()?, r.i16()?);
+            let topic = r.string()?;
+            let _partitions = r.i32()?;
+            let _replicas = r.i16()?;
             let _assignments = r.array(|r| Ok((r.i32()?, r.array(Reader::i32)?)))?;
             skip_configs(r, api).map(|()| topic)
         })?),
         Api::DeleteTopics => Call::Write(Write::DeleteTopics(names(r)?)),
         Api::CreatePartitions => Call::Write(Write::CreatePartitions(r.array(|r| {
-            let (topic, _count, _assignments) =
-                (r.string()?, r.i32()?, r.array(|r| r.array(Reader::i32))?);
+            let topic = r.string()?;
+            let _count = r.i32()?;
+            let _assignments = r.array(|r| r.array(Reader::i32))?;
             Ok(topic)
         })?)),
         Api::DeleteRecords => Call::Write(Write::DeleteRecords(r.by_topic(Reader::i64)?)),
@@ -209,10 +216,17 @@ fn epoch(r: &mut Reader<'_>, since: i16) -> Decoded<i32> {
 }
 
 fn fetch(r: &mut Reader<'_>, filter: Filter) -> Decoded<Fetch> {
-    let (_replica, max_wait, min_bytes, max_bytes) = (r.i32()?, r.millis()?, r.size()?, r.size()?);
-    let (_isolation, _session, session_epoch) = (r.i8()?, r.since(7, Reader::i32)?, epoch(r, 7)?);
+    let _replica = r.i32()?;
+    let max_wait = r.millis()?;
+    let min_bytes = r.size()?;
+    let max_bytes = r.size()?;
+    let _isolation = r.i8()?;
+    let _session = r.since(7, Reader::i32)?;
+    let session_epoch = epoch(r, 7)?;
     let topics = r.by_topic(|r| {
-        let (epoch, offset, _log_start) = (epoch(r, 9)?, r.i64()?, r.since(5, Reader::i64)?);
+        let epoch = epoch(r, 9)?;
+        let offset = r.i64()?;
+        let _log_start = r.since(5, Reader::i64)?;
         Ok(FetchPartition { epoch, offset, max_bytes: r.size()?, filter })
     })?;
     Ok(Fetch { max_wait, min_bytes, max_bytes, is_incremental: session_epoch > 0, topics })
@@ -236,7 +250,9 @@ fn named_bytes(r: &mut Reader<'_>) -> Decoded<Vec<(String, Bytes)>> {
 fn join(r: &mut Reader<'_>, client: String) -> Decoded<Join> {
     let session_timeout = r.millis()?;
     let rebalance_timeout = r.since(1, Reader::millis)?.unwrap_or(session_timeout);
-    let (member, protocol_type, protocols) = (member(r, 5)?, r.string()?, named_bytes(r)?);
+    let member = member(r, 5)?;
+    let protocol_type = r.string()?;
+    let protocols = named_bytes(r)?;
     // A consumer's metadata begins with a version and its topics. Custom assignors may send anything else.
     let subscription = protocols.first().filter(|_| protocol_type == "consumer");
     let topics =
@@ -258,7 +274,8 @@ fn commit(r: &mut Reader<'_>) -> Decoded<GroupCall> {
     let membership = membership(r, 7)?;
     let _retention = r.take(if matches!(r.version, 2..=4) { 8 } else { 0 })?;
     let offsets = r.by_topic(|r| {
-        let (offset, epoch) = (r.i64()?, epoch(r, 6)?);
+        let offset = r.i64()?;
+        let epoch = epoch(r, 6)?;
         let _timestamp = r.take(if r.version == 1 { 8 } else { 0 })?;
         Ok(Offset { offset, epoch, metadata: r.nullable_string()?.unwrap_or_default() })
     })?;

@@ -265,7 +265,8 @@ impl Follower {
         let is_new =
             |last: &&Transaction| !self.marks.of(last.partition()).mark.includes(last.id());
         let Some(last) = members.last().filter(is_new) else { return Ok(()) };
-        let (rest, mut wanted) = (rest_of_group(&self.caller.client, last).await?, Vec::new());
+        let rest = rest_of_group(&self.caller.client, last).await?;
+        let mut wanted = Vec::new();
         for member in members.iter().chain(&rest) {
             if self.filter.has(member) {
                 wanted.push((member, data_of(member, self.form).await?));

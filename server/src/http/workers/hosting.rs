@@ -96,7 +96,8 @@ impl Hosting {
         options: &WorkerOptions,
     ) -> Result<Arc<HostedWorker>, Refusal> {
         let (log, client) = self.log(caller).await?;
-        let (mut workers, now) = (lock(&log.workers), Instant::now());
+        let mut workers = lock(&log.workers);
+        let now = Instant::now();
         if let Some(slot) =
             workers.iter_mut().find(|slot| slot.hosted.options.has_definition_of(options))
         {

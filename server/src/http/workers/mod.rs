@@ -123,7 +123,8 @@ impl Workers {
                 "this node has handed out its limit of jobs; complete or fail some of them first",
             ));
         }
-        let (mut jobs, mut bytes) = (Vec::new(), 0);
+        let mut jobs = Vec::new();
+        let mut bytes = 0;
         let mut next = shutdown.cut_wait(self.first_job(caller, &hosted, &take)).await?;
         while let Some(job) = next.take() {
             bytes += job.data().len();
@@ -206,7 +207,8 @@ impl Workers {
         let receipt = read_receipt(caller, Query::of(&request.uri)).await?;
         let units = if body.is_empty() { Vec::new() } else { many::read_body(body)? };
         let partition = self.receipts.partition(&caller.name, &receipt).ok_or_else(lost)?;
-        let (mut requests, mut conditions) = (Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut conditions = Vec::new();
         for (named, members) in units {
             for wanted in members {
                 if named != partition || wanted.request.is_some() {

@@ -64,7 +64,9 @@ impl Receipts {
         // The client's id is random, so no other node and no later process gives out the same receipt.
         let receipt = format!("{:016x}{:x}", running.hosted.client.id().0, state.serial);
         let expiry = tokio::spawn({
-            let (receipts, log, receipt) = (Self(self.0.clone()), log.to_owned(), receipt.clone());
+            let receipts = Self(self.0.clone());
+            let log = log.to_owned();
+            let receipt = receipt.clone();
             async move {
                 sleep(timeout).await;
                 // A `Job` that outlived its timeout would count as a stuck handler.

@@ -148,7 +148,8 @@ impl Audit<'_> {
         let logged = self.replay.has(number);
         match ending {
             _ if fate.callbacks != [ending.callback()] => {
-                let (ending, told) = (ending.clone(), fate.callbacks.clone());
+                let ending = ending.clone();
+                let told = fate.callbacks.clone();
                 Some(Violation::Callbacks { number, ending, told })
             }
             Ending::Committed(_) if !logged => Some(Violation::Lost { number }),
@@ -168,8 +169,8 @@ impl Audit<'_> {
         let expected = self.replay.balances();
         for account in expected.keys().chain(balances.keys().filter(|a| !expected.contains_key(a)))
         {
-            let (found, expected) =
-                (balances.get(account).copied(), expected.get(account).copied());
+            let found = balances.get(account).copied();
+            let expected = expected.get(account).copied();
             if found != expected {
                 let account = *account;
                 violations.push(Violation::Balance { database, account, found, expected });
@@ -186,10 +187,12 @@ impl Audit<'_> {
     }
 
     fn check_statements(&self, violations: &mut Vec<Violation>) {
-        let (mut account, mut balance) = (None, 0);
+        let mut account = None;
+        let mut balance = 0;
         for line in self.statements {
             if account != Some(line.account) {
-                (account, balance) = (Some(line.account), self.opening_cents);
+                account = Some(line.account);
+                balance = self.opening_cents;
             }
             balance += line.cents;
             if line.balance != balance {
@@ -208,7 +211,8 @@ impl Audit<'_> {
         for row in self.ledger.map_or(&[][..], |ledger| &ledger.rows) {
             let found = self.replay.balance_after(row.transaction);
             if found != Some(row.balance_cents) {
-                let (line, expected) = (row.line, row.balance_cents);
+                let line = row.line;
+                let expected = row.balance_cents;
                 violations.push(Violation::Ledger { line, found, expected });
             }
         }
@@ -235,7 +239,8 @@ mod tests {
 
     impl Run {
         fn valid() -> Self {
-            let (from, to) = (AccountId(0), AccountId(1));
+            let from = AccountId(0);
+            let to = AccountId(1);
             let operation = Operation::Transfer { number: 1, from, to, cents: 10 };
             let mut replay = Replay::new(OPENING);
             replay.apply(PartitionId(0), TransactionId(0), &operation).unwrap();
@@ -254,7 +259,8 @@ mod tests {
 
         fn violations(&self) -> Vec<String> {
             let Self { tally, replay, shared, derived, statements } = self;
-            let (opening_cents, ledger) = (OPENING, None);
+            let opening_cents = OPENING;
+            let ledger = None;
             Audit { tally, replay, shared, derived, statements, opening_cents, ledger }
                 .violations()
                 .iter()
@@ -327,7 +333,8 @@ mod tests {
         let ledger = "date,transaction,account,amount_cents,balance_cents\n\
             1993-01-01,1,7,100,100\n1993-01-02,2,7,50,151\n1993-01-03,3,7,1,152\n";
         let ledger = Ledger::read(ledger.as_bytes()).unwrap();
-        let (tally, mut replay) = (Tally::new(), Replay::new(0));
+        let tally = Tally::new();
+        let mut replay = Replay::new(0);
         for (id, row) in ledger.rows[..2].iter().enumerate() {
             let id = TransactionId(id as u64);
             tally.ended(row.transaction, Ending::Committed(id));

@@ -199,8 +199,10 @@ impl Books {
         partition: PartitionId,
         batch: &[(TransactionId, Operation)],
     ) -> Result<(usize, Vec<Line>), DatabaseError> {
-        let (mut mark, mut balances) = (self.mark(partition), BTreeMap::new());
-        let (mut applied, mut lines) = (0, Vec::new());
+        let mut mark = self.mark(partition);
+        let mut balances = BTreeMap::new();
+        let mut applied = 0;
+        let mut lines = Vec::new();
         for &(id, operation) in batch {
             if mark.includes(id) {
                 continue;
@@ -208,11 +210,13 @@ impl Books {
             if id != mark.next() {
                 return Err(DatabaseError::Gap { partition, mark, id });
             }
-            (mark, applied) = (id.mark(), applied + 1);
+            mark = id.mark();
+            applied = applied + 1;
             for Posting { account, cents } in operation.postings() {
                 let balance = balances.entry(account).or_insert_with(|| self.balance(account));
                 *balance += cents;
-                let (number, balance) = (operation.number(), *balance);
+                let number = operation.number();
+                let balance = *balance;
                 let statement = Statement { account, number, cents, balance };
                 lines.push(Line { partition, id, statement });
             }
@@ -254,7 +258,9 @@ impl Line {
         let (lines, _) = words.as_chunks::<6>();
         let lines = lines.iter().map(|line| {
             let [partition, id, number, account, cents, balance] = line.map(u64::from_le_bytes);
-            let (account, cents, balance) = (AccountId(account), cents as i64, balance as i64);
+            let account = AccountId(account);
+            let cents = cents as i64;
+            let balance = balance as i64;
             let statement = Statement { account, number, cents, balance };
             Self { partition: PartitionId(partition as u32), id: TransactionId(id), statement }
         });
@@ -269,7 +275,8 @@ mod tests {
     const P: PartitionId = PartitionId(3);
 
     fn transfer(id: u64) -> (TransactionId, Operation) {
-        let (from, to) = (AccountId(id % 3), AccountId(5));
+        let from = AccountId(id % 3);
+        let to = AccountId(5);
         (TransactionId(id), Operation::Transfer { number: id, from, to, cents: 10 })
     }
 

@@ -112,7 +112,8 @@ impl Ledger {
         input.read_to_end(&mut bytes).map_err(LedgerError::Read)?;
         let text = text::decode_around(&bytes).map_err(LedgerError::Text)? + "\n";
         let mut table = Table::of(&text)?;
-        let (mut rows, mut lines) = (Vec::new(), BTreeMap::new());
+        let mut rows = Vec::new();
+        let mut lines = BTreeMap::new();
         while let Some((line, fields)) = table.next_row()? {
             let row = parse_row(line, fields)?;
             if let Some(first) = lines.insert(row.transaction, line) {
@@ -166,7 +167,9 @@ impl<'a> Table<'a> {
             .flexible(true)
             .trim(csv::Trim::All)
             .from_reader(rest.as_bytes());
-        let (record, width, places) = (csv::StringRecord::new(), 0, [0; COLUMNS.len()]);
+        let record = csv::StringRecord::new();
+        let width = 0;
+        let places = [0; COLUMNS.len()];
         let mut table = Self { reader, record, above, width, places };
         let line = table.next_record()?.ok_or(LedgerError::Empty)?;
         let names: Vec<_> = table.record.iter().map(column_name).collect();
@@ -223,7 +226,8 @@ fn column_name(field: &str) -> String {
 fn parse_row(line: u64, fields: Fields<'_>) -> Result<Row, LedgerError> {
     let date = fields[0].to_owned();
     if !is_date(&date) {
-        let (column, expected) = (COLUMNS[0], "a date like 1993-01-31");
+        let column = COLUMNS[0];
+        let expected = "a date like 1993-01-31";
         return Err(LedgerError::Field { line, column, value: date, expected });
     }
     Ok(Row {

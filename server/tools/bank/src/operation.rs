@@ -128,7 +128,9 @@ impl Operation {
         }
         let (words, _) = data.as_chunks::<8>();
         let word = |index: usize| u64::from_le_bytes(words[index]);
-        let (number, account, cents) = (word(0), AccountId(word(1)), word(2) as i64);
+        let number = word(0);
+        let account = AccountId(word(1));
+        let cents = word(2) as i64;
         Ok(match header {
             TRANSFER => Self::Transfer { number, from: account, to: AccountId(word(3)), cents },
             _ => Self::Entry { number, account, cents },
@@ -142,7 +144,8 @@ mod tests {
 
     #[test]
     fn operations_survive_the_log() {
-        let (from, to) = (AccountId(7), AccountId(9));
+        let from = AccountId(7);
+        let to = AccountId(9);
         for operation in [
             Operation::Transfer { number: 1, from, to, cents: 250 },
             Operation::Entry { number: u64::MAX, account: from, cents: -1 },

@@ -102,7 +102,9 @@ impl<R: Runtime> Service<R> {
     /// end. The channel closes when the last worker is done.
     pub fn work(&self, jobs: &Jobs, workers: usize, ends: &mpsc::UnboundedSender<Ended>) {
         for _ in 0..workers {
-            let (service, jobs, ends) = (self.clone(), jobs.clone(), ends.clone());
+            let service = self.clone();
+            let jobs = jobs.clone();
+            let ends = ends.clone();
             self.runtime.spawn(async move {
                 while let Some(job) = jobs.take().await {
                     for operation in job {
@@ -209,7 +211,8 @@ impl<R: Runtime> ClientCallbacks for Bookkeeper<R> {
     async fn apply_batch(&self, batch: &[Transaction]) -> (usize, Result<(), CallbackError>) {
         let (operations, rest) = read_operations(batch).await;
         let Some(first) = batch.first() else { return (0, Ok(())) };
-        let (partition, count) = (first.partition(), operations.len());
+        let partition = first.partition();
+        let count = operations.len();
         let database = self.database.clone();
         let applied = self.runtime.blocking(move || database.apply(partition, &operations)).await;
         match applied {

@@ -34,7 +34,8 @@ impl SharedFile {
         let mut bytes = Vec::new();
         self.file.seek(SeekFrom::Start(self.known))?;
         self.file.read_to_end(&mut bytes)?;
-        let (mut chunks, mut rest) = (Vec::new(), &bytes[..]);
+        let mut chunks = Vec::new();
+        let mut rest = &bytes[..];
         while let Some((chunk, after)) = split_chunk(rest) {
             chunks.push(chunk.to_vec());
             rest = after;
@@ -104,8 +105,8 @@ mod tests {
         let first = HEAD_BYTES + b"first".len();
         for cut in first..whole.len() {
             std::fs::write(&path, &whole[..cut]).unwrap();
-            let (mut reader, mut successor) =
-                (SharedFile::open(&path).unwrap(), SharedFile::open(&path).unwrap());
+            let mut reader = SharedFile::open(&path).unwrap();
+            let mut successor = SharedFile::open(&path).unwrap();
             assert_eq!(reader.read_new().unwrap(), [b"first"]);
             let (mut turn, new_chunks) = successor.turn().unwrap();
             assert_eq!(new_chunks, [b"first"]);

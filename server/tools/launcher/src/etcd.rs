@@ -72,7 +72,8 @@ impl Etcd {
 
     pub(crate) fn start(&self, directory: &Path) -> Result<ServerProcess, ServerError> {
         let Self { name, members, .. } = self;
-        let (clients, peers) = (self.clients_url(), url(&self.place, &self.peers));
+        let clients = self.clients_url();
+        let peers = url(&self.place, &self.peers);
         let mut arguments = vec![
             format!("--name={name}"),
             format!("--data-dir={}", directory.join("data").display()),
@@ -97,7 +98,8 @@ impl Etcd {
         // One of several serves only when the others do.
         let ready = self.is_alone.then_some("serving client traffic");
         let account = Account::own_account();
-        let (server, end) = (&self.server, Signal::KILL);
+        let server = &self.server;
+        let end = Signal::KILL;
         ServerProcess::start_at(&self.place, server, &arguments, account, ready, end)
     }
 

@@ -42,7 +42,8 @@ impl Postgres {
         directory: &Path,
         account: Account,
     ) -> Result<ServerProcess, ServerError> {
-        let (data, sockets) = (directory.join("data"), directory.display());
+        let data = directory.join("data");
+        let sockets = directory.display();
         let settings = [
             "listen_addresses=".to_owned(),
             format!("unix_socket_directories={sockets}"),
@@ -58,7 +59,8 @@ impl Postgres {
     }
 
     pub(crate) fn create(&self, directory: &Path, name: &str) -> Result<(), ServerError> {
-        let (socket, port) = (directory.display().to_string(), PORT.to_string());
+        let socket = directory.display().to_string();
+        let port = PORT.to_string();
         let arguments = ["-h", &socket, "-p", &port, "-U", USER, name].map(str::to_owned);
         run(&self.createdb, &arguments, Account::own_account())
     }

@@ -182,7 +182,8 @@ mod tests {
         assert!(UnixStream::connect(server.socket()).is_err(), "nobody listens");
         server.restart().expect("it comes back");
         assert!(server.create_database("one").is_err(), "its data is still there");
-        let (socket, directory) = (server.socket(), server.directory.path().to_owned());
+        let socket = server.socket();
+        let directory = server.directory.path().to_owned();
         drop(server);
         assert!(UnixStream::connect(socket).is_err(), "it ended");
         assert!(!directory.exists(), "nothing is left");

@@ -66,7 +66,8 @@ impl ZooKeeper {
         let ports = places.iter().map(Ports::at).collect::<Result<Vec<_>, _>>()?;
         let line = |(index, (place, ports)): (usize, (&Place, &Ports))| {
             let Ports { followers, elections, .. } = ports;
-            let (host, number) = (place.host, index + 1);
+            let host = place.host;
+            let number = index + 1;
             format!("server.{number}={host}:{}:{}", followers.number(), elections.number())
         };
         let lines: Vec<_> = places.iter().zip(&ports).enumerate().map(line).collect();
@@ -106,7 +107,8 @@ impl ZooKeeper {
         let arguments = arguments.map(str::to_owned);
         // What it says once it serves; one of several serves only when the others do.
         let ready = self.ensemble.is_none().then_some("Using checkIntervalMs");
-        let (account, end) = (Account::own_account(), Signal::KILL);
+        let account = Account::own_account();
+        let end = Signal::KILL;
         ServerProcess::start_at(&self.place, &self.java, &arguments, account, ready, end)
     }
 

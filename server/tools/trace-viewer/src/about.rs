@@ -137,7 +137,8 @@ pub(crate) fn of_message(message: &Message, payload: &[u8]) -> About {
     };
     let attempts = records(payload).map(|record| record.req_id()).collect();
     let locks = records(payload).flat_map(|record| {
-        let (attempt, computed_at) = (record.req_id(), record.computed_at());
+        let attempt = record.req_id();
+        let computed_at = record.computed_at();
         let used = |(kind, lock)| LockUse { attempt, computed_at, kind, lock };
         record.locks().map(used).collect::<Vec<_>>()
     });
@@ -272,7 +273,8 @@ mod tests {
 
     #[test]
     fn a_mark_covers_what_is_before_it_and_names_nothing() {
-        let (p0, id) = (PartitionId(0), TransactionId(2));
+        let p0 = PartitionId(0);
+        let id = TransactionId(2);
         let acked = |last| of_answer(p0, SESSION, &ReplicaAnswer::Acked { last: Mark::at(last) });
         assert!(acked(id).covers(p0, id) && acked(TransactionId(9)).covers(p0, id));
         assert!(!acked(TransactionId(1)).covers(p0, id));

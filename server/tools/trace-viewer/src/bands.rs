@@ -101,7 +101,8 @@ mod tests {
     #[test]
     fn crashes_last_until_the_next_boot_and_faults_until_they_are_over() {
         let mut notes = Notes::default();
-        let (one, other) = (notes.lane("n1"), notes.lane("n2"));
+        let one = notes.lane("n1");
+        let other = notes.lane("n2");
         let kinds = [
             (Kind::Crash, one),
             (Kind::Begins("slow-disk"), other),

@@ -82,7 +82,8 @@ fn related(
     event: &Event,
     at: Time,
 ) -> Option<usize> {
-    let (about, wanted) = (&event.about, wanted(&event.about));
+    let about = &event.about;
+    let wanted = wanted(&event.about);
     let mut at_once = None;
     for candidate in candidates {
         let other = &events[candidate];

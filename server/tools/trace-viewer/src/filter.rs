@@ -46,7 +46,8 @@ impl Filter {
 /// no news of it. What led to a broken promise belongs to it in any case.
 fn story(timeline: &Timeline, partition: PartitionId, id: TransactionId) -> BTreeSet<usize> {
     let events = &timeline.events;
-    let (mut story, mut said) = (BTreeSet::new(), BTreeSet::new());
+    let mut story = BTreeSet::new();
+    let mut said = BTreeSet::new();
     for (number, event) in events.iter().enumerate() {
         let Event { host, peer, connection, about, .. } = event;
         if about.names(partition, id) {

@@ -41,7 +41,8 @@ impl Timeline {
 
     /// Formats events as lines, with the evidence for violations.
     fn told(&self, events: impl Iterator<Item = usize>) -> Vec<String> {
-        let (locks, sessions) = (locks::of(self), sessions::of(self));
+        let locks = locks::of(self);
+        let sessions = sessions::of(self);
         let mut lines = Vec::new();
         for event in events {
             lines.push(self.line(event));

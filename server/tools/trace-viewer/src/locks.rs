@@ -74,7 +74,8 @@ fn taken(
     id: TransactionId,
     used: &LockUse,
 ) -> Line {
-    let (verb, computed_at) = (verb(used.kind), used.computed_at);
+    let verb = verb(used.kind);
+    let computed_at = used.computed_at;
     let committed = timeline.states.at(event, (partition, server, Gauge::Committed)).text();
     let server = &timeline.hosts[server.0];
     let text = format!(
@@ -126,7 +127,8 @@ mod tests {
         let server = notes.lane("n1");
         let kinds = [LockKind::Write, LockKind::Read, LockKind::Write];
         for (sequence, kind) in (0..).zip(kinds) {
-            let (client, generation) = (ClientId(1), Generation(1));
+            let client = ClientId(1);
+            let generation = Generation(1);
             let attempt = ReqId { client, generation, partition: P0, sequence };
             let used = LockUse { attempt, computed_at: Mark::NONE, kind, lock: LockId(0xaa) };
             let about = About { attempts: vec![attempt], ..About::partition(P0) };

@@ -176,7 +176,8 @@ impl Notes {
         }
         for event in self.events.iter_mut().filter(|event| event.about.ids.is_none()) {
             let ids = event.about.attempts.iter().filter_map(|attempt| became.get(attempt));
-            let (first, last) = (ids.clone().min(), ids.max());
+            let first = ids.clone().min();
+            let last = ids.max();
             event.about.ids = first.zip(last).map(|(first, last)| (*first, last.mark()));
         }
         became

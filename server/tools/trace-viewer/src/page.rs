@@ -166,7 +166,8 @@ impl<'a> Run<'a> {
         let timeline = told.chronicle;
         let Timeline { hosts, events, states, .. } = timeline;
         let mut run = Self { title: told.title, command: told.command, hosts, ..Self::default() };
-        let (mut words, mut sentences) = (Index::default(), Index::default());
+        let mut words = Index::default();
+        let mut sentences = Index::default();
         let mut before = 0;
         for (number, event) in events.iter().enumerate() {
             run.time.push(event.at.0 - before);
@@ -242,7 +243,8 @@ fn whole(number: Option<u64>) -> i64 {
 /// A text without its parts that have digits, each of which is a `#`, and these, each after a space. So
 /// a million lines have a few hundred sentences.
 fn split(text: &str) -> (String, String) {
-    let (mut sentence, mut rest) = (String::new(), String::new());
+    let mut sentence = String::new();
+    let mut rest = String::new();
     for (at, part) in text.split(' ').enumerate() {
         if at > 0 {
             sentence.push(' ');
@@ -287,7 +289,8 @@ mod tests {
         let violation = timeline.events().len() - 1;
         assert_eq!(word(violation), "violation");
         let step = |number: usize| number - run["cause"][number].as_u64().unwrap() as usize;
-        let (mut at, mut told) = (violation, Vec::new());
+        let mut at = violation;
+        let mut told = Vec::new();
         for _ in 0..4 {
             at = step(at);
             told.push(timeline.events()[at].text.clone());

@@ -141,7 +141,8 @@ mod tests {
     /// first session, the other one has joined the second, which had none.
     fn beginning(chosen: u64) -> Line {
         let mut notes = Notes::default();
-        let (server, creation) = (notes.lane("n1"), waltz_core::id::CreationId(1));
+        let server = notes.lane("n1");
+        let creation = waltz_core::id::CreationId(1);
         let set = SetChange::initial(SetVersion::FIRST, ReplicaSet(Vec::new()));
         let create = EntryHead::Create { partition: P0, creation, set };
         notes.durable(Time(0), server, &create);

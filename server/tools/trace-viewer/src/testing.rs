@@ -57,7 +57,8 @@ fn record(sequence: u64) -> Bytes {
 
 /// The same as a transaction.
 fn run(id: u64) -> Bytes {
-    let (draft, mut run) = (record(id), BytesMut::new());
+    let draft = record(id);
+    let mut run = BytesMut::new();
     let view = RecordView::parse(&draft).expect("it is valid").0;
     append_with_id(&view, TransactionId(id), None, &mut run);
     run.freeze()
@@ -88,7 +89,8 @@ pub(crate) fn receive(
     ends: (&str, &str),
     message: &Frame,
 ) {
-    let (from, to) = (notes.lane(ends.0), notes.lane(ends.1));
+    let from = notes.lane(ends.0);
+    let to = notes.lane(ends.1);
     let (text, kind, about) = frame(message);
     let event = Event::new(at(micros), kind, text).on(to).with(from).about(about);
     notes.add(Event { connection: Some(connection), ..event });
@@ -142,7 +144,9 @@ fn measured(last: u64, serves: Option<u64>) -> Measurements {
 /// A record is appended, acknowledged by a replica, and shown.
 fn acknowledgement(is_early: bool) -> Notes {
     let mut notes = Notes::default();
-    let (client, server, replica) = (notes.lane("service-1"), notes.lane("n1"), notes.lane("n2"));
+    let client = notes.lane("service-1");
+    let server = notes.lane("n1");
+    let replica = notes.lane("n2");
     let set = SetChange::initial(SetVersion::FIRST, ReplicaSet(Vec::new()));
     let create = EntryHead::Create { partition: P0, creation: CreationId(1), set };
     notes.durable(at(1), replica, &create);
@@ -156,7 +160,9 @@ fn acknowledgement(is_early: bool) -> Notes {
     receive(&mut notes, 4, 2, ("n1", "n2"), &to_replica(0));
     notes.measure(at(4), replica, &measured(1, None));
     if !is_early {
-        let (session, first, low_water) = (SESSION, TransactionId(0), Mark::NONE);
+        let session = SESSION;
+        let first = TransactionId(0);
+        let low_water = Mark::NONE;
         let records = EntryHead::Records { partition: P0, session, first, count: 1, low_water };
         notes.durable(at(5), replica, &records);
     }
@@ -164,7 +170,9 @@ fn acknowledgement(is_early: bool) -> Notes {
     receive(&mut notes, 6, 2, ("n2", "n1"), &acked(0));
     send(&mut notes, 6, 1, "n1");
     notes.measure(at(6), server, &measured(1, Some(0)));
-    let (partition, mount, first) = (P0, MountId(1), TransactionId(0));
+    let partition = P0;
+    let mount = MountId(1);
+    let first = TransactionId(0);
     let feed = ServerReply::Feed { partition, mount, first, count: 1 };
     receive(&mut notes, 9, 1, ("n1", "service-1"), &Message::Server(feed).with(run(0)));
     let shown = Event::new(at(9), Kind::Client, "is shown p0 0".to_owned()).on(client);

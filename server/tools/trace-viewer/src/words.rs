@@ -91,18 +91,21 @@ fn records_text(payload: &[u8]) -> String {
 
 fn record_text(record: &RecordView<'_>) -> String {
     let locks = record.locks().map(|(kind, lock)| format!(", {} {:08x}", verb(kind), lock.0 >> 32));
-    let (attempt, mark) = (attempt_text(record.req_id()), record.computed_at());
+    let attempt = attempt_text(record.req_id());
+    let mark = record.computed_at();
     format!("; {attempt} computed at {mark}{}", locks.collect::<String>())
 }
 
 fn message_text(message: &Message) -> String {
     match message {
         Message::ToReplica(ToReplica { partition, session, request, .. }) => {
-            let (partition, request) = (partition_text(*partition), request_text(request));
+            let partition = partition_text(*partition);
+            let request = request_text(request);
             format!("{partition} {}: {request}", short(session))
         }
         Message::FromReplica(FromReplica { partition, session, answer }) => {
-            let (partition, answer) = (partition_text(*partition), answer_text(answer));
+            let partition = partition_text(*partition);
+            let answer = answer_text(answer);
             format!("{partition} {}: {answer}", short(session))
         }
         Message::Client(request) => request_of_client(request),
@@ -198,12 +201,14 @@ fn reply_text(reply: &ServerReply) -> String {
             format!("{partition} {mount}: ready at {mark}")
         }
         ServerReply::Conflict { partition, mount, sequence, id, lock, exact } => {
-            let (number, lock) = (*sequence as u32, lock.0 >> 32);
+            let number = *sequence as u32;
+            let lock = lock.0 >> 32;
             let why = if *exact { "changed" } else { "may have changed" };
             format!("{partition} {mount}: #{number} conflicts: {id} {why} {lock:08x}")
         }
         ServerReply::AppendRefused { partition, mount, first, last, reason } => {
-            let (first, last) = (*first as u32, *last as u32);
+            let first = *first as u32;
+            let last = *last as u32;
             format!("{partition} {mount}: #{first}..#{last} refused: {reason}")
         }
         ServerReply::Found { reached, .. } => format!("searched as far as {reached}"),
@@ -269,7 +274,8 @@ mod tests {
     #[test]
     fn attempts_are_named_alike_whoever_names_them() {
         let client = ClientId(0xc25e_6a37_f09a_89c7);
-        let (generation, sequence) = (Generation(1), 7 << 32 | 3);
+        let generation = Generation(1);
+        let sequence = 7 << 32 | 3;
         let attempt = ReqId { client, generation, partition: PartitionId(0), sequence };
         let told = shortened(format!("p0 1 ({attempt}) was shown, {attempt}"));
         assert_eq!(told, format!("p0 1 ({0}) was shown, {0}", attempt_text(attempt)));

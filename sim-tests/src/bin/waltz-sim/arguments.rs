@@ -147,7 +147,8 @@ fn number(text: &str) -> Result<u64, String> {
 
 fn range(text: &str) -> Result<(u64, u64), String> {
     let (from, to) = text.split_once("..").ok_or("a range is written FROM..TO, such as 0..2000")?;
-    let (from, to) = (number(from)?, number(to)?);
+    let from = number(from)?;
+    let to = number(to)?;
     if from >= to { Err("the range is empty".to_owned()) } else { Ok((from, to)) }
 }
 

@@ -39,7 +39,8 @@ pub(crate) fn print(arguments: &Arguments, only: Option<&str>) -> bool {
         "{:<16} {:<20} {:>10} {:>11} {:>10} {:>7}  reached",
         "start", "faults", "states", "steps", "depth", "seconds"
     );
-    let (next, is_broken) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let next = AtomicUsize::new(0);
+    let is_broken = AtomicBool::new(false);
     let printing = Mutex::new(());
     thread::scope(|scope| {
         for _ in 0..workers {
@@ -48,8 +49,8 @@ pub(crate) fn print(arguments: &Arguments, only: Option<&str>) -> bool {
                     let index = next.fetch_add(1, Ordering::Relaxed);
                     let Some(start) = starts.get(index) else { return };
                     // What is left of the time is shared by what is left to explore.
-                    let (begun, rounds) =
-                        (Instant::now(), (starts.len() - index).div_ceil(workers));
+                    let begun = Instant::now();
+                    let rounds = (starts.len() - index).div_ceil(workers);
                     let until = begun + end.saturating_duration_since(begun) / rounds as u32;
                     let goes_on = |states| states < arguments.states && Instant::now() < until;
                     let found = start.explore(planted, arguments.depth, &goes_on);

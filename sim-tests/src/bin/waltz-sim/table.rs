@@ -60,7 +60,8 @@ impl Noticed {
 
 impl fmt::Display for Noticed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (count, of) = (self.seeds.len(), self.of);
+        let count = self.seeds.len();
+        let of = self.of;
         match (self.seeds.first(), self.median()) {
             (Some(first), Some(median)) => {
                 write!(f, "{count} of {of}, first {first}, median {median}")

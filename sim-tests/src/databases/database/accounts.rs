@@ -186,7 +186,8 @@ impl Connection {
             session.saved = Some((accounts.copied().unwrap_or_default(), session.scope));
             session.has_savepoint = true;
         } else if sql.starts_with("RELEASE") {
-            (session.scope.is_read_only, session.saved) = (saved()?.1.is_read_only, None);
+            session.scope.is_read_only = saved()?.1.is_read_only;
+            session.saved = None;
         } else if sql.starts_with("ROLLBACK TO") {
             let (rows, scope) = saved()?;
             accounts.into_iter().for_each(|accounts| *accounts = rows);

@@ -51,8 +51,8 @@ impl Connection {
         let mut state = self.database.lock();
         let session = state.session(self.number)?;
         let timeout = |postgres: &str, mysql: &str| {
-            let (set, lowered) =
-                (format!("LOCAL {postgres} = "), format!("'{postgres}')::interval) * 1000, 0), "));
+            let set = format!("LOCAL {postgres} = ");
+            let lowered = format!("'{postgres}')::interval) * 1000, 0), ");
             let seconds =
                 number_after(sql, &[&format!("LEAST(@@{mysql}, ")]).map(Duration::from_secs);
             seconds.or(number_after(sql, &[&set, &lowered]).map(Duration::from_millis))

@@ -144,7 +144,8 @@ pub(crate) struct Database(Arc<Mutex<State>>);
 
 /// An error with PostgreSQL's SQLSTATE and MySQL's number.
 fn error(sqlstate: &str, code: i64, message: &str) -> Failure {
-    let (sqlstate, code) = (Some(sqlstate.to_owned()), Some(code));
+    let sqlstate = Some(sqlstate.to_owned());
+    let code = Some(code);
     Failure { sqlstate, code, ..Failure::new(FailureKind::Database, message) }
 }
 
@@ -265,7 +266,8 @@ impl Database {
     /// Loses all connections, and what was committed since the last replication.
     pub(super) fn fail_over(&self) {
         let mut state = self.lock();
-        (state.tables, state.failovers) = (state.standby.clone(), state.failovers + 1);
+        state.tables = state.standby.clone();
+        state.failovers = state.failovers + 1;
         state.insertions = state.standby_insertions.clone();
         state.sessions.clear();
     }

@@ -45,10 +45,12 @@ impl Connection {
     }
 
     fn catalog(&self) -> String {
-        let (server, mut packed) = (format!("{:p}", Arc::as_ptr(&self.database.0)), String::new());
+        let server = format!("{:p}", Arc::as_ptr(&self.database.0));
+        let mut packed = String::new();
         for (table, columns) in TABLES {
             for (index, column) in columns.iter().enumerate() {
-                let (position, in_key) = (index.to_string(), if index == 0 { "1" } else { "" });
+                let position = index.to_string();
+                let in_key = if index == 0 { "1" } else { "" };
                 let row =
                     [&*server, "app", table, "1", "", &position, column, "bigint", "", in_key];
                 packed.extend(row.map(Some).map(pack));
@@ -67,8 +69,8 @@ impl Connection {
         for partition in partitions {
             let stored = self.read(partition)?;
             if table == MARKS {
-                let (partition, log) =
-                    (partition.0.to_string(), stored.log.map(|it| it.to_string()));
+                let partition = partition.0.to_string();
+                let log = stored.log.map(|it| it.to_string());
                 rows.extend(
                     stored.next_id.map(|next| vec![Some(partition), Some(next.to_string()), log]),
                 );

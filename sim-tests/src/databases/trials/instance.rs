@@ -51,7 +51,8 @@ struct Decision {
 impl Deployment {
     pub(super) async fn connect(&self, host: &SimHost, number: u32, trials: Trials) -> Instance {
         let Self { config, database, oracle, database_timeout: timeout } = self.clone();
-        let (seed, planted) = (host.random().bits(), config.planted);
+        let seed = host.random().bits();
+        let planted = config.planted;
         let options = Options { timeout, seed, planted, ..Options::new(database.dialect()) };
         let service = Service::running(Application::Accounts(trials), database, number, options);
         let client = Client::connect_on(host.runtime(), config, service.clone()).await;
@@ -61,7 +62,8 @@ impl Deployment {
 
 impl Instance {
     fn decision(&self, request: Request) -> Decision {
-        let (service, oracle) = (self.service.clone(), self.oracle.clone());
+        let service = self.service.clone();
+        let oracle = self.oracle.clone();
         Decision {
             call: oracle.called(request.clone()),
             service,

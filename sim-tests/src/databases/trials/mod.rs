@@ -36,7 +36,9 @@ const PARTITIONS: u32 = 2;
 const INSTANCES: u32 = 4;
 
 pub(super) fn prepare(plan: &mut Plan) {
-    (plan.shape.partitions, plan.services, plan.old) = (PARTITIONS, INSTANCES, false);
+    plan.shape.partitions = PARTITIONS;
+    plan.services = INSTANCES;
+    plan.old = false;
     plan.storm = plan.storm.min(Duration::from_secs(3)).max(plan.storm / 4);
     // Older versions refuse groups.
     plan.faults.remove(&FaultKind::Roll);
@@ -44,7 +46,9 @@ pub(super) fn prepare(plan: &mut Plan) {
         plan.faults.clear();
         // A busy writer outruns a tiny lock window, and then every decision with a lock conflicts.
         plan.locks = Default::default();
-        (plan.calm, plan.tight, plan.storm) = (None, false, Duration::ZERO);
+        plan.calm = None;
+        plan.tight = false;
+        plan.storm = Duration::ZERO;
     }
 }
 

@@ -99,7 +99,8 @@ impl Oracle {
         log: &[Transaction],
         commits: &[Commit],
     ) -> anyhow::Result<()> {
-        let (state, mut replay) = (self.state(), Replay::default());
+        let state = self.state();
+        let mut replay = Replay::default();
         let mut history = vec![replay.accounts];
         for one in log {
             if one.event_kind() == EventKind::Application {
@@ -117,8 +118,8 @@ impl Oracle {
         }
         let calls = state.calls.iter().enumerate();
         for (number, call) in calls.filter(|(_, call)| call.request.partition == partition) {
-            let (Request { account, name, .. }, logged) =
-                (&call.request, replay.calls.get(&number));
+            let Request { account, name, .. } = &call.request;
+            let logged = replay.calls.get(&number);
             match &call.answer {
                 Answer::Unknown => {}
                 Answer::Committed(id) => {
@@ -149,10 +150,12 @@ impl Oracle {
 
 impl Replay {
     fn apply(&mut self, state: &State, transaction: &Transaction) -> anyhow::Result<()> {
-        let (posting, id) = (Posting::of(transaction), transaction.id());
+        let posting = Posting::of(transaction);
+        let id = transaction.id();
         let (call, seen) = state.executions[posting.execution];
         let request = &state.calls[call].request;
-        let (first, last) = (id.0 - posting.index, id.0 - posting.index + posting.length - 1);
+        let first = id.0 - posting.index;
+        let last = id.0 - posting.index + posting.length - 1;
         if posting.index == 0 && request.source != Source::Nowhere {
             ensure!(!request.is_invalid(), "the database refuses it: {request:?}");
             ensure!(

@@ -27,7 +27,9 @@ const WITHOUT_TRIALS: u32 = 0;
 const IMPATIENT: u32 = 1;
 
 pub(super) async fn perform(stage: &Stage, deployment: &Deployment) -> anyhow::Result<()> {
-    let (world, database, mut random) = (&stage.world, &deployment.database, stage.world.random());
+    let world = &stage.world;
+    let database = &deployment.database;
+    let mut random = stage.world.random();
     if random.bits().is_multiple_of(4) {
         database.limit_locks(8);
     }
@@ -62,7 +64,8 @@ pub(super) async fn perform(stage: &Stage, deployment: &Deployment) -> anyhow::R
 
 /// Starts an instance that works until `end`, and kills the one that ran on its host.
 fn start(stage: &Stage, mut deployment: Deployment, number: u32, end: Instant) -> JoinHandle<()> {
-    let (has_worker, dialect) = (stage.seed % 3 == 1, deployment.database.dialect());
+    let has_worker = stage.seed % 3 == 1;
+    let dialect = deployment.database.dialect();
     deployment.database.disconnect(number);
     if number == IMPATIENT {
         deployment.database_timeout = PAUSE;
@@ -96,7 +99,8 @@ async fn call(instance: &Instance, mut random: Random, dialect: Dialect, end: In
     while Instant::now() < end {
         sleep(random.between(Duration::ZERO, 5 * PAUSE)).await;
         let partition = PartitionId((random.bits() % u64::from(PARTITIONS)) as u32);
-        let (name, count) = (random.bits() % 16, 1 + random.bits() % 6);
+        let name = random.bits() % 16;
+        let count = 1 + random.bits() % 6;
         let mut burst = pin!(join_all((0..count).map(|_| {
             let request =
                 Request::draw(&mut random, partition, instance.client.has_trials(), dialect);

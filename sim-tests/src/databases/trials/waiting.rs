@@ -94,7 +94,8 @@ fn lasting(duration: Duration) -> Request {
 async fn slow_decision(instance: &Instance) -> anyhow::Result<()> {
     use Outcome::{Committed, Failed};
     for timeout in [Some(SECOND), None] {
-        let (quick, began) = (Request { timeout, ..Request::default() }, Instant::now());
+        let quick = Request { timeout, ..Request::default() };
+        let began = Instant::now();
         let requests = [quick.clone(), lasting(10 * SECOND), quick];
         let outcomes = join_all(requests.map(|it| instance.submit(it))).await;
         ensure!(matches!(outcomes[..], [Committed(_), Failed(_), Committed(_)]), "{outcomes:?}");
@@ -167,8 +168,9 @@ async fn idle_observer(
 
 /// A timer that is cancelled while its result is being tried gets no result.
 async fn cancelled_timer(instance: &Instance) -> anyhow::Result<()> {
-    let (client, partition, timer) =
-        (&instance.client, PartitionId(0), Timer::new("expire", "order"));
+    let client = &instance.client;
+    let partition = PartitionId(0);
+    let timer = Timer::new("expire", "order");
     let worker = client.worker(WorkerOptions::new("expire").tiny()).await?;
     client.append(partition, timer.after(Duration::ZERO, "")).await?;
     let completion =
@@ -245,9 +247,11 @@ async fn stall(instance: &Instance, effect: Effect) -> anyhow::Result<()> {
 /// An overloaded lock keeps 0.8 of its commits.
 async fn hot_lock(instance: &Instance, factor: u32) -> anyhow::Result<()> {
     const SAMPLE: u32 = 20;
-    let (request, began) = (lasting(Duration::from_millis(30)), Instant::now());
+    let request = lasting(Duration::from_millis(30));
+    let began = Instant::now();
     join_all((0..SAMPLE).map(|_| instance.submit(request.clone()))).await;
-    let (interval, began) = (began.elapsed() / SAMPLE, Instant::now());
+    let interval = began.elapsed() / SAMPLE;
+    let began = Instant::now();
     // The queue has reached its full length by then.
     let measured = 3 * SECOND..5 * SECOND;
     let request = &Request { timeout: Some(SECOND), ..request };

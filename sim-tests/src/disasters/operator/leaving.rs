@@ -8,7 +8,8 @@ use crate::terminal::parallel;
 impl Operator {
     pub(super) async fn leave(&mut self, pace: Pace) -> anyhow::Result<()> {
         let index = self.below(self.nodes);
-        let (leaving, terminal) = (node(index), self.terminal.clone());
+        let leaving = node(index);
+        let terminal = self.terminal.clone();
         self.note(format_args!("{leaving} leaves"));
         terminal
             .repeat("admin server drain", async |it, _| {

@@ -59,7 +59,8 @@ impl Operator {
         let mut all = BTreeMap::new();
         for (id, name) in [(LogId::DEFAULT, DEFAULT_LOG.to_owned())].into_iter().chain(logs) {
             let origin = self.past.origin(&name);
-            let (partition, log) = (PartitionId::of(id, 0), client.log(name));
+            let partition = PartitionId::of(id, 0);
+            let log = client.log(name);
             let mut read = Read::default();
             let mut feed = log.feed_with(P, origin, FeedOptions::new().until_now());
             while let Some(transaction) = feed.next().await {

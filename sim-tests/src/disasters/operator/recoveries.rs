@@ -26,7 +26,8 @@ impl Operator {
     /// A majority is lost, and comes back in some way.
     pub(super) async fn recover(&mut self, pace: Pace) -> anyhow::Result<()> {
         let client = self.terminal.connect().await?;
-        let (view, survivors) = (describe(&client).await?, self.some_nodes(self.nodes / 2));
+        let view = describe(&client).await?;
+        let survivors = self.some_nodes(self.nodes / 2);
         let left = |partition: &PartitionView| -> Vec<NodeId> {
             partition.replicas.nodes().filter(|one| survivors.contains(&process(*one))).collect()
         };
@@ -71,7 +72,8 @@ impl Operator {
     async fn recover_in_parts(&mut self, entry: u32, survivors: &[u32], replicas: Vec<NodeId>) {
         let terminal = self.terminal.at(&address(entry));
         let voters = survivors.iter().copied().map(node).collect();
-        let (log, partition) = (DEFAULT_LOG.to_owned(), crate::disasters::P);
+        let log = DEFAULT_LOG.to_owned();
+        let partition = crate::disasters::P;
         let first = PartitionRecovery { log, partition, survivors: replicas, detach: true };
         let _ = match self.below(4) {
             0 => {

@@ -84,7 +84,8 @@ pub(super) async fn check_checkpoints(client: &Client) -> anyhow::Result<()> {
         append_all(client, (0..30).map(|_| AppendRequest::new(vec![0; 100]))).await?;
         sleep(PAUSE).await;
     }
-    let (mut checkpoints, mut others) = (0, 0);
+    let mut checkpoints = 0;
+    let mut others = 0;
     for record in client.history_with(PartitionId(0), &Query::new(), later).await?.transactions {
         let total =
             if record.event() == Some("waltz-checkpoint") { &mut checkpoints } else { &mut others };

@@ -75,7 +75,8 @@ impl Fleet {
 
     /// Starts a process, and kills its predecessor.
     pub(super) fn start(&self, process: usize, release: usize) {
-        let (signal, (end, ended)) = (Arc::new(Semaphore::new(0)), oneshot::channel());
+        let signal = Arc::new(Semaphore::new(0));
+        let (end, ended) = oneshot::channel();
         self.state().running[process] = Some(Process { signal: signal.clone(), ended });
         self.state().has_opened[process] = false;
         let this = self.clone();

@@ -30,23 +30,29 @@ const ROUNDS: u32 = 150;
 
 /// Makes a plan for jobs one of these runs.
 pub(crate) fn prepare(plan: &mut Plan) {
-    (plan.rollouts, plan.retention) = (true, Default::default());
+    plan.rollouts = true;
+    plan.retention = Default::default();
     plan.storm = plan.storm.min(LONGEST_STORM);
     let shape = &mut plan.shape;
     if shape.nodes > MOST_NODES {
-        (shape.nodes, shape.storages, shape.servers) = (MOST_NODES, MOST_NODES, MOST_NODES);
+        shape.nodes = MOST_NODES;
+        shape.storages = MOST_NODES;
+        shape.servers = MOST_NODES;
         shape.replicas = shape.replicas.min(MOST_NODES);
     }
 }
 
 /// Returns the number of results.
 pub(super) async fn perform(stage: &Stage) -> anyhow::Result<u64> {
-    let (config, storm, mut whole) = (stage.client_config(), stage.plan.storm, stage.whole.clone());
+    let config = stage.client_config();
+    let storm = stage.plan.storm;
+    let mut whole = stage.whole.clone();
     let choice = stage.world.random().bits() % 4;
     let processes = Fleet::new(stage.world.clone(), config.clone(), choice == 0);
     let fleet = processes.clone();
     let checked = stage.world.start(&Address("auditor".to_owned()), move |host| async move {
-        let (fleet, mut random) = (&fleet, host.random());
+        let fleet = &fleet;
+        let mut random = host.random();
         let client = &Client::connect_on(host.runtime(), config, NoDatabase::newest()).await?;
         let disturb = join3(
             schedules::operate(client, Random::new(random.bits())),

@@ -50,11 +50,13 @@ pub(super) async fn replace_log(site: &Site) {
 
 /// Trims more than the archive has. Every reader must get an error at each gap, and then all records that exist.
 pub(super) async fn leave_gaps(site: &Site) {
-    let (client, partition) = (site.client(DEFAULT_LOG).await, PartitionId(0));
+    let client = site.client(DEFAULT_LOG).await;
+    let partition = PartitionId(0);
     let base = site.ends().await[0];
     append(&client, APPENDED, 1).await;
     let mark = |offset: i64| Mark::before(TransactionId(offset as u64));
-    let (mut ranges, mut times) = (Vec::new(), Vec::new());
+    let mut ranges = Vec::new();
+    let mut times = Vec::new();
     for range in ARCHIVED.map(|range| base + range.start..base + range.end) {
         let mut feed = client.feed(partition, mark(range.start));
         let mut records = Vec::new();
@@ -98,12 +100,15 @@ async fn read_around_gaps(
 ) -> Result<(), Code> {
     let connect = || site.connect(Some(NodeId(1)), REPORTS);
     let accuse = |text: String| site.oracle.accuse(format!("{ranges:?} exist, and {text}"));
-    let (mut other, existing) =
-        (connect().await?, Vec::from_iter(ranges.iter().cloned().flatten()));
-    let (first, end) = (existing[0], existing[existing.len() - 1] + 1);
+    let mut other = connect().await?;
+    let existing = Vec::from_iter(ranges.iter().cloned().flatten());
+    let first = existing[0];
+    let end = existing[existing.len() - 1] + 1;
     for reset in [Reset::Follow, Reset::StartOver] {
-        let (mut reader, mut position) = (connect().await?, first);
-        let (mut seen, mut errors) = (BTreeSet::new(), Vec::new());
+        let mut reader = connect().await?;
+        let mut position = first;
+        let mut seen = BTreeSet::new();
+        let mut errors = Vec::new();
         while position < end && errors.len() <= ranges.len() {
             match reader.fetch(DEFAULT_LOG, &[position], Wait::default()).await?.remove(0) {
                 Ok(fetched) => {

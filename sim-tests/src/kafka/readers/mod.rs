@@ -45,7 +45,9 @@ pub(crate) fn prepare(plan: &mut Plan) {
         OneWay, Pause, Power, Reset, SlowDisk, SlowLink, Split,
     };
     super::prepare(plan);
-    (plan.kafka_readers, plan.archive, plan.retention) = (true, true, Default::default());
+    plan.kafka_readers = true;
+    plan.archive = true;
+    plan.retention = Default::default();
     plan.shape.partitions = PARTITIONS;
     // No record is lost or trimmed, so every offset can be read.
     let kept = [
@@ -127,7 +129,8 @@ impl Site {
         };
         let old = find().await;
         loop {
-            let (name, settings) = (name.to_owned(), LogSettings::default());
+            let name = name.to_owned();
+            let settings = LogSettings::default();
             let request = match find().await {
                 None => OperatorRequest::CreateLog {
                     log: Log { name, partitions: 1, replicas: 1, settings },
@@ -175,8 +178,11 @@ async fn append(client: &Client, records: usize, bytes: usize) {
 
 /// Returns the number of acknowledged commits, and the violations.
 pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
-    let (stage, listeners, oracle) = (stage.clone(), Listeners::new(stage), Oracle::default());
-    let (world, checked) = (stage.world.clone(), oracle.clone());
+    let listeners = Listeners::new(stage);
+    let stage = stage.clone();
+    let oracle = Oracle::default();
+    let world = stage.world.clone();
+    let checked = oracle.clone();
     let run = world.start(&late_host(), |host| async move {
         let site = Site { stage, listeners, oracle, runtime: host.runtime() };
         let Some(commits) = read_through_storm(&site).await else { return 0 };
@@ -192,7 +198,8 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
 /// Returns the number of their commits, or `None` if the storm does not end.
 async fn read_through_storm(site: &Site) -> Option<u64> {
     let Stage { world, plan, whole, .. } = &site.stage;
-    let (mut random, end) = (world.random(), world.now() + plan.storm);
+    let mut random = world.random();
+    let end = world.now() + plan.storm;
     let writer = madsim::task::spawn({
         let site = site.clone();
         async move {
@@ -229,7 +236,8 @@ async fn read_through_storm(site: &Site) -> Option<u64> {
         let ends = site.ends().await;
         join_all(readers.iter().map(|reader| reader.until_committed(&ends))).await;
         for reader in readers.iter().filter(|reader| reader.seen().next != ends) {
-            let (group, seen) = (&reader.group, reader.seen());
+            let group = &reader.group;
+            let seen = reader.seen();
             site.oracle.accuse(format!("{group} has committed what it has not read: {seen:?}"));
         }
     };

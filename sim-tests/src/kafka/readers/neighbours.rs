@@ -44,10 +44,11 @@ pub(super) async fn check(site: &Site) {
 }
 
 async fn share_listener(site: &Site) -> Result<(), Code> {
-    let (ends, mut numbers) = (site.ends().await, 0);
+    let ends = site.ends().await;
+    let mut numbers = 0;
     let mut noisy = site.connect(Some(NODE), NOISY).await?;
-    let [early, late] =
-        [next_group(&mut noisy, &mut numbers).await?, next_group(&mut noisy, &mut numbers).await?];
+    let early = next_group(&mut noisy, &mut numbers).await?;
+    let late = next_group(&mut noisy, &mut numbers).await?;
     let start = async |group| {
         let mut reader =
             Reader::create(site, (REPORTS, group, DEFAULT_LOG), PARTITIONS as usize, true).await;

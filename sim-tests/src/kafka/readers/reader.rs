@@ -107,7 +107,8 @@ impl Reader {
             self.noting("SyncGroup", coordinator.sync(&self.group, &member).await)?;
         }
         let resumed = self.resume(&mut coordinator, random.bits().is_multiple_of(2)).await;
-        let (mut positions, mut leader) = (self.noting("OffsetFetch", resumed)?, None);
+        let mut positions = self.noting("OffsetFetch", resumed)?;
+        let mut leader = None;
         loop {
             sleep(random.between(Duration::ZERO, PAUSE)).await;
             let wait = Wait {
@@ -121,7 +122,8 @@ impl Reader {
             {
                 Ok(()) => {
                     let mut seen = self.seen();
-                    (seen.committed, seen.commits) = (positions.clone(), seen.commits + 1);
+                    seen.committed = positions.clone();
+                    seen.commits = seen.commits + 1;
                 }
                 Err(code) if !self.is_member || code == DISCONNECTED => return Err(code),
                 Err(_) => {}
@@ -167,7 +169,8 @@ impl Reader {
             Some(leader) => leader,
             None => leader.insert(self.site.connect(self.broker, self.token).await?),
         };
-        let (answers, mut result) = (leader.fetch(self.topic, positions, wait).await?, Ok(()));
+        let answers = leader.fetch(self.topic, positions, wait).await?;
+        let mut result = Ok(());
         for (partition, (answer, position)) in answers.into_iter().zip(positions).enumerate() {
             let Ok(fetched) = answer.inspect_err(|code| result = Err(*code)) else { continue };
             let accuse = |text: String| {
@@ -181,7 +184,8 @@ impl Reader {
                         "gets {offsets:?} at {position} without an error, and misses {next}"
                     ));
                 }
-                (*position, *next) = (offsets.end, offsets.end.max(*next));
+                *position = offsets.end;
+                *next = offsets.end.max(*next);
             }
             if fetched.high_water_mark < 0 {
                 accuse("gets neither an error nor the high-water mark".to_owned());

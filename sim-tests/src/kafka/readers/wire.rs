@@ -103,16 +103,21 @@ pub(crate) struct Fetched {
 
 impl Fetched {
     fn read(response: &mut Bytes) -> Result<Self, Code> {
-        let (error, high_water_mark) = (response.get_i16(), response.get_i64());
-        let (_stable, _aborted) = (response.get_i64(), response.get_i32());
+        let error = response.get_i16();
+        let high_water_mark = response.get_i64();
+        let _stable = response.get_i64();
+        let _aborted = response.get_i32();
         let length = response.get_i32() as usize;
-        let (mut records, mut batches) = (response.split_to(length), Vec::new());
+        let mut records = response.split_to(length);
+        let mut batches = Vec::new();
         while records.has_remaining() {
-            let (first, length) = (records.get_i64(), records.get_i32() as usize);
+            let first = records.get_i64();
+            let length = records.get_i32() as usize;
             let mut batch = records.split_to(length);
             // The leader epoch, the magic byte, the checksum and the attributes.
             batch.advance(11);
-            let (last_delta, time) = (batch.get_i32(), batch.get_i64());
+            let last_delta = batch.get_i32();
+            let time = batch.get_i64();
             batches.push((first..first + i64::from(last_delta) + 1, time));
         }
         check(error).map(|()| Self { high_water_mark, batches })
@@ -223,7 +228,8 @@ impl Connection {
             (0..repeats).fold(head, |body, _| body.topic(topic, &vec![(); count], |body, ()| body));
         let mut response = self.call(9, 2, body).await?;
         let offsets = partitions(&mut response, |one| {
-            let (offset, _metadata) = (one.get_i64(), string(one));
+            let offset = one.get_i64();
+            let _metadata = string(one);
             check(one.get_i16()).map(|()| offset)
         });
         Ok(Committed { error: check(response.get_i16()), offsets })
@@ -238,7 +244,9 @@ impl Connection {
     ) -> Result<Vec<i64>, Code> {
         let body = Body::default().i32(-1).i32(1).topic(topic, &vec![time; count], Body::i64);
         let found = partitions(&mut self.call(2, 1, body).await?, |one| {
-            let (error, _time, offset) = (one.get_i16(), one.get_i64(), one.get_i64());
+            let error = one.get_i16();
+            let _time = one.get_i64();
+            let offset = one.get_i64();
             check(error).map(|()| offset)
         });
         found.into_iter().collect()

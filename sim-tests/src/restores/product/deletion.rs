@@ -30,7 +30,8 @@ impl Product {
             }
             self.scene.pause_up_to(60).await;
         };
-        let (deletion, writers) = (self.beside_fault(self.delete(name)), join(write(0), write(1)));
+        let deletion = self.beside_fault(self.delete(name));
+        let writers = join(write(0), write(1));
         let Either::Left((deleted, _)) = select(pin!(deletion), pin!(writers)).await;
         deleted?;
         let copy = &self.scene.unique("restored");

@@ -52,7 +52,8 @@ impl Group {
 
     /// Starts the listener and the consumer, and kills the previous ones.
     pub(super) fn start(&self, site: &Site) {
-        let (group, advertised) = (self.clone(), Address(KAFKA_HOST.to_owned()));
+        let group = self.clone();
+        let advertised = Address(KAFKA_HOST.to_owned());
         let config = BrokerConfig {
             node: NodeId(1),
             advertised: advertised.clone(),

@@ -104,7 +104,8 @@ impl Product {
     async fn start(scene: &Scene, is_store_late: bool) -> anyhow::Result<Self> {
         scene.world.store().change_quality(|store| store.is_away = is_store_late);
         let site = Site::start(scene, 3, true).await?;
-        let (shop, people) = (Shop::new(scene), People::new(scene));
+        let shop = Shop::new(scene);
+        let people = People::new(scene);
         let product = Self { scene: scene.clone(), site, shop, people };
         product.create(shop::LOG, PARTITIONS, Some(SHORT_AGE)).await?;
         product.create(people::LOG, 1, None).await?;

@@ -65,7 +65,8 @@ impl Product {
         if !self.people.is_restored.get() {
             return Ok(());
         }
-        let (client, keys) = (self.client(LOG).await?, &self.people.keys);
+        let client = self.client(LOG).await?;
+        let keys = &self.people.keys;
         retry(async || {
             let replayed = client.vault(keys).replay().await;
             let advice = replayed.as_ref().err().map(ToString::to_string).unwrap_or_default();
@@ -82,11 +83,13 @@ impl Product {
 
     /// Encrypts the addresses of two people, backs the key store up, and erases one of them.
     pub(super) async fn erase(&self) -> anyhow::Result<()> {
-        let (client, people) = (self.client(LOG).await?, &self.people);
+        let client = self.client(LOG).await?;
+        let people = &self.people;
         let vault = client.vault(&people.keys);
         let [kept, erased] = ["kept", "erased"].map(|name| self.scene.unique(name));
         let encrypt = async |person| retry(async || Ok(vault.encrypt(person, "home").await?)).await;
-        let (of_kept, of_erased) = (encrypt(&kept).await?, encrypt(&erased).await?);
+        let of_kept = encrypt(&kept).await?;
+        let of_erased = encrypt(&erased).await?;
         let backup = people.keys.backup();
         retry(async || Ok(vault.erase(&erased).await?)).await?;
         people.kept.borrow_mut().push(of_kept);

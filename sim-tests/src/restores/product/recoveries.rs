@@ -46,7 +46,8 @@ impl Product {
     pub(super) async fn lose_majority(&mut self) -> anyhow::Result<()> {
         self.verify().await?;
         retry(async || self.site.check_all_vote().await).await?;
-        let (world, survivor) = (self.scene.world.clone(), self.scene.below(3));
+        let world = self.scene.world.clone();
+        let survivor = self.scene.below(3);
         let lost = Vec::from_iter((0..3).filter(|index| *index != survivor));
         // The log `default` has no retention, so only the recovery could trim it.
         let client = self.client(DEFAULT_LOG).await?;

@@ -72,7 +72,8 @@ fn empty_database(world: &SimWorld) -> Database {
 
 impl Shop {
     pub(super) fn new(scene: &Scene) -> Self {
-        let (world, acknowledged) = (scene.world.clone(), BTreeMap::new());
+        let world = scene.world.clone();
+        let acknowledged = BTreeMap::new();
         let database = empty_database(&world);
         let state = State { database, acknowledged, lost_at: None, problem: None };
         let jobs = jobs::Service::new(world.clone(), ClientConfig::new([HOST]));
@@ -87,8 +88,8 @@ impl Shop {
     }
 
     fn start_process(&self, site: &Site, is_busy: bool) {
-        let (process, config) =
-            (self.process.clone(), site.config(LOG).partitions(Partitions::All));
+        let process = self.process.clone();
+        let config = site.config(LOG).partitions(Partitions::All);
         drop(
             self.scene
                 .world
@@ -116,12 +117,14 @@ impl Shop {
     /// Lets the worker finish, and compares everything with the log. Returns the number of its transactions.
     pub(super) async fn judge(&self, site: &Site, client: &Client) -> anyhow::Result<u64> {
         self.start_process(site, false);
-        let (mut jobs, lost_at) = (self.process.jobs.clone(), self.process.state().lost_at);
+        let mut jobs = self.process.jobs.clone();
+        let lost_at = self.process.state().lost_at;
         jobs.config = site.config(LOG).partitions(Partitions::All);
         jobs.drain(client, &mut Oracle::after_loss(lost_at)).await.context("the worker")?;
         let mut log = Vec::new();
         for partition in (0..PARTITIONS).map(PartitionId) {
-            let (all, whole) = (Query::new(), HistoryOptions::new());
+            let all = Query::new();
+            let whole = HistoryOptions::new();
             log.push(client.history_with(partition, &all, whole).await?.transactions);
         }
         self.judge_entities(client, &log).await.context("the entities")?;
@@ -180,7 +183,8 @@ impl Process {
     }
 
     fn note_end(&self, problem: String) {
-        let (host, mut state) = (Address(HOST.to_owned()), self.state());
+        let host = Address(HOST.to_owned());
+        let mut state = self.state();
         let now = self.world.now();
         self.world.trace().record(now, Event::on(&host, format_args!("stops: {problem}")));
         if state.lost_at.is_some() {
@@ -206,7 +210,8 @@ impl Process {
     async fn deposit(&self, client: &Client, mut random: Random) {
         let accounts = client.entities::<Account>(PARTITIONS).capacity(2);
         loop {
-            let (key, deposit) = (ACCOUNTS[random.bits() as usize % ACCOUNTS.len()], random.bits());
+            let key = ACCOUNTS[random.bits() as usize % ACCOUNTS.len()];
+            let deposit = random.bits();
             let decided = accounts.decide(key, move |_| Ok::<_, Infallible>((vec![deposit], ())));
             if decided.await.is_ok() {
                 self.state().acknowledged.insert(deposit, client.clock().wall_time());
@@ -227,7 +232,9 @@ impl Process {
                     one.id()
                 );
             }
-            let (has, wanted, problem) = (applied.len(), logged.len(), &state.problem);
+            let has = applied.len();
+            let wanted = logged.len();
+            let problem = &state.problem;
             ensure!(has >= wanted, "it has {has} of {wanted} transactions, after {problem:?}");
         }
         Ok(())

@@ -62,7 +62,8 @@ impl Product {
 
     /// Takes the shop's replicas off one node, and has them copied there again.
     pub(super) async fn move_replicas(&self) -> anyhow::Result<()> {
-        let (terminal, left_out) = (self.terminal().of_log(shop::LOG), self.scene.below(3) as u32);
+        let terminal = self.terminal().of_log(shop::LOG);
+        let left_out = self.scene.below(3) as u32;
         for nodes in [Vec::from_iter((1..=3).filter(|node| *node != left_out + 1)), vec![1, 2, 3]] {
             retry(async || terminal.assign(&PartitionRanges::All, &nodes, parallel(2)).await)
                 .await?;
@@ -74,7 +75,8 @@ impl Product {
     pub(super) async fn expire(&self) -> anyhow::Result<()> {
         self.wait_for_restore_point().await?;
         retry(async || {
-            let (archive, now) = (self.folder().open(), self.scene.now());
+            let archive = self.folder().open();
+            let now = self.scene.now();
             let planned = match archive.plan_expiry(now, &[ALL_LOGS.to_owned()], false).await {
                 Err(error) if error.to_string().contains("a slightly different time") => None,
                 planned => planned?,
@@ -98,7 +100,8 @@ impl Product {
         self.drain_servers(&[2, 3]).await?;
         sleep(TRIMMING).await;
         self.drain_servers(&[1]).await?;
-        let (client, all) = (self.site.connect(shop::LOG).await?, FeedOptions::new().until_now());
+        let client = self.site.connect(shop::LOG).await?;
+        let all = FeedOptions::new().until_now();
         let mut feed = client.feed_with(PartitionId(0), Mark::NONE, all);
         while let Ok(Some(batch)) = timeout(TRIMMING / 4, feed.next_batch()).await {
             match batch {
@@ -132,7 +135,8 @@ impl Product {
     pub(super) async fn delete_before_claim(&self) -> anyhow::Result<()> {
         let client = self.client(people::LOG).await?;
         client.append(PartitionId(0), AppendRequest::new("")).await?;
-        let (terminal, limit) = (self.terminal(), Some(TRIMMING / 4));
+        let terminal = self.terminal();
+        let limit = Some(TRIMMING / 4);
         let deleted = terminal
             .run("admin log delete", async |it, _| delete_log(it, people::LOG, limit).await);
         ensure!(deleted.await.is_err(), "a log is deleted although nothing of it is archived");

@@ -12,7 +12,8 @@ use crate::restores::site::Site;
 const LOG: &str = "copy";
 
 pub(super) async fn check(site: &Site, original: &Process<'_>) -> anyhow::Result<()> {
-    let (scene, settings) = (original.scene, LogSettings::default());
+    let scene = original.scene;
+    let settings = LogSettings::default();
     let log = NewLog { name: LOG.to_owned(), partitions: 2, replicas: None, settings };
     site.terminal().run("admin log create", async |it, _| create_log(it, log).await).await?;
     let (secret, person) = scene.pick(&original.people.secrets.borrow()).context("no value")?;

@@ -155,8 +155,11 @@ impl Process<'_> {
     }
 
     async fn call(&self, store: impl KeyStore, round: usize) -> anyhow::Result<bool> {
-        let (scene, people, vault) = (self.scene, self.people, self.client.vault(store));
-        let (persons, size) = ((round + 1) * NEW_PERSONS_PER_ROUND, 1 + scene.below(LARGEST_CALL));
+        let scene = self.scene;
+        let people = self.people;
+        let vault = self.client.vault(store);
+        let persons = (round + 1) * NEW_PERSONS_PER_ROUND;
+        let size = 1 + scene.below(LARGEST_CALL);
         match scene.below(8) {
             0 => people.erase(&vault, scene.below(persons).to_string()).await,
             1..4 => {
@@ -173,7 +176,8 @@ impl Process<'_> {
 
     /// Checks all of the log's values. It also encrypts one, so that every later backup of the key store knows the log.
     async fn audit(&self) -> anyhow::Result<()> {
-        let (people, vault) = (self.people, self.client.vault(self.connection()));
+        let people = self.people;
+        let vault = self.client.vault(self.connection());
         for _ in 0..100 {
             let secrets = people.secrets.borrow().clone();
             if people.decrypt(&vault, secrets).await?
@@ -189,7 +193,8 @@ impl Process<'_> {
 
 pub(super) async fn perform(scene: &Scene) -> anyhow::Result<()> {
     let site = Site::start(scene, 3, false).await?;
-    let (name, settings) = (SECOND_LOG.to_owned(), LogSettings::default());
+    let name = SECOND_LOG.to_owned();
+    let settings = LogSettings::default();
     let second = NewLog { name, partitions: 2, replicas: None, settings };
     site.terminal().run("admin log create", async |it, _| create_log(it, second).await).await?;
 

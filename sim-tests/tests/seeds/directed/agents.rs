@@ -22,7 +22,8 @@ pub(super) fn an_expired_lease_unregisters_its_node(planted: Planted) {
 }
 
 pub(super) fn a_node_declared_failed_does_not_reclaim_its_partition(planted: Planted) {
-    let (mut pair, partition) = (TwoAgents::start(planted), PartitionId(0));
+    let mut pair = TwoAgents::start(planted);
+    let partition = PartitionId(0);
     let before = pair.agents[0].directory().assignment(partition).expect("node 1 serves it");
     // Node 1 loses its registration, and hears no other node. A session of node 2 fences its own.
     let lease = pair.first_lease.expect("node 1 has a lease");
@@ -35,7 +36,8 @@ pub(super) fn a_node_declared_failed_does_not_reclaim_its_partition(planted: Pla
 }
 
 pub(super) fn a_takeover_ends_once_the_metadata_has_an_assignment_as_new(planted: Planted) {
-    let (mut pair, partition) = (TwoAgents::with_servers(2, planted), PartitionId(0));
+    let mut pair = TwoAgents::with_servers(2, planted);
+    let partition = PartitionId(0);
     let (former, _) = pair.agents[0].directory().assignment(partition).expect("a node serves it");
     let successor = usize::from(former == NodeId(1));
     pair.agents[successor].on_lost(former);
@@ -57,7 +59,8 @@ pub(super) fn a_node_declared_failed_returns_only_when_it_hears_another(planted:
 }
 
 pub(super) fn a_fenced_server_resumes_if_no_failover_is_recorded(planted: Planted) {
-    let (mut pair, partition) = (TwoAgents::start(planted), PartitionId(0));
+    let mut pair = TwoAgents::start(planted);
+    let partition = PartitionId(0);
     let assignment = |pair: &TwoAgents| {
         pair.agents[0].directory().assignment(partition).expect("it is assigned")
     };
@@ -86,7 +89,8 @@ impl TwoAgents {
 
     /// Runs until both nodes have registered, and the cluster has one partition.
     fn with_servers(servers: u32, planted: Planted) -> Self {
-        let (now, mut random) = (Time(1), Random::new(1));
+        let now = Time(1);
+        let mut random = Random::new(1);
         let agents = [1, 2].map(|node| {
             let bootstrap = ControllerConfig::new(1, 1, 1).ok().filter(|_| node == 1);
             let config = AgentConfig {
@@ -110,8 +114,9 @@ impl TwoAgents {
         });
         let coordinator = Coordinator::default().with_planted(planted);
         let mut pair = Self { now, random, coordinator, agents, first_lease: None };
-        let (mut requests, tickets, effects) =
-            (Vec::new(), &mut Tickets::default(), &mut Vec::new());
+        let mut requests = Vec::new();
+        let tickets = &mut Tickets::default();
+        let effects = &mut Vec::new();
         let cx = &mut Context { now, time: None, random: &mut pair.random, tickets, effects };
         for (index, agent) in pair.agents.iter_mut().enumerate() {
             let mut sent = Vec::new();
@@ -125,13 +130,16 @@ impl TwoAgents {
     /// Lets time pass. The coordinator first gets `requests`, each from the agent with that index.
     fn run(&mut self, duration: Duration, mut requests: Vec<(usize, ToCoordinator)>) {
         let caller = |index: usize| Caller::Peer(ConnectionId::accepted(index as u64));
-        let (end, tickets, effects) =
-            (self.now + duration, &mut Tickets::default(), &mut Vec::new());
+        let end = self.now + duration;
+        let tickets = &mut Tickets::default();
+        let effects = &mut Vec::new();
         while self.now < end {
-            let (now, mut replies) = (self.now, Vec::new());
+            let now = self.now;
+            let mut replies = Vec::new();
             let cx = &mut Context { now, time: None, random: &mut self.random, tickets, effects };
             for (index, agent) in self.agents.iter_mut().enumerate() {
-                let (mut sent, events) = (Vec::new(), &mut Vec::new());
+                let mut sent = Vec::new();
+                let events = &mut Vec::new();
                 agent.on_timer(cx, &mut sent, events);
                 agent.settle(cx, &mut sent, events);
                 requests.extend(sent.into_iter().map(|request| (index, request)));

@@ -15,7 +15,8 @@ use waltz_core::wire::{ClientRequest, ClusterView, Message, ServerReply, Version
 pub(super) fn a_client_forgets_a_failover_that_was_never_recorded(planted: Planted) {
     let mut client = Client::new(planted, ClientConfig::new(["n2"]));
     // Node 2 announces that it has taken over, and crashes. Node 1 returns, and the metadata still names it.
-    let (second, first) = (ConnectionId::dialed(1), ConnectionId::dialed(2));
+    let second = ConnectionId::dialed(1);
+    let first = ConnectionId::dialed(2);
     client.turn(0, Vec::new());
     client.turn(0, greeting(second, 2, Version::NEWEST, view(2, 2)));
     client.turn(0, vec![ClientInput::Closed { conn: second, reason: "reset".to_owned() }]);
@@ -35,7 +36,8 @@ pub(super) fn a_client_forgets_a_failover_that_was_never_recorded(planted: Plant
 pub(super) fn a_feed_that_needs_labels_mounts_at_no_server_that_omits_them(planted: Planted) {
     let mounts_at = |version| {
         let config = ClientConfig { needs_labels: true, ..ClientConfig::new(["n1"]) };
-        let (mut client, conn) = (Client::new(planted, config), ConnectionId::dialed(1));
+        let mut client = Client::new(planted, config);
+        let conn = ConnectionId::dialed(1);
         client.turn(0, Vec::new());
         let effects = client.turn(0, greeting(conn, 1, version, view(1, 1)));
         let attachment = effects.into_iter().find_map(|effect| match effect {
@@ -54,7 +56,8 @@ pub(super) fn a_feed_that_needs_labels_mounts_at_no_server_that_omits_them(plant
 pub(super) fn an_unanswered_request_follows_its_partition_to_a_new_server(planted: Planted) {
     let config = ClientConfig::new(["n1"]).partitions(Partitions::none());
     let mut client = Client::new(planted, config);
-    let (first, second) = (ConnectionId::dialed(1), ConnectionId::dialed(2));
+    let first = ConnectionId::dialed(1);
+    let second = ConnectionId::dialed(2);
     let is_fetch = |request| matches!(request, ClientRequest::Fetch { .. });
     client.turn(0, Vec::new());
     client.turn(0, greeting(first, 1, Version::NEWEST, view(1, 2)));

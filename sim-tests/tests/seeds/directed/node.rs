@@ -40,8 +40,9 @@ pub(super) fn a_new_voter_learns_its_role_from_its_own_replica(planted: Planted)
     let log = CreationId(1);
     let mut quorum =
         MetadataQuorum::new(config, Coordinator::default(), Some((log, set(1, 2), None)));
-    let (random, tickets, effects) =
-        (&mut Random::new(1), &mut Tickets::default(), &mut Vec::new());
+    let random = &mut Random::new(1);
+    let tickets = &mut Tickets::default();
+    let effects = &mut Vec::new();
     let cx = &mut Context { now: Time::ZERO, time: None, random, tickets, effects };
     quorum.on_replicated_set(cx, log, &set(2, 3));
     assert_eq!(quorum.seats().and_then(|voters| voters.rank(member(3))), Some(2));
@@ -78,8 +79,10 @@ pub(super) fn a_late_reply_does_not_end_coordinator_discovery(planted: Planted) 
 pub(super) fn a_node_vouches_for_a_server_that_it_hears_and_does_not_dial(planted: Planted) {
     let mut node = SecondNode::start(planted);
     let [_, asker] = [3, 4].map(|peer| {
-        let (conn, who) = (ConnectionId::accepted(peer.into()), Who::Node(NodeId(peer)));
-        let (oldest, newest) = (Version::OLDEST, Version::NEWEST);
+        let conn = ConnectionId::accepted(peer.into());
+        let who = Who::Node(NodeId(peer));
+        let oldest = Version::OLDEST;
+        let newest = Version::NEWEST;
         let hello = Message::Hello(Hello { oldest, newest, cluster: Some(CLUSTER), who });
         node.turn(Input::Opened { conn, identity: None, from: None });
         node.turn(Input::Received { conn, frame: hello.frame() });

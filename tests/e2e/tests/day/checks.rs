@@ -76,7 +76,8 @@ impl Day {
         ensure!(logs == BTreeSet::from_iter(self.all_logs()), "the cluster has the logs {logs:?}");
         let mut committed = 0;
         for (log, service) in &self.services {
-            let (reader, foreign) = (self.site.reader(log).await?, self.foreign(log));
+            let reader = self.site.reader(log).await?;
+            let foreign = self.foreign(log);
             committed += service.audit(&reader, foreign).await.with_context(|| log.clone())?;
             reader.close().await;
         }

@@ -88,9 +88,11 @@ async fn main() -> anyhow::Result<()> {
 
 async fn live(directory: &Path, arguments: &Arguments) -> anyhow::Result<()> {
     let began = Instant::now();
-    let (is_old, archives) = (arguments.seed.is_multiple_of(2), arguments.seed % 4 < 2);
+    let is_old = arguments.seed.is_multiple_of(2);
+    let archives = arguments.seed % 4 < 2;
     let site = Site::found(directory, is_old, archives).await?;
-    let (services, random) = (BTreeMap::new(), Random::new(arguments.seed));
+    let services = BTreeMap::new();
+    let random = Random::new(arguments.seed);
     let application = Application::create(&site).await?;
     let mut day =
         Day { site, services, application, random, names: 0, losses: 0, churn: arguments.churn };
@@ -98,12 +100,14 @@ async fn live(directory: &Path, arguments: &Arguments) -> anyhow::Result<()> {
     day.application.start(&day.site, false).await?;
     day.serve(DEFAULT_LOG).await?;
     day.application.judge(&day.site).await?;
-    let (mut chosen, mut taken) = (arguments.steps.iter().copied(), 0);
+    let mut chosen = arguments.steps.iter().copied();
+    let mut taken = 0;
     while let Some(step) = match arguments.steps.is_empty() {
         true => (began.elapsed() < arguments.duration).then(|| day.draw()),
         false => chosen.next(),
     } {
-        let (seconds, nodes) = (began.elapsed().as_secs(), day.site.numbers());
+        let seconds = began.elapsed().as_secs();
+        let nodes = day.site.numbers();
         say(&format!("{seconds:>5} s  {step:?} on nodes {nodes:?}"));
         if let Err(error) = day.take(step).await {
             day.site.save_metrics().await;

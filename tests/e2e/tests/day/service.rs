@@ -52,11 +52,13 @@ impl Service {
         let database = self.database.clone();
         let client = Client::connect(config, database.clone()).await?;
         let load = Arc::new(Load::new(client.clone(), database, self.header, DATA_BYTES));
-        let (mut lanes, is_over) = (JoinSet::new(), Arc::new(AtomicBool::new(false)));
+        let mut lanes = JoinSet::new();
+        let is_over = Arc::new(AtomicBool::new(false));
         for partition in (0..self.partitions * LANES).map(|lane| lane / LANES) {
             self.lanes += 1;
             let mut lane = Lane::new(&load, self.lanes, partition..partition + 1, 0..COUNTERS);
-            let (told, is_over) = (self.told.clone(), is_over.clone());
+            let told = self.told.clone();
+            let is_over = is_over.clone();
             lanes.spawn(async move {
                 while !is_over.load(Ordering::Relaxed) {
                     let end = lane.submit().await;
@@ -124,7 +126,8 @@ async fn compare_history(reader: &Client, partition: PartitionId) -> anyhow::Res
     };
     let locks = last.transactions.iter().flat_map(Transaction::locks);
     let Some((_, lock)) = locks.into_iter().find(|(kind, _)| kind.changes()) else { return Ok(()) };
-    let (query, options) = (Query::new().lock(lock), HistoryOptions::new().upto(last.mark));
+    let query = Query::new().lock(lock);
+    let options = HistoryOptions::new().upto(last.mark);
     let (after, history) = match reader.history_with(partition, &query, options.clone()).await {
         Err(FeedError::Trimmed { start, .. }) => {
             (start, reader.history_with(partition, &query, options.after(start)).await?)
@@ -132,7 +135,8 @@ async fn compare_history(reader: &Client, partition: PartitionId) -> anyhow::Res
         history => (Mark::NONE, history?),
     };
     let options = FeedOptions::new().headers_only().until_now();
-    let (mut feed, mut fed) = (reader.feed_with(partition, after, options), Vec::new());
+    let mut feed = reader.feed_with(partition, after, options);
+    let mut fed = Vec::new();
     while let Some(transaction) = feed.next().await.transpose()? {
         if last.mark.includes(transaction.id()) && transaction.matches(&query) {
             fed.push(transaction.req_id());

@@ -60,7 +60,8 @@ impl Site {
         is_old: bool,
         archives: bool,
     ) -> anyhow::Result<Self> {
-        let (settings, archive) = (directory.join("waltz.toml"), directory.join("archive"));
+        let settings = directory.join("waltz.toml");
+        let archive = directory.join("archive");
         fs::write(&settings, [SETTINGS, if archives { ARCHIVING } else { "" }].concat())?;
         let arguments = vec![
             format!("--config={}", settings.display()),

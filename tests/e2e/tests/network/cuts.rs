@@ -33,7 +33,8 @@ async fn cut(
 ) -> anyhow::Result<ExitCode> {
     let place =
         |node| Place { prefix: machines.prefix(node), host: host(node).into(), ..Place::default() };
-    let (all, mut outcomes): (Vec<Machine>, _) = ((0..=CLIENT).collect(), Vec::new());
+    let all: Vec<Machine> = (0..=CLIENT).collect();
+    let mut outcomes = Vec::new();
     for server in (0..NODES).cycle().take(cuts as usize) {
         // Nodes are more patient with one that was cut off before.
         let directory = tempfile::tempdir()?;

@@ -59,7 +59,8 @@ pub(crate) struct Faults {
 impl Faults {
     /// Faults among machines, the first of which have nodes, and the next ones other processes to be killed.
     pub(crate) fn new(seed: u64, nodes: usize, processes: usize, machines: usize) -> Self {
-        let (random, counts) = (Random::new(seed), BTreeMap::new());
+        let random = Random::new(seed);
+        let counts = BTreeMap::new();
         let mut faults = Self { random, processes, machines, nodes, storm: Duration::ZERO, counts };
         faults.storm = faults.between(STORM);
         faults

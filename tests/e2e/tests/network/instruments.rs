@@ -19,8 +19,10 @@ const DELAY: Duration = Duration::from_millis(50);
 /// # Errors
 /// When a packet comes that should not, or does not that should.
 pub(crate) fn check(machines: &Machines, links: &Links) -> anyhow::Result<()> {
-    let (one, two) = (socket(machines, 0)?, socket(machines, 1)?);
-    let (there, back) = (two.local_addr()?, one.local_addr()?);
+    let one = socket(machines, 0)?;
+    let two = socket(machines, 1)?;
+    let there = two.local_addr()?;
+    let back = one.local_addr()?;
     let passes = |from: &UdpSocket, to: &UdpSocket, address, timeout| -> anyhow::Result<bool> {
         to.set_read_timeout(Some(timeout))?;
         from.send_to(b"packet", address)?;

@@ -39,7 +39,8 @@ impl Machines {
     /// When this process may not, or lacks what it takes: root, `ip`, a tunnel device.
     pub(crate) fn make(links: &Arc<Links>, machines: usize, seed: u64) -> anyhow::Result<Self> {
         remove_leftovers();
-        let (mut namespaces, mut devices) = (Vec::new(), Vec::new());
+        let mut namespaces = Vec::new();
+        let mut devices = Vec::new();
         for machine in 0..machines {
             let namespace = Namespace::make(format!("{PREFIX}-{}-{machine}", std::process::id()))?;
             devices.push(namespace.join(host(machine))?);
@@ -86,7 +87,8 @@ impl Namespace {
         };
         let made = std::thread::scope(|scope| scope.spawn(make).join());
         let device = made.expect("it doesn't panic").context("could not make a tunnel device")?;
-        let (name, mtu) = (self.0.as_str(), MTU.to_string());
+        let name = self.0.as_str();
+        let mtu = MTU.to_string();
         ip(&["-n", name, "link", "set", "lo", "up"])?;
         ip(&["-n", name, "address", "add", &format!("{host}/24"), "dev", DEVICE])?;
         ip(&["-n", name, "link", "set", DEVICE, "mtu", &mtu, "up"])?;

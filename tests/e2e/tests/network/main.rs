@@ -188,7 +188,8 @@ impl Stage<'_> {
         members: &[CoordinatorServer],
         directory: &Path,
     ) -> anyhow::Result<(LocalCluster, Vec<Proxy>)> {
-        let (mut places, mut proxies) = (Vec::new(), Vec::new());
+        let mut places = Vec::new();
+        let mut proxies = Vec::new();
         for node in 0..NODES {
             places.push(match self.machines {
                 Some(machines) => cluster::Place {

@@ -57,7 +57,8 @@ async fn join(
     let Ok(far) = TcpStream::connect(target).await else { return };
     let (near_read, near_write) = near.into_split();
     let (far_read, far_write) = far.into_split();
-    let (inward, outward) = (links.clone(), links);
+    let inward = links.clone();
+    let outward = links;
     tokio::join!(
         pump(near_read, far_write, || inward.between(others, machine)),
         pump(far_read, near_write, || outward.between(machine, others)),

@@ -85,7 +85,8 @@ async fn bear(cluster: &LocalCluster, trouble: &str, duration: Duration) -> anyh
     }
     let before = generations(&client).await?;
     sleep(duration).await;
-    let (mut outcomes, after) = (Vec::new(), generations(&client).await?);
+    let mut outcomes = Vec::new();
+    let after = generations(&client).await?;
     for appender in appenders {
         outcomes.push(appender.end_after(Instant::now()).await?);
     }

@@ -40,8 +40,10 @@ pub(crate) fn start(devices: Vec<SyncDevice>, links: &Arc<Links>, seed: u64) -> 
     let out = Arc::clone(&devices);
     thread::Builder::new().name("late".into()).spawn(move || deliver(&out, &arriving))?;
     for from in 0..devices.len() {
-        let (devices, links) = (Arc::clone(&devices), Arc::clone(links));
-        let (late, random) = (late.clone(), Random::new(seed ^ from as u64));
+        let devices = Arc::clone(&devices);
+        let links = Arc::clone(links);
+        let late = late.clone();
+        let random = Random::new(seed ^ from as u64);
         let pass = move || pass_on(from, &devices, &links, &late, random);
         thread::Builder::new().name(format!("wire-{from}")).spawn(pass)?;
     }

@@ -26,7 +26,8 @@ pub(super) fn append(node: &Node, count: u32) {
 
 /// Trims partition 0 up to an id, once the archive has everything.
 fn trim(node: &Node, archive: &str, to: u64) -> std::process::Output {
-    let (to, archive) = (format!("--to={to}"), format!("--archive={archive}"));
+    let to = format!("--to={to}");
+    let archive = format!("--archive={archive}");
     let partition = "--partition=0";
     node.run(["admin", "partition", "trim", partition, &to, &archive, "--yes", "--json"])
 }
@@ -143,7 +144,8 @@ fn a_damaged_object_is_never_fed_and_the_operator_hears_of_it() {
     fs::write(object, bytes).unwrap();
     assert_fails(&waltz(["archive", "verify", text(&archive)]), 1, text(object));
 
-    let (said, fed) = (directory.path().join("log"), directory.path().join("fed"));
+    let said = directory.path().join("log");
+    let fed = directory.path().join("fed");
     restart(&mut node, directory.path(), File::create(&said).unwrap().into());
     let mut feed = Command::new(WALTZ)
         .args(["feed", "--partition=0", "--data", "--json"])
@@ -231,7 +233,8 @@ fn trim_two_logs(followed: Option<&str>) {
     let directory = tempfile::tempdir().unwrap();
     let archive = directory.path().join("archive");
     fs::create_dir(&archive).unwrap();
-    let (archive, reads) = (text(&archive), format!("--archive={}", text(&archive)));
+    let archive = text(&archive);
+    let reads = format!("--archive={archive}");
     let node = Node::start(&directory.path().join("data"), &["--partitions=1", &reads]);
     let created = node.run(["admin", "log", "create", "orders", "--partitions=1"]);
     assert!(created.status.success(), "{created:?}");

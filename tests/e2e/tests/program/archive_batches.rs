@@ -16,7 +16,8 @@ fn batches(archive: &str) -> Vec<PathBuf> {
 #[test]
 fn batches_are_read_and_verified_and_end_as_objects_of_their_partitions() {
     let site = Site::new();
-    let (node, archive) = (site.archiving("node"), site.archive("node"));
+    let node = site.archiving("node");
+    let archive = site.archive("node");
     append(&node, 0, 1);
     done(node.run(["admin", "partition", "add", "--total=2", "--yes"]));
     for round in 1..=3 {
@@ -48,7 +49,8 @@ fn batches_are_read_and_verified_and_end_as_objects_of_their_partitions() {
 #[test]
 fn a_damaged_batch_fails_a_restore_whose_end_no_manifest_records() {
     let site = Site::new();
-    let (node, archive) = (site.archiving("node"), site.archive("node"));
+    let node = site.archiving("node");
+    let archive = site.archive("node");
     done(node.run(["admin", "log", "create", "orders", "--partitions=2"]));
     order(&node, "orders", "first");
     site.until_whole("node", 1);

@@ -101,9 +101,11 @@ fn text(path: &Path) -> &str {
 #[test]
 fn nothing_is_trimmed_by_size_before_it_is_archived() {
     let directory = tempfile::tempdir().unwrap();
-    let (data, archive) = (directory.path().join("data"), directory.path().join("archive"));
+    let data = directory.path().join("data");
+    let archive = directory.path().join("archive");
     fs::create_dir(&archive).unwrap();
-    let (archive, reads) = (text(&archive), format!("--archive={}", text(&archive)));
+    let archive = text(&archive);
+    let reads = format!("--archive={archive}");
     let node = Node::start(&data, &["--partitions=2", KEPT, &reads]);
     register(&node, archive);
     for partition in [0, 1] {
@@ -136,7 +138,8 @@ fn nothing_is_trimmed_by_size_before_it_is_archived() {
 #[test]
 fn an_archive_that_is_away_holds_up_trims_and_nothing_else() {
     let directory = tempfile::tempdir().unwrap();
-    let (data, archive) = (directory.path().join("data"), directory.path().join("archive"));
+    let data = directory.path().join("data");
+    let archive = directory.path().join("archive");
     fs::create_dir(&archive).unwrap();
     let node = Node::start(&data, &["--partitions=1", KEPT]);
     register(&node, text(&archive));
@@ -186,9 +189,11 @@ fn start(node: &Node, log: &str, partition: u32) -> Option<u64> {
 #[test]
 fn partitions_and_logs_that_are_added_wait_for_the_archive() {
     let directory = tempfile::tempdir().unwrap();
-    let (data, archive) = (directory.path().join("data"), directory.path().join("archive"));
+    let data = directory.path().join("data");
+    let archive = directory.path().join("archive");
     fs::create_dir(&archive).unwrap();
-    let (archive, reads) = (text(&archive), format!("--archive={}", text(&archive)));
+    let archive = text(&archive);
+    let reads = format!("--archive={archive}");
     let node = Node::start(&data, &["--partitions=1", KEPT, &reads]);
     let follow = || node.run(["archive", "follow", archive, "--log=*", "--once", "--json"]);
     wait_until(|| follow().status.success(), "the cluster is formed");
@@ -220,7 +225,8 @@ fn partitions_and_logs_that_are_added_wait_for_the_archive() {
 #[test]
 fn an_empty_directory_takes_no_archives_place() {
     let directory = tempfile::tempdir().unwrap();
-    let (data, archive) = (directory.path().join("data"), directory.path().join("archive"));
+    let data = directory.path().join("data");
+    let archive = directory.path().join("archive");
     fs::create_dir(&archive).unwrap();
     let node = Node::start(&data, &["--partitions=1", KEPT]);
     let archive = text(&archive);
@@ -265,7 +271,8 @@ fn wrong_usage_is_refused() {
 #[test]
 fn an_object_that_a_copy_of_the_cluster_wrote_does_not_count_as_archived() {
     let site = super::restore::Site::new();
-    let (mut original, archive) = (site.plain("original"), site.archive("original"));
+    let mut original = site.plain("original");
+    let archive = site.archive("original");
     append(&original, 0, 5);
     assert_eq!(original.stop(), Some(0));
     let copied =

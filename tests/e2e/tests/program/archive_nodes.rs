@@ -98,17 +98,20 @@ async fn a_history_goes_on_into_the_archive_in_either_order() {
     let node = site.start("node", &[]);
     let config = ClientConfig::new([node.address.clone()]);
     let client = Client::connect(config, NoDatabase::newest()).await.unwrap();
-    let (partition, seat) = (PartitionId(0), |id: u64| PartitionLocalLock::new("seat", id % 7));
+    let partition = PartitionId(0);
+    let seat = |id: u64| PartitionLocalLock::new("seat", id % 7);
     for id in 0..300 {
         client.append(partition, AppendRequest::new("sold").append_lock(seat(id))).await.unwrap();
     }
     wait_until(|| bounds(&node, 0).0 > 200, "most of it is trimmed");
-    let (query, all) = (Query::new().lock(seat(3)), (3..300).step_by(7).collect::<Vec<u64>>());
+    let query = Query::new().lock(seat(3));
+    let all = (3..300).step_by(7).collect::<Vec<u64>>();
     let read = async |options| {
         let history = client.history_with(partition, &query, options).await.unwrap();
         history.transactions.iter().map(|one| one.id().0).collect::<Vec<_>>()
     };
-    let (options, mark) = (HistoryOptions::new, |id| TransactionId(id).mark());
+    let options = HistoryOptions::new;
+    let mark = |id| TransactionId(id).mark();
     assert_eq!(read(options()).await, all);
     assert_eq!(read(options().newest_first()).await, Vec::from_iter(all.iter().rev().copied()));
     assert_eq!(read(options().after(mark(10)).limit(2)).await, [17, 24]);
@@ -119,7 +122,8 @@ async fn a_history_goes_on_into_the_archive_in_either_order() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_archive_is_indexed_and_gets_a_lost_index_back() {
     let site = Site::new();
-    let (partition, seat) = (PartitionId(0), |id: u64| PartitionLocalLock::new("seat", id));
+    let partition = PartitionId(0);
+    let seat = |id: u64| PartitionLocalLock::new("seat", id);
     let connect = async |node: &Node| {
         Client::connect(ClientConfig::new([node.address.clone()]), NoDatabase::newest())
             .await
@@ -145,8 +149,8 @@ async fn the_archive_is_indexed_and_gets_a_lost_index_back() {
     wait_until(|| bounds(&node, 0).0 >= 15_000 && is_indexed(), "the archive is indexed");
     drop((client, node));
     let sales = async |node: &Node, id| {
-        let (query, options) =
-            (Query::new().lock(seat(id)), HistoryOptions::new().upto(TransactionId(14_999).mark()));
+        let query = Query::new().lock(seat(id));
+        let options = HistoryOptions::new().upto(TransactionId(14_999).mark());
         let history = connect(node).await.history_with(partition, &query, options).await.unwrap();
         let blocks = total(&get(node, "/metrics").1, "waltz_archive_objects_total");
         (history.transactions.iter().map(|one| one.id().0).collect::<Vec<_>>(), blocks)
@@ -178,7 +182,8 @@ fn a_log_with_a_past_is_not_trimmed_while_the_archive_is_away() {
     site.until_archived(&[600]);
 
     // Its disk is not mounted any more, and an empty directory is left.
-    let (archive, other) = (site.path("archive"), site.path("other"));
+    let archive = site.path("archive");
+    let other = site.path("other");
     let swap = || renameat_with(CWD, &archive, CWD, &other, RenameFlags::EXCHANGE).unwrap();
     fs::create_dir(&other).unwrap();
     swap();
@@ -274,8 +279,10 @@ fn commands_archive_beside_the_nodes_and_a_trim_without_the_archive_leaves_a_hol
 
 #[test]
 fn nodes_with_certificates_archive_without_a_further_rule() {
-    let (site, authority) = (Site::new(), Authority::new("ours"));
-    let (own, writer) = (authority.flags("node"), authority.flags("writer"));
+    let site = Site::new();
+    let authority = Authority::new("ours");
+    let own = authority.flags("node");
+    let writer = authority.flags("writer");
     let rules = ["--allow-node=node", "--allow-writer=writer"];
     let node = site.start("node", &own.iter().map(String::as_str).chain(rules).collect::<Vec<_>>());
     let appended =
@@ -317,7 +324,8 @@ fn swap_the_disk_during_appends(batch_for: &str) {
     let node = site.start("node", &["--archive-batch-for", batch_for]);
     append(&node, 0, 100);
     site.until_archived(&[100]);
-    let (archive, other) = (site.path("archive"), site.path("other"));
+    let archive = site.path("archive");
+    let other = site.path("other");
     fs::create_dir(&other).unwrap();
     std::thread::scope(|scope| {
         let appends = scope.spawn(|| (0..100).for_each(|_| append(&node, 0, 100)));
@@ -373,7 +381,8 @@ fn a_consumer_named_archive_makes_the_archiver_skip_nothing() {
     let node = site.start("node", &[]);
     append(&node, 0, 10);
     until_consumers(&node, &[("archive", 9)]);
-    let (archive, empty) = (site.path("archive"), site.path("empty"));
+    let archive = site.path("archive");
+    let empty = site.path("empty");
     fs::create_dir(&empty).unwrap();
     let swap = || renameat_with(CWD, &archive, CWD, &empty, RenameFlags::EXCHANGE).unwrap();
     swap();

@@ -30,7 +30,8 @@ impl Rig {
     fn start() -> Self {
         let server = S3Server::start().unwrap();
         server.create_bucket("backups").unwrap();
-        let (directory, variables) = (tempfile::tempdir().unwrap(), server.variables().to_vec());
+        let directory = tempfile::tempdir().unwrap();
+        let variables = server.variables().to_vec();
         let node = start(&variables, directory.path(), Stdio::null());
         append(&node, 500);
         Self { node, server, variables, directory }
@@ -54,7 +55,8 @@ impl Rig {
 
     /// Trims partition 0 up to an id, once an archive has everything.
     fn trim(&self, variables: &Variables, archive: &str, to: u64) -> Output {
-        let (to, archive) = (format!("--to={to}"), format!("--archive={archive}"));
+        let to = format!("--to={to}");
+        let archive = format!("--archive={archive}");
         let server = format!("--server={}", self.node.address);
         let trim = ["admin", "partition", "trim", "--partition=0", "--yes", "--json"];
         run(variables, &[&trim[..], &[&to, &archive, &server]].concat())

@@ -54,7 +54,9 @@ async fn weather(url: &str, variables: &[(String, String)], take_away: impl Fn(b
     };
     let server = format!("--server={}", addresses.join(","));
     let status = || json_lines(&run(&["status", "--json", &server]))[0]["partitions"][0].clone();
-    let (end, mut kills, mut most_taken) = (Instant::now() + storm(), 0, 0);
+    let end = Instant::now() + storm();
+    let mut kills = 0;
+    let mut most_taken = 0;
     let pace = if is_long { (1 << 10, Duration::from_millis(20)) } else { (8, Duration::ZERO) };
     load::check_paced(addresses.clone(), PARTITION, pace, async || {
         while Instant::now() < end || kills < KILLS_AN_OUTAGE {
@@ -80,14 +82,16 @@ async fn weather(url: &str, variables: &[(String, String)], take_away: impl Fn(b
     assert!(!is_long || most_taken <= KEEP + KEEP / 10, "a journal took {most_taken} bytes");
     let end = Instant::now() + TIMEOUT;
     loop {
-        let (status, archived) = (status(), json_lines(&run(&["archive", "list", url, "--json"])));
+        let status = status();
+        let archived = json_lines(&run(&["archive", "list", url, "--json"]));
         let kept = status["hwm"].as_u64().zip(status["start"].as_u64()).map(|(to, from)| to - from);
         if let [line] = &archived[..]
             && (&line["last"], &line["doubles"]) == (&status["hwm"], &Value::from(0))
             && kept.is_some_and(|kept| is_long || kept < MOST_KEPT)
         {
             assert_eq!((&line["first"], &line["missing"]), (&0.into(), &Value::Array(vec![])));
-            let (outages, mebibytes) = ((kills + 2) / KILLS_AN_OUTAGE, most_taken >> 20);
+            let outages = (kills + 2) / KILLS_AN_OUTAGE;
+            let mebibytes = most_taken >> 20;
             println!(
                 "{kills} kills, {outages} outages, journals of {mebibytes} MiB at most: {line}"
             );

@@ -11,8 +11,8 @@ use super::support::{Node, WALTZ, assert_fails, json_lines, stdout, waltz};
 #[test]
 fn old_restore_points_expire_and_only_named_logs_lose_what_nobody_needs() {
     let site = Site::new();
-    let (node, archive) =
-        (site.archiving_with("node", &["--archive-batch-for=0s"]), site.archive("node"));
+    let node = site.archiving_with("node", &["--archive-batch-for=0s"]);
+    let archive = site.archive("node");
     let times = [1, 2, 3, 4].map(|round| {
         append(&node, 0, 10);
         site.until_whole("node", 10 * round);
@@ -25,7 +25,8 @@ fn old_restore_points_expire_and_only_named_logs_lose_what_nobody_needs() {
     wait_until(|| bounds(&node, 0).0 >= 20, "it is trimmed");
     append(&node, 0, 1);
     site.until_whole("node", 41);
-    let (before, all) = (times[2].replace("--at", "--before"), log(&node, 0));
+    let before = times[2].replace("--at", "--before");
+    let all = log(&node, 0);
     let first =
         || json_lines(&done(waltz(["archive", "verify", &archive, "--json"])))[0]["first"].clone();
 
@@ -61,7 +62,9 @@ fn old_restore_points_expire_and_only_named_logs_lose_what_nobody_needs() {
 #[test]
 fn an_archive_moves_while_its_cluster_runs_and_the_old_place_is_refused() {
     let site = Site::new();
-    let (node, old, new) = (site.archiving("node"), site.archive("node"), site.archive("new"));
+    let node = site.archiving("node");
+    let old = site.archive("node");
+    let new = site.archive("new");
     append(&node, 0, 200);
     site.until_whole("node", 200);
     assert_fails(&waltz(["archive", "move", &old, "--to", &old]), 1, "is not empty");
@@ -114,8 +117,10 @@ fn an_archive_moves_while_its_cluster_runs_and_the_old_place_is_refused() {
 #[test]
 fn a_takeover_asks_at_a_terminal_and_seals_only_the_cluster_that_writes_the_archive() {
     let site = Site::new();
-    let (old, new, bystander, archive) =
-        (site.archiving("old"), site.plain("new"), site.plain("bystander"), site.archive("old"));
+    let old = site.archiving("old");
+    let new = site.plain("new");
+    let bystander = site.plain("bystander");
+    let archive = site.archive("old");
     append(&old, 0, 5);
     site.until_whole("old", 5);
     let take_over = |original: &Node| {
@@ -152,7 +157,8 @@ fn a_planned_takeover_carries_over_the_last_marks_of_consumers_and_kafka_groups(
     // Restore points are a second apart, so the last one lacks the last marks.
     let archive = site.archive("old");
     let flags = ["--partitions=1", "--archive", &archive, "--archive-keep=all", "--archive-lag=8s"];
-    let (old, new) = (Node::start(&site.path("old"), &flags), site.plain("new"));
+    let old = Node::start(&site.path("old"), &flags);
+    let new = site.plain("new");
     let set = |name: &str, applied: &str| {
         done(old.run([
             "consumer",
@@ -186,8 +192,8 @@ fn a_planned_takeover_carries_over_the_last_marks_of_consumers_and_kafka_groups(
 #[test]
 fn a_follower_behind_an_expiry_takes_over_with_what_it_can_continue() {
     let site = Site::new();
-    let (old, archive) =
-        (site.archiving_with("old", &["--archive-batch-for=0s"]), site.archive("old"));
+    let old = site.archiving_with("old", &["--archive-batch-for=0s"]);
+    let archive = site.archive("old");
     done(old.run(["admin", "log", "create", "drafts", "--partitions=1"]));
     let [far_behind, just_behind] = [("far", 10), ("near", 20)].map(|(name, end)| {
         append(&old, 0, 10);
@@ -224,9 +230,10 @@ fn a_follower_behind_an_expiry_takes_over_with_what_it_can_continue() {
 #[test]
 fn a_deletion_waits_for_the_archive_before_an_upgrade_and_for_that_of_a_command() {
     let site = Site::new();
-    let (of_nodes, of_command) = (site.archive("old"), site.archive("command"));
-    let (old, plain) =
-        (site.archiving_with("old", &["--protocol-version=13"]), site.plain("plain"));
+    let of_nodes = site.archive("old");
+    let of_command = site.archive("command");
+    let old = site.archiving_with("old", &["--protocol-version=13"]);
+    let plain = site.plain("plain");
     site.until_whole("old", 0);
     for node in [&old, &plain] {
         done(node.run(["admin", "log", "create", "orders", "--partitions=1"]));

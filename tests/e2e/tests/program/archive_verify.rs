@@ -11,7 +11,8 @@ use super::support::{Node, assert_fails, json_lines, stdout, waltz};
 
 /// Has a node archive 30 transactions in three objects, and returns those.
 fn three_objects(site: &Site) -> Vec<PathBuf> {
-    let (node, folder) = (site.archiving("old"), site.archive("old"));
+    let node = site.archiving("old");
+    let folder = site.archive("old");
     site.until_whole("old", 0);
     drop(node);
     let mut node = site.plain("old");
@@ -48,7 +49,8 @@ fn damage(path: &Path) {
 #[test]
 fn verify_names_whatever_is_missing() {
     let site = Site::new();
-    let (objects, folder) = (three_objects(&site), site.archive("old"));
+    let objects = three_objects(&site);
+    let folder = site.archive("old");
     let verify = || waltz(["archive", "verify", &folder]);
     assert_eq!((verify().status.code(), verify().stderr), (Some(0), Vec::new()));
     let path = |name: &str| Path::new(&folder).join(name);
@@ -85,7 +87,8 @@ fn verify_names_whatever_is_missing() {
 #[test]
 fn a_restore_reads_intact_copies_of_a_damaged_object() {
     let site = Site::new();
-    let (objects, folder) = (three_objects(&site), site.archive("old"));
+    let objects = three_objects(&site);
+    let folder = site.archive("old");
     // As if a compaction had written this object, and not yet removed its parts.
     let joined = objects[0].with_file_name(format!("{:020}-{:020}.waltz", 0, 29));
     fs::copy(&objects[0], &joined).unwrap();
@@ -103,7 +106,8 @@ fn a_restore_reads_intact_copies_of_a_damaged_object() {
 #[test]
 fn a_restore_goes_on_with_a_damaged_newest_manifest_and_without_the_id() {
     let site = Site::new();
-    let (old, folder) = (site.archiving("old"), site.archive("old"));
+    let old = site.archiving("old");
+    let folder = site.archive("old");
     append(&old, 0, 30);
     site.until_whole("old", 30);
     let (time, _) = site.newest("old").unwrap();
@@ -122,7 +126,8 @@ fn a_restore_goes_on_with_a_damaged_newest_manifest_and_without_the_id() {
 #[test]
 fn cluster_verify_fails_after_a_takeover_and_while_nothing_is_archived() {
     let site = Site::new();
-    let (old, folder) = (site.archiving("old"), site.archive("old"));
+    let old = site.archiving("old");
+    let folder = site.archive("old");
     append(&old, 0, 10);
     site.until_whole("old", 10);
     let verify = |flag: &str| old.run(["admin", "cluster", "verify", flag]);
@@ -130,7 +135,8 @@ fn cluster_verify_fails_after_a_takeover_and_while_nothing_is_archived() {
         let output = verify(flag);
         output.status.code() == Some(1) && stdout(&output).contains(expected)
     };
-    let (own, lag) = (format!("--archive={folder}"), "--max-archive-lag=100ms");
+    let own = format!("--archive={folder}");
+    let lag = "--max-archive-lag=100ms";
     assert!(verify(&own).status.success() && verify(lag).status.success());
     assert!(fails(&format!("--archive={}", site.archive("empty")), "does not archive to"));
     assert!(site.plain("new").run(["restore", &folder, "--take-over"]).status.success());

@@ -56,7 +56,8 @@ fn what_was_backed_up_comes_back_in_another_cluster() {
 #[test]
 fn a_restore_goes_on_where_it_came_to_and_touches_nothing_else() {
     let directory = tempfile::tempdir().unwrap();
-    let (short, long) = (directory.path().join("short"), directory.path().join("long"));
+    let short = directory.path().join("short");
+    let long = directory.path().join("long");
     let node = written(&directory.path().join("old"));
     let create = |to| node.run(["backup", "create", "--partition=0", "--to", text(to)]);
     assert!(create(&short).status.success());
@@ -83,7 +84,8 @@ fn a_restore_goes_on_where_it_came_to_and_touches_nothing_else() {
 #[test]
 fn a_damaged_backup_and_one_without_its_beginning_are_refused() {
     let directory = tempfile::tempdir().unwrap();
-    let (file, trimmed) = (directory.path().join("whole"), directory.path().join("trimmed"));
+    let file = directory.path().join("whole");
+    let trimmed = directory.path().join("trimmed");
     let node = written(&directory.path().join("old"));
     let create = |to| node.run(["backup", "create", "--partition=0", "--json", "--to", text(to)]);
     assert!(create(&file).status.success());

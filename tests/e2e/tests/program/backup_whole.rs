@@ -78,14 +78,17 @@ fn retention_does_not_overtake_a_backup() {
 
 #[test]
 fn a_backup_goes_to_s3_and_comes_back() {
-    let (site, server, url) = (Site::new(), S3Server::start().unwrap(), "s3://backups/monday");
+    let site = Site::new();
+    let server = S3Server::start().unwrap();
+    let url = "s3://backups/monday";
     server.create_bucket("backups").unwrap();
     let run = |node: &Node, args: &[&str]| {
         let mut program = Command::new(WALTZ);
         program.envs(server.variables()).env("WALTZ_SERVER", &node.address);
         program.current_dir(site.path("")).args(args).output().unwrap()
     };
-    let (old, new) = (site.plain("old"), site.plain("new"));
+    let old = site.plain("old");
+    let new = site.plain("new");
     append(&old, 0, 10);
     done(run(&old, &["backup", "create", "--to", url]));
     assert!(!site.path("s3:").exists());

@@ -30,7 +30,8 @@ fn wrong_usage_ends_with_2() {
         "is not an IP address; use an address",
     );
     assert_fails(&waltz(["feed", "--partition=0", "--after=-1"]), 2, "write a transaction id");
-    let (oldest, newest) = (Version::OLDEST, Version::NEWEST);
+    let oldest = Version::OLDEST;
+    let newest = Version::NEWEST;
     let spoken = format!("does not speak version 900 of the protocol, only {oldest} to {newest}");
     assert_fails(&waltz(["serve", "--protocol-version=900"]), 2, &spoken);
 }
@@ -152,7 +153,8 @@ fn send(node: &Node, bytes: &[u8]) -> Vec<u8> {
 
 /// A client's, that speaks from one version to another.
 fn hello((oldest, newest): (u16, u16)) -> Vec<u8> {
-    let (oldest, newest) = (Version(oldest), Version(newest));
+    let oldest = Version(oldest);
+    let newest = Version(newest);
     let hello = Hello { oldest, newest, cluster: None, who: Who::Client(ClientId(1)) };
     let mut bytes = BytesMut::new();
     Message::Hello(hello).frame().encode(&mut bytes);
@@ -162,7 +164,8 @@ fn hello((oldest, newest): (u16, u16)) -> Vec<u8> {
 /// A frame that asks for an append to partition 0 and holds no records.
 fn append_of_garbage() -> Vec<u8> {
     let session = SessionId { epoch: Epoch(1), server: NodeId(1), nonce: 1 };
-    let (partition, mount) = (PartitionId(0), MountId(1));
+    let partition = PartitionId(0);
+    let mount = MountId(1);
     let append = ClientRequest::Append { partition, mount, session, count: 1 };
     let mut bytes = BytesMut::new();
     Message::Client(append).with(vec![7; 100].into()).encode(&mut bytes);
@@ -178,7 +181,8 @@ async fn what_is_no_frame_ends_its_connection_only() {
     damaged[14] ^= 1;
     let truncated = hello((1, 1))[..10].to_vec();
     let garbage = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n".to_vec();
-    let (partition, addresses) = (PartitionId(0), || vec![node.address.clone()]);
+    let partition = PartitionId(0);
+    let addresses = || vec![node.address.clone()];
     let failed = load::check(addresses(), partition, async || {
         for bytes in [garbage, oversized, damaged, truncated] {
             load::grow(addresses(), partition, 100).await;
@@ -198,7 +202,8 @@ fn greeted(node: &Node, versions: (u16, u16)) -> Message {
     let mut stream = TcpStream::connect(&node.address).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     stream.write_all(&hello(versions)).unwrap();
-    let (mut answer, mut part) = (BytesMut::new(), [0; 1024]);
+    let mut answer = BytesMut::new();
+    let mut part = [0; 1024];
     loop {
         if let Some(frame) = split_frame(&mut answer, &Limits::default()).unwrap() {
             return Message::decode(&frame.head).unwrap();

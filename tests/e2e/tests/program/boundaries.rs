@@ -97,7 +97,8 @@ impl Store<'_> {
                 }
             }
             (Self::Http(address), Seen::Text(at)) => {
-                let (unless, data) = (as_json(boundary), data.to_string());
+                let unless = as_json(boundary);
+                let data = data.to_string();
                 let all = json!({"event": name, "append": locks, "data": data, "at": at, "unless": unless});
                 let answer = post(address, 1, &all);
                 match answer.status {
@@ -154,8 +155,8 @@ fn race(callers: usize, call: impl Fn(usize) -> Result<Value, &'static str> + Sy
 fn a_course_has_its_capacity_and_a_student_three_courses() {
     over_both(|store| {
         let subscribe = |student: usize, course: usize| {
-            let (of_student, of_course) =
-                (format!("student:{student}"), format!("course:{course}"));
+            let of_student = format!("student:{student}");
+            let of_course = format!("course:{course}");
             let boundary: Boundary<'_> = &[
                 (&["defined", "resized", "subscribed"], &[&of_course]),
                 (&["subscribed"], &[&of_student]),
@@ -230,7 +231,8 @@ fn invoice_numbers_have_no_gap_and_no_double() {
 fn an_opt_in_token_confirms_its_own_address_once_and_in_time() {
     over_both(|store| {
         let confirm = |address: &str, token: &str, minute: u64| {
-            let (address, token) = (format!("mail={address}"), format!("token={token}"));
+            let address = format!("mail={address}");
+            let token = format!("token={token}");
             store.decide(&[(&["begun", "confirmed"], &[&address, &token])], |events| match events {
                 [] => Err("unknown"),
                 [begun] if minute > begun.data["minute"].as_u64().unwrap() + 60 => Err("too late"),

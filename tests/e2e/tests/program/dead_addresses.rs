@@ -23,7 +23,8 @@ impl DeadAddress {
     fn switched_off() -> Self {
         let Self { listener, .. } = Self::silent();
         rustix::net::listen(&listener, 0).unwrap();
-        let (address, mut queued) = (listener.local_addr().unwrap(), Vec::new());
+        let address = listener.local_addr().unwrap();
+        let mut queued = Vec::new();
         while queued.len() < 16 {
             match TcpStream::connect_timeout(&address, Duration::from_millis(100)) {
                 Ok(stream) => queued.push(stream),

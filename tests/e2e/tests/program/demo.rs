@@ -28,7 +28,8 @@ fn every_part_is_bounced_and_all_checksums_are_equal() {
 #[test]
 fn the_demo_names_a_missing_package_and_installs_nothing() {
     let directory = tempfile::tempdir().unwrap();
-    let (apt, called) = (directory.path().join("apt-get"), directory.path().join("called"));
+    let apt = directory.path().join("apt-get");
+    let called = directory.path().join("called");
     std::fs::write(&apt, format!("#!/bin/sh\n: > {called:?}\nexit 1\n")).unwrap();
     std::fs::set_permissions(&apt, std::fs::Permissions::from_mode(0o755)).unwrap();
     let data = format!("--data={}", directory.path().join("data").display());
@@ -59,7 +60,8 @@ fn a_ledger_is_played_and_its_own_balances_are_the_judge() {
     let input = format!("--input={}", path.display());
     let mut rows = "date,transaction,account,amount_cents,balance_cents\n".to_owned();
     for row in 0..40 {
-        let (account, balance) = (row % 4, (row / 4 + 1) * 100);
+        let account = row % 4;
+        let balance = (row / 4 + 1) * 100;
         rows += &format!("1993-01-01,{row},{account},100,{balance}\n");
     }
     std::fs::write(&path, &rows).unwrap();
@@ -89,7 +91,8 @@ fn the_time_of_appends_is_explained_under_load() {
     let output = waltz(["bench", "append", "--explain=50", "--json", "--duration=1s", &data]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let report = &json_lines(&output)[0];
-    let (recorded, committed) = (report["recorded"].as_u64(), report["committed"].as_u64());
+    let recorded = report["recorded"].as_u64();
+    let committed = report["committed"].as_u64();
     assert!(Some(0) < recorded && recorded <= committed, "{report}");
     // A commit waits for one of the other replicas, and that one for its disk.
     let median = |hop: &str| report[hop]["p50_ms"].as_f64().unwrap();

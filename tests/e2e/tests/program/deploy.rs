@@ -51,7 +51,8 @@ fn a_debian_package_has_a_program_that_runs() {
     let depends = Command::new("dpkg-deb").args(["--field", package.trim(), "Depends"]).output();
     let depends = stdout(&depends.unwrap());
     assert!(depends.contains("libc6 (>= ") && depends.contains("procps"), "{depends}");
-    let (root, empty) = (directory.path().join("root"), directory.path().join("empty"));
+    let root = directory.path().join("root");
+    let empty = directory.path().join("empty");
     let unpacked = Command::new("dpkg-deb").args(["-x", package.trim()]).arg(&root).status();
     assert!(unpacked.unwrap().success());
     for name in ["etc/waltz/waltz.toml", "usr/lib/systemd/system/waltz.service"] {

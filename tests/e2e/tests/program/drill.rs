@@ -42,9 +42,11 @@ impl Drill {
 fn a_deleted_log_is_restored_and_a_lost_cluster_fails_over_and_back() {
     let Some((store, _authority)) = seaweed() else { return };
     let drill = Drill { site: Site::new(), variables: store.variables().to_vec() };
-    let [east, west, east_again] =
-        ["s3://backups/east", "s3://backups/west", "s3://backups/east-2"];
-    let (primary, standby) = (drill.archiving("east", east), drill.archiving("west", west));
+    let east = "s3://backups/east";
+    let west = "s3://backups/west";
+    let east_again = "s3://backups/east-2";
+    let primary = drill.archiving("east", east);
+    let standby = drill.archiving("west", west);
     done(primary.run(["admin", "log", "create", "orders", "--partitions=2"]));
     append(&primary, 0, 100);
     drill.until_restorable(east, 2, 100);

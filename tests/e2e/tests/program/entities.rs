@@ -45,8 +45,9 @@ async fn a_feed_shows_the_records_of_a_batch() {
 #[tokio::test]
 async fn entities_are_trimmed_only_by_force_even_after_a_restore() {
     let site = Site::new();
-    let (old, new, backup) =
-        (node_with_entity(&site).await, site.plain("new"), site.path("backup"));
+    let old = node_with_entity(&site).await;
+    let new = site.plain("new");
+    let backup = site.path("backup");
     done(old.run(["backup", "create", "--to", backup.to_str().unwrap()]));
     done(new.run(["restore", backup.to_str().unwrap()]));
     for node in [old, new] {

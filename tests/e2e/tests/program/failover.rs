@@ -45,7 +45,8 @@ impl Scene {
 
     /// Turns to a partition that another node serves.
     async fn turn_to(&mut self, server: usize) {
-        (self.partition, self.server) = (served_by(&self.cluster, server).await, server);
+        self.partition = served_by(&self.cluster, server).await;
+        self.server = server;
     }
 
     /// What the cluster says of itself, asked at its coordinator.
@@ -131,7 +132,8 @@ async fn the_coordinator_away_for_a_while_costs_nothing() {
     // The next node inherits a partition meanwhile, and may give either of its two back.
     scene.turn_to(COORDINATOR + 2).await;
     let session = scene.status()["session"].clone();
-    let (addresses, partition) = (scene.cluster.addresses(), scene.partition);
+    let addresses = scene.cluster.addresses();
+    let partition = scene.partition;
     let failed = load::check(addresses, partition, async || {
         scene.grow(500).await;
         scene.cluster.kill(COORDINATOR).await.unwrap();
@@ -170,7 +172,9 @@ async fn another_node_takes_over_from_a_server_that_is_gone() {
 }
 
 async fn lose_a_server(scene: &mut Scene) {
-    let (addresses, partition, server) = (scene.cluster.addresses(), scene.partition, scene.server);
+    let addresses = scene.cluster.addresses();
+    let partition = scene.partition;
+    let server = scene.server;
     load::check(addresses, partition, async || {
         scene.grow(500).await;
         scene.cluster.kill(server).await.unwrap();

@@ -66,7 +66,8 @@ impl Appends {
     }
 
     fn begin_one(&mut self) {
-        let (number, append) = (self.next, self.client.append(P, record(self.next)));
+        let number = self.next;
+        let append = self.client.append(P, record(self.next));
         self.next += 1;
         self.in_flight.spawn(async move { (number, append.await) });
     }
@@ -214,7 +215,8 @@ fn a_node_that_starts_again_and_again_keeps_a_short_journal() {
         let appended = start().run(["append", "--partition=0", "--data=x", "--timeout=60s"]);
         assert_eq!(stdout(&appended), format!("0:{id}\n"), "{appended:?}\n{}", logged());
     }
-    let (node, began) = (start(), Instant::now());
+    let node = start();
+    let began = Instant::now();
     loop {
         let files = std::fs::read_dir(data.path().join("journal")).unwrap().flatten();
         let used = files.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>() >> 20;

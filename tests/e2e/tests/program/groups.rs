@@ -22,7 +22,8 @@ fn rows_of(node: &Node, lock: &str) -> Vec<Value> {
 fn colliding_keys_and_request_names_stay_apart() {
     let site = Site::new();
     let node = Node::start(&site.path("data"), &["--http=0"]);
-    let (address, [ada, bob]) = (node.http.clone().unwrap(), COLLIDING);
+    let address = node.http.clone().unwrap();
+    let [ada, bob] = COLLIDING;
     done(node.run(["append", "--partition=0", "--data=", "--tags", "--append-lock", ada]));
     assert!(stdout(&done(node.run(["feed", "--partition=0"]))).contains(&format!("[#{ada}]")));
     for (lock, count) in [(ada, 1), (bob, 0)] {
@@ -129,7 +130,8 @@ async fn backups_and_archives_keep_groups_whole() {
         client.append(P, group.clone()).await.unwrap();
     }
 
-    let (restored, appended) = (site.plain("restored"), site.plain("appended"));
+    let restored = site.plain("restored");
+    let appended = site.plain("appended");
     done(old.run(["backup", "create", "--to", &whole]));
     done(restored.run(["restore", &whole]));
     done(old.run(["backup", "create", "--partition=0", "--to", &file]));
@@ -148,8 +150,9 @@ async fn backups_and_archives_keep_groups_whole() {
         assert!(rows_of(node, bob.as_str()).is_empty());
     }
 
-    let (mut feed, mut count) =
-        (client.feed_with(P, Mark::NONE, FeedOptions::new().credit_bytes(1000).until_now()), 0);
+    let mut feed =
+        client.feed_with(P, Mark::NONE, FeedOptions::new().credit_bytes(1000).until_now());
+    let mut count = 0;
     while let Some(runs) = feed.next_runs().await.transpose().unwrap() {
         assert!(!runs.last().unwrap().ends_inside_group());
         count += runs.iter().map(|run| run.count).sum::<u32>();

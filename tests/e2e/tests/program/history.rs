@@ -75,7 +75,8 @@ fn a_trim_outlives_a_restart_right_after_it() {
 #[test]
 fn a_lower_limit_refuses_new_records_and_reads_old_ones() {
     let directory = tempfile::tempdir().unwrap();
-    let (data, large) = (directory.path().join("data"), directory.path().join("large"));
+    let data = directory.path().join("data");
+    let large = directory.path().join("large");
     fs::write(&large, vec![b'x'; 3_000_000]).unwrap();
     let file = format!("--file={}", large.display());
     let mut node = Node::start(&data, &["--partitions=1", "--max-record=8M"]);

@@ -16,10 +16,8 @@ fn reserved_names_are_refused_in_appends_and_filters() {
         let bare = ask(address, &request, &[("Content-Type", "application/octet-stream")], b"a");
         let mut among_others = transaction.clone();
         among_others["partition"] = 0.into();
-        let (list, kind) = (
-            json!({"transactions": [among_others]}).to_string(),
-            ("Content-Type", "application/json"),
-        );
+        let list = json!({"transactions": [among_others]}).to_string();
+        let kind = ("Content-Type", "application/json");
         let many = ask(address, "POST /v1/transactions", &[kind], list.as_bytes());
         for answer in [post(address, 0, &transaction), bare, many] {
             let error = answer.of_status(400).to_string();
@@ -45,7 +43,8 @@ fn reserved_names_are_refused_in_appends_and_filters() {
     get(address, "/v1/partitions/0/search?label==sold").of_status(400);
 
     // A restore appends the stored labels once more.
-    let (file, server) = (directory.path().join("backup"), format!("--server={}", node.address));
+    let file = directory.path().join("backup");
+    let server = format!("--server={}", node.address);
     let file = file.to_str().unwrap();
     assert!(waltz(["backup", "create", "--partition=0", "--to", file, &server]).status.success());
     let restored = waltz(["backup", "restore", "--partition=1", "--from", file, &server]);

@@ -32,7 +32,8 @@ pub(crate) fn plan(directory: &std::path::Path, nodes: u32, partitions: u32) -> 
 
 /// Waits until the log of a cluster's node says something.
 pub(crate) async fn until_said(directory: &std::path::Path, node: u32, text: &str) {
-    let (begun, log) = (Instant::now(), directory.join(format!("node-{node}.log")));
+    let begun = Instant::now();
+    let log = directory.join(format!("node-{node}.log"));
     loop {
         let said = std::fs::read_to_string(&log).unwrap();
         if said.contains(text) {
@@ -84,14 +85,16 @@ pub(crate) async fn check_paced(
     disturb: impl AsyncFnOnce(),
 ) -> u64 {
     let run = 1 + partition.0;
-    let (ledger, is_over) = (Arc::new(Ledger::new(run)), Arc::new(AtomicBool::new(false)));
+    let ledger = Arc::new(Ledger::new(run));
+    let is_over = Arc::new(AtomicBool::new(false));
     let config = config(addresses, partition);
     let client = Client::connect(config.clone(), NoDatabase::newest()).await.unwrap();
     let load = Arc::new(Load::new(client.clone(), (), run, payload));
     let only = |number: u32| number..number + 1;
     let lane = |number: u32| Lane::new(&load, number.into(), only(partition.0), only(number));
     let mut lanes: Vec<_> = (0..AT_ONCE).map(lane).collect();
-    let (told, stopped) = (ledger.clone(), is_over.clone());
+    let told = ledger.clone();
+    let stopped = is_over.clone();
     let appending = tokio::spawn(async move {
         let mut failed = 0;
         while !stopped.load(Ordering::Relaxed) {
@@ -125,7 +128,8 @@ pub(crate) async fn grow(addresses: Vec<String>, partition: PartitionId, by: u64
     let watcher = Client::connect(config, NoDatabase::newest()).await.unwrap();
     watcher.flush().await.unwrap();
     let mark = || watcher.high_water_mark(partition).unwrap_or(Mark::NONE).count();
-    let (start, deadline) = (mark(), Instant::now() + Duration::from_secs(300));
+    let start = mark();
+    let deadline = Instant::now() + Duration::from_secs(300);
     while mark() < start + by {
         assert!(Instant::now() < deadline, "the log grew by only {} of {by}", mark() - start);
         watcher.flush().await.unwrap();

@@ -165,7 +165,8 @@ async fn a_recovery_of_the_record_says_which_partitions_are_left_to_recover() {
     let others = [2, 3].map(|node| start(directory.path(), node, &[&join]));
     load::until_said(directory.path(), 1, "the metadata voters are now nodes 1, 2 and 3").await;
     for (partition, nodes) in [(0, "1,2"), (0, "1"), (1, "1,2,3")] {
-        let (partition, nodes) = (format!("--partition={partition}"), format!("--set={nodes}"));
+        let partition = format!("--partition={partition}");
+        let nodes = format!("--set={nodes}");
         run_soon(&first, ["admin", "partition", "assign", &partition, &nodes]);
     }
     drop(others);

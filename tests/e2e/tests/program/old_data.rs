@@ -23,7 +23,8 @@ fn fed_then(partition: u32) -> Vec<Value> {
 }
 
 fn feed(node: &Node, partition: u32, after: &str) -> Vec<Value> {
-    let (partition, after) = (format!("--partition={partition}"), format!("--after={after}"));
+    let partition = format!("--partition={partition}");
+    let after = format!("--after={after}");
     json_lines(&node.run(["feed", &partition, &after, "--data", "--json"]))
 }
 
@@ -71,7 +72,8 @@ fn a_node_goes_on_with_its_data() {
 
 #[test]
 fn a_backup_and_an_archive_are_valid_and_can_be_restored() {
-    let (backup, archive) = (sample("partition-0.backup"), sample("archive"));
+    let backup = sample("partition-0.backup");
+    let archive = sample("archive");
     let verified = waltz(["backup", "verify", text(&backup)]);
     assert!(stdout(&verified).contains("50 transactions"), "{verified:?}");
     let verified = waltz(["archive", "verify", text(&archive)]);

@@ -89,8 +89,8 @@ fn assert_entries(timeline: &Value, expected: &[&str]) {
 async fn a_history_has_the_events_timers_messages_and_attempts_of_one_key() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), &["--http=0", "--partitions=2"]);
-    let (client, http) =
-        (connect(ClientConfig::new([&node.address])).await, node.http.as_deref().unwrap());
+    let client = connect(ClientConfig::new([&node.address])).await;
+    let http = node.http.as_deref().unwrap();
     let history =
         |subject, flag| json_lines(&node.run(["history", subject, flag, "--json"])).remove(0);
     fail_payment(&client).await;
@@ -152,7 +152,8 @@ async fn stalls_and_overdue_timers_are_shown_within_the_rights_of_each_token() {
         waltz(["token", "writer", "--log=default", "--json"]),
     ]
     .map(|made| json_lines(&made).remove(0));
-    let (tokens, own) = (data.path().join("tokens"), data.path().join("token"));
+    let tokens = data.path().join("tokens");
+    let own = data.path().join("token");
     std::fs::write(
         &tokens,
         [&admin, &reader, &outsider].map(|made| made["line"].as_str().unwrap()).join("\n"),

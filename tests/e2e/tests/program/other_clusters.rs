@@ -48,7 +48,8 @@ async fn a_majority_goes_on_when_an_emptied_node_has_founded_a_cluster_before_it
     let start = |node: u32, arg: &str, listen: &str| {
         let log = directory.path().join(format!("node-{node}.log"));
         let log = File::options().create(true).append(true).open(log).unwrap();
-        let (number, listen) = (format!("--node={node}"), format!("--listen={listen}"));
+        let number = format!("--node={node}");
+        let listen = format!("--listen={listen}");
         Node::start_logging(&data(node), &[&number, &listen, arg], log.into())
     };
     let founder = start(1, "--partitions=1", "127.0.0.1:0");

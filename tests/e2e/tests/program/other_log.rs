@@ -55,7 +55,8 @@ fn append(node: &Node, lines: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_does_not_follow_the_log_that_takes_the_place_of_its_own() {
     let directory = tempfile::tempdir().unwrap();
-    let (data, pool) = (directory.path().join("node"), database(directory.path()).await);
+    let data = directory.path().join("node");
+    let pool = database(directory.path()).await;
     let mut node = Node::start(&data, &["--partitions=1"]);
     append(&node, "1\n2\n3\n");
     let client = service(&node, &pool).await;

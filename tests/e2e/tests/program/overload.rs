@@ -16,7 +16,8 @@ async fn clients_take_no_file_descriptor_from_the_journal() {
         Client::connect(config.connect_timeout(Duration::from_secs(2)), NoDatabase::newest())
     };
     let client = connect().await.unwrap();
-    let (mut connected, mut refused) = (Vec::new(), Vec::new());
+    let mut connected = Vec::new();
+    let mut refused = Vec::new();
     let mut connecting = JoinSet::new();
     (0..40).for_each(|_| drop(connecting.spawn(connect())));
     while let Some(outcome) = connecting.join_next().await {

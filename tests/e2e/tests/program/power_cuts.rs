@@ -102,8 +102,10 @@ async fn a_node_keeps_its_appends_through_checkpoints_index_files_and_trims() {
     let checkpoints = format!("WALTZ_STORAGE__CHECKPOINT_EVERY={DEFAULT_SEGMENT_BYTES}");
     let place = Place { prefix: vec!["env".to_owned(), checkpoints], ..Place::default() };
     let plan = ClusterPlan { places: vec![place], ..load::plan(directory.path(), 1, 2) };
-    let (mut cluster, disks) = (LocalCluster::start(&plan).await.unwrap(), [disk]);
-    let (addresses, client) = (cluster.addresses(), connect(&cluster, TRIMMED).await);
+    let mut cluster = LocalCluster::start(&plan).await.unwrap();
+    let disks = [disk];
+    let addresses = cluster.addresses();
+    let client = connect(&cluster, TRIMMED).await;
     load::check(addresses.clone(), LOADED, async || {
         for round in rounds(2) {
             append_round(&client, round).await;
@@ -197,7 +199,8 @@ fn an_archive_keeps_what_the_node_has_trimmed() {
         drop(node);
         disk.restore_power();
     }
-    let (node, count) = (site.archiving("node"), 300 * rounds(2).end);
+    let node = site.archiving("node");
+    let count = 300 * rounds(2).end;
     site.until_whole("node", count);
     assert_eq!(log(&node, 0).len() as u64, count);
 }

@@ -165,9 +165,11 @@ fn a_page_shows_where_a_replay_differs() {
     let opened = Input::Opened { conn: ConnectionId::accepted(1), identity: None, from: None };
     machine.step(Time(2), opened, &mut Vec::new());
     let directory = tempfile::tempdir().unwrap();
-    let (path, page) = (directory.path().join("a.recording"), directory.path().join("a.html"));
+    let path = directory.path().join("a.recording");
+    let page = directory.path().join("a.html");
     std::fs::write(&path, recorder.encode(Some(&machine))).unwrap();
-    let (path, written) = (path.to_str().unwrap(), page.to_str().unwrap());
+    let path = path.to_str().unwrap();
+    let written = page.to_str().unwrap();
     let replayed = waltz(["replay", path, "--html", written]);
     assert_eq!(replayed.status.code(), Some(4), "{}", stdout(&replayed));
     assert!(stdout(&replayed).contains("\nwrote the trace to "), "{}", stdout(&replayed));

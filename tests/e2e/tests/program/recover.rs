@@ -79,7 +79,8 @@ fn the_diagnosis_names_the_step_and_only_named_nodes_are_given_up() {
 
 #[test]
 fn a_recovery_takes_from_the_archive_what_the_survivor_lacks() {
-    let (directory, site) = (tempfile::tempdir().unwrap(), Site::new());
+    let directory = tempfile::tempdir().unwrap();
+    let site = Site::new();
     let archive = format!("--archive={}", site.archive("all"));
     let flags = [&archive, "--archive-keep=1G", "--archive-lag=200ms"];
     let [first, second, third] = voters_with(directory.path(), &flags);
@@ -125,8 +126,10 @@ fn a_recovery_takes_from_the_archive_what_the_survivor_lacks() {
 
 #[test]
 fn a_single_survivor_creates_and_restores_logs_with_fewer_replicas_at_first() {
-    let (directory, site) = (tempfile::tempdir().unwrap(), Site::new());
-    let ([first, second, third], backup) = (voters(directory.path()), site.archive("backup"));
+    let directory = tempfile::tempdir().unwrap();
+    let site = Site::new();
+    let [first, second, third] = voters(directory.path());
+    let backup = site.archive("backup");
     run(&first, ["backup", "create", "--to", &backup]);
     drop((second, third));
     run(&first, ["recover", "--apply", "--lost=2,3", "--yes"]);
@@ -267,7 +270,9 @@ fn a_node_that_once_ran_alone_serves_nothing_while_its_coordinator_is_down() {
 #[test]
 fn an_append_may_name_a_mark_from_before_a_fork() {
     let site = Site::new();
-    let (old, new, archive) = (site.archiving("old"), site.plain("new"), site.archive("old"));
+    let old = site.archiving("old");
+    let new = site.plain("new");
+    let archive = site.archive("old");
     append(&old, 0, 5);
     site.until_whole("old", 5);
     run(&new, ["restore", &archive]);

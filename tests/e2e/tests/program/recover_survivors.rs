@@ -91,7 +91,8 @@ impl Outage {
     /// Flips a bit of transaction 1 in the survivor's journal, and starts the survivor.
     fn damaged_survivor(&self) -> Node {
         for path in objects(&self.site.path("node-2")) {
-            let (mut bytes, data) = (fs::read(&path).unwrap(), b"payment number 1");
+            let mut bytes = fs::read(&path).unwrap();
+            let data = b"payment number 1";
             if let Some(at) = bytes.windows(data.len()).take(16 << 20).position(|part| part == data)
             {
                 bytes[at] ^= 1;
@@ -168,7 +169,8 @@ fn a_recovery_waits_at_a_missing_object_and_can_give_up_the_rest() {
 #[test]
 fn an_archive_that_comes_back_repairs_and_completes_a_damaged_survivor() {
     let outage = Outage::new();
-    let (archive, away) = (outage.site.archive("all"), outage.site.path("away"));
+    let archive = outage.site.archive("all");
+    let away = outage.site.path("away");
     fs::rename(&archive, &away).unwrap();
     let _survivor = outage.damaged_survivor();
     outage.recover("2");

@@ -133,7 +133,9 @@ fn a_cluster_with_a_past_is_restored_to_a_point_in_time_and_so_is_its_copy() {
     append(&old, 2, 300);
     order(&old, "orders", "first");
     site.until_whole("old", 451);
-    let (restore_time, logs_then, orders_then) = (now(), logs(&old), orders(&old, "orders"));
+    let restore_time = now();
+    let logs_then = logs(&old);
+    let orders_then = orders(&old, "orders");
     let then = [0, 2].map(|partition| log(&old, partition));
     append(&old, 0, 100);
     order(&old, "orders", "second");
@@ -204,7 +206,8 @@ impl Drop for Follower {
 #[test]
 fn a_second_cluster_follows_through_restarts_and_takes_over_when_it_is_told() {
     let site = Site::new();
-    let (old, archive) = (site.archiving("old"), site.archive("old"));
+    let old = site.archiving("old");
+    let archive = site.archive("old");
     let new = Node::start(&site.path("new"), &["--partitions=1", "--http=0"]);
     append(&old, 0, 100);
     site.until_whole("old", 100);
@@ -252,12 +255,15 @@ fn a_second_cluster_follows_through_restarts_and_takes_over_when_it_is_told() {
 #[test]
 fn a_follower_takes_over_although_the_archive_is_gone() {
     let site = Site::new();
-    let (old, new, archive) = (site.archiving("old"), site.plain("new"), site.archive("old"));
+    let old = site.archiving("old");
+    let new = site.plain("new");
+    let archive = site.archive("old");
     let take_over = || new.run(["restore", "--take-over", "--without-archive"]);
     assert_fails(&take_over(), 1, "not a copy of an archive");
     append(&old, 0, 100);
     site.until_whole("old", 100);
-    let (_follower, former) = (Follower::start(&new, &archive), identity(&archive));
+    let _follower = Follower::start(&new, &archive);
+    let former = identity(&archive);
     wait_until(|| log(&new, 0).len() == 100, "it has followed");
     drop(old);
     fs::remove_dir_all(&archive).unwrap();
@@ -269,7 +275,8 @@ fn a_follower_takes_over_although_the_archive_is_gone() {
 #[test]
 fn a_backup_of_everything_is_restored_whole_or_says_what_it_lacks() {
     let site = Site::new();
-    let (old, folder) = (site.plain("old"), site.path("backup").display().to_string());
+    let old = site.plain("old");
+    let folder = site.path("backup").display().to_string();
     append(&old, 0, 100);
     done(old.run(["admin", "partition", "trim", "--partition=0", "--to=99", "--yes"]));
     done(old.run(["admin", "log", "create", "orders", "--partitions=2"]));
@@ -298,7 +305,8 @@ fn a_backup_of_everything_is_restored_whole_or_says_what_it_lacks() {
 #[test]
 fn a_deleted_log_is_restored_until_it_is_pruned_after_its_time_of_grace() {
     let site = Site::new();
-    let (old, archive) = (site.archiving("old"), site.archive("old"));
+    let old = site.archiving("old");
+    let archive = site.archive("old");
     for name in ["orders", "drafts"] {
         done(old.run(["admin", "log", "create", name, "--partitions=2"]));
         order(&old, name, name);
@@ -324,7 +332,8 @@ fn a_deleted_log_is_restored_until_it_is_pruned_after_its_time_of_grace() {
 #[test]
 fn a_prune_removes_objects_that_a_compaction_stored_again_after_their_log_expired() {
     let site = Site::new();
-    let (node, archive) = (site.archiving("old"), site.archive("old"));
+    let node = site.archiving("old");
+    let archive = site.archive("old");
     for name in ["orders", "drafts"] {
         done(node.run(["admin", "log", "create", name, "--partitions=2"]));
         order(&node, name, name);
@@ -357,7 +366,8 @@ fn a_prune_removes_objects_that_a_compaction_stored_again_after_their_log_expire
 #[test]
 fn a_log_that_needs_no_archive_is_trimmed_without_it_and_comes_back_empty() {
     let site = Site::new();
-    let (old, archive) = (site.archiving("old"), site.archive("old"));
+    let old = site.archiving("old");
+    let archive = site.archive("old");
     done(old.run(["admin", "log", "create", "orders", "--partitions=2"]));
     order(&old, "orders", "archived");
     site.until_whole("old", 1);
@@ -390,10 +400,12 @@ fn a_log_is_deleted_only_once_the_archive_has_its_transactions() {
     order(&old, "orders", "first");
     site.until_whole("old", 1);
 
-    let (archive, away) = (site.archive("old"), site.path("away"));
+    let archive = site.archive("old");
+    let away = site.path("away");
     fs::rename(&archive, &away).unwrap();
     order(&old, "orders", "second");
-    let (before_deletion, expected) = (now(), orders(&old, "orders"));
+    let before_deletion = now();
+    let expected = orders(&old, "orders");
     let refused = old.run(["admin", "log", "delete", "orders", "--yes", "--archive-timeout=200ms"]);
     assert_fails(&refused, 1, "the archive lacks 1 transactions of partition 1");
 

@@ -26,7 +26,8 @@ async fn the_cluster_refuses_a_leftover_follower_after_a_takeover() {
             let config = ClientConfig::new([node.address.clone()]).partitions(Partitions::none());
             Client::connect(config.log(logs), NoDatabase::newest()).await.unwrap()
         };
-        let (mut follower, step) = (connect().await, CopyStep::Begin { archive: ArchiveId(1) });
+        let mut follower = connect().await;
+        let step = CopyStep::Begin { archive: ArchiveId(1) };
         follower.operate(OperatorRequest::Copy { step }).await.unwrap();
         done(node.run(["restore", "--take-over", "--without-archive"]));
         done(node.run(["admin", "log", "create", "orders", "--partitions=2"]));
@@ -49,7 +50,9 @@ fn held(node: &Node) -> Vec<Value> {
 #[test]
 fn a_follower_and_a_takeover_suspend_retention() {
     let site = Site::new();
-    let (old, new, archive) = (site.archiving("old"), site.plain("new"), site.archive("old"));
+    let old = site.archiving("old");
+    let new = site.plain("new");
+    let archive = site.archive("old");
     site.until_whole("old", 0);
     let _follower = Follower::start(&new, &archive);
     done(old.run(["admin", "log", "create", "orders", "--partitions=2", "--retain-age=1ms"]));
@@ -65,7 +68,9 @@ fn a_follower_and_a_takeover_suspend_retention() {
 #[test]
 fn a_log_that_is_excluded_from_archiving_does_not_stop_a_takeover() {
     let site = Site::new();
-    let (old, new, archive) = (site.archiving("old"), site.plain("new"), site.archive("old"));
+    let old = site.archiving("old");
+    let new = site.plain("new");
+    let archive = site.archive("old");
     done(old.run(["admin", "log", "create", "drafts", "--partitions=2"]));
     order(&old, "drafts", "first");
     site.until_whole("old", 1);
@@ -82,7 +87,9 @@ fn a_log_that_is_excluded_from_archiving_does_not_stop_a_takeover() {
 #[test]
 fn a_quota_does_not_stop_a_copy_and_applies_after_the_takeover() {
     let site = Site::new();
-    let (old, new, archive) = (site.archiving("old"), site.plain("new"), site.archive("old"));
+    let old = site.archiving("old");
+    let new = site.plain("new");
+    let archive = site.archive("old");
     let line = format!("{}\n", "x".repeat(400 << 10));
     let write =
         |node: &Node| node.run_with_input(["append", "--log=blobs", "--partition=0", "-"], &line);
@@ -105,7 +112,8 @@ fn a_quota_does_not_stop_a_copy_and_applies_after_the_takeover() {
 #[test]
 fn consumer_marks_are_recorded_as_they_move() {
     let site = Site::new();
-    let (old, archive) = (site.archiving("old"), site.archive("old"));
+    let old = site.archiving("old");
+    let archive = site.archive("old");
     done(old.run(["consumer", "set", "--partition=0", "--name=audit", "--applied=none"]));
     append(&old, 0, 10);
     site.until_whole("old", 10);
@@ -130,8 +138,8 @@ fn consumer_marks_are_recorded_as_they_move() {
 #[test]
 fn a_lost_newest_object_costs_only_its_own_transactions() {
     let site = Site::new();
-    let (old, archive) =
-        (site.archiving_with("old", &["--archive-batch-for=0s"]), site.archive("old"));
+    let old = site.archiving_with("old", &["--archive-batch-for=0s"]);
+    let archive = site.archive("old");
     append(&old, 0, 100);
     site.until_whole("old", 100);
     append(&old, 0, 1);
@@ -150,7 +158,8 @@ fn a_lost_newest_object_costs_only_its_own_transactions() {
 #[test]
 fn a_restore_names_the_log_that_held_its_restore_point_back() {
     let site = Site::new();
-    let (old, archive) = (site.archiving("old"), site.archive("old"));
+    let old = site.archiving("old");
+    let archive = site.archive("old");
     site.until_whole("old", 0);
     let coordinator = format!("--coordinator={}", old.address);
     let other = Node::start(&site.path("other"), &["--node=2", "--roles=storage", &coordinator]);

@@ -9,7 +9,8 @@ use super::support::{assert_fails, json_lines, stdout, waltz};
 #[test]
 fn a_deleted_log_comes_back_with_its_settings_and_consumers_and_old_marks_stay_valid() {
     let site = Site::new();
-    let (node, archive) = (site.archiving("node"), site.archive("node"));
+    let node = site.archiving("node");
+    let archive = site.archive("node");
     done(node.run(["admin", "log", "create", "orders", "--partitions=2", "--retain-age=30d"]));
     order(&node, "orders", "first");
     done(node.run([
@@ -22,7 +23,8 @@ fn a_deleted_log_comes_back_with_its_settings_and_consumers_and_old_marks_stay_v
     ]));
     order(&node, "orders", "second");
     site.until_whole("node", 2);
-    let (restore, original) = (["restore", &archive, "--log=orders"], identity(&archive));
+    let restore = ["restore", &archive, "--log=orders"];
+    let original = identity(&archive);
     assert_fails(&node.run(restore), 1, "the cluster has a log orders");
     assert_fails(&node.run(["restore", &archive, "--log=order"]), 1, "has no log order;");
 
@@ -74,10 +76,12 @@ fn a_deleted_log_comes_back_with_its_settings_and_consumers_and_old_marks_stay_v
 #[test]
 fn an_earlier_state_stands_beside_its_log_and_pruning_it_spares_that_log() {
     let site = Site::new();
-    let (node, archive) = (site.archiving("node"), site.archive("node"));
+    let node = site.archiving("node");
+    let archive = site.archive("node");
     append(&node, 0, 10);
     site.until_whole("node", 10);
-    let (before, good) = (now(), log(&node, 0));
+    let before = now();
+    let good = log(&node, 0);
     append(&node, 0, 5);
     site.until_whole("node", 15);
     assert_fails(&node.run(["restore", &archive, "--log=default"]), 1, "under another name");
@@ -99,7 +103,8 @@ fn an_earlier_state_stands_beside_its_log_and_pruning_it_spares_that_log() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partly_restored_log_takes_no_appends_and_can_only_be_deleted() {
     let site = Site::new();
-    let (node, name) = (site.archiving("node"), "restoring~x");
+    let node = site.archiving("node");
+    let name = "restoring~x";
     append(&node, 0, 1);
     let client =
         Client::connect(ClientConfig::new([&node.address]), NoDatabase::newest()).await.unwrap();

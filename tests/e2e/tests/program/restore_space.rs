@@ -24,9 +24,11 @@ async fn connect(node: &Node) -> Client {
 
 /// Backs up a log `orders` with this many transactions, and a consumer at this mark. Returns the backup's folder.
 async fn back_up(site: &Site, transactions: u64, applied: &str) -> String {
-    let (node, backup) = (site.plain("old"), site.path("backup").display().to_string());
+    let node = site.plain("old");
+    let backup = site.path("backup").display().to_string();
     done(node.run(["admin", "log", "create", "orders", "--partitions=1"]));
-    let (client, record) = (connect(&node).await, AppendRequest::new(vec![7; RECORD_BYTES]));
+    let client = connect(&node).await;
+    let record = AppendRequest::new(vec![7; RECORD_BYTES]);
     let group = (1..GROUP).fold(record.clone(), |group, _| group.followed_by(record.clone()));
     for _ in 0..transactions / GROUP {
         client.append(P, group.clone()).await.unwrap();
@@ -85,8 +87,8 @@ fn assert_no_copy_is_left(node: &Node) {
 async fn a_restore_trims_what_its_target_has_archived_and_no_consumer_needs() {
     let site = Site::new();
     let backup = back_up(&site, 300, "289").await;
-    let (cluster, beside) =
-        (target(&site, "cluster", QUOTA, true), target(&site, "beside", QUOTA, true));
+    let cluster = target(&site, "cluster", QUOTA, true);
+    let beside = target(&site, "beside", QUOTA, true);
     done(cluster.run(["restore", &backup]));
     done(beside.run(["restore", &backup, "--log=orders"]));
     for node in [cluster, beside] {
@@ -118,8 +120,8 @@ async fn a_log_that_is_larger_than_the_disk_leaves_room_for_other_logs() {
         return;
     }
     let backup = back_up(&site, 3600, "3590").await;
-    let (plain, archiving) =
-        (target(&site, "plain", "", false), target(&site, "archiving", "", true));
+    let plain = target(&site, "plain", "", false);
+    let archiving = target(&site, "archiving", "", true);
 
     assert_fails(
         &plain.run(["restore", &backup, "--log=orders"]),

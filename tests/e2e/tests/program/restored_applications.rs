@@ -70,8 +70,11 @@ async fn holds_come_back_from_the_log_although_no_service_runs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_log_refuses_a_key_store_that_has_missed_a_trimmed_erasure() {
     let site = Site::new();
-    let (old, new, backup) = (site.plain("old"), site.plain("new"), site.path("backup"));
-    let (client, keys) = (connect(&old, "default").await, Keys::default());
+    let old = site.plain("old");
+    let new = site.plain("new");
+    let backup = site.path("backup");
+    let client = connect(&old, "default").await;
+    let keys = Keys::default();
     let vault = client.vault(keys.clone());
     let erased = vault.encrypt("c17", "17@example.com").await.unwrap();
     let kept = vault.encrypt("c18", "18@example.com").await.unwrap();
@@ -100,7 +103,9 @@ async fn a_restored_log_refuses_a_key_store_that_has_missed_a_trimmed_erasure() 
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_logs_keep_their_scopes_and_one_that_has_lost_its_origin_is_refused() {
     let site = Site::new();
-    let (old, new, backup) = (site.plain("old"), site.plain("new"), site.path("backup"));
+    let old = site.plain("old");
+    let new = site.plain("new");
+    let backup = site.path("backup");
     done(old.run(["admin", "log", "create", "shop", "--partitions=1"]));
     let keys = Keys::default();
     let vault = async |node: &Node, log: &str| connect(node, log).await.vault(keys.clone());
@@ -142,7 +147,8 @@ async fn a_key_store_without_its_position_is_refused_if_it_may_have_missed_an_er
         ]));
         wait_until(|| bounds(&node, 0).0 == to + 1, "it is trimmed");
     };
-    let (client, keys) = (connect(&node, "default").await, Keys::default());
+    let client = connect(&node, "default").await;
+    let keys = Keys::default();
     let vault = client.vault(keys.clone());
     append(&node, 0, 2);
     trim(0);
@@ -186,8 +192,8 @@ async fn count(node: &Node, log: &str) -> i64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_points_of_an_unconfirmed_log_have_its_holds() {
     let site = Site::new();
-    let (node, archive) =
-        (site.archiving_with("node", &["--archive-batch-for=0s"]), site.archive("node"));
+    let node = site.archiving_with("node", &["--archive-batch-for=0s"]);
+    let archive = site.archive("node");
     add_five(&connect(&node, "default").await).await;
     site.until_whole("node", 2);
     append(&node, 0, 200);
@@ -232,8 +238,9 @@ async fn node_with_archived_entity(site: &Site) -> Node {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_of_an_unconfirmed_log_has_the_holds_that_only_its_archive_shows() {
     let site = Site::new();
-    let (node, new, backup) =
-        (node_with_archived_entity(&site).await, site.plain("new"), site.path("backup"));
+    let node = node_with_archived_entity(&site).await;
+    let new = site.plain("new");
+    let backup = site.path("backup");
     lose_the_metadata(&node);
     done(node.run(["backup", "create", "--to", backup.to_str().unwrap()]));
     done(new.run(["restore", backup.to_str().unwrap()]));
@@ -243,7 +250,8 @@ async fn a_backup_of_an_unconfirmed_log_has_the_holds_that_only_its_archive_show
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_indexes_the_archive_of_a_command_once_it_has_had_to_scan_it() {
     let site = Site::new();
-    let (node, archive) = (node_with_archived_entity(&site).await, site.archive("node"));
+    let node = node_with_archived_entity(&site).await;
+    let archive = site.archive("node");
     assert_eq!(count(&node, "shop").await, 5);
     wait_until(|| Path::new(&archive).join("index").exists(), "the archive gets an index");
     assert_eq!(count(&node, "shop").await, 5);

@@ -22,7 +22,8 @@ fn branches() -> impl Iterator<Item = PartitionId> {
 
 /// A service of the bank with an empty database, and all that is committed applied to it.
 async fn service(addresses: Vec<String>) -> (Client, Purses) {
-    let (purses, minute) = (Purses::default(), Duration::from_secs(60));
+    let purses = Purses::default();
+    let minute = Duration::from_secs(60);
     let config = ClientConfig::new(addresses).mount_timeout(minute).request_timeout(minute);
     let client = Client::connect(config, purses.clone()).await.unwrap();
     while client.mounted().len() < BRANCHES as usize {
@@ -64,7 +65,8 @@ async fn round(client: &Client, purses: &Purses, round: u32) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_money_is_lost_or_made_at_any_restore_point_once_the_carriers_have_run() {
-    let (site, directory) = (Site::new(), tempfile::tempdir().unwrap());
+    let site = Site::new();
+    let directory = tempfile::tempdir().unwrap();
     let archive = site.archive("bank");
     let arguments = [&format!("--archive={archive}"), "--archive-keep=4K", "--archive-lag=400ms"];
     let arguments = arguments.map(str::to_owned).into();
@@ -91,7 +93,8 @@ async fn no_money_is_lost_or_made_at_any_restore_point_once_the_carriers_have_ru
     site.until_whole("bank", u64::from(2 * ROUNDS * BRANCHES));
     drop((client, cluster));
 
-    let (mut random, mut on_their_way) = (Random::new(39), 0);
+    let mut random = Random::new(39);
+    let mut on_their_way = 0;
     for _ in 0..RESTORES {
         let (began, took) = rounds[random.bits() as usize % (rounds.len() - 1)];
         let restore_time =

@@ -65,14 +65,17 @@ fn wait_for_line(log: &Path, text: &str) {
 
 #[test]
 fn a_running_node_writes_no_secret_and_its_recording_replays() {
-    let (given, written) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let given = tempfile::tempdir().unwrap();
+    let written = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
         fs::write(given.path().join(name), text).unwrap();
         given.path().join(name).display().to_string()
     };
-    let (valid, unknown) = (token(1), token(2));
+    let valid = token(1);
+    let unknown = token(2);
     let tokens = file("tokens", &format!("admin {}\n", TokenHash::of(&valid)));
-    let (log, recordings) = (written.path().join("log"), written.path().join("recordings"));
+    let log = written.path().join("log");
+    let recordings = written.path().join("recordings");
     let node = Node::start_logging(
         &written.path().join("data"),
         &[
@@ -91,7 +94,8 @@ fn a_running_node_writes_no_secret_and_its_recording_replays() {
         let flag = format!("--token-file={}", file("token", token));
         let append = ["append", "--partition=0", "--data=text", "--timeout=60s", &server, &flag];
         assert_eq!(run(&trace, &append).status.code(), Some(code));
-        let (bearer, cookie) = (format!("Bearer {token}"), format!("waltz-token={token}"));
+        let bearer = format!("Bearer {token}");
+        let cookie = format!("waltz-token={token}");
         for header in [("Authorization", bearer.as_str()), ("Cookie", cookie.as_str())] {
             let answer = ask(node.http.as_ref().unwrap(), "GET /v1/status", &[header], b"");
             assert_eq!(answer.status, status);
@@ -119,9 +123,11 @@ fn a_running_node_writes_no_secret_and_its_recording_replays() {
 
 #[test]
 fn keys_in_an_archive_url_or_endpoint_are_never_shown() {
-    let (directory, store) = (tempfile::tempdir().unwrap(), S3Server::start().unwrap());
+    let directory = tempfile::tempdir().unwrap();
+    let store = S3Server::start().unwrap();
     store.create_bucket("backups").unwrap();
-    let (variables, log) = (variables(&store), directory.path().join("log"));
+    let variables = variables(&store);
+    let log = directory.path().join("log");
     let archive = format!("--archive={ARCHIVE}");
     let node = Node::start_in(
         &variables,
@@ -155,7 +161,8 @@ fn keys_in_an_archive_url_or_endpoint_are_never_shown() {
 
 #[test]
 fn errors_and_help_do_not_quote_a_misplaced_secret() {
-    let (authority, token) = (Authority::new("ours"), token(1));
+    let authority = Authority::new("ours");
+    let token = token(1);
     let check = |text: String, expected: &str| {
         let path = authority.path().join("waltz.toml");
         fs::write(&path, text).unwrap();

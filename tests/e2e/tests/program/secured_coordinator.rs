@@ -8,7 +8,8 @@ use crate::security::Authority;
 use crate::support::{Node, stdout};
 
 fn a_node_serves_on_a_coordinator_that_asks_for_everything(kind: CoordinatorKind) {
-    let (ours, directory) = (Authority::new("ours"), tempfile::tempdir().unwrap());
+    let ours = Authority::new("ours");
+    let directory = tempfile::tempdir().unwrap();
     let at = |name: &str| -> PathBuf { ours.path().join(name) };
     for name in ["server", "node"] {
         // Where the files are is known.

@@ -40,7 +40,8 @@ impl Authority {
         let at = |extension| self.path().join(format!("{name}.{extension}"));
         std::fs::write(at("pem"), certificate.pem()).unwrap();
         std::fs::write(at("key"), key.serialize_pem()).unwrap();
-        let (certificate, key) = (at("pem"), at("key"));
+        let certificate = at("pem");
+        let key = at("key");
         let mut flags = vec![self.trust()];
         flags.push(format!("--tls-cert={}", certificate.display()));
         flags.push(format!("--tls-key={}", key.display()));
@@ -75,7 +76,8 @@ const TRIM: [&str; 6] = ["admin", "partition", "trim", "--partition=0", "--to=0"
 
 #[tokio::test]
 async fn everyone_may_do_what_their_role_allows_and_no_more() {
-    let (ours, directory) = (Authority::new("ours"), tempfile::tempdir().unwrap());
+    let ours = Authority::new("ours");
+    let directory = tempfile::tempdir().unwrap();
     let mut arguments = ours.flags("node");
     for role in ["node", "admin", "writer", "reader"] {
         arguments.push(format!("--allow-{role}={role}"));
@@ -84,7 +86,9 @@ async fn everyone_may_do_what_their_role_allows_and_no_more() {
         ClusterPlan { partitions: 1, arguments, ..ClusterPlan::new(WALTZ, directory.path()) };
     let mut cluster = LocalCluster::start(&plan).await.unwrap();
     let address = cluster.addresses().remove(1);
-    let (reader, writer, admin) = (ours.flags("reader"), ours.flags("writer"), ours.flags("admin"));
+    let reader = ours.flags("reader");
+    let writer = ours.flags("writer");
+    let admin = ours.flags("admin");
 
     let denied = run(&address, &reader, &APPEND);
     assert_eq!(denied.status.code(), Some(5));
@@ -108,7 +112,8 @@ async fn everyone_may_do_what_their_role_allows_and_no_more() {
 
 #[test]
 fn who_is_not_of_the_authority_is_turned_away_with_a_reason() {
-    let (ours, other) = (Authority::new("ours"), Authority::new("other"));
+    let ours = Authority::new("ours");
+    let other = Authority::new("other");
     let directory = tempfile::tempdir().unwrap();
     let mut flags = ours.flags("node");
     flags.push("--allow-writer=writer".to_owned());
@@ -138,7 +143,8 @@ fn who_is_not_of_the_authority_is_turned_away_with_a_reason() {
 fn a_token_stands_for_a_certificate() {
     let ours = Authority::new("ours");
     let made = json_lines(&waltz(["token", "writer", "--json"])).remove(0);
-    let (token, line) = (made["token"].as_str().unwrap(), made["line"].as_str().unwrap());
+    let token = made["token"].as_str().unwrap();
+    let line = made["line"].as_str().unwrap();
     let at = |name: &str| ours.path().join(name);
     // As Notepad saves them.
     std::fs::write(at("tokens"), format!("\u{feff}{line} # of a test\r\n")).unwrap();
@@ -160,7 +166,8 @@ fn a_token_stands_for_a_certificate() {
 
 #[test]
 fn certificates_change_while_appends_run() {
-    let (ours, next) = (Authority::new("ours"), Authority::new("next"));
+    let ours = Authority::new("ours");
+    let next = Authority::new("next");
     let mut flags = ours.flags("node");
     flags.push("--allow-writer=writer".to_owned());
     let flags: Vec<_> = flags.iter().map(String::as_str).collect();

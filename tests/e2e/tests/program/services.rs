@@ -70,7 +70,8 @@ async fn follow(client: &Client, log: &str, marks: Marks, database: &Database) -
 
 /// Appends and reads until the storm is over; what the service has of its neighbour's log.
 async fn serve(service: usize, client: Client, until: Instant) -> Database {
-    let (others, mut marks) = (Database::default(), Marks::default());
+    let others = Database::default();
+    let mut marks = Marks::default();
     for number in 0.. {
         if Instant::now() >= until {
             break;
@@ -139,7 +140,8 @@ async fn ten_services_keep_their_logs_apart_while_nodes_are_killed() {
         replays.push(replay);
     }
     for (service, others) in neighbours.iter().enumerate() {
-        let (read, whole) = (others.records(), &replays[(service + 1) % SERVICES]);
+        let read = others.records();
+        let whole = &replays[(service + 1) % SERVICES];
         assert!(!read.is_empty() && read.iter().all(|(at, text)| whole.get(at) == Some(text)));
     }
     cluster.stop(TIMEOUT).await.unwrap();

@@ -81,13 +81,15 @@ fn grow(node: &Node, flags: &[&str], count: &mut usize) {
 }
 
 fn start(data: &Path, shards: u32) -> Node {
-    let (partitions, shards) = (format!("--partitions={PARTITIONS}"), format!("--shards={shards}"));
+    let partitions = format!("--partitions={PARTITIONS}");
+    let shards = format!("--shards={shards}");
     Node::start(data, &[&partitions, &shards, HEALTH])
 }
 
 #[test]
 fn one_port_leads_to_all_shards_and_what_they_keep_survives_a_kill() {
-    let (data, mut count) = (tempfile::tempdir().unwrap(), 0);
+    let data = tempfile::tempdir().unwrap();
+    let mut count = 0;
     for _ in 0..3 {
         let mut node = start(data.path(), 2);
         wait_for(&node.address, |places| is_spread(places, &[(1, 2), (1001, 2)]));
@@ -104,7 +106,8 @@ fn one_port_leads_to_all_shards_and_what_they_keep_survives_a_kill() {
 
 #[test]
 fn shards_come_and_go_and_nothing_is_lost() {
-    let (data, mut count) = (tempfile::tempdir().unwrap(), 0);
+    let data = tempfile::tempdir().unwrap();
+    let mut count = 0;
     let starts: [(u32, &[(u64, usize)]); 6] = [
         (1, &[(1, 4)]),
         (2, &[(1, 2), (1001, 2)]),
@@ -133,8 +136,11 @@ fn shards_come_and_go_and_nothing_is_lost() {
 
 #[test]
 fn shards_are_reached_over_tls() {
-    let (ours, data, mut count) = (Authority::new("ours"), tempfile::tempdir().unwrap(), 0);
-    let (flags, writer) = (ours.flags("node"), ours.flags("writer"));
+    let ours = Authority::new("ours");
+    let data = tempfile::tempdir().unwrap();
+    let mut count = 0;
+    let flags = ours.flags("node");
+    let writer = ours.flags("writer");
     let mut flags: Vec<&str> = flags.iter().map(String::as_str).collect();
     let client: Vec<&str> = writer.iter().map(String::as_str).collect();
     flags.extend(["--partitions=4", "--shards=2", "--allow-node=node", "--allow-writer=writer"]);

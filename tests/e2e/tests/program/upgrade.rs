@@ -107,8 +107,8 @@ fn the_command_changes_nothing_while_a_node_is_pinned_or_away() {
 fn the_archive_and_the_backup_of_0_1_1_restore_and_batches_wait_for_the_upgrade() {
     let site = site_of("6456851f");
     for kind in ["archive", "backup"] {
-        let (node, folder) =
-            (site.plain(kind), sample(&format!("6456851f/{kind}")).display().to_string());
+        let node = site.plain(kind);
+        let folder = sample(&format!("6456851f/{kind}")).display().to_string();
         done(waltz(["archive", "verify", &folder]));
         done(node.run(["restore", &folder]));
         done(node.run(["restore", &folder, "--log=orders", "--as=again"]));

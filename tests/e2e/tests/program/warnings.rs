@@ -13,7 +13,8 @@ fn warnings<const N: usize>(node: &Node, args: [&str; N]) -> String {
 
 #[test]
 fn a_trim_names_the_archive_and_the_consumer_that_it_overtakes() {
-    let (data, archive) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let data = tempfile::tempdir().unwrap();
+    let archive = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), &["--partitions=1"]);
     append(&node, 0, 3);
     done(node.run(["archive", "follow", archive.path().to_str().unwrap(), "--once"]));
@@ -30,7 +31,8 @@ fn a_trim_names_the_archive_and_the_consumer_that_it_overtakes() {
 #[test]
 fn a_node_warns_of_retention_without_an_archive() {
     let directory = tempfile::tempdir().unwrap();
-    let (data, log) = (directory.path().join("data"), directory.path().join("log"));
+    let data = directory.path().join("data");
+    let log = directory.path().join("log");
     let _node =
         Node::start_in(&[], &data, &["--trim-consumed"], File::create(&log).unwrap().into());
     for text in ["retention is on without --archive", "even a rebuild"] {

@@ -46,7 +46,8 @@ pub(crate) async fn measure(
     ensure!(cluster.victim_has_its_role().await?, "the coordinator moved before the fault");
     let fault = cluster.inject()?;
     let start = Instant::now();
-    let (recovered, end) = (start + RECOVERY, start + RECOVERY + hold);
+    let recovered = start + RECOVERY;
+    let end = start + RECOVERY + hold;
     let moves = async {
         sleep_until(recovered).await;
         let before = cluster.generations().await?;

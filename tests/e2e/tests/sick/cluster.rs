@@ -68,8 +68,11 @@ impl Cluster {
             http: true,
             ..ClusterPlan::new(program, &directory)
         };
-        let (mut firewall, mut disk) = (None, None);
-        let (mut nodes, mut addresses, mut health_ports) = (Vec::new(), Vec::new(), Vec::new());
+        let mut firewall = None;
+        let mut disk = None;
+        let mut nodes = Vec::new();
+        let mut addresses = Vec::new();
+        let mut health_ports = Vec::new();
         for number in 1..=plan.nodes {
             let mut node = NodeProcess::new(&plan, number, addresses.first().cloned())?;
             let mut address = node.listens_on().to_owned();

@@ -69,8 +69,10 @@ impl Load {
                 .await;
         });
         for index in 0..PARTITIONS as usize {
-            let (client, partition) = (client.clone(), PartitionId(index as u32));
-            let (appends, reads) = (load.appends[index].clone(), load.reads[index].clone());
+            let client = client.clone();
+            let partition = PartitionId(index as u32);
+            let appends = load.appends[index].clone();
+            let reads = load.reads[index].clone();
             load.tasks.spawn(async move {
                 let append = || async {
                     if client.append(partition, AppendRequest::new(&RECORD[..])).await.is_ok() {

@@ -123,7 +123,8 @@ async fn measure(clusters: &[Cluster], directory: &Path, hold: Duration) -> anyh
         benchmark::measure(cluster, &prometheus, hold).await
     };
     let outcomes = join_all((0u32..).zip(clusters).map(measure)).await;
-    let (mut table, mut failures) = (Table::new(benchmark::COLUMNS), Vec::new());
+    let mut table = Table::new(benchmark::COLUMNS);
+    let mut failures = Vec::new();
     for (cluster, outcome) in clusters.iter().zip(outcomes) {
         let misses = match outcome {
             Ok(outcome) => {

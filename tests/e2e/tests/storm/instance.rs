@@ -26,7 +26,8 @@ pub(crate) struct InstanceArgs {
 
 /// A transaction does not fit its database: nothing can go on.
 pub(crate) fn give_up(transaction: &Transaction, error: &CallbackError) {
-    let (partition, id) = (transaction.partition(), transaction.id());
+    let partition = transaction.partition();
+    let id = transaction.id();
     tracing::error!("{partition} {id} can't be applied: {error}");
     std::process::exit(BROKEN);
 }

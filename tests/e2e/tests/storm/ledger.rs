@@ -76,9 +76,11 @@ macro_rules! ledger {
                 transaction: &Transaction,
                 connection: &mut Connection<'_, $database>,
             ) -> Result<(), CallbackError> {
-                let (partition, id) = (transaction.partition(), transaction.id().0 as i64);
+                let partition = transaction.partition();
+                let id = transaction.id().0 as i64;
                 let Step { counter, value, .. } = step_of(transaction).await?;
-                let (counter, value) = (number(partition, counter), value as i64);
+                let counter = number(partition, counter);
+                let value = value as i64;
                 let row = connection.fetch_one(sqlx::query($read).bind(counter)).await?;
                 let before: i64 = row.try_get(0)?;
                 if value != before + 1 {

@@ -130,7 +130,8 @@ async fn weather<B: Book>(
     arguments: &Arguments,
 ) -> anyhow::Result<()> {
     book.create().await?;
-    let (began, wanted) = (Instant::now(), arguments.transactions);
+    let began = Instant::now();
+    let wanted = arguments.transactions;
     let mut parts = start()?;
     let mut bounces = Bounces::new(arguments.seed, arguments.kill_every, parts.count(), 1);
     // The database's part follows the nodes. While it is down, a query would block this loop, which has to restart it,
@@ -152,7 +153,8 @@ async fn weather<B: Book>(
     if applied < wanted {
         bail!("{applied} transactions were applied of {wanted}");
     }
-    let (seconds, kills): (_, u64) = (took.as_secs_f64(), bounces.counts().iter().sum());
+    let seconds = took.as_secs_f64();
+    let kills: u64 = bounces.counts().iter().sum();
     let rate = applied as f64 / seconds;
     #[expect(clippy::print_stdout, reason = "tests without a harness say themselves how they went")]
     {

@@ -20,15 +20,18 @@ pub(crate) async fn check<B: Book>(
 ) -> anyhow::Result<i64> {
     let config = ClientConfig::new(servers).partitions(Partitions::none());
     let client = Client::connect(config, NoDatabase::newest()).await?;
-    let (ledger, mut applied) = (Ledger::new(0), 0);
+    let ledger = Ledger::new(0);
+    let mut applied = 0;
     for partition in (0..PARTITIONS).map(PartitionId) {
-        let (mut notes, mut end) = (VecDeque::new(), Mark::NONE);
+        let mut notes = VecDeque::new();
+        let mut end = Mark::NONE;
         let compare = async |transaction: &waltz_client::Transaction| {
             let id = transaction.id();
             if notes.is_empty() {
                 notes.extend(book.notes(partition, Mark::before(id), PAGE).await?);
             }
-            let (note, expected) = (notes.pop_front(), note_of(transaction).await);
+            let note = notes.pop_front();
+            let expected = note_of(transaction).await;
             let expected = expected.map_err(anyhow::Error::from_boxed)?;
             ensure!(
                 note == Some((id, expected)),

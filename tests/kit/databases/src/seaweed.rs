@@ -60,7 +60,8 @@ impl Seaweed {
                 ports.push(port);
             }
         }
-        let (account, ready) = (Account::own_account(), "Start Seaweed S3 API Server");
+        let account = Account::own_account();
+        let ready = "Start Seaweed S3 API Server";
         let process = ServerProcess::start(&program, &arguments, account, ready, Signal::KILL)?;
         make_bucket(ports[2].number(), bucket).map_err(ServerError::system("make a bucket"))?;
         let variables = [
@@ -90,8 +91,8 @@ impl Seaweed {
 
 /// A bucket is a folder of the store's file server, which asks for no signature.
 fn make_bucket(filer: u16, bucket: &str) -> std::io::Result<()> {
-    let (mut connection, mut answer) =
-        (TcpStream::connect((Ipv4Addr::LOCALHOST, filer))?, String::new());
+    let mut connection = TcpStream::connect((Ipv4Addr::LOCALHOST, filer))?;
+    let mut answer = String::new();
     write!(connection, "POST /buckets/{bucket}/ HTTP/1.0\r\nContent-Length: 0\r\n\r\n")?;
     connection.read_to_string(&mut answer)?;
     if answer.contains(" 201 ") { Ok(()) } else { Err(std::io::Error::other(answer)) }

@@ -59,7 +59,8 @@ impl S3Server {
     /// When the system refuses a directory, a port or a thread.
     pub fn start() -> io::Result<Self> {
         let port = Held::new(IpAddr::V4(Ipv4Addr::LOCALHOST))?;
-        let (root, quirks) = (tempfile::tempdir()?, SharedQuirks::default());
+        let root = tempfile::tempdir()?;
+        let quirks = SharedQuirks::default();
         let mut server = Self { running: None, root, port, quirks };
         server.restart()?;
         Ok(server)

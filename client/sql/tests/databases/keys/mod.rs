@@ -18,7 +18,8 @@ where
     SqlKeyStore<DB>: KeyStore,
     for<'c> &'c sqlx::Pool<DB>: sqlx::Executor<'c, Database = DB>,
 {
-    let (books, node) = (Books::<DB>::new().await, TestNode::start(2));
+    let books = Books::<DB>::new().await;
+    let node = TestNode::start(2);
     let client = Client::connect(node.config(), NoDatabase::newest()).await.unwrap();
     let vault = client.vault(SqlKeyStore::<DB>::open(books.pool.clone()).await.unwrap());
     let secrets =

@@ -134,7 +134,8 @@ async fn callers_get_their_own_keys_behind_pgbouncer_in_transaction_mode() {
     let url = place.server.url(&place.name).replace(":5432/", &format!(":{PORT}/"));
     let store = SqlKeyStore::open(PgPool::connect(&url).await.unwrap()).await.unwrap();
     join_all((0..100).map(async |number| {
-        let (name, key) = (format!("it's \\ $1 {number}"), format!("key {number}"));
+        let name = format!("it's \\ $1 {number}");
+        let key = format!("key {number}");
         store.insert_entries(&[(name.clone(), key.clone())]).await.unwrap();
         assert_eq!(value(&store, &name).await, key);
         store.update(&name, "erased").await.unwrap();
@@ -149,7 +150,8 @@ async fn silent_connections_are_replaced() {
     let place = Postgres::place().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = place.server.url_at(listener.local_addr().unwrap().port(), &place.name);
-    let (silence, socket) = (watch::Sender::new(()), place.server.socket());
+    let silence = watch::Sender::new(());
+    let socket = place.server.socket();
     let signals = silence.clone();
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {

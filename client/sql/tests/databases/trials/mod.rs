@@ -40,7 +40,8 @@ async fn decisions_see_each_other_and_fail_alone<DB: TestDatabase>() {
         ("COMMIT", "", "COMMIT is refused"),
         ("SELECT missing FROM accounts", "", "missing"),
     ];
-    let (mut good, mut bad) = (Vec::new(), Vec::new());
+    let mut good = Vec::new();
+    let mut bad = Vec::new();
     for (reads, writes, _) in faults {
         good.push(service.submit(0, READ, INCREMENT));
         bad.push(service.submit(0, reads, writes));

@@ -29,8 +29,8 @@ impl<T: Timer> Applier<T> {
         // The database has what a trial has committed or seen. The machine passes the rest of the batch again.
         let stored =
             self.trials.as_ref().map(|queue| queue.stored()).filter(|it| it.includes(first.first));
-        let (first, last) =
-            (first.first, stored.map_or(last.last(), |stored| stored.min(last.last())));
+        let first = first.first;
+        let last = stored.map_or(last.last(), |stored| stored.min(last.last()));
         for committed in self.committed.iter_mut().take_while(|one| last.includes(one.id)) {
             committed.complete();
         }
@@ -93,7 +93,8 @@ impl<T: Timer> Applier<T> {
         }
         self.settle(ended, mark, last);
         if let (Err(error), Some(NotApplied::Failed(_))) = (&result, &failure) {
-            let (partition, failed) = (self.partition, &self.batch[applied]);
+            let partition = self.partition;
+            let failed = &self.batch[applied];
             self.callbacks.uncaught_exception(failed, error);
             let id = failed.id();
             let telemetry = &self.shared.telemetry;

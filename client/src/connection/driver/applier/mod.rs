@@ -107,7 +107,8 @@ impl<T: Timer> Applier<T> {
         timer: T,
         logs_slow_batches: bool,
     ) -> Self {
-        let (committed, batch) = (VecDeque::new(), Vec::new());
+        let committed = VecDeque::new();
+        let batch = Vec::new();
         let telemetry = shared.telemetry.partition(partition);
         Self {
             partition,
@@ -200,7 +201,8 @@ impl<T: Timer> Applier<T> {
                 if let Err(error) = queue.run(&*self.callbacks, applied, &mut self.timer).await {
                     self.rewind(attachment, applied, in_words(&error));
                 }
-                (*before_trial, has_run) = (works.len(), true);
+                *before_trial = works.len();
+                has_run = true;
             }
             let mut arrived = pin!(queue.arrived.notified());
             let work = poll_fn(|cx| match works.poll_recv(cx) {
@@ -223,7 +225,8 @@ impl<T: Timer> Applier<T> {
             committed.complete();
             committed.report(&self.shared, now);
         }
-        (self.feed, self.last_check) = (Feed::Stopped, None);
+        self.feed = Feed::Stopped;
+        self.last_check = None;
         self.trials.iter().for_each(|queue| queue.detached());
         self.shared.marks.remove(self.partition);
         self.shared.watches.detached(self.partition);

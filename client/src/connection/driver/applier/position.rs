@@ -56,7 +56,8 @@ impl<T: Timer> Applier<T> {
 
     /// Compares the database's stored mark with what was applied, and has the feed restarted if the database is behind.
     async fn check(&mut self) -> Checked {
-        let (partition, shared) = (self.partition, self.shared.clone());
+        let partition = self.partition;
+        let shared = self.shared.clone();
         let (Feed::Running(attachment), Some(applied)) = (self.feed, shared.marks.of(partition))
         else {
             return if self.feed == Feed::FromNewest {

@@ -176,7 +176,8 @@ impl Batch {
         if !queue.planted.has(ClientBug::TrialWithoutLock) {
             draft.add_lock(LockKind::Write, queue.lock);
         }
-        let (first, time) = (self.end().next(), queue.clock.wall_time());
+        let first = self.end().next();
+        let time = queue.clock.wall_time();
         let Ok(records) = Transaction::guessed(queue.partition, &draft, self.start, first, time)
         else {
             // The state machine can't encode it either, and reports why.
@@ -220,8 +221,12 @@ impl Batch {
         queue: &Queue,
         verdict: tokio::sync::oneshot::Sender<TrialVerdict>,
     ) -> Option<Appending> {
-        (self.is_closed, self.has_latest, self.confirmed) = (true, false, Confirmed::Independent);
-        let (mut drafts, mut contexts, mut checks) = (Vec::new(), Vec::new(), Vec::new());
+        self.is_closed = true;
+        self.has_latest = false;
+        self.confirmed = Confirmed::Independent;
+        let mut drafts = Vec::new();
+        let mut contexts = Vec::new();
+        let mut checks = Vec::new();
         for member in std::mem::take(&mut self.members) {
             let Member { candidate: Candidate { ticket, context }, result: Ok(draft), .. } = member
             else {

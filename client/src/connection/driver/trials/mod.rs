@@ -55,11 +55,14 @@ impl Trials {
 impl<R: Runtime> Driver<R> {
     /// Returns `None` if the client has no trials.
     pub(super) fn trial_queue(&mut self, partition: PartitionId) -> Option<Arc<Queue>> {
-        let (trials, events) = (self.trials.as_mut()?, self.sender.as_ref()?);
+        let trials = self.trials.as_mut()?;
+        let events = self.sender.as_ref()?;
         let queue = trials.queues.entry(partition).or_insert_with(|| {
-            let (weak, shared, config) =
-                (self.weak.clone(), self.shared.clone(), self.config.clone());
-            let (runtime, spawner) = (self.runtime.clone(), self.runtime.clone());
+            let weak = self.weak.clone();
+            let shared = self.shared.clone();
+            let config = self.config.clone();
+            let runtime = self.runtime.clone();
+            let spawner = self.runtime.clone();
             Arc::new(Queue {
                 client: trials.client,
                 partition,

@@ -175,7 +175,8 @@ impl Queue {
     /// Forgets all marks, because the feed restarts.
     pub(crate) fn detached(&self) {
         let mut state = self.state();
-        (state.not_before, state.stored) = (Mark::NONE, Mark::NONE);
+        state.not_before = Mark::NONE;
+        state.stored = Mark::NONE;
     }
 
     pub(super) fn wait_for(&self, mark: Mark) {
@@ -236,8 +237,8 @@ impl Queue {
     }
 
     pub(super) fn received_after(&self, mark: Mark) -> Vec<Transaction> {
-        let (runs, mut received) =
-            (self.shared.inspect(|it| it.buffered_after(self.partition, mark)), Vec::new());
+        let runs = self.shared.inspect(|it| it.buffered_after(self.partition, mark));
+        let mut received = Vec::new();
         runs.iter().flatten().for_each(|run| Transaction::of_run(run, None, &mut received));
         received
     }
@@ -249,7 +250,8 @@ impl Queue {
 
     /// Refuses the oldest decisions while they would expire in a trial, unless they would delay nobody.
     pub(super) fn shed(&self, now: Time, has_company: bool) {
-        let (mut state, mut refused) = (self.state(), Vec::new());
+        let mut state = self.state();
+        let mut refused = Vec::new();
         let pace = state.trial_pace;
         while (has_company || state.waiting.len() > 1)
             && let Some(first) = state.waiting.first_entry()

@@ -107,7 +107,8 @@ impl Doubts {
     }
 
     pub(super) fn on_timer(&mut self, base: &mut Base, why: &str) {
-        let (now, nearer) = (base.now, self.nearer);
+        let now = base.now;
+        let nearer = self.nearer;
         let due = self.asked.extract_if(.., |_, asked| asked.deadline(base, nearer) <= now);
         let due: Vec<_> = due.collect();
         for ((_, call), _) in due {

@@ -24,7 +24,8 @@ impl Window {
         draft: &Draft,
         at: Mark,
     ) -> Result<(), Failure> {
-        let (partition, sequence) = (self.partition, self.next_sequence);
+        let partition = self.partition;
+        let sequence = self.next_sequence;
         let first = ReqId { client: base.id, generation: gate.generation, partition, sequence };
         if gate.version < Version::HOLDS {
             check_older_server(gate.version, draft)?;
@@ -34,13 +35,14 @@ impl Window {
         if draft.labels.preceding.is_empty() {
             return self.push(base, gate, &[record(first, draft, &draft.labels, at)]);
         }
-        let (limits, length) =
-            (&base.config.limits_for(gate.version), draft.labels.preceding.len() as u32 + 1);
+        let limits = &base.config.limits_for(gate.version);
+        let length = draft.labels.preceding.len() as u32 + 1;
         let labels: Vec<_> = (0..)
             .zip(draft.members())
             .map(|(index, member)| member.labels.in_group(GroupPosition { index, length }))
             .collect();
-        let (mut records, mut bytes) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut bytes = 0;
         for (sequence, (member, labels)) in (sequence..).zip(draft.members().zip(&labels)) {
             let record = record(ReqId { sequence, ..first }, member, labels, at);
             record.head(limits).map_err(Failure::Record)?;

@@ -332,7 +332,8 @@ impl Window {
                         self.waiting.push_front(Waiting::Execute(attempt));
                         break;
                     };
-                    let (call, partition) = (attempt.call, self.partition);
+                    let call = attempt.call;
+                    let partition = self.partition;
                     attempt.since = base.now;
                     if self.turns.is_anyone_held() {
                         base.wake_by(base.now + SLOW);

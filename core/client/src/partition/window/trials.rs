@@ -31,7 +31,9 @@ impl Window {
     ) {
         let planted = base.config.planted;
         let is_shared = is_shared && !planted.has(ClientMachineBug::ShareFailuresOfTrial);
-        let (mut attempts, mut lengths, mut is_whole) = (Vec::new(), Vec::new(), true);
+        let mut attempts = Vec::new();
+        let mut lengths = Vec::new();
+        let mut is_whole = true;
         let mut group: Option<Draft> = None;
         for (call, draft) in drafts {
             let Some((attempt, applied)) = self.executing.remove(&call) else {
@@ -61,7 +63,8 @@ impl Window {
         for (earlier, (attempt, length)) in (0..).zip(attempts.into_iter().zip(lengths)) {
             end += length;
             let one = self.track(base, gate, attempt, end - 1);
-            (one.earlier_in_trial, one.is_shared) = (earlier, is_shared);
+            one.earlier_in_trial = earlier;
+            one.is_shared = is_shared;
         }
         self.latest_trial = LatestTrial::Sent(end - 1);
     }

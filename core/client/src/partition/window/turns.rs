@@ -246,7 +246,9 @@ mod tests {
     use crate::partition::window::Kind;
 
     fn attempt(call: u64) -> Attempt {
-        let (call, kind, since) = (CallId(call), Kind::Context, Time::ZERO);
+        let call = CallId(call);
+        let kind = Kind::Context;
+        let since = Time::ZERO;
         Attempt {
             call,
             kind,
@@ -346,7 +348,8 @@ mod tests {
             let mut random = Random::new(seed);
             let mut below = |bound: u64| random.bits() % bound;
             let mut turns = Turns::default();
-            let (mut executing, mut sent) = ((0..30).map(attempt).collect::<Vec<_>>(), Vec::new());
+            let mut executing = (0..30).map(attempt).collect::<Vec<_>>();
+            let mut sent = Vec::new();
             let mut steps = 0;
             while !executing.is_empty() || !sent.is_empty() {
                 steps += 1;

@@ -50,7 +50,8 @@ pub(super) fn remove(
     consumer: String,
 ) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
     meta(directory, partition)?;
-    let (log, stored) = (partition.log(), stored_name(directory, &consumer));
+    let log = partition.log();
+    let stored = stored_name(directory, &consumer);
     let is_in =
         |partition| directory.consumers(partition).is_some_and(|all| all.applied(stored).is_some());
     let mut others = directory.partitions().map(|(other, _)| other);
@@ -120,7 +121,8 @@ mod tests {
     /// "audit" is at 3000 of a former log, "search" at 5 of one that nobody knows.
     fn directory() -> Directory {
         let mut directory = Directory::default();
-        let (version, replicas) = (SetVersion::FIRST, ReplicaSet(Vec::new()));
+        let version = SetVersion::FIRST;
+        let replicas = ReplicaSet(Vec::new());
         directory.entries.partitions.insert(P, PartitionMeta { creation: LOG, version, replicas });
         let mut consumers = Consumers::default();
         consumers.advance("audit", mark(3000)).expect("there is room");

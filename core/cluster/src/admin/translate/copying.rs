@@ -117,7 +117,8 @@ mod tests {
         entries.source.insert((), ARCHIVE);
         let original = Lineage::unforked(CreationId(1));
         entries.descents.insert(FIRST, Descent { original, start: Mark::NONE, end: None });
-        let (name, settings) = ("orders".to_owned(), LogSettings::default());
+        let name = "orders".to_owned();
+        let settings = LogSettings::default();
         let log = Log { name, partitions: 1, replicas: 1, settings };
         Edit::CopyLog { id: LogId(1), log }.apply(entries).unwrap();
         directory

@@ -37,8 +37,9 @@ fn move_hold(
     if !(1..=MAX_GROUP_NAME).contains(&group.len()) {
         return Err(OperatorRefusal::ConsumerName { most: MAX_GROUP_NAME as u32 });
     }
-    let (hold, mut marks, mut logs) =
-        (format!("{GROUP_HOLD_PREFIX}{group}"), Vec::new(), Vec::new());
+    let hold = format!("{GROUP_HOLD_PREFIX}{group}");
+    let mut marks = Vec::new();
+    let mut logs = Vec::new();
     for (number, offset) in offsets {
         let (partition, Some(offset)) = (PartitionId::of(log, *number), offset) else { continue };
         let lineage =
@@ -48,7 +49,8 @@ fn move_hold(
             return Err(OperatorRefusal::Refused { reason });
         }
         if directory.consumers(partition).is_some_and(|all| all.applied(&hold).is_some()) {
-            let (mark, log) = (lineage.translated(offset.log, offset.mark), Some(lineage.log()));
+            let mark = lineage.translated(offset.log, offset.mark);
+            let log = Some(lineage.log());
             marks.push(Edit::MoveConsumer { partition, consumer: hold.clone(), mark });
             logs.push(Edit::ConsumerLog { partition, consumer: hold.clone(), log });
         }
@@ -100,9 +102,12 @@ pub(crate) fn reset(
     };
     let offset =
         mark.map(|mark| CommittedOffset { mark, log: lineage.log(), metadata: String::new() });
-    let (log, offsets) = (partition.log(), vec![(partition.within_log().0, offset)]);
+    let log = partition.log();
+    let offsets = vec![(partition.within_log().0, offset)];
     let [marks, logs] = move_hold(directory, log, group, &offsets)?;
-    let (group, topic, token) = (group.to_owned(), topic.to_owned(), FencingToken::default());
+    let group = group.to_owned();
+    let topic = topic.to_owned();
+    let token = FencingToken::default();
     let change = GroupChange { group, topic, token, action: GroupAction::Set(offsets) };
     Ok(vec![vec![Edit::ResetGroup { log, change }], marks, logs])
 }

@@ -10,7 +10,8 @@ pub(super) fn create(directory: &Directory, log: Log) -> Result<Edit, OperatorRe
     let cluster = directory.cluster().ok_or(OperatorRefusal::NoCluster)?;
     let others = cluster.partitions + directory.logs().partitions();
     check_size(log.partitions, log.replicas, others)?;
-    let (storages, processes) = (directory.placement(), directory.processes());
+    let storages = directory.placement();
+    let processes = directory.processes();
     let known = growth::nodes_for(directory, &processes, log.replicas);
     let takers = storages.iter().filter(|storage| storage.takes);
     let takers = processes.count(takers.map(|storage| storage.node));

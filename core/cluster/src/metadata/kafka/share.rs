@@ -106,8 +106,9 @@ mod tests {
                     },
                 )
             };
-            let (topic, group, offsets) =
-                (topic.to_owned(), group.to_string(), bytes.map(offset).into_iter().collect());
+            let topic = topic.to_owned();
+            let group = group.to_string();
+            let offsets = bytes.map(offset).into_iter().collect();
             let entry =
                 GroupOffsets { group, topic, log: LogId(log), offsets, ..GroupOffsets::default() };
             for edit in evictions(&directory, &entry.topic) {

@@ -68,7 +68,8 @@ impl Directory {
             }
             let partitions =
                 (0..).map_while(|at| self.topic_partition(PartitionId::of(log, at), groups));
-            let (name, settings) = (name.to_owned(), settings.cloned().unwrap_or_default());
+            let name = name.to_owned();
+            let settings = settings.cloned().unwrap_or_default();
             view.topics.push(Topic { name, log, settings, partitions: partitions.collect() });
         }
         let entries = self.entries.groups.values().take_while(|_| groups != Selection::Nothing);

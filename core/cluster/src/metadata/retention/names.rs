@@ -38,7 +38,8 @@ impl Directory {
             return Vec::new();
         };
         if self.name_holds(partition).next().is_none() {
-            let (consumer, mark) = (name_hold(window), Mark::NONE);
+            let consumer = name_hold(window);
+            let mark = Mark::NONE;
             return vec![Edit::AdvanceConsumer { partition, consumer, mark }];
         }
         let edit = |(name, from): (&str, Mark)| {

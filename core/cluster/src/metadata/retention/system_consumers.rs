@@ -88,7 +88,8 @@ impl Directory {
             // Without this row, the ordinary consumer would be mistaken for the hold. Nor would anything show that
             // the node is configured with an archive that it has not been able to claim.
             None if (if is_claimed { has_ordinary } else { archives }) => {
-                let (applied, consumed) = (Mark::NONE, Mark::NONE);
+                let applied = Mark::NONE;
+                let consumed = Mark::NONE;
                 listed.push(ListedConsumer {
                     name: ARCHIVE_HOLD.into(),
                     applied,

@@ -124,7 +124,8 @@ impl<'a> Costs<'a> {
         let candidates = from.iter().flat_map(|&gives| {
             // What is taken is the better the closer it is to this.
             let ideal = (gives.0.saturating_sub(gap / 2), PartitionId(0));
-            let (below, above) = (to.range(..ideal).next_back(), to.range(ideal..).next());
+            let below = to.range(..ideal).next_back();
+            let above = to.range(ideal..).next();
             let moved = may_move.then(|| exchange(gives, None)).flatten();
             let taken = [below, above].into_iter().flatten();
             taken.filter_map(move |taken| exchange(gives, Some(*taken))).chain(moved)

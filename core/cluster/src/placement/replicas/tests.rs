@@ -114,7 +114,8 @@ fn some_storages() -> impl Strategy<Value = Vec<PlacementStorage>> {
             .zip(places)
             .map(|(node, (region, zone, state))| {
                 // Drained, dead, or well.
-                let (takes, keeps) = (state > 1, state > 0);
+                let takes = state > 1;
+                let keeps = state > 0;
                 PlacementStorage { takes, keeps, ..storage(node, region, zone) }
             })
             .collect()

@@ -128,7 +128,8 @@ fn a_held_append_of_a_replaced_mount_is_never_committed() -> Result<(), Broken> 
 #[test]
 fn held_appends_are_bounded_and_dropped_with_their_connection() -> Result<(), Broken> {
     let mut world = taken_over(|config| Arc::make_mut(&mut config.sequencer).in_flight_bytes = 1)?;
-    let (conn, generation) = (world.clients[&ONE].conn(ONE), world.generation);
+    let conn = world.clients[&ONE].conn(ONE);
+    let generation = world.generation;
     let session = world.clients[&ONE].session.expect("it is mounted");
     let mut append = |sequence| {
         let req_id = ReqId { client: ONE, generation, partition: PARTITION, sequence };
@@ -140,7 +141,9 @@ fn held_appends_are_bounded_and_dropped_with_their_connection() -> Result<(), Br
             .letters
     };
     assert_eq!(append(1), []);
-    let (partition, mount, reason) = (PARTITION, MountId(2), AppendRefusal::Busy);
+    let partition = PARTITION;
+    let mount = MountId(2);
+    let reason = AppendRefusal::Busy;
     let busy = ServerReply::AppendRefused { partition, mount, first: 2, last: 2, reason };
     assert_eq!(append(2), [OutboundMessage::reply(conn, busy)]);
     assert_eq!(world.held(), Some(1));
@@ -168,7 +171,8 @@ fn the_session_ends_if_the_older_records_never_arrive() -> Result<(), Broken> {
 fn trimmed_during_a_read() -> Result<World, Broken> {
     let mut world = taken_over(|_| {})?;
     let trim = OperatorRequest::Trim { partition: PARTITION, start: mark(250) };
-    let (operator, request) = (ClientId(9), ClientRequest::Operate { call: 1, request: trim });
+    let operator = ClientId(9);
+    let request = ClientRequest::Operate { call: 1, request: trim };
     world.with_server(|server, cx, out| {
         server.on_request(cx, ConnectionId::accepted(9), operator, request, &Bytes::new(), out);
     })?;

@@ -125,7 +125,9 @@ const TOO_MANY: &str = "too many calls wait for an answer; try again later";
 impl Fetch {
     /// The storage or archive read that serves this fetch.
     pub(super) fn read(&self, request: u64) -> MountsOutput {
-        let (first, to, max_bytes) = (self.id, self.id.mark(), 1);
+        let first = self.id;
+        let to = self.id.mark();
+        let max_bytes = 1;
         match Keeper::asked(request) {
             Keeper::Storage => MountsOutput::Read { request, first, to, max_bytes },
             Keeper::Archive => MountsOutput::ReadArchive { request, first, to, max_bytes },

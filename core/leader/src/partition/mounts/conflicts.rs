@@ -53,7 +53,8 @@ impl Mounts {
         out: &mut MountsOutputs,
     ) {
         let LockConflict { id, lock, exact } = conflict;
-        let (partition, most) = (self.partition, self.config.held_conflicts);
+        let partition = self.partition;
+        let most = self.config.held_conflicts;
         let held = Held { name, sequence, lock, exact };
         let is_committed = self.committed.includes(id);
         match self.mount_named(name) {

@@ -112,8 +112,11 @@ impl Mounts {
             }
         }
         if mount.becomes_ready() {
-            let (mount, mark, conn) = (mount.id, mount.fed(), mount.conn);
-            let (partition, session) = (self.partition, self.session);
+            let mark = mount.fed();
+            let conn = mount.conn;
+            let mount = mount.id;
+            let partition = self.partition;
+            let session = self.session;
             out.send(OutboundMessage::reply(
                 conn,
                 ServerReply::Ready { partition, mount, session, mark },

@@ -351,7 +351,9 @@ impl Mounts {
         self.mounts.insert(name.client, mount);
         self.connections.insert((name.conn, name.client));
         self.recent.add_feed(mode);
-        let (partition, mount, session) = (self.partition, name.mount, self.session);
+        let partition = self.partition;
+        let mount = name.mount;
+        let session = self.session;
         let mounted = match log {
             NamedLog::Never => ServerReply::Mounted { partition, mount, session },
             NamedLog::Unknown | NamedLog::Known(_) => {
@@ -489,7 +491,8 @@ impl Mounts {
             return;
         };
         if after > mark {
-            let (conn, id) = (mount.conn, mount.id);
+            let conn = mount.conn;
+            let id = mount.id;
             self.remove(client);
             let reason = MountRefusal::AheadOfLog { client: after, log: mark };
             out.send(self.unmounted(conn, id, reason));

@@ -70,7 +70,8 @@ struct Lane {
 
 impl Lane {
     fn new(keeper: Keeper, most: usize) -> Self {
-        let (feeds, fetches) = (VecDeque::new(), VecDeque::new());
+        let feeds = VecDeque::new();
+        let fetches = VecDeque::new();
         Self { keeper, most, in_flight: 0, last: 0, feeds, fetches }
     }
 
@@ -155,7 +156,8 @@ impl MountReads {
         next: impl Fn(ClientId) -> Option<TransactionId>,
     ) {
         let is_trimmed = |id| Keeper::of(id, start) == Keeper::Archive;
-        let (feeds, fetches) = (&mut self.storage.feeds, &mut self.storage.fetches);
+        let feeds = &mut self.storage.feeds;
+        let fetches = &mut self.storage.fetches;
         let (trimmed, kept): (VecDeque<_>, _) =
             feeds.drain(..).partition(|client| next(*client).is_some_and(is_trimmed));
         *feeds = kept;

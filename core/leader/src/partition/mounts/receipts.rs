@@ -22,7 +22,8 @@ const RECEIPTS: usize = 256;
 pub(super) fn of_run(run: &Run) -> BTreeMap<ClientId, Vec<Receipt>> {
     let mut all = Vec::<(ClientId, Receipt)>::new();
     for record in run.records() {
-        let (client, sequence) = (record.req_id().client, record.req_id().sequence);
+        let client = record.req_id().client;
+        let sequence = record.req_id().sequence;
         match all.last_mut() {
             Some((its, last))
                 if *its == client && last.sequence.wrapping_add(last.count.into()) == sequence =>
@@ -83,7 +84,8 @@ impl Mount {
             let reply =
                 ServerReply::Skipped { partition, mount: self.id, after: self.fed(), upto, own };
             out.send(OutboundMessage::reply(self.conn, reply));
-            (self.next, own) = (upto.next(), rest);
+            self.next = upto.next();
+            own = rest;
         }
     }
 }

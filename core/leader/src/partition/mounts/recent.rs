@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn runs_shared_with_the_sequencer_are_counted_once() {
-        let (mut recent, run) = (Recent::new(usize::MAX, usize::MAX), run_of(0..2, |_| 900));
+        let mut recent = Recent::new(usize::MAX, usize::MAX);
+        let run = run_of(0..2, |_| 900);
         recent.push(&run);
         assert_eq!(recent.bytes(run.bytes.len()), recent.bytes(0));
         assert_eq!(recent.bytes(1 << 20), 1 << 20);

@@ -142,7 +142,8 @@ impl Rig {
 
     /// Mounts a caught-up client and makes it ready. Requires that nobody else is waiting for a quorum round.
     pub(super) fn ready(&mut self, name: MountName) {
-        let (committed, mut out) = (self.mounts.committed, MountsOutputs::new());
+        let committed = self.mounts.committed;
+        let mut out = MountsOutputs::new();
         let mount_request = request(name, committed.count(), PLENTY);
         self.mounts.mount(mount_request, &mut out);
         let Some(MountsOutput::Confirm { round }) = out.news.pop() else {
@@ -573,7 +574,8 @@ fn a_mark_from_another_log_is_refused_even_if_this_log_is_long_enough() {
     rig.expect_after_round(|m, out| m.mount(foreign, out), [refusal]);
     assert!(!rig.mounts.admits(name(1, 2), SESSION));
     let told = |number: u64| format!("{number}: mounted m1 of {LOG}");
-    let [unknown, known] = [of(2, 1, NamedLog::Unknown), of(3, 1, NamedLog::Known(LOG))];
+    let unknown = of(2, 1, NamedLog::Unknown);
+    let known = of(3, 1, NamedLog::Known(LOG));
     let read = "read 1: 3 to 8, 1048576 bytes";
     rig.expect(|m, out| m.mount(unknown, out), [&told(2), read, "round 2"]);
     rig.expect(|m, out| m.mount(known, out), [&told(3), "read 2: 3 to 8, 1048576 bytes"]);
@@ -582,7 +584,8 @@ fn a_mark_from_another_log_is_refused_even_if_this_log_is_long_enough() {
 #[test]
 fn a_mark_from_before_a_fork_is_refused_with_the_fork_point() {
     let mut rig = Rig::new(9, MountsConfig::default());
-    let (creation, mut forks) = (CreationId(8), Forks::default());
+    let creation = CreationId(8);
+    let mut forks = Forks::default();
     forks.add(ForkPoint { from: Fork::NONE, to: Fork(3), at: mark(5) });
     rig.mounts = rig.mounts.with_lineage(forks.lineage(creation, Fork(3)));
     let of = |log| MountRequest { log: NamedLog::Known(log), ..request(name(1, 1), 3, PLENTY) };

@@ -14,7 +14,8 @@ fn rig() -> Rig {
 /// Refuses an append while records 2 and 3 are in flight.
 fn refuse_append(mounts: &mut Mounts, out: &mut MountsOutputs) {
     let reason = AppendRefusal::Ahead { computed_at: mark(9), log: mark(2) };
-    let (partition, mount) = (PartitionId(0), MountId(1));
+    let partition = PartitionId(0);
+    let mount = MountId(1);
     let reply = ServerReply::AppendRefused { partition, mount, first: 7, last: 7, reason };
     mounts.send_verdict(conn(1), reply, Some(TransactionId(4)), out);
 }

@@ -101,7 +101,8 @@ fn no_hello_is_said_to_who_is_no_node() {
 
 #[test]
 fn only_a_node_that_is_let_in_is_bounded_no_longer() {
-    let (node, client) = (Who::Node(DIALLER), Who::Client(ClientId(5)));
+    let node = Who::Node(DIALLER);
+    let client = Who::Client(ClientId(5));
     for (name, who, is_lifted) in [
         ("n1", node, true),
         ("reader", node, false),
@@ -168,7 +169,8 @@ fn clients_beyond_the_bound_are_told_so_and_nodes_find_a_place() {
 fn greet(rig: &mut Rig, number: u64, who: Who) -> Message {
     let conn = ConnectionId::accepted(number);
     rig.step(|links, cx, events| links.on_opened(cx, conn, Shown::default(), events));
-    let (oldest, newest) = (Version::OLDEST, Version::NEWEST);
+    let oldest = Version::OLDEST;
+    let newest = Version::NEWEST;
     rig.receive(conn, &Message::Hello(Hello { oldest, newest, cluster: None, who }));
     rig.sent().pop().expect("a hello is answered")
 }

@@ -30,7 +30,8 @@ impl Links {
             }
             Some(wanted) if wanted.elsewhere.as_ref() == Some(address) => return events,
             Some(wanted) => {
-                (wanted.address, wanted.elsewhere) = (address.clone(), None);
+                wanted.address = address.clone();
+                wanted.elsewhere = None;
                 wanted.round_trips = RoundTrips::default();
                 wanted.redial_at = cx.now;
                 if let Some(conn) = wanted.link {
@@ -178,7 +179,9 @@ impl Links {
             if cx.now.since(wanted.since) >= self.config.redial_max {
                 wanted.redial_at = cx.now;
             }
-            (wanted.since, wanted.heard, wanted.is_broken) = (cx.now, link.heard, true);
+            wanted.since = cx.now;
+            wanted.heard = link.heard;
+            wanted.is_broken = true;
             events.push(LinkEvent::Down(peer));
             return;
         }

@@ -107,7 +107,9 @@ impl Links {
         };
         wanted.up = Some(version);
         wanted.pause = self.config.redial_min;
-        (wanted.since, wanted.has_answered, wanted.is_broken) = (cx.now, true, false);
+        wanted.since = cx.now;
+        wanted.has_answered = true;
+        wanted.is_broken = false;
         wanted.pulse.begin_anew(cx.now);
         wanted.round_trips.on_connected(cx.now);
         let rights = self.rights(conn);

@@ -37,7 +37,8 @@ impl Rig {
 
     pub(super) fn with_access(node: NodeId, newest: Version, access: AccessConfig) -> Self {
         let links = Links::new(node, CLUSTER, newest, LinkConfig::default(), access);
-        let (random, tickets) = (Random::new(1), Tickets::default());
+        let random = Random::new(1);
+        let tickets = Tickets::default();
         Self { links, random, tickets, effects: Vec::new(), events: Vec::new() }
     }
 
@@ -86,7 +87,8 @@ fn dialled(newest: Version) -> (Rig, Message) {
 
 /// A dialler and an acceptor that speak up to these versions, after their hello.
 fn connected(dialler: Version, acceptor: Version) -> (Rig, Rig) {
-    let ((mut dialler, hello), mut acceptor) = (dialled(dialler), Rig::new(ACCEPTOR, acceptor));
+    let (mut dialler, hello) = dialled(dialler);
+    let mut acceptor = Rig::new(ACCEPTOR, acceptor);
     acceptor
         .step(|links, cx, events| links.on_opened(cx, accepted_end(), Shown::default(), events));
     acceptor.receive(accepted_end(), &hello);
@@ -97,7 +99,8 @@ fn connected(dialler: Version, acceptor: Version) -> (Rig, Rig) {
 
 fn asks(request: ReplicaRequest) -> Message {
     let session = SessionId { epoch: Epoch(1), server: DIALLER, nonce: 1 };
-    let (partition, creation) = (PartitionId(0), CreationId(1));
+    let partition = PartitionId(0);
+    let creation = CreationId(1);
     Message::ToReplica(ToReplica { partition, creation, session, request })
 }
 
@@ -108,7 +111,8 @@ fn answers(answer: ReplicaAnswer) -> Message {
 
 #[test]
 fn the_newest_common_version_is_spoken_in_both_directions() {
-    let (old, new) = (Version::RELEASED, Version::HISTORY);
+    let old = Version::RELEASED;
+    let new = Version::HISTORY;
     for (here, there, agreed) in
         [(old, old, old), (old, new, old), (new, old, old), (new, new, new)]
     {

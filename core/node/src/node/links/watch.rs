@@ -142,7 +142,9 @@ impl Pulse {
         let forgotten = self.late * passed / MEMORY;
         let late = silence.saturating_sub(self.pace().natural());
         self.late = late.max(self.late.saturating_sub(forgotten));
-        (self.doubted, self.asked, self.needed) = (None, 0, 0);
+        self.doubted = None;
+        self.asked = 0;
+        self.needed = 0;
     }
 
     fn limit(&self) -> Duration {
@@ -233,7 +235,8 @@ impl Links {
             self.is_watch_quick |= pulse.at_work_until.is_some();
         }
         self.watch_at = cx.now + self.watch_pace().look_every();
-        let (mut quiet, mut silent) = (Vec::new(), Vec::new());
+        let mut quiet = Vec::new();
+        let mut silent = Vec::new();
         for (peer, wanted) in &mut self.wanted {
             let Peer::Node(node) = *peer else { continue };
             let up = wanted.link.filter(|_| wanted.up.is_some());
@@ -348,7 +351,8 @@ impl Links {
         }
         // If the node returns, it gets a longer timeout.
         wanted.pulse = wanted.pulse.patient(cx.now, wanted.pulse.limit() * 3 / 4);
-        let (conn, broke) = (wanted.link, wanted.since);
+        let conn = wanted.link;
+        let broke = wanted.since;
         let up = conn.filter(|_| wanted.up.is_some()).and_then(|conn| self.links.get(&conn));
         let since = up.map_or(broke, |link| link.heard);
         if let Some(conn) = conn {

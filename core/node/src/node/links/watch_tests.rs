@@ -26,8 +26,10 @@ impl Watch {
         let config = LinkConfig::default();
         let links =
             Links::new(NodeId(1), CLUSTER, Version::NEWEST, config, AccessConfig::default());
-        let (random, tickets) = (Random::new(1), Tickets::default());
-        let (effects, events) = (Vec::new(), Vec::new());
+        let random = Random::new(1);
+        let tickets = Tickets::default();
+        let effects = Vec::new();
+        let events = Vec::new();
         let mut watch = Self { links, now: Time(1), random, tickets, effects, events };
         for (dial, node) in [SUSPECT, WITNESS].into_iter().enumerate() {
             watch.step(|links, cx, events| {
@@ -75,8 +77,10 @@ impl Watch {
 
     /// The suspect sends records, on a connection that it has dialled.
     fn work(&mut self) {
-        let (conn, version) = (ConnectionId::accepted(self.now.0), Version::NEWEST);
-        let (cluster, who) = (Some(CLUSTER), Who::Node(SUSPECT));
+        let conn = ConnectionId::accepted(self.now.0);
+        let version = Version::NEWEST;
+        let cluster = Some(CLUSTER);
+        let who = Who::Node(SUSPECT);
         let hello = Message::Hello(Hello { oldest: version, newest: version, cluster, who });
         let first = TransactionId::FIRST;
         let records = Message::ToReplica(ToReplica {

@@ -119,7 +119,8 @@ impl GroupChange {
         log: LogId,
         current: Option<GroupOffsets>,
     ) -> Result<GroupOffsets, OperatorRefusal> {
-        let (group, topic) = (self.group.clone(), self.topic.clone());
+        let group = self.group.clone();
+        let topic = self.topic.clone();
         let current = current.unwrap_or(GroupOffsets { group, topic, ..GroupOffsets::default() });
         let token = FencingToken { term: current.token.term.wrapping_add(1), sequence: 0 };
         Self { token, ..self.clone() }.apply(log, Some(GroupOffsets { token, ..current }))
@@ -153,7 +154,8 @@ impl GroupChange {
                 };
             }
         }
-        let (group, topic) = (self.group.clone(), self.topic.clone());
+        let group = self.group.clone();
+        let topic = self.topic.clone();
         Ok(GroupOffsets { group, topic, log, token: self.token, offsets })
     }
 }
@@ -177,7 +179,8 @@ mod tests {
             let change = GroupChange { group: "g".into(), topic: "t".into(), token, action };
             change.apply(LogId::DEFAULT, current.cloned())
         };
-        let (set, fenced) = (|| GroupAction::Set(Vec::new()), Err(GroupChange::fenced()));
+        let set = || GroupAction::Set(Vec::new());
+        let fenced = Err(GroupChange::fenced());
         assert_eq!(write(1, 1, set(), None), fenced);
         let first = write(1, 1, GroupAction::TakeOver(None), None).unwrap();
         let later = write(1, 3, set(), Some(&first)).unwrap();

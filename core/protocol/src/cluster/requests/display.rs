@@ -134,7 +134,8 @@ impl OperatorRequest {
                     format!("retain new logs until they are in archive {archive} ({consumer})")
                 }
                 HoldsChange::NoArchive { log, consumer, .. } => {
-                    let (log, consumer) = (names.log(*log), Quoted(consumer));
+                    let log = names.log(*log);
+                    let consumer = Quoted(consumer);
                     format!("stop retaining log {log} for archive {consumer}")
                 }
                 HoldsChange::Hold { logs } => {

@@ -33,7 +33,9 @@ fn replica(partition: PartitionId) -> ReplicaInspection {
 
 fn registration(node: NodeId) -> NodeRegistration {
     let name = "n".repeat(MAX_LOCALITY_NAME);
-    let (region, zone, capacity) = (Some(name.clone()), Some(name.clone()), Some(u64::MAX));
+    let region = Some(name.clone());
+    let zone = Some(name.clone());
+    let capacity = Some(u64::MAX);
     NodeRegistration {
         node,
         address: Some(Address(name)),

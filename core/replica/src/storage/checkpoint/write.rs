@@ -118,7 +118,8 @@ impl Checkpoints {
     pub(in crate::storage) fn assert_sound(&self) {
         let Stage::Writing(writing) = &self.stage else { return };
         let awaited = writing.parts.iter().filter(|part| part.place.is_none());
-        let (count, bytes) = (awaited.clone().count(), awaited.map(WrittenPart::cost));
+        let count = awaited.clone().count();
+        let bytes = awaited.map(WrittenPart::cost);
         assert_eq!(writing.placed + count, writing.parts.len(), "parts that have places");
         assert_eq!(writing.awaited_bytes, bytes.sum::<u64>(), "what the others cost");
     }
@@ -189,13 +190,15 @@ impl Checkpoints {
     /// Makes a checkpoint due after a compaction round, so that the old copies of the records can be released.
     pub(in crate::storage) fn follow_round(&mut self) {
         if self.hastened == 0 {
-            (self.hastened, self.follows_round) = (1, true);
+            self.hastened = 1;
+            self.follows_round = true;
         }
     }
 
     /// Makes two checkpoints due, which is what it takes to release all unneeded segments.
     pub(in crate::storage) fn give_back(&mut self) {
-        (self.hastened, self.follows_round) = (2, false);
+        self.hastened = 2;
+        self.follows_round = false;
     }
 
     /// Notes that records with `bytes` of journal space were discarded. Triggers checkpoints to reclaim the space once
@@ -281,7 +284,8 @@ impl Storage {
             self.checkpoints.trimmed = 0;
         }
         let number = CheckpointNumber(self.checkpoints.last.map_or(0, |last| last.0 + 1));
-        (self.checkpoints.last, self.checkpoints.bytes) = (Some(number), 0);
+        self.checkpoints.last = Some(number);
+        self.checkpoints.bytes = 0;
         self.checkpoints.stage = Stage::Writing(Writing {
             number,
             parts: Vec::new(),
@@ -315,8 +319,9 @@ impl Storage {
             return Some(Part::Runs { partition, part });
         }
         let replica = &self.hosted[&writing.replicas.pop_first()?].replica;
-        let (partition, next, end) =
-            (replica.partition(), TransactionId::FIRST, replica.last().next());
+        let partition = replica.partition();
+        let next = TransactionId::FIRST;
+        let end = replica.last().next();
         writing.cursor = (next < end).then_some(Cursor { partition, next, end });
         Some(Part::Replica { state: replica.state(), end })
     }
@@ -326,7 +331,8 @@ impl Storage {
         let Stage::Writing(writing) = &mut self.checkpoints.stage else { return };
         let part = writing.parts.len() as u32;
         let head = EntryHead::Checkpoint { number: writing.number, part };
-        let (bytes, checksum) = (body.len() as u32, crc32c(&body));
+        let bytes = body.len() as u32;
+        let checksum = crc32c(&body);
         let ticket = cx.append(Entry { head, body });
         let part = WrittenPart { ticket, bytes, checksum, place: None };
         writing.awaited_bytes += part.cost();
@@ -342,7 +348,8 @@ impl Storage {
         };
         let head = EntryHead::CheckpointEnd { number, parts: parts.len() as u32 };
         let end = cx.append(Entry { head, body: Bytes::new() });
-        let (next, in_flight) = (0, None);
+        let next = 0;
+        let in_flight = None;
         let reading = Reading { number, parts, may_begin_moving, live, end, next, in_flight };
         self.checkpoints.stage = Stage::Reading(reading);
     }
@@ -379,8 +386,8 @@ impl Storage {
         let bytes = places.clone().map(|place| taken.add(place)).sum();
         let segment = places.map(|place| place.segment).min().expect("there is a first part");
         let complete = Complete { number: reading.number, segment, bytes };
-        let (may_begin_moving, live) =
-            (reading.may_begin_moving, std::mem::take(&mut reading.live));
+        let may_begin_moving = reading.may_begin_moving;
+        let live = std::mem::take(&mut reading.live);
         self.checkpoints.stage = Stage::Idle;
         self.checkpoints.completed(complete, self.checkpoints.bytes);
         let replay_from = self.checkpoints.replay_from();

@@ -27,7 +27,8 @@ impl Hosted {
         chosen: LogSummary,
         planted: Planted,
     ) -> Result<Decision, Refusal> {
-        let (latest, goal) = (chosen.latest_session(), chosen.position());
+        let latest = chosen.latest_session();
+        let goal = chosen.position();
         if !chosen.is_sound() || latest > Some(session) {
             return Err(Refusal::Unsound);
         }
@@ -84,7 +85,8 @@ impl Hosted {
         session: SessionId,
         chosen: LogSummary,
     ) -> Result<Decision, Refusal> {
-        let (low_water, start) = (self.replica.low_water(), chosen.start);
+        let low_water = self.replica.low_water();
+        let start = chosen.start;
         let has_joined = self.replica.normal().is_some() && self.replica.emptied_at().is_none();
         let fresh = self.replica.last() == Mark::NONE && !has_joined;
         let has_more = low_water > start || !fresh && start == Mark::NONE;
@@ -107,14 +109,16 @@ impl Hosted {
     /// Whether this replica has joined a log with a higher fork than `chosen`. Nodes that a recovery by force abandoned
     /// may return and open higher sessions among themselves, unaware of what was committed here.
     fn has_given_up(&self, chosen: &LogSummary) -> bool {
-        let (fork, normal) = (chosen.set().version.fork(), self.replica.normal());
+        let fork = chosen.set().version.fork();
+        let normal = self.replica.normal();
         let later = self.replica.summary().sets.iter().find(|set| set.version.fork() > fork);
         later.is_some_and(|set| set.session.is_some() && set.session <= normal)
     }
 
     /// Discards the replica's log, and restarts it at the start of the chosen log.
     fn start_over(&mut self, chosen: LogSummary) -> Decision {
-        let (partition, base) = (self.replica.partition(), chosen.base());
+        let partition = self.replica.partition();
+        let base = chosen.base();
         let at = base.position();
         self.adopted = Some(Box::new(chosen));
         let adopted = ReplicaAnswer::Adopted { at, damaged: Vec::new() };

@@ -100,7 +100,8 @@ impl Hosted {
         if self.adopted.is_none() {
             self.check_joined(session)?;
         }
-        let (kept, last) = (own.start.next(), own.last.min(run.last()));
+        let kept = own.start.next();
+        let last = own.last.min(run.last());
         if let Some(part) = run.slice(kept, last) {
             let wrote = own.session_at(part.first);
             if planted.has(ReplicaBug::RepairUnchecked) {

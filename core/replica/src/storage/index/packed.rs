@@ -64,7 +64,8 @@ impl Block {
     }
 
     fn iter(&self) -> impl Iterator<Item = StoredRun> {
-        let (mut bytes, mut before) = (self.bytes.as_slice(), self.before());
+        let mut bytes = self.bytes.as_slice();
+        let mut before = self.before();
         std::iter::from_fn(move || {
             before = coding::read(&mut bytes, &before)?;
             Some(before)
@@ -181,7 +182,8 @@ impl PackedRuns {
 
     /// Asserts the invariants. Iterates over all runs.
     pub(super) fn assert_sound(&self) {
-        let (mut bytes, mut last) = (0, None);
+        let mut bytes = 0;
+        let mut last = None;
         for run in self.iter() {
             bytes += run.bytes();
             assert!(

@@ -189,7 +189,8 @@ impl Storage {
         {
             let wanted = Wanted::within(self.lacking(partition), READ_BYTES);
             if let Some(index) = self.index_of(partition).filter(|_| !wanted.is_empty()) {
-                let (ticket, cuts) = (cx.read(Wanted::places(&wanted)), index.cuts);
+                let ticket = cx.read(Wanted::places(&wanted));
+                let cuts = index.cuts;
                 self.searches.building.in_flight =
                     Some(IndexRead { ticket, partition, cuts, wanted });
             }
@@ -277,8 +278,8 @@ impl Storage {
         let bodies = self.bodies(cx, *partition, wanted, result, replies)?;
         for (wanted, body) in wanted.iter().zip(bodies) {
             let Wanted { session, extent } = *wanted;
-            let (contents, upto) =
-                (Contents::of(session, extent.run, body), extent.ids.last.mark());
+            let contents = Contents::of(session, extent.run, body);
+            let upto = extent.ids.last.mark();
             let index = self.index_of(*partition).expect("it was there before");
             match (&contents.fault, contents.holding(extent.ids)) {
                 (None, _) => index.add(extent.run, upto, body),
@@ -301,7 +302,8 @@ impl Storage {
             self.write_table(cx);
         }
         let building = &mut self.searches.building;
-        let (bound, share) = (building.bound, building.bound / SHARE);
+        let bound = building.bound;
+        let share = building.bound / SHARE;
         building.grown += indexed;
         if building.grown < share {
             return;

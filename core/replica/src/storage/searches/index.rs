@@ -181,7 +181,8 @@ impl SearchIndex {
 
     /// The table that the part in memory would make, unless that is empty.
     pub(super) fn next_table(&self, replica: &Replica) -> Option<TableName> {
-        let (after, upto) = (self.stored, self.postings.covered());
+        let after = self.stored;
+        let upto = self.postings.covered();
         let origin = origin(replica, upto).filter(|_| after < upto)?;
         Some(TableName { partition: replica.partition(), after, upto, origin })
     }

@@ -102,7 +102,8 @@ impl Kept {
             }
             return self.shrink();
         }
-        let (Asker { partition, session, .. }, found) = (asker, found.clone());
+        let Asker { partition, session, .. } = asker;
+        let found = found.clone();
         let Search { query, with_readers, after, .. } = search;
         let history = CachedMatches {
             partition,

@@ -46,9 +46,12 @@ impl Layouts {
         if run.place.length <= SHORT_BYTES || run.count == 1 {
             return;
         }
-        let (mut ends, mut records, mut bytes) = (Vec::new(), 0, 0);
+        let mut ends = Vec::new();
+        let mut records = 0;
+        let mut bytes = 0;
         while let Some((length, count)) = said_extent(&body[bytes..]) {
-            (records, bytes) = (records + count, bytes + length);
+            records = records + count;
+            bytes = bytes + length;
             ends.push((records, bytes as u32));
         }
         assert_eq!((records, bytes), (run.count, body.len()), "the body was verified");
@@ -79,7 +82,8 @@ impl Layouts {
     /// Encodes all layouts as table entries.
     pub(super) fn entries(&self) -> impl Iterator<Item = TableEntry> {
         self.all.iter().flat_map(|Layout { run, ends }| {
-            let (first, run) = (run.first, fingerprint(*run));
+            let first = run.first;
+            let run = fingerprint(*run);
             let begins = [&(0, 0)].into_iter().chain(ends);
             begins.zip(ends).filter_map(move |(&(before, offset), &(records, end))| {
                 let last = TransactionId(first.0 + u64::from(records.checked_sub(1)?));

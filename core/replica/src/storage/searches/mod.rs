@@ -67,11 +67,13 @@ impl Asked {
 
     /// The error response if `replica` can't serve this search.
     fn refusal(&self, replica: &Replica) -> Option<StorageReply> {
-        let (session, Search { after, upto, .. }) = (self.asker.session, &self.search);
+        let session = self.asker.session;
+        let Search { after, upto, .. } = &self.search;
         if let Some(promise) = replica.promise().filter(|promise| *promise > session) {
             return Some(self.asker.reply(ReplicaAnswer::Fenced { promise }));
         }
-        let (start, readable) = (replica.summary().start, replica.index().readable(replica.last()));
+        let start = replica.summary().start;
+        let readable = replica.index().readable(replica.last());
         let reason = if !replica.joined(session) {
             "the replica has not joined this session".to_owned()
         } else if *after < start {
@@ -103,7 +105,8 @@ pub(super) struct Searches {
 impl Searches {
     /// Sets the memory limits of the indexes and of the result cache.
     pub(super) fn bound(&mut self, config: &StorageConfig) {
-        (self.building.bound, self.kept.bound) = (config.index_bytes, config.history_bytes);
+        self.building.bound = config.index_bytes;
+        self.kept.bound = config.history_bytes;
     }
 
     /// The memory of the result cache, in bytes.
@@ -262,7 +265,8 @@ impl Storage {
         plan: Plan,
         replies: &mut Vec<StorageReply>,
     ) {
-        let (log, places) = (asked.asker.partition.log(), plan.places());
+        let log = asked.asker.partition.log();
+        let places = plan.places();
         let started = self.searches.scheduler.start(log, cx.now, plan.cost(&asked.search));
         if places.is_empty() {
             let answer = self.finish_search(asked, &plan, &[], replies);

@@ -88,8 +88,10 @@ impl Plan {
                 uses_extents: false,
             };
         }
-        let (mut candidates, mut upto) = (Candidates::new(&index.postings, search), search.upto);
-        let (mut stretches, mut bytes) = (Vec::new(), 0);
+        let mut candidates = Candidates::new(&index.postings, search);
+        let mut upto = search.upto;
+        let mut stretches = Vec::new();
+        let mut bytes = 0;
         while after < upto && bytes < READ_BYTES && stretches.len() < STRETCHES {
             let from = if is_forward { after.next() } else { TransactionId(upto.count() - 1) };
             let is_searched = |id: &TransactionId| !after.includes(*id) && upto.includes(*id);
@@ -167,8 +169,10 @@ impl Plan {
     ) -> Result<CountedPage, Corruption> {
         let CountedPage { page: Page { records: known, .. }, matches } = &self.known;
         let mut found = Vec::with_capacity(self.stretches.len());
-        let (mut reached, mut left) = (self.reached, search.limit - matches);
-        let (mut bytes, mut taken) = (known.len(), 0);
+        let mut reached = self.reached;
+        let mut left = search.limit - matches;
+        let mut bytes = known.len();
+        let mut taken = 0;
         'stretches: for (stretch, part) in self.stretches.iter().zip(parts) {
             match stretch.matches(search, part, &mut found) {
                 Err(_) if planted.has(ReplicaBug::SearchSkipsDamage) => {}
@@ -187,7 +191,9 @@ impl Plan {
                     };
                     break 'stretches;
                 }
-                (bytes, left, taken) = (bytes + record.plain_bytes(), left - 1, taken + 1);
+                bytes = bytes + record.plain_bytes();
+                left = left - 1;
+                taken = taken + 1;
             }
         }
         let matches = matches + taken as u64;

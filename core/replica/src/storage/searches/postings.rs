@@ -62,30 +62,38 @@ impl Part {
     fn count_while(&self, key: u64, is_before: impl Fn(u64) -> bool) -> usize {
         let postings = &self.postings[..];
         let guess = (((key >> 32) * postings.len() as u64) >> 32) as usize;
-        let (mut low, mut high, mut step) = (guess, guess, 8);
+        let mut low = guess;
+        let mut high = guess;
+        let mut step = 8;
         while low > 0 && !is_before(postings[low - 1]) {
             (high, low, step) = (low, low.saturating_sub(step), step * 4);
         }
         while postings.get(high).is_some_and(|one| is_before(*one)) {
-            (low, high, step) = (high, postings.len().min(high + step), step * 4);
+            low = high;
+            high = postings.len().min(high + step);
+            step = step * 4;
         }
         low + postings[low..high].partition_point(|one| is_before(*one))
     }
 
     /// Whether `next` should be merged into this part.
     fn takes(&self, next: &Self) -> bool {
-        let (own, other) = (self.postings.len(), next.postings.len());
+        let own = self.postings.len();
+        let other = next.postings.len();
         own < 2 * other && own + other <= PART_POSTINGS && next.end - self.first <= PART_IDS
     }
 
     fn merge(&mut self, next: &Self) {
-        let (shift, mut own) = (next.first - self.first, self.postings.len());
+        let shift = next.first - self.first;
+        let mut own = self.postings.len();
         self.postings.reserve_exact(next.postings.len());
         self.postings.resize(own + next.postings.len(), 0);
         // Merge backwards into the new space. The comparison is unpredictable, so the loop is branchless.
-        let (postings, mut other) = (&mut self.postings[..], next.postings.len());
+        let postings = &mut self.postings[..];
+        let mut other = next.postings.len();
         while own > 0 && other > 0 {
-            let (ours, theirs) = (postings[own - 1], next.postings[other - 1] + shift);
+            let ours = postings[own - 1];
+            let theirs = next.postings[other - 1] + shift;
             postings[own + other - 1] = ours.max(theirs);
             own -= usize::from(ours > theirs);
             other -= usize::from(ours <= theirs);
@@ -128,7 +136,8 @@ impl Postings {
 
     /// Indexes the next records, which are all from one run, as far as they fit into one part.
     pub(super) fn add<'a>(&mut self, records: impl Iterator<Item = RecordView<'a>>) {
-        let (first, mut postings) = (self.covered.count(), Vec::new());
+        let first = self.covered.count();
+        let mut postings = Vec::new();
         for record in records.take(PART_IDS as usize) {
             let id = record.id();
             assert_eq!(id, self.covered.next(), "the index has no gap");
@@ -296,7 +305,8 @@ impl Seeker<'_> {
     fn alternative(&mut self, alternative: &HashedAlternative, mut from: u64) -> Option<u64> {
         let HashedAlternative { events, locks } = alternative;
         let wanted = locks.len() + usize::from(!events.is_empty());
-        let (mut agreed, mut turn) = (0, 0);
+        let mut agreed = 0;
+        let mut turn = 0;
         while agreed < wanted && self.looks < LOOKS {
             let next = match locks.get(turn) {
                 Some(lock) => {
@@ -306,7 +316,8 @@ impl Seeker<'_> {
                 None => self.any(events.iter().copied().map(Term::Event), from)?,
             };
             agreed = if next == from { agreed + 1 } else { 1 };
-            (from, turn) = (next, (turn + 1) % wanted);
+            from = next;
+            turn = (turn + 1) % wanted;
         }
         Some(from)
     }
@@ -319,7 +330,9 @@ impl Seeker<'_> {
 
     /// The nearest id that may have a term, in the parts that the search reaches.
     fn term(&mut self, term: Term, from: u64) -> Option<u64> {
-        let (parts, key, grain) = (&self.postings.parts, term.key() << ID_BITS, term.grain());
+        let parts = &self.postings.parts;
+        let key = term.key() << ID_BITS;
+        let grain = term.grain();
         let Search { after, upto, order, .. } = *self.search;
         let mut look = |part: &Part, from| {
             self.looks += 1;

@@ -143,10 +143,12 @@ impl Storage {
             Some(partition),
             format!("{error}; {consequence}. Check the disk"),
         );
-        let (tables, (shortest, longest)) = (&mut self.searches.tables, PAUSES);
+        let tables = &mut self.searches.tables;
+        let (shortest, longest) = PAUSES;
         let recent = tables.failure.filter(|(at, _)| cx.now.since(*at) <= 2 * longest);
         let pause = recent.map_or(shortest, |(_, pause)| longest.min(2 * pause));
-        (tables.failure, tables.paused_until) = (Some((cx.now, pause)), Some(cx.now + pause));
+        tables.failure = Some((cx.now, pause));
+        tables.paused_until = Some(cx.now + pause);
     }
 
     pub(super) fn can_write_tables(&self) -> bool {

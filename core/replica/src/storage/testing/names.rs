@@ -71,7 +71,8 @@ pub fn run(epoch: u64, first: u64, count: u64) -> Bytes {
             labels: Labels::NONE,
             data: &vec![b'x'; (id % 7) as usize * 8],
         };
-        let (limits, mut encoded) = (Limits::default(), BytesMut::new());
+        let limits = Limits::default();
+        let mut encoded = BytesMut::new();
         new.encode(&limits, &mut encoded).unwrap();
         let (record, _) = RecordView::parse(&encoded).unwrap();
         append_with_id(&record, TransactionId(id), None, &mut bytes);

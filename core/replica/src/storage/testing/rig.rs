@@ -356,7 +356,9 @@ impl Rig {
         &mut self,
         step: impl FnOnce(&mut Storage, &mut Context<'_>, &mut Vec<StorageReply>),
     ) -> Vec<StorageReply> {
-        let (mut random, mut effects, mut replies) = (Random::new(1), Vec::new(), Vec::new());
+        let mut random = Random::new(1);
+        let mut effects = Vec::new();
+        let mut replies = Vec::new();
         let mut cx = Context {
             now: self.now,
             time: None,

@@ -17,9 +17,11 @@ fn rig() -> Rig {
 /// Reads the whole log as a server would, repairing unreadable records and reading them again. Returns the number of
 /// repairs.
 fn read_and_repair(rig: &mut Rig) -> usize {
-    let (mut next, mut repairs) = (0, 0);
+    let mut next = 0;
+    let mut repairs = 0;
     while next < RECORDS {
-        let (first, to) = (TransactionId(next), Mark::before(TransactionId(RECORDS)));
+        let first = TransactionId(next);
+        let to = Mark::before(TransactionId(RECORDS));
         let read = ReplicaRequest::Read { request: 1, first, to, max_bytes: 10_000 };
         let mut replies = rig.ask(1, read, Bytes::new());
         replies.extend(rig.finish_reads());
@@ -33,7 +35,8 @@ fn read_and_repair(rig: &mut Rig) -> usize {
                 ReplicaAnswer::Damaged { ranges } => {
                     for range in ranges {
                         let count = range.last.0 + 1 - range.first.0;
-                        let (origin, first) = (session(1), range.first);
+                        let origin = session(1);
+                        let first = range.first;
                         let repair = ReplicaRequest::Repair { origin, first, count: count as u32 };
                         rig.ask(1, repair, run(1, first.0, count));
                         repairs += 1;

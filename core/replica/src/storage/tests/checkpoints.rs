@@ -50,7 +50,8 @@ fn bounds(rig: &Rig) -> (Vec<usize>, Vec<usize>) {
 }
 
 fn read_all(rig: &mut Rig) {
-    let (start, last) = (rig.replica().unwrap().summary().start, rig.replica().unwrap().last());
+    let start = rig.replica().unwrap().summary().start;
+    let last = rig.replica().unwrap().last();
     let mut next = start.next();
     while last.includes(next) {
         let read = ReplicaRequest::Read { request: 1, first: next, to: last, max_bytes: 1000 };
@@ -85,14 +86,16 @@ fn many_small_replicas_take_few_syncs_and_reads() {
         rig.config.checkpoints =
             CheckpointConfig { every_bytes: 1, bytes_at_once, ..CheckpointConfig::default() };
         for partition in 0..100 {
-            let (partition, creation) = (PartitionId(partition), testing::CREATION);
+            let partition = PartitionId(partition);
+            let creation = testing::CREATION;
             let session = testing::session(1);
             let request = ToReplica { partition, creation, session, request: testing::open() };
             rig.send(testing::caller(1), request, Bytes::new());
         }
         rig.sync_all();
         rig.restart();
-        let (mut syncs, mut reads) = (0, 0);
+        let mut syncs = 0;
+        let mut reads = 0;
         while rig.durable < rig.journal.len() || syncs == 0 {
             rig.sync_all();
             syncs += 1;
@@ -128,7 +131,8 @@ fn checkpoints_write_no_more_bytes_than_all_other_entries() {
             let wanted = rig.journal.iter().filter(|written| is_part(&written.head) == parts);
             wanted.map(|written| BATCH_BYTES + written.body.len()).sum::<usize>()
         };
-        let (parts, others) = (bytes_of(true), bytes_of(false));
+        let parts = bytes_of(true);
+        let others = bytes_of(false);
         assert!(parts <= others, "{parts} bytes of checkpoints beside {others} bytes");
     }
     assert!(bounds(&rig).1.len() > 3);

@@ -315,7 +315,8 @@ fn a_repaired_body_stays_repaired_after_a_restart() {
 
 #[test]
 fn runs_that_were_trimmed_during_a_failed_read_are_not_probed() {
-    let (mut rig, last) = (Rig::new(), Mark::at(TransactionId(5)));
+    let mut rig = Rig::new();
+    let last = Mark::at(TransactionId(5));
     rig.begin(1, &[2, 2, 2], last);
     let read =
         ReplicaRequest::Read { request: 1, first: TransactionId(0), to: last, max_bytes: 10_000 };

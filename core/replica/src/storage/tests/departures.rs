@@ -67,7 +67,8 @@ fn deleting_a_log_removes_its_replica_and_reclaims_its_space() {
 #[test]
 fn a_deleted_replica_is_removed_only_after_its_reads_and_writes_complete() {
     let mut rig = rig();
-    let (first, to) = (TransactionId(0), Mark::at(TransactionId(5)));
+    let first = TransactionId(0);
+    let to = Mark::at(TransactionId(5));
     rig.ask(1, ReplicaRequest::Read { request: 1, first, to, max_bytes: 1000 }, Bytes::new());
     rig.ask(1, append(6, 1, to), run(1, 6, 1));
     rig.discard(|_| true);
@@ -134,7 +135,8 @@ fn first_answer(rig: &mut Rig, epoch: u64, request: ReplicaRequest) -> ReplicaAn
 
 #[test]
 fn an_emptied_replica_keeps_its_promise_and_its_flag_wherever_a_crash_interrupts_its_return() {
-    let (mut rig, elsewhere) = (rig(), set(3, &[2, 3, 4]));
+    let mut rig = rig();
+    let elsewhere = set(3, &[2, 3, 4]);
     first_answer(&mut rig, 5, open());
     empty(&mut rig, &elsewhere);
     rig.ask(5, open_in(&elsewhere, true), Bytes::new());
@@ -150,7 +152,8 @@ fn an_emptied_replica_keeps_its_promise_and_its_flag_wherever_a_crash_interrupts
 
 #[test]
 fn a_replica_that_an_earlier_version_has_emptied_is_flagged_when_it_returns() {
-    let (mut rig, elsewhere) = (rig(), set(3, &[2, 3, 4]));
+    let mut rig = rig();
+    let elsewhere = set(3, &[2, 3, 4]);
     empty(&mut rig, &elsewhere);
     // The checkpoints of versions up to 0.1.2 have the last session that the replica had joined.
     let replica = &mut rig.storage.hosted.get_mut(&PARTITION).unwrap().replica;

@@ -53,7 +53,8 @@ impl Node {
 
     fn empty() -> Self {
         let mut rig = Rig::new();
-        (rig.spacing, rig.now) = (1 << 20, Time::ZERO + 5000 * MS);
+        rig.spacing = 1 << 20;
+        rig.now = Time::ZERO + 5000 * MS;
         // A cached history would need no read.
         rig.config.history_bytes = 0;
         rig.restart();
@@ -68,7 +69,8 @@ impl Node {
     }
 
     fn ask(&mut self, log: usize, request: ReplicaRequest, payload: Bytes) {
-        let (partition, session) = (partition(log), session(1));
+        let partition = partition(log);
+        let session = session(1);
         let request = ToReplica { partition, creation: CREATION, session, request };
         let replies = self.rig.send(caller(1), request, payload);
         self.hear(replies);
@@ -199,7 +201,8 @@ fn two_paced_logs_divide_one_share() {
         node.run(200, |node| node.append(2, 1));
         [node.pages_of(0), node.pages_of(1)]
     };
-    let ([alone, _], [first, second]) = (pages(1), pages(2));
+    let [alone, _] = pages(1);
+    let [first, second] = pages(2);
     assert!(first.abs_diff(second) <= 2, "{first} and {second} pages");
     assert!(first + second <= alone + 10, "{first} and {second} pages, and {alone} alone");
 }

@@ -17,7 +17,8 @@ fn ask(
     request: ReplicaRequest,
     payload: Bytes,
 ) -> Vec<StorageReply> {
-    let (creation, session) = (CREATION, session(1));
+    let creation = CREATION;
+    let session = session(1);
     rig.send(caller(1), ToReplica { partition, creation, session, request }, payload)
 }
 

@@ -85,7 +85,9 @@ impl Model {
             }
             EntryHead::Reset { base, .. } => {
                 self.before = base.start.id().and_then(|id| base.session_at(id));
-                (self.start, self.last, self.low_water) = (base.start, base.last, base.start);
+                self.start = base.start;
+                self.last = base.last;
+                self.low_water = base.start;
                 self.log.clear();
                 self.sets.clone_from(&base.sets);
             }
@@ -100,7 +102,9 @@ impl Model {
 
     /// Builds the model of a real replica. Only durable records get a location.
     pub(super) fn of(replica: &Replica) -> Self {
-        let (log, start, last) = (replica.summary(), replica.summary().start, replica.last());
+        let log = replica.summary();
+        let start = replica.summary().start;
+        let last = replica.last();
         let session = |id| log.session_at(TransactionId(id)).unwrap();
         let kept = |id| (id, Kept { session: session(id), place: None });
         let mut ids: BTreeMap<_, _> = (start.count()..last.count()).map(kept).collect();

@@ -17,7 +17,8 @@ const BUSY: PartitionId = PartitionId(9);
 const SEGMENT_ENTRIES: usize = 4;
 
 fn ask(rig: &mut Rig, partition: PartitionId, request: ReplicaRequest, payload: Bytes) {
-    let (creation, session) = (CREATION, session(1));
+    let creation = CREATION;
+    let session = session(1);
     rig.send(caller(1), ToReplica { partition, creation, session, request }, payload);
 }
 
@@ -97,7 +98,8 @@ fn idle_records(rig: &mut Rig) -> Vec<(u64, Bytes)> {
 #[test]
 fn the_journal_stays_short_although_old_records_are_kept() {
     let mut rig = rig(8);
-    let (before, mut longest) = (idle_records(&mut rig), 0);
+    let before = idle_records(&mut rig);
+    let mut longest = 0;
     churn(&mut rig, 0, 600, |rig| longest = longest.max(span(rig)));
     // The bound allows for the segments that are retained until two more checkpoints complete.
     assert!(longest < 50, "{longest} segments");
@@ -113,7 +115,8 @@ fn the_journal_stays_short_although_old_records_are_kept() {
 
 #[test]
 fn the_journal_stays_short_when_logs_are_created_and_deleted() {
-    let (mut rig, mut longest) = (rig(8), 0);
+    let mut rig = rig(8);
+    let mut longest = 0;
     let before = idle_records(&mut rig);
     for partition in (100..200).map(PartitionId) {
         ask(&mut rig, partition, open(), Bytes::new());
@@ -159,7 +162,8 @@ fn a_large_trim_reclaims_space_without_further_writes() {
         ask(&mut rig, BUSY, testing::append(id, 100, committed), run(1, id, 100));
         settle(&mut rig);
     }
-    let (before, start) = (span(&rig), Mark::at(TransactionId(RECORDS - 1)));
+    let before = span(&rig);
+    let start = Mark::at(TransactionId(RECORDS - 1));
     ask(&mut rig, BUSY, ReplicaRequest::Trim { start }, Bytes::new());
     settle(&mut rig);
     assert!(span(&rig) < before / 4, "{} of {before} segments are left", span(&rig));

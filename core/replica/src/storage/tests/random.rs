@@ -201,7 +201,8 @@ impl Play {
     }
 
     fn ask_stale(&mut self, epoch: u64) -> Vec<StorageReply> {
-        let (written, first) = (self.rig.journal.len(), self.model.last.count());
+        let written = self.rig.journal.len();
+        let first = self.model.last.count();
         let replies = self.rig.ask(epoch, append(first, 1, Mark::NONE), run(epoch, first, 1));
         let answer = &replies[0].message.answer;
         match self.model.promise {
@@ -213,7 +214,8 @@ impl Play {
     }
 
     fn ask_promised(&mut self, op: &Op) -> Vec<StorageReply> {
-        let (epoch, length) = (self.promised(), self.model.last.count());
+        let epoch = self.promised();
+        let length = self.model.last.count();
         let lagging = |lag: &u64| Mark::before(TransactionId(length.saturating_sub(*lag)));
         let (request, payload) = match *op {
             Op::Adopt { drop, extend, changes, keep } => {
@@ -267,7 +269,8 @@ impl Play {
     /// Sends a repair of `count` records from the session that wrote `first`, even if that session wrote fewer.
     fn repair(&mut self, first: u64, count: u64) -> Vec<StorageReply> {
         let Some(kept) = self.model.log.get(&first) else { return Vec::new() };
-        let (origin, first_id) = (kept.session, TransactionId(first));
+        let origin = kept.session;
+        let first_id = TransactionId(first);
         let request = ReplicaRequest::Repair { origin, first: first_id, count: count as u32 };
         let written = self.rig.journal.len();
         let replies = self.rig.ask(self.promised(), request, run(origin.epoch.0, first, count));
@@ -279,7 +282,8 @@ impl Play {
 
     /// Reads from `first` towards the log's end, and checks the returned records against the model.
     fn read(&mut self, first: u64) -> Vec<StorageReply> {
-        let (first, to) = (TransactionId(first), self.model.last);
+        let first = TransactionId(first);
+        let to = self.model.last;
         let read = ReplicaRequest::Read { request: 1, first, to, max_bytes: 500 };
         let mut replies = self.rig.ask(self.promised(), read, Bytes::new());
         replies.extend(self.rig.finish_reads());
@@ -461,7 +465,8 @@ proptest! {
 
     #[test]
     fn memory_answers_and_replay_agree_with_the_model(ops in prop::collection::vec(op(), 1..250)) {
-        let (choices, told) = (BTreeMap::new(), empty_log());
+        let choices = BTreeMap::new();
+        let told = empty_log();
         let mut play = Play { rig: rig(), model: Model::new(), choices, told };
         for op in &ops {
             play.play(op);

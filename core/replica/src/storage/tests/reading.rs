@@ -105,7 +105,8 @@ fn records_truncated_during_a_read_are_not_served() {
 }
 
 fn read(request: u64) -> ReplicaRequest {
-    let (first, to) = (TransactionId(0), Mark::at(TransactionId(0)));
+    let first = TransactionId(0);
+    let to = Mark::at(TransactionId(0));
     ReplicaRequest::Read { request, first, to, max_bytes: 100 }
 }
 

@@ -33,12 +33,14 @@ fn low_water(last: u64) -> EntryHead {
 }
 
 fn records(epoch: u64, first: u64, count: u32, low_water: Mark) -> EntryHead {
-    let (session, first) = (session(epoch), TransactionId(first));
+    let session = session(epoch);
+    let first = TransactionId(first);
     EntryHead::Records { partition: PARTITION, session, first, count, low_water }
 }
 
 fn change(epoch: u64, at: u64, number: u64) -> EntryHead {
-    let (version, at) = (SetVersion(number), mark(at));
+    let version = SetVersion(number);
+    let at = mark(at);
     let change = SetChange { version, session: Some(session(epoch)), at, replicas: replicas() };
     EntryHead::Change { partition: PARTITION, change }
 }
@@ -55,7 +57,8 @@ fn reset(epoch: u64, start: u64) -> EntryHead {
 }
 
 fn repair(first: u64, count: u32) -> EntryHead {
-    let (session, first) = (session(2), TransactionId(first));
+    let session = session(2);
+    let first = TransactionId(first);
     EntryHead::Repair { partition: PARTITION, session, first, count }
 }
 

@@ -84,7 +84,8 @@ fn replay_starts_at_the_second_newest_checkpoint_or_the_only_one() {
 #[test]
 fn recovery_recomputes_the_segment_at_which_the_next_replay_may_start() {
     // Recovery also verifies a checkpoint that the node had not read back yet, so its hint may be newer.
-    let (mut same, mut newer) = (0, 0);
+    let mut same = 0;
+    let mut newer = 0;
     for rig in (60..90).map(rig) {
         for from in [0, beginning(&rig)] {
             let found = rig.replayed_from(from, rig.journal.len()).replay_from();
@@ -145,7 +146,9 @@ fn a_second_replay_discards_the_state_of_the_first() {
     storage.mark_suspect();
     storage.begin_replay(false);
     for written in &rig.journal {
-        let (head, place, body) = (written.head.clone(), written.place, &written.body[..]);
+        let head = written.head.clone();
+        let place = written.place;
+        let body = &written.body[..];
         let found = FoundEntry { head, place, body, is_damaged: false };
         storage.replay(&found).expect("what was written fits");
     }
@@ -159,7 +162,8 @@ fn corruption_that_replay_skipped_is_found_by_a_read_and_never_served() {
     rig.restart();
     let replica = rig.replica().expect("it is there");
     assert!(replica.is_whole(), "nobody has read it yet");
-    let (first, to) = (TransactionId(2), Mark::at(TransactionId(3)));
+    let first = TransactionId(2);
+    let to = Mark::at(TransactionId(3));
     let read = ReplicaRequest::Read { request: 1, first, to, max_bytes: 1000 };
     assert_eq!(rig.ask(1, read, Bytes::new()), []);
     let replies = rig.finish_reads();

@@ -19,7 +19,8 @@ fn requests_for_another_creation_id_or_disk_are_answered_with_unknown() {
     let answer = |rig: &mut Rig, creation, replicas| {
         let version = SetVersion::FIRST;
         let request = ReplicaRequest::Open { version, replicas, learner: None };
-        let (partition, session) = (PARTITION, session(1));
+        let partition = PARTITION;
+        let session = session(1);
         let request = ToReplica { partition, creation, session, request };
         rig.send(caller(1), request, Bytes::new()).pop().map(|reply| reply.message.answer)
     };
@@ -111,7 +112,8 @@ fn the_cost_of_an_append_does_not_grow_with_its_records() {
     let mut rig = joined();
     for (first, count) in [(4, 1), (5, 1000)] {
         let payload = run(1, first, count);
-        let (entries, runs) = (rig.journal.len(), rig.replica().unwrap().index().runs().len());
+        let entries = rig.journal.len();
+        let runs = rig.replica().unwrap().index().runs().len();
         rig.ask(1, append(first, count, Mark::NONE), payload.clone());
         assert_eq!(rig.journal.len(), entries + 1);
         assert_eq!(rig.replica().unwrap().index().runs().len(), runs + 1);

@@ -65,7 +65,8 @@ fn begin(rig: &mut Rig, epoch: u64, runs: &str) {
         Some(with) => with.split_once(" committed ").expect("what is committed"),
         None => (runs, "none"),
     };
-    let (mut next, mut counts) = (0, Vec::new());
+    let mut next = 0;
+    let mut counts = Vec::new();
     for (first, count) in runs.split_whitespace().map(range) {
         assert_eq!(first, next, "runs follow each other");
         counts.push(count);
@@ -154,7 +155,8 @@ fn request(epoch: u64, words: &[&str]) -> (ReplicaRequest, Bytes) {
 
 /// The records of a session, as they are sent.
 fn records(origin: &str, ids: &str) -> (SessionId, TransactionId, u32, Bytes) {
-    let (epoch, (first, count)) = (epoch_of(origin), range(ids));
+    let epoch = epoch_of(origin);
+    let (first, count) = range(ids);
     (session(epoch), TransactionId(first), count as u32, run(epoch, first, count))
 }
 

@@ -24,7 +24,9 @@ fn rig(bytes_per_second: u32, counts: &[u64]) -> Rig {
 
 /// Scrubs for so long; how many bytes were read, and in how many reads.
 fn scrub(rig: &mut Rig, time: Duration) -> (u64, usize) {
-    let (end, mut bytes, mut reads) = (rig.now + time, 0, 0);
+    let end = rig.now + time;
+    let mut bytes = 0;
+    let mut reads = 0;
     loop {
         assert!(rig.reads.len() <= 1, "one read in flight");
         if let Some((_, places)) = rig.reads.front() {

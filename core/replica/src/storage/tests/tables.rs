@@ -11,7 +11,8 @@ use crate::storage::testing::Rig;
 
 /// Runs all jobs and reads, the jobs first. Returns the number of reads of the journal, and the answers.
 fn settle(rig: &mut Rig) -> (usize, Vec<ReplicaAnswer>) {
-    let (mut reads, mut replies) = (0, Vec::new());
+    let mut reads = 0;
+    let mut replies = Vec::new();
     while !rig.index.jobs.is_empty() || !rig.reads.is_empty() {
         let has_job = !rig.index.jobs.is_empty();
         reads += usize::from(!has_job);
@@ -37,7 +38,8 @@ fn reads_after_restart(rig: &mut Rig) -> usize {
 fn a_restart_reads_the_log_again_only_if_a_table_is_damaged() {
     let mut rig = Rig::new();
     // With a memory limit of 0, every record makes a table due.
-    (rig.spacing, rig.config.index_bytes) = (1 << 20, 0);
+    rig.spacing = 1 << 20;
+    rig.config.index_bytes = 0;
     rig.begin(1, &[500; 4], Mark::NONE);
     assert!(reads_after_restart(&mut rig) > 0);
     assert_eq!(reads_after_restart(&mut rig), 0);

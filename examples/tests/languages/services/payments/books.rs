@@ -68,8 +68,8 @@ impl Books {
     fn add(&mut self, one: &Transaction, event: &str, data: &Value) -> anyhow::Result<()> {
         let [key, payer, payee] = ["key", "payer", "payee"]
             .map(|field| data[field].as_str().unwrap_or_default().to_owned());
-        let (cents, time) =
-            (data["cents"].as_i64().context("no amount")?, one.time().context("no time")?);
+        let cents = data["cents"].as_i64().context("no amount")?;
+        let time = one.time().context("no time")?;
         let events = self.payments.entry(key.clone()).or_default();
         ensure!(events.insert(event.to_owned(), time).is_none(), "it is in the log twice");
         let orders = self.orders.entry(payee.clone()).or_default();

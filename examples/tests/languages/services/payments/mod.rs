@@ -41,7 +41,8 @@ async fn run(deployment: &mut Deployment<Wallet>) -> anyhow::Result<()> {
     deployment.wait_until_healthy().await?;
     let config = deployment.client_config().partitions(Partitions::none());
     let client = Client::connect(config, NoDatabase::newest()).await?;
-    let (api, stop) = (deployment.endpoints(), AtomicBool::new(false));
+    let api = deployment.endpoints();
+    let stop = AtomicBool::new(false);
     let mut books = Books::new(deployment.provider().clone());
     erase_a_customer(&api).await?;
     let killing = async {
@@ -132,9 +133,11 @@ async fn send(
 
 /// Makes random payments, and returns the keys of those that were acknowledged.
 async fn pay(api: &Endpoints, caller: u64, stop: &AtomicBool) -> anyhow::Result<Vec<String>> {
-    let (mut random, mut acknowledged) = (Random::new(caller), Vec::new());
+    let mut random = Random::new(caller);
+    let mut acknowledged = Vec::new();
     for number in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
-        let (key, payer) = (format!("{caller}-{number}"), pick(&mut random, &OWNERS));
+        let key = format!("{caller}-{number}");
+        let payer = pick(&mut random, &OWNERS);
         let instance = pick(&mut random, &[&api.writers[0], &api.readers[0]]);
         let post = async |path: &str, body: &Value| {
             let status =

@@ -38,14 +38,16 @@ struct Line {
 
 impl Once {
     pub(super) fn new() -> Self {
-        let (since, repeats) = (Instant::now(), Mutex::default());
+        let since = Instant::now();
+        let repeats = Mutex::default();
         Self(Arc::new(Shared { since, repeats, teller: OnceLock::new() }))
     }
 }
 
 impl<S: Subscriber> Layer<S> for Once {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
-        let (level, shared) = (*event.metadata().level(), &self.0);
+        let level = *event.metadata().level();
+        let shared = &self.0;
         if level > Level::WARN || event.metadata().target() == COUNTS {
             return true;
         }

@@ -54,7 +54,8 @@ pub async fn carry_out(
     };
     let mut waiting: VecDeque<_> = moves.into();
     let mut watch = Watch { board: pace.board, active: BTreeMap::new() };
-    let (mut exit, polling) = (Exit::Success, operator.polling());
+    let mut exit = Exit::Success;
+    let polling = operator.polling();
     loop {
         while watch.active.len() < parallel.get().into()
             && let Some(planned) = waiting.pop_front()
@@ -100,7 +101,8 @@ impl Watch {
     fn look(&mut self, survey: &Survey, now: Duration, output: &mut Output) -> anyhow::Result<()> {
         let status = ClusterStatus::of(survey);
         let processes = Processes::at(survey.view.nodes.iter().map(|it| (it.node, &it.address)));
-        let (served, mut done) = (survey.served(), Vec::new());
+        let served = survey.served();
+        let mut done = Vec::new();
         for (partition, active) in &mut self.active {
             let line = status.partitions.iter().find(|line| line.partition == partition.0);
             let view = survey.view.partitions.iter().find(|view| view.partition == *partition);

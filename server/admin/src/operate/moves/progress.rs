@@ -207,7 +207,9 @@ mod tests {
 
     #[test]
     fn progress_is_reported_per_tenth_and_not_per_record() {
-        let (now, soon, later) = (199, 200, 219);
+        let now = 199;
+        let soon = 200;
+        let later = 219;
         let former = progress(now, &[1, 2, 3]);
         assert!(!progress(soon, &[1, 2, 3]).is_worth_reporting(Some(&former)));
         assert!(progress(later, &[1, 2, 3]).is_worth_reporting(Some(&former)));

@@ -26,7 +26,8 @@ impl<'a> Placing<'a> {
     /// Without some nodes: they get nothing, and keep nothing.
     pub fn without(mut self, nodes: &BTreeSet<NodeId>) -> Self {
         for storage in self.storages.iter_mut().filter(|storage| nodes.contains(&storage.node)) {
-            (storage.takes, storage.keeps) = (false, false);
+            storage.takes = false;
+            storage.keeps = false;
         }
         self
     }

@@ -53,8 +53,9 @@ pub(super) fn of_metadata(
 }
 
 pub(super) fn of_partitions(survey: &Survey) -> Vec<Problem> {
-    let (served, mut stranded, mut closed) =
-        (survey.served(), BTreeMap::<_, Vec<_>>::new(), Vec::new());
+    let served = survey.served();
+    let mut stranded = BTreeMap::<_, Vec<_>>::new();
+    let mut closed = Vec::new();
     for view in &survey.view.partitions {
         let [survivors, missing] = [true, false].map(|wanted| {
             let replicas =
@@ -74,7 +75,8 @@ pub(super) fn of_partitions(survey: &Survey) -> Vec<Problem> {
         let stopped = served.values().filter(|status| Obstacle::of(status) == Some(wanted));
         Vec::from_iter(stopped.map(|status| status.partition))
     };
-    let (full, deleted) = (with(Obstacle::NoRoom), with(Obstacle::BeingDeleted));
+    let full = with(Obstacle::NoRoom);
+    let deleted = with(Obstacle::BeingDeleted);
     stranded
         .chain((!closed.is_empty()).then_some(Problem::NotOpen { partitions: closed }))
         .chain((!with(Obstacle::Sealed).is_empty()).then_some(Problem::Sealed))

@@ -82,7 +82,8 @@ impl Diagnosis {
         connector: &Connector,
         lost: &[u32],
     ) -> anyhow::Result<Self> {
-        let (at_node, timeout) = (connector.at(&self.address), operator.timeout);
+        let at_node = connector.at(&self.address);
+        let timeout = operator.timeout;
         // The metadata comes first, because it says which partitions there are.
         match self.solvable(lost).first() {
             Some(Problem::NoMetadataQuorum { survivors, .. }) => {
@@ -199,8 +200,10 @@ impl Diagnosis {
 
 /// Asks the nodes at the given addresses, and the voters that these know. Fails if none answers.
 async fn ask_each(connector: &Connector) -> anyhow::Result<Vec<Answer>> {
-    let (mut asked, mut pending, mut answers, mut failure) =
-        (BTreeSet::new(), FuturesUnordered::new(), Vec::new(), None);
+    let mut asked = BTreeSet::new();
+    let mut pending = FuturesUnordered::new();
+    let mut answers = Vec::new();
+    let mut failure = None;
     let mut addresses = connector.addresses().to_vec();
     loop {
         for address in addresses.drain(..).filter(|address| asked.insert(address.clone())) {

@@ -64,7 +64,8 @@ impl PartitionRecovery {
             recall(operator, connector).await?;
         }
         if !self.detach && !operator.dry_run {
-            let (polling, mut shown) = (operator.polling(), BTreeSet::new());
+            let polling = operator.polling();
+            let mut shown = BTreeSet::new();
             while !line(&of_log, self.partition).await?.open {
                 for obstacle in obstacles(&Survey::take(&of_log).await?) {
                     if shown.insert(obstacle.clone()) {
@@ -164,7 +165,8 @@ async fn show_losses(
             true => operator.output.json(&loss)?,
             false => tell(&line.name, &loss, &mut operator.output)?,
         }
-        let (partition, version) = (PartitionId(line.partition), SetVersion(line.version));
+        let partition = PartitionId(line.partition);
+        let version = SetVersion(line.version);
         requests.push(OperatorRequest::Recover { partition, survivors, version });
     }
     Ok(requests)

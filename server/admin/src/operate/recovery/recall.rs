@@ -99,7 +99,8 @@ async fn tell_held(operator: &mut Operator) -> anyhow::Result<()> {
     if operator.dry_run || operator.json {
         return Ok(());
     }
-    let (holds, logs) = (operator.client.terms().await?, operator.client.logs().await?);
+    let holds = operator.client.terms().await?;
+    let logs = operator.client.logs().await?;
     let named = logs.into_iter().map(|(id, log)| (id, log.name));
     let all = [(waltz_client::LogId::DEFAULT, DEFAULT_LOG.to_owned())].into_iter().chain(named);
     let held = all.filter(|(id, _)| holds.of(*id).is_some_and(|holds| holds.is_held));

@@ -92,7 +92,8 @@ impl<'a> Round<'a> {
         log: LogName,
         mut tail: Tail,
     ) -> Option<Tail> {
-        let (unpacked, most) = (tail.bytes(), (self.config.sizes.bytes / 32).max(256));
+        let unpacked = tail.bytes();
+        let most = (self.config.sizes.bytes / 32).max(256);
         if self.batching.is_none() || !(1..=most).contains(&unpacked) {
             return Some(tail);
         }

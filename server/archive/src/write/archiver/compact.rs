@@ -159,7 +159,8 @@ mod tests {
         let status = client.status(None).await.unwrap().partitions.remove(0);
         let mut config = ArchiverConfig::new(NodeId(1), Duration::from_secs(1));
         config.sizes.bytes = 10 * record(0).len() as u64;
-        let (runtime, (packer, statistics)) = (TokioRuntime::current(), Default::default());
+        let runtime = TokioRuntime::current();
+        let (packer, statistics) = Default::default();
         let archiver = Archiver { config, runtime, client, store, packer, statistics };
 
         let mut followed = Followed::new(status, Time::ZERO);

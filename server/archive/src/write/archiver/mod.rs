@@ -170,13 +170,16 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         batching: Option<Batching>,
         report: impl Fn(Report, &LogNames) + Send + Sync,
     ) {
-        let (clock, mut followed) = (self.runtime.timer(), BTreeMap::new());
-        let (mut reported, mut is_told_of) = (None::<Time>, false);
+        let clock = self.runtime.timer();
+        let mut followed = BTreeMap::new();
+        let mut reported = None::<Time>;
+        let mut is_told_of = false;
         loop {
             // A node that does not answer serves nothing.
             let (served, partitions, holds) = self.served().await.unwrap_or_default();
             let share = self.config.urgent_bytes / partitions.max(1) as u64;
-            let (now, urgent) = (clock.now(), share.clamp(1, self.config.sizes.bytes));
+            let now = clock.now();
+            let urgent = share.clamp(1, self.config.sizes.bytes);
             follow(&mut followed, served, now);
             // The hold has this name once all servers can read batches.
             let batching =
@@ -185,7 +188,8 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
             let failure = self.take_turns(&mut followed, &round, urgent, &report).await;
             let may_report = reported.is_none_or(|last| now.since(last) >= BETWEEN_REPORTS);
             if let Some(failure) = failure.filter(|_| may_report) {
-                (reported, is_told_of) = (Some(now), true);
+                reported = Some(now);
+                is_told_of = true;
                 self.tell(&report, failure).await;
             }
             if is_told_of && followed.values().all(|one| one.failing.is_none()) {
@@ -301,8 +305,10 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         let failure = result.err()?;
         let (since, waited) = before.unwrap_or((now, self.config.pause() / 2));
         let wait = (2 * waited).min(self.config.lag / 2);
-        (followed.failing, followed.due) = (Some((since, wait)), now + wait);
-        (followed.settled, followed.tail) = (TransactionId::FIRST, None);
+        followed.failing = Some((since, wait));
+        followed.due = now + wait;
+        followed.settled = TransactionId::FIRST;
+        followed.tail = None;
         if followed.status.open {
             followed.looks = LOOKS_IN_DOUBT;
             // Another log may have had the name by which it was asked for.

@@ -104,7 +104,8 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
             lineages => lineages.map_err(of_cluster)?.partitions.into_iter().next(),
         };
         let lineage = known.map_or_else(|| Lineage::unforked(log.creation), |(_, lineage)| lineage);
-        let (mut objects, from) = (Resolver::default(), TransactionId::FIRST);
+        let mut objects = Resolver::default();
+        let from = TransactionId::FIRST;
         for (creation, shared) in lineage.names() {
             let log = LogName { creation, ..log };
             let listed = match round.batching {
@@ -125,7 +126,8 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         round: &Round<'_>,
         report: &impl Reporter,
     ) -> Result<(), Failure> {
-        let (start, committed) = (followed.status.start, followed.status.committed);
+        let start = followed.status.start;
+        let committed = followed.status.committed;
         followed.tail.take_if(|_| followed.archived.unwrap_or(start) >= committed);
         for written in 0..MAX_OBJECTS {
             let archived = followed.archived.unwrap_or(start);
@@ -192,7 +194,8 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         };
         let id = object.last.min(followed.status.committed.id().unwrap_or(object.last));
         if !followed.status.start.includes(id) {
-            let (partition, after) = (followed.status.partition, Mark::before(id).into());
+            let partition = followed.status.partition;
+            let after = Mark::before(id).into();
             let mut feed = self.open(partition, after, whole(log).until_now()).await?;
             let runs = self.next_runs(&mut feed).await?;
             let own = runs.iter().flat_map(Run::records).next();
@@ -215,14 +218,16 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         }
         let tail = self.fill(followed, log, after).await?;
         let Some(mut tail) = round.collect(followed, log, tail) else { return Ok(None) };
-        let (writer, now) = (tail.cut(), self.runtime.timer().now());
+        let writer = tail.cut();
+        let now = self.runtime.timer().now();
         let filled = writer.unpacked_bytes() as f64 / self.config.sizes.bytes as f64;
         let took = followed.cut_at.replace(now).map(|former| now.since(former));
         let is_busy = took.is_some_and(|took| took <= BUSY_WITHIN.mul_f64(filled));
         followed.tail = is_busy.then_some(tail);
         let object = self.store_object(followed, log, writer).await?;
         followed.record_bytes = followed.bytes[&object] / object.count();
-        let (from, pause) = (followed.settled.min(object.first), self.config.pause());
+        let from = followed.settled.min(object.first);
+        let pause = self.config.pause();
         let listed =
             wait_until_listed(&self.store, (log, object), from, (self.client.clock(), pause));
         listed.await.map_err(of_store)?;

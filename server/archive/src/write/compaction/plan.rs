@@ -58,9 +58,12 @@ mod tests {
 
     /// Runs two days of three nodes with a lag of one minute. Returns the splits, the merges and the most batches.
     fn two_days(batch_bytes: u64) -> (usize, usize, usize) {
-        let (sizes, day) =
-            (ObjectSizes { bytes: 32 << 20, joined: 16 }, Duration::from_secs(86_400));
-        let (mut batches, mut splits, mut merges, mut most) = (Vec::new(), 0, 0, 0);
+        let sizes = ObjectSizes { bytes: 32 << 20, joined: 16 };
+        let day = Duration::from_secs(86_400);
+        let mut batches = Vec::new();
+        let mut splits = 0;
+        let mut merges = 0;
+        let mut most = 0;
         for tick in 0..=2 * 8640 + 24 {
             let now = WallTime(tick * 10_000_000);
             batches.push((BatchName { level: 0, since: now, random: 0 }, batch_bytes));
@@ -70,7 +73,8 @@ mod tests {
                 && let Some(plan) = next(&batches, now, day, sizes)
             {
                 let Plan::Merge(inputs) = plan else {
-                    (batches, splits) = (Vec::new(), splits + 1);
+                    batches = Vec::new();
+                    splits = splits + 1;
                     continue;
                 };
                 let bytes = batches

@@ -19,7 +19,8 @@ fn verified(ids: Range<u64>) -> VerifiedObject {
 
 /// An object whose transaction 3 comes from another request.
 fn foreign() -> (ArchiveObject, bytes::Bytes) {
-    let (other, mut renumbered) = (record(99), bytes::BytesMut::new());
+    let other = record(99);
+    let mut renumbered = bytes::BytesMut::new();
     waltz_core::record::append_with_id(
         &RecordView::parse(&other).unwrap().0,
         TransactionId(3),
@@ -51,7 +52,8 @@ fn overlapping_sections_are_joined_and_holes_are_kept() {
 async fn a_section_that_contradicts_an_object_fails_restore_and_verification() {
     let directory = tempfile::tempdir().unwrap();
     let archive = Archive::open(directory.path().to_str().unwrap()).unwrap();
-    let ((own, bytes), (other, contradiction)) = (test_object(0..6), foreign());
+    let (own, bytes) = test_object(0..6);
+    let (other, contradiction) = foreign();
     archive.write(LOG, own, bytes).await.unwrap();
     archive.put_batch((0, WallTime(1)), &[((LOG, other), contradiction)].into()).await.unwrap();
     let mut chain = Chain::new(&archive, LOG.partition, &Lineage::unforked(LOG.creation));

@@ -32,7 +32,8 @@ pub struct CreateArgs {
 
 pub(super) async fn run(args: &CreateArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
-    let (partitions, replicas) = (args.partitions, args.replicas);
+    let partitions = args.partitions;
+    let replicas = args.replicas;
     if !operator.ask(OperatorRequest::CreateCluster { partitions, replicas }).await? {
         return operator.leave(Exit::Failure).await;
     }

@@ -22,7 +22,8 @@ pub struct RecoverArgs {
 }
 
 pub(super) async fn run(args: &RecoverArgs) -> anyhow::Result<Exit> {
-    let (mut operator, connector) = (args.change.operator().await?, args.change.server.connector());
+    let mut operator = args.change.operator().await?;
+    let connector = args.change.server.connector();
     let survivors = args.survivors.iter().copied().map(NodeId).collect();
     let exit = recover_cluster(&mut operator, &connector, survivors).await?;
     operator.leave(exit).await

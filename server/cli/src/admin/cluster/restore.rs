@@ -26,7 +26,8 @@ pub struct RestoreArgs {
 }
 
 pub(super) async fn run(args: &RestoreArgs) -> anyhow::Result<Exit> {
-    let (mut operator, connector) = (args.change.operator().await?, args.change.server.connector());
+    let mut operator = args.change.operator().await?;
+    let connector = args.change.server.connector();
     let exit = restore_cluster(&mut operator, &connector, args.replicas).await?;
     operator.leave(exit).await
 }

@@ -85,7 +85,8 @@ pub async fn assign(args: &AssignArgs) -> anyhow::Result<Exit> {
 /// replica.
 pub async fn move_replicas(args: &MoveArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.of_one_log().operator().await?;
-    let (from, to) = (NodeId(args.from), NodeId(args.to));
+    let from = NodeId(args.from);
+    let to = NodeId(args.to);
     let moves = exchange(&operator, &args.partition, from, to).await?;
     let exit = carry_out(&mut operator, moves, args.moves.pace(args.change.server.json)).await?;
     operator.leave(exit).await

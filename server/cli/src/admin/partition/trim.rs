@@ -59,7 +59,8 @@ pub struct TrimArgs {
 pub(super) async fn run(args: &TrimArgs) -> anyhow::Result<Exit> {
     let archive = args.archive.as_deref().map(Archive::open).transpose()?;
     let mut operator = args.change.of_one_log().operator().await?;
-    let (partitions, to) = (args.partition.clone(), TransactionId(args.to));
+    let partitions = args.partition.clone();
+    let to = TransactionId(args.to);
     let trim = Trim { partitions, to, force: args.force };
     let Some(archive) = &archive else {
         if !matches!(
@@ -84,7 +85,8 @@ pub(super) async fn run(args: &TrimArgs) -> anyhow::Result<Exit> {
             bar.finish_and_clear();
         }
     };
-    let (log, is_other) = (args.change.server.log.as_deref(), args.other_archive);
+    let log = args.change.server.log.as_deref();
+    let is_other = args.other_archive;
     let keeping = Keeping { archive, log, is_other, accept_gap: args.accept_gap, progress };
     let exit = trim.run_keeping(&mut operator, keeping).await?;
     operator.leave(exit).await

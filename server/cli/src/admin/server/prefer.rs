@@ -28,7 +28,8 @@ pub struct PreferArgs {
 pub async fn run(args: &PreferArgs, preferred: bool) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
     let partitions = args.partition.resolve(&describe(&operator.client).await?)?;
-    let (node, partitions) = (NodeId(args.node), partitions.into_iter().collect());
+    let node = NodeId(args.node);
+    let partitions = partitions.into_iter().collect();
     let request = OperatorRequest::Prefer { node, partitions, preferred };
     let exit = if operator.ask(request).await? { Exit::Success } else { Exit::Failure };
     operator.leave(exit).await

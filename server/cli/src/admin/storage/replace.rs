@@ -28,7 +28,8 @@ pub struct ReplaceArgs {
 
 pub(super) async fn run(args: &ReplaceArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
-    let (node, with) = (NodeId(args.node), args.with.map(NodeId));
+    let node = NodeId(args.node);
+    let with = args.with.map(NodeId);
     let moves = replace(&mut operator, node, with).await?;
     let exit = carry_out(&mut operator, moves, args.moves.pace(args.change.server.json)).await?;
     operator.leave(exit).await

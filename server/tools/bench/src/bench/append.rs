@@ -123,7 +123,8 @@ pub(super) async fn run(args: AppendBench) -> anyhow::Result<Exit> {
     let phase = load::timed(WARM_UP, args.bench.duration);
     let measured = async {
         tokio::time::sleep_until(phase.from.into()).await;
-        let (before, replayed) = (target.cpu_time(), bystanders.replayed());
+        let before = target.cpu_time();
+        let replayed = bystanders.replayed();
         tokio::time::sleep_until(phase.to.into()).await;
         (before, target.cpu_time(), bystanders.replayed() - replayed)
     };

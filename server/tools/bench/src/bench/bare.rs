@@ -37,10 +37,11 @@ pub(super) async fn run(args: &BenchArgs) -> anyhow::Result<Exit> {
     let file = File::create(directory.path().join("bare"))?;
     file.write_all_at(&vec![0; FILE_BYTES], 0)?;
     file.sync_all()?;
-    let (payload, slots) =
-        (args.payload.max(1), (args.in_flight / args.connections).max(1) as usize);
+    let payload = args.payload.max(1);
+    let slots = (args.in_flight / args.connections).max(1) as usize;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-    let (mut clients, mut accepted) = (Vec::new(), Vec::new());
+    let mut clients = Vec::new();
+    let mut accepted = Vec::new();
     for _ in 0..args.connections.min(args.in_flight) {
         clients.push(TcpStream::connect(listener.local_addr()?).await?);
         accepted.push(listener.accept().await?.0.into_std()?);
@@ -55,7 +56,8 @@ pub(super) async fn run(args: &BenchArgs) -> anyhow::Result<Exit> {
         server.block_on(async { JoinSet::from_iter(serving).join_all().await })
     });
 
-    let (phase, mut latencies) = (timed(WARM_UP, args.duration), Latencies::new());
+    let phase = timed(WARM_UP, args.duration);
+    let mut latencies = Latencies::new();
     for took in
         JoinSet::from_iter(clients.into_iter().map(|stream| drive(stream, (payload, slots), phase)))
             .join_all()
@@ -63,8 +65,8 @@ pub(super) async fn run(args: &BenchArgs) -> anyhow::Result<Exit> {
     {
         latencies.add(&took?);
     }
-    let (per_second, latency) =
-        (latencies.count() as f64 / args.duration.as_secs_f64(), latencies.percentiles());
+    let per_second = latencies.count() as f64 / args.duration.as_secs_f64();
+    let latency = latencies.percentiles();
     let mut output = Output::new();
     match args.json {
         true => {
@@ -84,7 +86,8 @@ struct Report {
 }
 
 fn sync(file: &File, writes: &mpsc::Receiver<Write>) -> std::io::Result<()> {
-    let (mut offset, mut bytes) = (0, Vec::new());
+    let mut offset = 0;
+    let mut bytes = Vec::new();
     while let Ok(first) = writes.recv() {
         let batch: Vec<_> = [first].into_iter().chain(writes.try_iter()).collect();
         bytes.clear();
@@ -103,7 +106,8 @@ async fn serve(
     writes: mpsc::Sender<Write>,
 ) -> anyhow::Result<()> {
     stream.set_nodelay(true)?;
-    let (mut stream, mut unanswered) = (TcpStream::from_std(stream)?, 0);
+    let mut stream = TcpStream::from_std(stream)?;
+    let mut unanswered = 0;
     let mut buffer = Vec::with_capacity(READ_BYTES.min(2 * payload * slots));
     while stream.read_buf(&mut buffer).await? > 0 {
         let (synced, back) = oneshot::channel();
@@ -123,8 +127,11 @@ async fn drive(
     phase: Phase,
 ) -> anyhow::Result<Latencies> {
     stream.set_nodelay(true)?;
-    let (data, mut answers) = (vec![7; payload * slots], vec![0; 2 * slots]);
-    let (mut sent, mut latencies, mut now) = (VecDeque::new(), Latencies::new(), Instant::now());
+    let data = vec![7; payload * slots];
+    let mut answers = vec![0; 2 * slots];
+    let mut sent = VecDeque::new();
+    let mut latencies = Latencies::new();
+    let mut now = Instant::now();
     while now < phase.to {
         stream.write_all(&data[sent.len() * payload..]).await?;
         sent.resize(slots, now);

@@ -65,7 +65,8 @@ impl Bystanders {
             .enable_all()
             .build()
             .context("could not start a thread")?;
-        let (thread, counter) = (runtime.handle().clone(), Counter::default());
+        let thread = runtime.handle().clone();
+        let counter = Counter::default();
         let mut all = Self {
             runtime: Some(runtime),
             clients: Vec::new(),

@@ -65,7 +65,8 @@ struct Report {
 pub(super) async fn run(args: CheckBench) -> anyhow::Result<Exit> {
     let target = Target::start(&args.bench).await?;
     let run = TokioRuntime::current().random() as u32;
-    let (ledger, counters) = (Arc::new(Ledger::new(run)), InMemory::new(run));
+    let ledger = Arc::new(Ledger::new(run));
+    let counters = InMemory::new(run);
     let partitions: Vec<_> = (0..args.bench.partitions).map(PartitionId).collect();
     let config = target.config().partitions(partitions.iter().copied().collect::<Partitions>());
     let client = connect(config, counters.clone()).await?;
@@ -101,7 +102,8 @@ async fn submit(
     load: &Arc<Load<InMemory>>,
     ledger: &Arc<Ledger>,
 ) -> anyhow::Result<Latencies> {
-    let (end, lanes) = (Instant::now() + args.bench.duration, args.bench.in_flight);
+    let end = Instant::now() + args.bench.duration;
+    let lanes = args.bench.in_flight;
     let lane = |number: u32| {
         let lane = Lane::new(load, number.into(), 0..args.bench.partitions, 0..args.locks);
         let pace = args.rate.map(|rate| Pace::of_one(rate, lanes as usize, number as usize));

@@ -64,7 +64,9 @@ impl Hops {
         by_time.sort_by_key(|(_, way)| std::cmp::Reverse(way.committed));
         let records: u64 = by_time.iter().map(|(_, way)| u64::from(way.records)).sum();
         let hop = |times: &dyn Fn(&Way, &[Duration]) -> Vec<Duration>| {
-            let (mut all, mut slowest, mut slower) = (Latencies::new(), Latencies::new(), 0);
+            let mut all = Latencies::new();
+            let mut slowest = Latencies::new();
+            let mut slower = 0;
             for (first, way) in &by_time {
                 for time in times(way, replica_disks.get(first).map_or(&[], Vec::as_slice)) {
                     all.record_many(time, way.records.into());
@@ -200,7 +202,8 @@ impl Report {
         let Hops { recorded, server, queue, server_disk, first_answer, replica_disk } = &self.hops;
         let append = &self.latency;
         let elsewhere = |of: fn(&Percentiles) -> f64| (of(append) - of(&server.all)).max(0.0);
-        let (p50, p99) = (elsewhere(|all| all.p50_ms), elsewhere(|all| all.p99_ms));
+        let p50 = elsewhere(|all| all.p50_ms);
+        let p99 = elsewhere(|all| all.p99_ms);
         let of = |hop: &Hop| [hop.all.p50_ms, hop.all.p99_ms, hop.slowest_ms].map(Some);
         let rows = [
             ("append", [Some(append.p50_ms), Some(append.p99_ms), None], "as its client sees it"),

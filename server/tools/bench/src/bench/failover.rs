@@ -223,10 +223,12 @@ async fn client(cluster: &LocalCluster, partitions: Partitions) -> anyhow::Resul
 async fn wait_until_at_rest(cluster: &LocalCluster, node: usize) -> anyhow::Result<PartitionId> {
     let client = client(cluster, Partitions::none()).await?;
     let deadline = Instant::now() + TIMEOUT;
-    let (mut seen, mut since) = (None, Instant::now());
+    let mut seen = None;
+    let mut since = Instant::now();
     loop {
         let status = gather(&client).await?;
-        let (owners, whole) = (owners(&status), is_whole(&status, cluster.len()));
+        let owners = owners(&status);
+        let whole = is_whole(&status, cluster.len());
         if !whole || seen.as_ref() != Some(&owners) {
             (seen, since) = (Some(owners), Instant::now());
         } else if since.elapsed() >= AT_REST {

@@ -89,13 +89,16 @@ pub(super) async fn run(args: FeedBench) -> anyhow::Result<Exit> {
     let records = (load::Payloads::same(args.bench.payload), args.records);
     let stored =
         store(&target.config(), records, args.bench.in_flight, args.bench.partitions).await?;
-    let (counter, mut passes) = (Counter::default(), 0);
-    let (start, before) = (Instant::now(), target.cpu_time());
+    let counter = Counter::default();
+    let mut passes = 0;
+    let start = Instant::now();
+    let before = target.cpu_time();
     while passes == 0 || start.elapsed() < args.bench.duration {
         read_all(&args, &target.config(), &counter).await?;
         passes += 1;
     }
-    let (seconds, after) = (start.elapsed().as_secs_f64(), target.cpu_time());
+    let seconds = start.elapsed().as_secs_f64();
+    let after = target.cpu_time();
     let records = counter.records.load(Ordering::Relaxed);
     let expected = stored * passes * u64::from(args.bench.connections);
     if records < expected {

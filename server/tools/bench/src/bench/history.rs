@@ -191,11 +191,15 @@ impl Store {
             (Work::First, 1..) => (self.entities, Duration::MAX),
             _ => (self.entities.div_ceil(2), duration),
         };
-        let (began, mut tasks) = (Instant::now(), JoinSet::new());
+        let began = Instant::now();
+        let mut tasks = JoinSet::new();
         for caller in 0..callers {
-            let (store, mut random) = (self.clone(), Random::new(u64::from(caller) + 1));
+            let store = self.clone();
+            let mut random = Random::new(u64::from(caller) + 1);
             tasks.spawn(async move {
-                let (mut took, mut conflicts, mut last) = (Vec::new(), 0, Instant::now());
+                let mut took = Vec::new();
+                let mut conflicts = 0;
+                let mut last = Instant::now();
                 while last - began < duration
                     && let Some(entity) = store.draw(work, most, &mut random)
                 {
@@ -208,7 +212,8 @@ impl Store {
         }
         let ended = tasks.join_all().await;
         let seconds = began.elapsed().as_secs_f64();
-        let (mut latencies, mut conflicts) = (Latencies::new(), 0);
+        let mut latencies = Latencies::new();
+        let mut conflicts = 0;
         for caller in ended {
             let (took, met) = caller?;
             took.into_iter().for_each(|latency| latencies.record(latency));
@@ -236,15 +241,18 @@ pub(super) async fn run(
     }
     let first_read_ms = began.elapsed().as_secs_f64() * 1e3 / f64::from(bench.partitions);
     target.wait_until_quiet().await;
-    let (many, mut rows) = (bench.in_flight, Vec::new());
+    let many = bench.in_flight;
+    let mut rows = Vec::new();
     let reads = [(Work::First, 1), (Work::First, many), (Work::Read, 1), (Work::Read, many)];
     for (work, callers) in reads.into_iter().chain([(Work::Decide, many), (Work::Crowd, CROWD)]) {
         rows.push(store.measure(work, callers, bench.duration).await?);
     }
     store.client.close().await;
-    let (servers, durable) = (target.cost(None, None, 0), target.durability().await?);
+    let servers = target.cost(None, None, 0);
+    let durable = target.durability().await?;
     target.stop().await?;
-    let (payload_bytes, events) = (bench.payload, store.entities * EVENTS_EACH);
+    let payload_bytes = bench.payload;
+    let events = store.entities * EVENTS_EACH;
     let report = Report {
         bench: "history",
         payload_bytes,

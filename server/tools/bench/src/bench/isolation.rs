@@ -99,7 +99,8 @@ struct Comparison {
 
 impl Comparison {
     fn new(idle: &Latencies, beside_searches: &Latencies) -> Self {
-        let (idle, beside_searches) = (idle.percentiles(), beside_searches.percentiles());
+        let idle = idle.percentiles();
+        let beside_searches = beside_searches.percentiles();
         let p50_ratio = beside_searches.p50_ms / idle.p50_ms;
         let p99_ratio = beside_searches.p99_ms / idle.p99_ms;
         Self { idle, beside_searches, p50_ratio, p99_ratio }
@@ -134,7 +135,8 @@ impl Probe {
 
     /// Alternates appends and histories for one turn.
     async fn measure(&self, turn: Duration, samples: &mut Samples) -> anyhow::Result<()> {
-        let (query, end) = (Query::new().lock(self.entity), Instant::now() + turn);
+        let query = Query::new().lock(self.entity);
+        let end = Instant::now() + turn;
         loop {
             sleep(THINK_TIME).await;
             let began = Instant::now();
@@ -143,7 +145,8 @@ impl Probe {
 
             sleep(THINK_TIME).await;
             // Nodes do not cache a history that is read backwards, so this one comes from the journal.
-            let (options, began) = (HistoryOptions::new().newest_first(), Instant::now());
+            let options = HistoryOptions::new().newest_first();
+            let began = Instant::now();
             let history = self.client.history_with(PARTITION, &query, options).await?;
             samples.histories.record(began.elapsed());
             let found = history.transactions.len();
@@ -160,7 +163,8 @@ pub(super) async fn run(args: IsolationBench) -> anyhow::Result<Exit> {
     ensure!(bench.log.is_none(), "this benchmark creates two logs of its own; leave --log out");
     let cluster = BenchArgs { partitions: 1, ..bench.clone() };
     let target = Target::start_of(&cluster, program, |_| Vec::new()).await?;
-    let (disk, durable) = (target.sync_speed()?, target.durability().await?);
+    let disk = target.sync_speed()?;
+    let durable = target.durability().await?;
     let config = target.config().log(ALL_LOGS).partitions(Partitions::none());
     let operator = connect(config, NoDatabase::newest()).await?;
     let names = ["measured", "searched"].map(|role| format!("bench-{role}-{}", operator.id()));
@@ -223,7 +227,8 @@ async fn wait_for_server(
 ) -> anyhow::Result<(LogId, NodeId)> {
     let served = async {
         loop {
-            let (logs, view) = (operator.logs().await?, operator.cluster().await?);
+            let logs = operator.logs().await?;
+            let view = operator.cluster().await?;
             let served = logs.iter().find(|(_, log)| log.name == name).and_then(|(id, _)| {
                 let first = PartitionId::of(*id, 0);
                 Some((*id, view.partitions.iter().find(|one| one.partition == first)?.owner?))
@@ -272,7 +277,9 @@ async fn measure(
     sleep(bench.duration.min(3 * TURN)).await;
     let found_per_second_alone = running.stop().await?;
 
-    let (mut idle, mut busy, mut rates) = (Samples::default(), Samples::default(), 0.0);
+    let mut idle = Samples::default();
+    let mut busy = Samples::default();
+    let mut rates = 0.0;
     for _ in 0..turns {
         probe.measure(turn, &mut idle).await?;
         let running = searchers.start().await?;

@@ -124,7 +124,8 @@ impl Load {
             .take(self.in_flight as usize)
             .collect();
         let share = |total: u64, index: usize| {
-            let (ways, index) = (ways.len() as u64, index as u64);
+            let ways = ways.len() as u64;
+            let index = index as u64;
             total / ways + u64::from(index < total % ways)
         };
         let lane = |(index, (client, partition)): (usize, &(&Client, PartitionId))| Lane {
@@ -159,7 +160,8 @@ struct Lane {
 
 impl Lane {
     async fn run(mut self) -> Tally {
-        let (mut window, mut tally) = (Window::new(), Tally::default());
+        let mut window = Window::new();
+        let mut tally = Tally::default();
         let mut now = Instant::now();
         loop {
             let is_early = now < self.phase.to;
@@ -172,7 +174,8 @@ impl Lane {
                 self.left -= 1;
                 window.push(began, self.call());
             }
-            let (is_open, has_room) = (is_early && self.left > 0, window.len() < self.slots);
+            let is_open = is_early && self.left > 0;
+            let has_room = window.len() < self.slots;
             let next = self.pace.as_mut().filter(|_| is_open).and_then(|pace| pace.next(has_room));
             if window.is_empty() && next.is_none() {
                 return tally;
@@ -196,7 +199,8 @@ impl Lane {
     fn call(&mut self) -> Call {
         let locks = (self.locks > 0).then(|| self.random.bits() % self.locks);
         let lock = locks.map(|lock| PartitionLocalLock::new("bench", lock));
-        let (partition, payload) = (self.partition, self.payloads.of(self.left));
+        let partition = self.partition;
+        let payload = self.payloads.of(self.left);
         match self.submit {
             true => Call::submit(&self.client, partition, payload, lock),
             false => Call::append(&self.client, partition, payload, lock),

@@ -69,7 +69,8 @@ impl Target {
         program: Option<PathBuf>,
         arguments: impl FnOnce(&Path) -> Vec<String>,
     ) -> anyhow::Result<Self> {
-        let (log, credentials) = (args.log.clone(), args.credentials.clone());
+        let log = args.log.clone();
+        let credentials = args.credentials.clone();
         let target = if args.server.is_empty() {
             let directory = working_directory(args.data.as_ref()).context(
                 "could not create a directory for the cluster's data; choose with --data",
@@ -85,7 +86,8 @@ impl Target {
                 ..ClusterPlan::new(program, directory.path())
             };
             let cluster = LocalCluster::start(&plan).await?;
-            let (addresses, data) = (cluster.addresses(), directory.path().to_owned());
+            let addresses = cluster.addresses();
+            let data = directory.path().to_owned();
             Self { addresses, log, credentials, own: Some((cluster, directory)), data }
         } else {
             let data = args.data.clone().unwrap_or_else(|| PathBuf::from("."));

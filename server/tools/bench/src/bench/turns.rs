@@ -151,7 +151,9 @@ pub(super) async fn run(
     let [first, second] = both;
     let (ratio, ratio_margin) = ratio(&second.committed, &first.committed);
     let (baseline, measured) = tokio::try_join!(first.end(), second.end())?;
-    let (bench, payload_bytes, in_flight) = ("append by turns", args.payload, args.in_flight);
+    let bench = "append by turns";
+    let payload_bytes = args.payload;
+    let in_flight = args.in_flight;
     let report =
         Report { bench, payload_bytes, in_flight, turns, baseline, measured, ratio, ratio_margin };
     print(args.json, if archive { ["without", "archive"] } else { ["other", "this"] }, &report)
@@ -159,7 +161,8 @@ pub(super) async fn run(
 
 /// The ratio of two sums, and twice its standard error by the pairs that they are made of.
 fn ratio(measured: &[f64], baseline: &[f64]) -> (f64, f64) {
-    let (pairs, whole) = (baseline.len() as f64, baseline.iter().sum::<f64>());
+    let pairs = baseline.len() as f64;
+    let whole = baseline.iter().sum::<f64>();
     let ratio = measured.iter().sum::<f64>() / whole;
     let errors = measured.iter().zip(baseline).map(|(one, other)| (one - ratio * other).powi(2));
     (ratio, 2.0 * (errors.sum::<f64>() * pairs / (pairs - 1.0)).sqrt() / whole)

@@ -71,7 +71,9 @@ fn name(client: u32, life: u32) -> String {
 fn entry_of(entry: &[u8; ENTRY_BYTES]) -> (Name, Told) {
     let mut words = entry.as_chunks().0.iter().copied().map(u64::from_le_bytes);
     let mut next = || words.next().expect("there are four words");
-    let (name, partition, id) = (Name { lane: next(), turn: next() }, next(), next());
+    let name = Name { lane: next(), turn: next() };
+    let partition = next();
+    let id = next();
     let told = match id {
         NOWHERE => Told::Failed("reported to its client as failed".to_owned()),
         _ => Told::Committed((PartitionId(partition as u32), TransactionId(id))),

@@ -129,7 +129,8 @@ impl Ledger {
     }
 
     fn found(&self, place: Place, step: Option<Step>) {
-        let (mut state, (partition, id)) = (self.state(), place);
+        let mut state = self.state();
+        let (partition, id) = place;
         let expected = state.read.insert(partition, id.next()).unwrap_or(id);
         if id != expected {
             let gap = format!("{partition} has {id} where {expected} was expected");

@@ -64,7 +64,8 @@ pub struct Load<C> {
 impl<C> Load<C> {
     /// One that has not begun.
     pub fn new(client: Client, counters: C, run: u32, payload: usize) -> Self {
-        let (executions, conflicts) = (AtomicU64::new(0), AtomicU64::new(0));
+        let executions = AtomicU64::new(0);
+        let conflicts = AtomicU64::new(0);
         Self { client, counters, run, payload, executions, conflicts }
     }
 
@@ -101,13 +102,15 @@ impl<C> Lane<C> {
         partitions: Range<u32>,
         counters: Range<u32>,
     ) -> Self {
-        let (load, random) = (load.clone(), Random::new(lane));
+        let load = load.clone();
+        let random = Random::new(lane);
         Self { load, name: Name { lane, turn: 0 }, partitions, counters, random, appended: 0 }
     }
 
     /// Names the next transaction, and chooses its partition and counter.
     fn next(&mut self) -> (Name, PartitionId, u32) {
-        let (name, random) = (self.name, &mut self.random);
+        let name = self.name;
+        let random = &mut self.random;
         self.name.turn += 1;
         let mut one_of = |range: &Range<u32>| {
             range.start + (random.bits() % u64::from(range.end - range.start)) as u32
@@ -138,7 +141,8 @@ impl<C: Counters> Lane<C> {
     pub async fn submit(&mut self) -> (Name, Told) {
         let (name, partition, counter) = self.next();
         let increment = Increment { load: self.load.clone(), partition, counter, name };
-        let (client, options) = (self.load.client.clone(), SubmitOptions::default());
+        let client = self.load.client.clone();
+        let options = SubmitOptions::default();
         let told = match client.submit_when_ready(increment, options).await.await {
             Outcome::Committed(id) => Told::Committed((partition, id)),
             Outcome::Failed(why) => Told::Failed(why.to_string()),

@@ -31,7 +31,8 @@ impl Step {
     pub fn decode(data: &[u8]) -> Option<Self> {
         let mut words = std::str::from_utf8(data).ok()?.split_ascii_whitespace();
         let mut next = || words.next()?.parse::<u64>().ok();
-        let (counter, value) = (next()?.try_into().ok()?, next()?);
+        let counter = next()?.try_into().ok()?;
+        let value = next()?;
         let step = Self { counter, value, name: Name { lane: next()?, turn: next()? } };
         words.next().is_none().then_some(step)
     }

@@ -127,7 +127,8 @@ mod tests {
 
     #[test]
     fn a_kill_after_the_last_operation_is_not_reported_as_survived() {
-        let (mut kills, pauses) = (Kills::new(Duration::ZERO, 7, 3), Pauses::default());
+        let mut kills = Kills::new(Duration::ZERO, 7, 3);
+        let pauses = Pauses::default();
         kills.killed = vec![(1, true), (3, false)];
         pauses.begin();
         pauses.record(Duration::from_secs(1));

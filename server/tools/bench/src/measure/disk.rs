@@ -35,7 +35,8 @@ pub fn measure_sync(directory: &Path) -> io::Result<SyncSpeed> {
 /// The first pass over a file makes it grow, the second finds it there.
 fn write_and_sync(path: &Path) -> io::Result<f64> {
     let mut file = OpenOptions::new().write(true).open(path)?;
-    let (block, mut latencies) = ([0_u8; BLOCK_BYTES], Latencies::new());
+    let block = [0_u8; BLOCK_BYTES];
+    let mut latencies = Latencies::new();
     for index in 0..WRITES {
         let start = Instant::now();
         file.seek(SeekFrom::Start(index * BLOCK_BYTES as u64))?;

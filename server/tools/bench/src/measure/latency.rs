@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn percentiles_are_those_of_what_was_recorded() {
-        let (mut latencies, mut slow) = (Latencies::new(), Latencies::new());
+        let mut latencies = Latencies::new();
+        let mut slow = Latencies::new();
         for ms in 1..=99 {
             latencies.record(Duration::from_millis(ms));
         }

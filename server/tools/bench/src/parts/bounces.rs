@@ -27,8 +27,11 @@ pub struct Bounces {
 impl Bounces {
     /// Among so many parts, of which no more than these are away at once. A time of zero bounces none.
     pub fn new(seed: u64, every: Duration, parts: usize, most_away: usize) -> Self {
-        let (random, due) = (Random::new(seed), Instant::now() + every);
-        let (away, counts, round) = (Vec::new(), vec![0; parts], Vec::new());
+        let random = Random::new(seed);
+        let due = Instant::now() + every;
+        let away = Vec::new();
+        let counts = vec![0; parts];
+        let round = Vec::new();
         Self { random, every, due, away, counts, round, most_away }
     }
 

@@ -86,7 +86,8 @@ impl Parts {
         let other = outside.as_ref().map(|outside| outside.name().to_owned());
         let names = (1..=CLIENTS).map(|number| format!("client {number}"));
         let labels = nodes.chain(other).chain(names).collect();
-        let (directory, servers) = (plan.directory.clone(), cluster.addresses());
+        let directory = plan.directory.clone();
+        let servers = cluster.addresses();
         let new = |number| ClientProcess::new(clients.clone(), &directory, &servers, number);
         let mut clients: Vec<_> = (1..=CLIENTS).map(new).collect();
         clients.iter_mut().try_for_each(ClientProcess::start)?;

@@ -44,7 +44,8 @@ impl Evidence {
         bank.close().await;
         cluster.stop(PATIENCE).await?;
         let (partitions, unlike) = compare_logs(&cluster, &sets, replay.marks());
-        let (shared, derived) = (bank.shared.balances()?, bank.derived.balances()?);
+        let shared = bank.shared.balances()?;
+        let derived = bank.derived.balances()?;
         let statements = bank.derived.statements()?;
         let audit = Audit {
             tally: &bank.tally,

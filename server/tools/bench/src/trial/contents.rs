@@ -13,7 +13,8 @@ use waltz_core::id::TransactionId;
 /// use waltz_core::id::TransactionId;
 /// use waltz_bench::trial::Contents;
 ///
-/// let (mut one, mut other) = (Contents::default(), Contents::default());
+/// let mut one = Contents::default();
+/// let mut other = Contents::default();
 /// one.add(TransactionId(0), 7, b"deposit");
 /// assert_ne!(one, other);
 /// other.add(TransactionId(0), 7, b"deposit");

@@ -117,8 +117,10 @@ impl Logs {
 
 impl Log {
     fn digest(&self, reader: &mut Reader<FileDisk>, mark: Mark) -> anyhow::Result<Digest> {
-        let (mut hasher, mut contents) = (DefaultHasher::new(), Contents::default());
-        let (mut next, end) = (TransactionId::FIRST, self.last.min(mark));
+        let mut hasher = DefaultHasher::new();
+        let mut contents = Contents::default();
+        let mut next = TransactionId::FIRST;
+        let end = self.last.min(mark);
         for (index, extent) in self.extents.iter().enumerate() {
             let until = self.extents.get(index + 1).map_or(end, |after| Mark::before(after.first));
             let mut bodies = reader.read(&[extent.place])?;
@@ -152,9 +154,11 @@ mod tests {
     /// Transactions whose data is their id, or something else for one of them.
     fn records(epoch: u64, ids: std::ops::Range<u64>, odd: Option<u64>) -> Entry {
         let session = SessionId { epoch: Epoch(epoch), server: NodeId(1), nonce: 0 };
-        let (mut body, limits) = (BytesMut::new(), Limits::default());
+        let mut body = BytesMut::new();
+        let limits = Limits::default();
         for id in ids.clone() {
-            let (client, generation) = (ClientId(1), Generation(1));
+            let client = ClientId(1);
+            let generation = Generation(1);
             let req_id = ReqId { client, generation, partition: P, sequence: id };
             let data = if odd == Some(id) { u64::MAX } else { id }.to_le_bytes();
             let new = NewRecord {
@@ -170,7 +174,8 @@ mod tests {
             let (view, _) = RecordView::parse(&encoded).unwrap();
             append_with_id(&view, TransactionId(id), None, &mut body);
         }
-        let (first, count) = (TransactionId(ids.start), (ids.end - ids.start) as u32);
+        let first = TransactionId(ids.start);
+        let count = (ids.end - ids.start) as u32;
         let low_water = Mark::NONE;
         let head = EntryHead::Records { partition: P, session, first, count, low_water };
         Entry { head, body: body.freeze() }

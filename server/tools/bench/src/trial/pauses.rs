@@ -45,7 +45,8 @@ mod tests {
 
     #[test]
     fn an_operation_counts_for_all_moments_that_it_has_seen() {
-        let (pauses, ms) = (Pauses::default(), Duration::from_millis);
+        let pauses = Pauses::default();
+        let ms = Duration::from_millis;
         pauses.record(ms(9));
         (0..3).for_each(|_| pauses.begin());
         let last = pauses.lock()[2].0 + ms(10);

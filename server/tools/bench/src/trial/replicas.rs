@@ -58,7 +58,8 @@ pub fn compare_logs(
     sets: &Sets,
     marks: &BTreeMap<PartitionId, Mark>,
 ) -> (BTreeMap<PartitionId, Digest>, Vec<String>) {
-    let (mut partitions, mut violations) = (BTreeMap::<PartitionId, Digest>::new(), Vec::new());
+    let mut partitions = BTreeMap::<PartitionId, Digest>::new();
+    let mut violations = Vec::new();
     for (node, data) in cluster.data_directories() {
         let logs =
             digests(data, node, marks).context("the log of a replica can't be read from its disk");

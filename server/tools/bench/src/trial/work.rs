@@ -115,7 +115,8 @@ impl Bank {
         };
         let partitions = count_partitions(&runtime, &config).await?;
         let connect = |database: &Database| {
-            let (config, tally) = (config.clone(), tally.clone());
+            let config = config.clone();
+            let tally = tally.clone();
             Service::connect(runtime.clone(), config, partitions, database.clone(), tally)
         };
         let mut services = Vec::new();
@@ -171,7 +172,8 @@ impl Bank {
 
 /// Hands out jobs so that the work lasts as long as it should, or longer.
 async fn pace(jobs: VecDeque<Job>, operations: u64, lasting: Duration, queue: mpsc::Sender<Job>) {
-    let (start, mut handed_out) = (Instant::now(), 0);
+    let start = Instant::now();
+    let mut handed_out = 0;
     for job in jobs {
         let share = handed_out as f64 / operations.max(1) as f64;
         let due = start + lasting.mul_f64(share);
@@ -191,7 +193,8 @@ async fn listen(
     operations: u64,
     pauses: &Pauses,
 ) -> anyhow::Result<Latencies> {
-    let (mut latencies, progress) = (Latencies::new(), progress_bar(operations));
+    let mut latencies = Latencies::new();
+    let progress = progress_bar(operations);
     loop {
         match tokio::time::timeout(PATIENCE, ended.recv()).await {
             Ok(None) => break,

@@ -50,7 +50,9 @@ impl Application {
             self.stop().await?;
         }
         let Running { client, sales, worker, .. } = self.running.as_ref().expect("it runs");
-        let (client, worker, orders) = (client.clone(), worker.clone(), self.orders.clone());
+        let client = client.clone();
+        let worker = worker.clone();
+        let orders = self.orders.clone();
         let mut count = orders.count.lock().await;
         orders.place(&client, sales, &mut count).await?;
         self.check_log(site.config(LOG), *count).await?;
@@ -138,7 +140,8 @@ impl Application {
 
     /// Replaces the timer, and backs up the key store before the next erasure. Older transactions can then be trimmed.
     async fn renew_tokens(&self, client: &Client) -> anyhow::Result<Tokens> {
-        let (vault, number) = (client.vault(self.keys.clone()), self.erasures());
+        let vault = client.vault(self.keys.clone());
+        let number = self.erasures();
         let kept = until(async || Ok(vault.encrypt("regular", ADDRESS).await?)).await?;
         let erased = until(async || Ok(vault.encrypt(&person(number), ADDRESS).await?)).await?;
         let replayed = until(async || Ok(vault.replay().await?)).await?;
@@ -238,7 +241,8 @@ async fn compare_with_log(
     partition: PartitionId,
     rows: &[Row],
 ) -> anyhow::Result<CreationId> {
-    let (history, mut in_log) = (retained_history(client, partition).await?, Vec::new());
+    let history = retained_history(client, partition).await?;
+    let mut in_log = Vec::new();
     for transaction in &history.transactions {
         in_log.push(Row::of(transaction).await.map_err(anyhow::Error::from_boxed)?);
     }

@@ -96,7 +96,8 @@ impl Orders {
         sales: &Entities<Sales>,
         count: &mut u64,
     ) -> anyhow::Result<()> {
-        let (number, text) = (*count, count.to_string());
+        let number = *count;
+        let text = count.to_string();
         let since = client.high_water_mark(ORDERS).context("the orders are not mounted")?;
         let order = AppendRequest::new(text.clone())
             .event("ordered")
@@ -168,14 +169,17 @@ impl Application {
         let client = self.mount(site, may_have_forked).await?;
         let options = WorkerOptions::new(WORKER).event("ordered").tiny();
         let worker = until(async || Ok(client.worker(options.clone()).await?)).await?;
-        let (sales, is_over) = (client.entities::<Sales>(1), Rc::new(Cell::new(false)));
+        let sales = client.entities::<Sales>(1);
+        let is_over = Rc::new(Cell::new(false));
         let handlers = spawn_local({
             let worker = worker.clone();
             async move { worker.run(4, handle).await }
         });
         let customers = spawn_local({
-            let (client, sales) = (client.clone(), sales.clone());
-            let (orders, is_over) = (self.orders.clone(), is_over.clone());
+            let client = client.clone();
+            let sales = sales.clone();
+            let orders = self.orders.clone();
+            let is_over = is_over.clone();
             async move {
                 while !is_over.get() {
                     orders.place(&client, &sales, &mut *orders.count.lock().await).await?;

@@ -16,7 +16,8 @@ const LOCKS_EACH: u64 = 100;
 
 impl Day {
     pub(super) async fn index(&mut self) -> anyhow::Result<()> {
-        let (log, before) = (self.new_name(), self.index_files());
+        let log = self.new_name();
+        let before = self.index_files();
         self.make(&log, 1).await?;
         let client =
             until(

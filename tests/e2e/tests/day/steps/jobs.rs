@@ -74,8 +74,8 @@ impl Day {
         let worker = until(async || Ok(client.worker(options.clone()).await?)).await?;
         let finished = async {
             let finished = until(async || {
-                let (status, done) =
-                    (client.worker_status("pay").await?, Query::new().event("done"));
+                let status = client.worker_status("pay").await?;
+                let done = Query::new().event("done");
                 ensure!(status.backlog + status.timers == 0, "the worker still has {status:?}");
                 let results = client.history(PartitionId(0), &done).await?.transactions.len();
                 ensure!(results == 1, "the job has {results} results");

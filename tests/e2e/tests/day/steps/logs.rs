@@ -74,7 +74,8 @@ impl Day {
 
     /// The service goes on with its log under the new name.
     pub(super) async fn rename_log(&mut self) -> anyhow::Result<()> {
-        let (former, new) = (self.any_named_log(), self.new_name());
+        let former = self.any_named_log();
+        let new = self.new_name();
         self.site.admin(&format!("log alter {former} --rename={new}")).await?;
         let service = self.services.remove(&former).expect("each log has a service");
         self.services.insert(new, service);

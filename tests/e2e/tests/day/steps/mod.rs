@@ -100,7 +100,8 @@ impl Day {
     }
 
     fn allows(&self, step: Step) -> bool {
-        let (nodes, logs) = (self.site.machines.len(), self.services.len());
+        let nodes = self.site.machines.len();
+        let logs = self.services.len();
         match step {
             Step::Grow => nodes < MOST_NODES,
             Step::Shrink | Step::Crash | Step::Maintain | Step::Wipe | Step::Replace => nodes > 1,

@@ -57,7 +57,8 @@ impl Day {
     }
 
     pub(super) async fn maintain(&mut self) -> anyhow::Result<()> {
-        let (node, shards) = (self.any_node(), self.any(&[1, 2]));
+        let node = self.any_node();
+        let shards = self.any(&[1, 2]);
         self.site.admin(&format!("server drain {node}")).await?;
         self.site.node(node).stop(TIMEOUT).await?;
         self.site.node(node).set("shards", shards);
@@ -79,7 +80,8 @@ impl Day {
     }
 
     pub(super) async fn move_replicas(&mut self) -> anyhow::Result<()> {
-        let (log, (nodes, _)) = (self.any(&self.all_logs()), self.split_nodes(3));
+        let log = self.any(&self.all_logs());
+        let (nodes, _) = self.split_nodes(3);
         self.assign(&log, &set_of(&nodes)).await
     }
 }

@@ -39,7 +39,8 @@ impl Day {
     /// Another log is served right after it.
     pub(super) async fn sprawl(&mut self) -> anyhow::Result<()> {
         for partitions in [MANY_PARTITIONS, 1] {
-            let (log, last) = (self.new_name(), partitions - 1);
+            let log = self.new_name();
+            let last = partitions - 1;
             self.make(&log, partitions).await?;
             let words = format!("append --log={log} --partition={last} --data=x --timeout=60s");
             self.site.waltz(&words).await?;
@@ -50,7 +51,8 @@ impl Day {
     }
 
     pub(super) async fn churn(&mut self) -> anyhow::Result<()> {
-        let (kept, node) = (self.new_name(), self.any_node());
+        let kept = self.new_name();
+        let node = self.any_node();
         self.site.admin(&format!("log create {kept} --partitions=1 --retain-bytes=100M")).await?;
         let mut first = None;
         for _ in 0..self.churn {
@@ -63,7 +65,8 @@ impl Day {
             }
             self.delete(&log).await?;
         }
-        let (first, last) = (first.context("no log was made")?, self.series().await?);
+        let first = first.context("no log was made")?;
+        let last = self.series().await?;
         ensure!(last <= first + first / 10, "the metrics had {first} lines, and have {last}");
         let used = self.site.machines.values().flat_map(|it| it.journal_mebibytes()).max();
         let used = used.context("no node has a journal")?;
@@ -149,7 +152,8 @@ impl Day {
             |_| client.append(PartitionId(0), AppendRequest::new(Bytes::from_static(&RECORD)));
         let mut appends = (0..mebibytes * RECORDS_IN_MEBIBYTE).map(append);
         let mut in_flight: FuturesUnordered<_> = appends.by_ref().take(AT_ONCE).collect();
-        let (mut last, mut heard) = (Mark::NONE, Instant::now());
+        let mut last = Mark::NONE;
+        let mut heard = Instant::now();
         while !in_flight.is_empty() {
             let Ok(Some(ended)) = timeout(STALLED, in_flight.next()).await else {
                 ensure!(heard.elapsed() < TIMEOUT, "appends to {log} don't end");

@@ -46,7 +46,8 @@ fn assert_shows(site: &Site, command: &str, values: &[&str], texts: &[&str]) -> 
         assert!(output.status.success(), "{command}: {output:?}");
         output
     });
-    let (shown, json) = (stdout(&shown), Value::Array(json_lines(&json)));
+    let shown = stdout(&shown);
+    let json = Value::Array(json_lines(&json));
     for text in texts {
         assert!(has_string(&json, text), "{command} --json lacks {text:?}: {json}");
         assert!(shown.contains(ordinary_part(text)), "{command} lacks {text:?}: {shown}");
@@ -151,7 +152,8 @@ pub(super) fn fail_with_wrong_arguments(site: &Site, texts: &mut Texts) {
 
 pub(super) fn replay(site: &Site) {
     let recording = recording::ask(&site.node, Path::new(&site.path("recordings")));
-    let (recording, page) = (recording.to_str().unwrap(), site.path("replay.html"));
+    let recording = recording.to_str().unwrap();
+    let page = site.path("replay.html");
     assert!(assert_shows(site, "replay {}", &[recording], &[]).contains(MARKER));
     assert!(run(site, "replay {} --html={}", &[recording, &page]).status.success());
     assert!(!assert_escaped("the page", &std::fs::read(page).unwrap()).contains("<b>"));

@@ -34,7 +34,9 @@ impl Site {
         let tokens = format!("admin {} # {comment}\n", TokenHash::of(TOKEN));
         std::fs::write(path("tokens"), tokens).unwrap();
         std::fs::write(path("token"), TOKEN).unwrap();
-        let (cluster, region, zone) = (texts.next(), texts.next(), texts.next());
+        let cluster = texts.next();
+        let region = texts.next();
+        let zone = texts.next();
         let flags = [
             &format!("--cluster={cluster}"),
             &format!("--region={region}"),
@@ -48,7 +50,8 @@ impl Site {
             "--http=0",
             "--health=0",
         ];
-        let (data, log) = (path(&texts.next()), File::create(path("log")).unwrap());
+        let data = path(&texts.next());
+        let log = File::create(path("log")).unwrap();
         let node = Node::start_logging(&data, &flags, log.into());
         Self { node, directory, data, region, zone }
     }

@@ -92,7 +92,8 @@ pub(super) fn store_and_read_back(site: &Site, texts: &mut Texts) {
 }
 
 fn check_metrics(site: &Site) {
-    let (address, mut page) = (site.node.health.as_deref().unwrap(), Vec::new());
+    let address = site.node.health.as_deref().unwrap();
+    let mut page = Vec::new();
     begin(address, "GET /metrics", &[], b"").unwrap().2.read_to_end(&mut page).unwrap();
     let page = assert_escaped("/metrics", &page);
     let named: Vec<_> = page.lines().filter(|line| line.contains(MARKER)).collect();
@@ -117,8 +118,10 @@ pub(super) fn fill_every_parameter(site: &Site, texts: &mut Texts) {
                     Some(place) => description.pointer(&place[1..]).unwrap(),
                     None => parameter,
                 };
-                let (name, text) = (parameter["name"].as_str().unwrap(), texts.next());
-                let (encoded, header) = (percent_encoded(&text), as_header(&text));
+                let name = parameter["name"].as_str().unwrap();
+                let text = texts.next();
+                let encoded = percent_encoded(&text);
+                let header = as_header(&text);
                 let (path, headers) = match parameter["in"].as_str().unwrap() {
                     "path" => (path.replace(&format!("{{{name}}}"), &encoded), vec![]),
                     "query" => (format!("{path}?{name}={encoded}"), vec![]),

@@ -67,7 +67,9 @@ pub(super) fn assert_escaped(source: &str, output: &[u8]) -> String {
 
 /// A line without the parts that are in double quotes.
 pub(super) fn outside_quotes(line: &str) -> String {
-    let (mut outside, mut is_quoted, mut characters) = (String::new(), false, line.chars());
+    let mut outside = String::new();
+    let mut is_quoted = false;
+    let mut characters = line.chars();
     while let Some(character) = characters.next() {
         match character {
             '"' => is_quoted = !is_quoted,

@@ -14,7 +14,8 @@ pub(crate) fn start(node: &str) -> String {
     let node = node.to_owned();
     thread::spawn(move || {
         for browser in listener.incoming() {
-            let (browser, node) = (browser.unwrap(), node.clone());
+            let browser = browser.unwrap();
+            let node = node.clone();
             // A browser may open connections that it does not use.
             thread::spawn(move || answer(browser, &node).ok());
         }

@@ -27,7 +27,8 @@ pub(super) fn printed_token(output: &Output) -> (String, String) {
 #[test]
 fn a_token_gives_its_role_and_nobody_else_has_any() {
     let data = tempfile::tempdir().unwrap();
-    let ((reader, for_reader), (writer, for_writer)) = (token("reader"), token("writer"));
+    let (reader, for_reader) = token("reader");
+    let (writer, for_writer) = token("writer");
     let tokens = data.path().join("tokens");
     std::fs::write(&tokens, format!("{for_reader}\n{for_writer}\n")).unwrap();
     let flag = format!("--tokens={}", tokens.display());
@@ -58,7 +59,8 @@ fn a_token_gives_its_role_and_nobody_else_has_any() {
 #[test]
 fn a_token_that_was_taken_back_is_refused() {
     let data = tempfile::tempdir().unwrap();
-    let ((taken, for_taken), (_, other)) = (token("writer"), token("reader"));
+    let (taken, for_taken) = token("writer");
+    let (_, other) = token("reader");
     let tokens = data.path().join("tokens");
     std::fs::write(&tokens, for_taken).unwrap();
     let flag = format!("--tokens={}", tokens.display());
@@ -100,7 +102,8 @@ fn a_feed_ends_when_its_token_is_taken_back_and_others_go_on() {
         assert!(lines.next().unwrap().contains("\"id\":0"));
         lines
     };
-    let (mut ended, mut going_on) = (open(&taken), open(&kept));
+    let mut ended = open(&taken);
+    let mut going_on = open(&kept);
     std::fs::write(&tokens, format!("{for_kept}\n{for_writer}\n")).unwrap();
     node.signal(rustix::process::Signal::HUP);
     let asked = Instant::now();

@@ -56,7 +56,8 @@ pub(crate) fn begin(
     stream.write_all(head.as_bytes())?;
     stream.write_all(b"\r\n")?;
     stream.write_all(body)?;
-    let (mut answer, mut line) = (BufReader::new(stream), String::new());
+    let mut answer = BufReader::new(stream);
+    let mut line = String::new();
     answer.read_line(&mut line)?;
     let status = line.split(' ').nth(1).and_then(|status| status.parse().ok());
     let status = status.ok_or_else(|| io::Error::other(format!("no answer but {line:?}")))?;
@@ -149,7 +150,8 @@ impl Iterator for Events {
 
     /// The next event; none when the connection has ended.
     fn next(&mut self) -> Option<Event> {
-        let (mut event, mut line) = (Event::default(), String::new());
+        let mut event = Event::default();
+        let mut line = String::new();
         loop {
             line.clear();
             if !matches!(self.lines.read_line(&mut line), Ok(1..)) || !line.ends_with('\n') {

@@ -51,7 +51,8 @@ async fn balances(addresses: Vec<String>) -> BTreeMap<u64, Vec<i64>> {
     let client = Client::connect(ClientConfig::new(addresses), NoDatabase::newest()).await.unwrap();
     let all = FeedOptions::new().until_now();
     let mut feed = client.feed_with(PartitionId(0), Mark::NONE, all);
-    let (mut balances, mut after) = (vec![0; ACCOUNTS], BTreeMap::new());
+    let mut balances = vec![0; ACCOUNTS];
+    let mut after = BTreeMap::new();
     while let Some(transaction) = feed.next().await {
         let transaction = transaction.unwrap();
         let data = transaction.bytes().await.unwrap();
@@ -82,7 +83,8 @@ async fn banks_in_python_and_java_agree_with_the_log_while_nodes_are_killed() {
         ClusterPlan { partitions: 1, http: true, ..ClusterPlan::new(WALTZ, directory.path()) };
     let mut cluster = LocalCluster::start(&plan).await.unwrap();
     let nodes = cluster.http();
-    let (python, java) = (example("bank.py"), example("Bank.java"));
+    let python = example("bank.py");
+    let java = example("Bank.java");
     let python = [python.to_str().unwrap(), "--transfers", TRANSFERS];
     let java = [java.to_str().unwrap(), TRANSFERS];
     let mut banks = vec![

@@ -140,8 +140,8 @@ fn over_the_bounds(schema: &Value) -> Vec<Vec<String>> {
 
 /// Distinct values of a list parameter that fill half of a query.
 fn half_a_query(parameter: &Value) -> impl Iterator<Item = (&str, String)> {
-    let (name, valid) =
-        (parameter["name"].as_str().unwrap(), example(&parameter["schema"]["items"]));
+    let name = parameter["name"].as_str().unwrap();
+    let valid = example(&parameter["schema"]["items"]);
     let count = QUERY_BYTES / 2 / (name.len() + valid.len() + "=1234&".len());
     (0..count).map(move |number| (name, format!("{number}{valid}")))
 }

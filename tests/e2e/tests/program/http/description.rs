@@ -48,7 +48,8 @@ impl Operation {
     /// The path and query of a valid request, about the log `orders` if the path names one. `given` adds
     /// parameters, or replaces those that are required.
     pub(super) fn target(&self, given: &[(&str, String)]) -> String {
-        let (mut path, mut query) = (self.path.to_owned(), Vec::new());
+        let mut path = self.path.to_owned();
+        let mut query = Vec::new();
         for parameter in &self.parameters {
             let name = parameter["name"].as_str().expect("a parameter has a name");
             let values = given.iter().filter(|(known, _)| *known == name);
@@ -90,8 +91,8 @@ fn resolve<'a>(description: &'a Value, value: &'a Value) -> &'a Value {
 }
 
 fn matches(pattern: &str, path: &str) -> bool {
-    let (pattern, path): (Vec<_>, Vec<_>) =
-        (pattern.split('/').collect(), path.split('/').collect());
+    let pattern: Vec<_> = pattern.split('/').collect();
+    let path: Vec<_> = path.split('/').collect();
     let fits = |(pattern, part): (&&str, &&str)| pattern.starts_with('{') || pattern == part;
     pattern.len() == path.len() && pattern.iter().zip(&path).all(fits)
 }

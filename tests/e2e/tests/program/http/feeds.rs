@@ -47,7 +47,8 @@ fn a_reader_that_stands_still_holds_no_feed_and_misses_nothing() {
     let node = Node::start(data.path(), &["--http=0", HEALTH]);
     let address = node.http.as_deref().unwrap();
     // More than sockets hold.
-    let (bare, long) = ([("Content-Type", "application/octet-stream")], vec![b'x'; 500_000]);
+    let bare = [("Content-Type", "application/octet-stream")];
+    let long = vec![b'x'; 500_000];
     for _ in 0..RECORDS {
         ask(address, "POST /v1/partitions/0/transactions", &bare, &long).of_status(201);
     }
@@ -102,8 +103,8 @@ fn a_feed_of_lines_says_the_same() {
     for at in 0..2 {
         let rest = read(all[at]["mark"].as_str().unwrap(), 2 - at);
         let name = |line: &Value| (line["partition"].as_u64(), line["id"].as_u64());
-        let (mut rest, mut left): (Vec<_>, Vec<_>) =
-            (rest.iter().map(name).collect(), all[at + 1..].iter().map(name).collect());
+        let mut rest: Vec<_> = rest.iter().map(name).collect();
+        let mut left: Vec<_> = all[at + 1..].iter().map(name).collect();
         rest.sort_unstable();
         left.sort_unstable();
         assert_eq!(rest, left);
@@ -164,7 +165,9 @@ async fn a_feed_outlives_servers_and_goes_on_elsewhere_when_its_own_node_dies() 
     let reading = std::thread::spawn({
         let nodes = cluster.http();
         move || {
-            let (mut read, mut last_id, mut opened) = (Vec::new(), String::new(), 0);
+            let mut read = Vec::new();
+            let mut last_id = String::new();
+            let mut opened = 0;
             while read.len() < COUNT as usize {
                 let node = &nodes[opened % nodes.len()];
                 opened += 1;

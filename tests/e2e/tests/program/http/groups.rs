@@ -27,7 +27,8 @@ fn a_reader_gets_a_debit_together_with_its_credit() {
     assert_eq!(ids(&page("limit=1").of_status(200)), [0]);
     for (filter, first) in [("", 0..3), ("&event=debit&event=credit", 0..2)] {
         let feed = format!("/v1/partitions/0/feed?groups=whole{filter}");
-        let (mut feed, mut after) = (Events::open(address, &feed, "none").unwrap(), "none");
+        let mut feed = Events::open(address, &feed, "none").unwrap();
+        let mut after = "none";
         for (expected, mark) in [(first, "2"), (3..303, "302"), (303..304, "303")] {
             let expected = (Vec::from_iter(expected), mark);
             let page = page(&format!("groups=whole&limit=1&after={after}{filter}")).of_status(200);

@@ -21,7 +21,8 @@ fn server_of(cluster: &LocalCluster) -> usize {
 async fn batches_keep_their_order_while_servers_are_drained() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = start(&directory).await;
-    let (servers, is_over) = (cluster.addresses().join(","), AtomicBool::new(false));
+    let servers = cluster.addresses().join(",");
+    let is_over = AtomicBool::new(false);
     let batch = json!({"transactions": vec![json!({"partition": 0, "data": "x"}); 5]}).to_string();
     let append_batches = |node: String| {
         while !is_over.load(Ordering::Relaxed) {
@@ -54,7 +55,8 @@ async fn a_server_that_was_paused_does_not_deny_what_its_successor_has_committed
     let nodes = cluster.http();
     for _ in 0..3 {
         let paused = server_of(&cluster);
-        let (old, other) = (&nodes[paused], &nodes[(paused + 1) % 3]);
+        let old = &nodes[paused];
+        let other = &nodes[(paused + 1) % 3];
         post(old, 0, &json!({"data": "before"})).of_status(201);
         cluster.signal(paused, Signal::STOP).unwrap();
         let id: Value = post(other, 0, &json!({"data": "missed"})).of_status(201)["id"].take();

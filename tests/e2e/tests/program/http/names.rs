@@ -31,7 +31,8 @@ async fn a_name_leads_to_the_log_that_has_it_now_at_every_node() {
         ..ClusterPlan::new(WALTZ, directory.path())
     };
     let cluster = LocalCluster::start(&plan).await.unwrap();
-    let (nodes, server) = (cluster.http(), format!("--server={}", cluster.addresses()[0]));
+    let nodes = cluster.http();
+    let server = format!("--server={}", cluster.addresses()[0]);
     let admin = |args: [&str; 5]| {
         let done = waltz::<6>([&args[..], &[&server]].concat().try_into().unwrap());
         assert!(done.status.success(), "{done:?}");

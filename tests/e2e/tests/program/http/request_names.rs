@@ -105,7 +105,8 @@ fn a_window_repairs_the_names_of_a_trimmed_log_and_survives_a_restore() {
         assert_eq!(pay(&node, key).of_status(201)["id"], id);
     }
 
-    let (backup, restored) = (backup.to_str().unwrap(), Node::start(&new, &flags));
+    let backup = backup.to_str().unwrap();
+    let restored = Node::start(&new, &flags);
     for output in
         [node.run(["backup", "create", "--to", backup]), restored.run(["restore", backup])]
     {

@@ -95,7 +95,8 @@ fn every_role_is_allowed_or_refused_on_every_route_as_its_rule_says() {
     let as_admin = format!("--token-file={}", admin_file.display());
     let made = node.run(["admin", "log", "create", "orders", "--partitions=1", &as_admin]);
     assert!(made.status.success(), "{made:?}");
-    let [default, orders] = ["/v1/partitions/0", "/v1/logs/orders/partitions/0"];
+    let default = "/v1/partitions/0";
+    let orders = "/v1/logs/orders/partitions/0";
     for partition in [default, orders, "/v1/partitions/1"] {
         let request = format!("POST {partition}/transactions");
         ask(address, &request, &admin.headers(), br#"{"data": "first"}"#).of_status(201);

@@ -102,7 +102,8 @@ impl Terminal {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let (mut screen, mut byte) = (Vec::new(), [0]);
+        let mut screen = Vec::new();
+        let mut byte = [0];
         while !screen.ends_with(b"Type yes: ")
             && script.stdout.as_mut().unwrap().read(&mut byte).unwrap() > 0
         {
@@ -150,8 +151,8 @@ fn jobs_are_taken_parked_retried_and_completed() {
     let second = take(address);
     assert_eq!(second["transaction"]["data"], "second");
     let timer = |partition| {
-        let (labels, locks) =
-            (json!({"key": "t", "after": "1000"}), ["waltz-worker=charge", "waltz-timer=charge/t"]);
+        let labels = json!({"key": "t", "after": "1000"});
+        let locks = ["waltz-worker=charge", "waltz-timer=charge/t"];
         json!({"transactions": [{"partition": partition, "event": "waltz-timer", "labels": labels, "append": locks, "data": "due"}]}).to_string()
     };
     assert_eq!(

@@ -68,7 +68,8 @@ class Command(BaseCommand):
             raise CommandError(str(error)) from error
 
     def _import(self, source: Callable[[], Iterable[Row]], options: dict[str, Any]) -> None:
-        began, choices = time.monotonic(), {name: options[name] for name in ("id", "jobs", "since", "strict")}
+        began = time.monotonic()
+        choices = {name: options[name] for name in ("id", "jobs", "since", "strict")}
         try:
             with contextlib.ExitStack() as at_end:
                 # The rows may need the process's own client, for the vault.

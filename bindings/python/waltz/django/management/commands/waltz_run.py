@@ -63,7 +63,8 @@ class Command(BaseCommand):
 
 
 def _catch_up(say: Callable[[str], None]) -> None:
-    database, flushed = _service.process.database.get(), Future[None]()
+    database = _service.process.database.get()
+    flushed = Future[None]()
     database.failure = ""
     client = _service.client()
 

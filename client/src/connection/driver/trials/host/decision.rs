@@ -33,13 +33,17 @@ pub(super) struct Decided {
 impl TrialHost {
     /// Takes the next decision out of the queue, unless its caller has left meanwhile.
     fn begin_decision(&self, trial: Trial) -> Option<()> {
-        let (mut running, mut state) = (self.running(), self.state());
-        let (queue, now) = (self.queue.clone(), self.queue.clock.now());
+        let mut running = self.running();
+        let mut state = self.state();
+        let queue = self.queue.clone();
+        let now = self.queue.clock.now();
         state.end_apply(&queue);
         state.batch.next_decision();
         self.has_next(&state, now).then_some(())?;
         let (call, Candidate { ticket, context }) = queue.state().waiting.pop_first()?;
-        let (at, start, evicted) = (state.committed, state.batch.start, self.evicted.clone());
+        let at = state.committed;
+        let start = state.batch.start;
+        let evicted = self.evicted.clone();
         let mut builder = TransactionBuilder::new(queue.partition, at);
         builder.time_left = ticket.timeout.map(|timeout| (ticket.submitted + timeout).since(now));
         builder.trial = Some(trial.clone());
@@ -47,12 +51,14 @@ impl TrialHost {
         let mut execution =
             Running::new(Due { call, context, builder, span, interrupt: evicted.clone() }, now);
         queue.shared.telemetry.add(Count::Executions, 1);
-        (state.deciding, state.has_read) = (Some((ticket, now)), false);
+        state.deciding = Some((ticket, now));
+        state.has_read = false;
         *running = Some(Box::pin(async move {
             let mut executed = poll_fn(|cx| trial.enter(|| execution.poll(cx))).await;
             let mut names = Vec::new();
             if let Ran::Named(given, ran) = executed.ran {
-                (names, executed.ran) = (given, *ran);
+                names = given;
+                executed.ran = *ran;
             }
             let mut is_current = trial.host.has_read();
             if let Ran::Append { at: declared, .. } = &mut executed.ran {
@@ -95,7 +101,8 @@ impl TrialHost {
         &self,
         Decided { executed, names, is_current, is_in_time }: Decided,
     ) -> TrialReply {
-        let (mut state, queue) = (self.state(), &*self.queue);
+        let mut state = self.state();
+        let queue = &*self.queue;
         let (ticket, began) = state.deciding.take().expect("a running decision has a ticket");
         let took = queue.clock.now().since(began);
         queue.shared.telemetry.executions.record(took);
@@ -130,10 +137,12 @@ impl TrialHost {
 
     /// Lets the running decision, if there is one, go on outside of the trial.
     pub(super) fn detach_decision(&self) -> TrialReply {
-        let (mut running, mut state) = (self.running(), self.state());
+        let mut running = self.running();
+        let mut state = self.state();
         state.is_over = true;
         if let Some((mut decision, (ticket, _))) = running.take().zip(state.deciding.take()) {
-            let (queue, evicted) = (self.queue.clone(), self.evicted.clone());
+            let queue = self.queue.clone();
+            let evicted = self.evicted.clone();
             (self.queue.spawn)(Box::pin(async move {
                 let decided = match queue.closing.run(pin!(&mut decision)).await {
                     Some(decided) => decided,

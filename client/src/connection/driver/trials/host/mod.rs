@@ -107,7 +107,8 @@ impl Queue {
         let began = timer.now();
         let failing = self.state().failing.take().filter(|it| began.since(it.end) < SAME_OUTAGE);
         let delayed_since = failing.map_or(began, |failing| failing.start);
-        let (mut running, mut tick) = (callbacks.run_trial(trial), began + TICK);
+        let mut running = callbacks.run_trial(trial);
+        let mut tick = began + TICK;
         let result = poll_fn(|cx| {
             let polled = running.as_mut().poll(cx);
             while polled.is_pending() && timer.poll_until(cx, Some(tick)).is_ready() {
@@ -276,7 +277,8 @@ impl State {
 
 impl Host for TrialHost {
     fn answer(&self, trial: Trial, request: TrialRequest) -> Boxed<'_, TrialReply> {
-        let (queue, now) = (&*self.queue, self.queue.clock.now());
+        let queue = &*self.queue;
+        let now = self.queue.clock.now();
         let is_yes = match request {
             TrialRequest::Decide => return Box::pin(self.decide(trial)),
             TrialRequest::Append => return Box::pin(self.append()),
@@ -356,7 +358,8 @@ impl Host for TrialHost {
 
 impl Drop for Ending {
     fn drop(&mut self) {
-        let (host, queue) = (&*self.0, &*self.0.queue);
+        let host = &*self.0;
+        let queue = &*self.0.queue;
         host.detach_decision();
         host.left.raise();
         host.append_is_overdue.raise();

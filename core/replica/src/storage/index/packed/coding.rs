@@ -21,7 +21,8 @@ const LENGTH: u8 = 8;
 
 /// Appends `run` to `bytes`, encoded as its difference from `before`.
 pub(super) fn write(bytes: &mut Vec<u8>, before: &StoredRun, run: &StoredRun) {
-    let (place, place_before) = (run.place, before.place);
+    let place = run.place;
+    let place_before = before.place;
     let values = [
         (FIRST, zigzag(run.first.0.wrapping_sub(end(before)) as i64)),
         (COUNT, zigzag(i64::from(run.count) - i64::from(before.count))),

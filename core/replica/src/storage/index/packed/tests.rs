@@ -55,7 +55,8 @@ fn apply(op: &Op, packed: &mut PackedRuns, plain: &mut Vec<StoredRun>) {
         Op::Replace(at, count, place) => {
             packed.replace(StoredRun { first: first(plain, at), count, place });
             if let Some(run) = plain.get_mut(at) {
-                (run.count, run.place) = (count, place);
+                run.count = count;
+                run.place = place;
             }
         }
     }
@@ -67,7 +68,8 @@ proptest! {
         ops in prop::collection::vec(ops(), 0..500),
         sought in 0..500usize,
     ) {
-        let (mut packed, mut plain) = (PackedRuns::default(), Vec::new());
+        let mut packed = PackedRuns::default();
+        let mut plain = Vec::new();
         for op in &ops {
             apply(op, &mut packed, &mut plain);
             prop_assert_eq!(packed.back(), plain.last().copied());

@@ -63,12 +63,13 @@ pub(super) struct Cost {
 }
 
 pub(super) async fn measure(args: &CostArgs, base: &ClusterPlan) -> anyhow::Result<Option<Cost>> {
-    let (partitions, lag) = (args.trickle, args.trickle_lag);
+    let partitions = args.trickle;
+    let lag = args.trickle_lag;
     if partitions == 0 {
         return Ok(None);
     }
-    let (data, store) =
-        (working_directory(Some(&base.directory))?, working_directory(Some(&base.directory))?);
+    let data = working_directory(Some(&base.directory))?;
+    let store = working_directory(Some(&base.directory))?;
     let arguments =
         [settings(store.path(), 50 << 30), vec![format!("--archive-lag={}ms", lag.as_millis())]]
             .concat();
@@ -98,9 +99,11 @@ pub(super) async fn measure(args: &CostArgs, base: &ClusterPlan) -> anyhow::Resu
     .await?;
     client.flush().await?;
     trickle(&client, lag, WARM_UP_LAGS).await?;
-    let (before, began) = (count(&nodes).await?, Instant::now());
+    let before = count(&nodes).await?;
+    let began = Instant::now();
     let longest_wait = trickle(&client, lag, COUNTED_LAGS).await?.div_duration_f64(lag);
-    let (after, hours) = (count(&nodes).await?, began.elapsed().div_duration_f64(lag) / 60.0);
+    let after = count(&nodes).await?;
+    let hours = began.elapsed().div_duration_f64(lag) / 60.0;
     client.close().await;
     for (node, _) in &mut nodes {
         node.stop(TIMEOUT).await?;
@@ -108,7 +111,8 @@ pub(super) async fn measure(args: &CostArgs, base: &ClusterPlan) -> anyhow::Resu
     let hourly = |of: fn(Requests) -> f64| {
         (of(after) - of(before)) / hours + of(DAILY_PER_PARTITION) * f64::from(partitions) / 24.0
     };
-    let (writes, reads) = (hourly(|all| all.writes), hourly(|all| all.reads));
+    let writes = hourly(|all| all.writes);
+    let reads = hourly(|all| all.reads);
     let dollars_per_month = (writes * PRICES.writes + reads * PRICES.reads) * HOURS_PER_MONTH;
     Ok(Some(Cost {
         partitions,
@@ -120,7 +124,8 @@ pub(super) async fn measure(args: &CostArgs, base: &ClusterPlan) -> anyhow::Resu
 
 /// Appends to all partitions in rounds. Returns the longest wait for the archive that was seen.
 async fn trickle(client: &Client, lag: Duration, lags: u32) -> anyhow::Result<Duration> {
-    let (began, mut longest) = (tokio::time::Instant::now(), Duration::ZERO);
+    let began = tokio::time::Instant::now();
+    let mut longest = Duration::ZERO;
     for round in 1..=lags * ROUNDS_PER_LAG {
         let append = |partition| {
             client.append(PartitionId(partition), AppendRequest::new(format!("round {round}")))

@@ -112,7 +112,8 @@ pub(super) async fn run(args: ArchiveBench) -> anyhow::Result<Exit> {
     let history = GeneratedLog::new(&args);
     let bytes = (history.records * u64::from(args.payload)) as f64;
 
-    let (client, began) = (connect(config.clone(), NoDatabase::newest()).await?, Instant::now());
+    let client = connect(config.clone(), NoDatabase::newest()).await?;
+    let began = Instant::now();
     let journal_bytes = history.write(&client, args.keep / STEPS, data.path()).await?;
     let written_bytes_per_second = bytes / began.elapsed().as_secs_f64();
     client.close().await;
@@ -158,7 +159,8 @@ async fn restore(
     let mut cluster = LocalCluster::start(&plan).await?;
     let config = ClientConfig::new(cluster.addresses());
     connect(config.clone(), NoDatabase::newest()).await?.close().await;
-    let (mut command, began) = (tokio::process::Command::new(&plan.program), Instant::now());
+    let mut command = tokio::process::Command::new(&plan.program);
+    let began = Instant::now();
     command.arg("restore").arg(store).args(["--everything", "--server", &cluster.addresses()[0]]);
     let output = command.kill_on_drop(true).output().await?;
     let took = began.elapsed();
@@ -191,7 +193,8 @@ impl GeneratedLog {
     /// Appends all, never more than two steps ahead of the archive. Returns the most that the directory took.
     async fn write(&self, client: &Client, step_bytes: u64, data: &Path) -> anyhow::Result<u64> {
         let step = (step_bytes / self.payload as u64).max(1);
-        let (mut window, mut most) = (Window::new(), 0);
+        let mut window = Window::new();
+        let mut most = 0;
         for first in (0..self.records).step_by(step as usize) {
             for id in first..self.records.min(first + step) {
                 if window.len() >= (IN_FLIGHT_BYTES / self.payload).min(10_000) {
@@ -228,9 +231,11 @@ impl GeneratedLog {
 
     /// How long a new feed takes for its first record, anywhere in the older half of the history.
     async fn read_singles(&self, client: &Client) -> anyhow::Result<Percentiles> {
-        let (mut latencies, mut random) = (Latencies::new(), Random::new(2));
+        let mut latencies = Latencies::new();
+        let mut random = Random::new(2);
         for _ in 0..SINGLES {
-            let (id, began) = (random.bits() % self.records.div_ceil(2), Instant::now());
+            let id = random.bits() % self.records.div_ceil(2);
+            let began = Instant::now();
             let options = FeedOptions::new().credit_bytes(1);
             let mut feed = client.feed_with(PARTITION, Mark::before(TransactionId(id)), options);
             let transaction =

@@ -98,9 +98,11 @@ impl Site<'_> {
         events: u64,
         pause: Duration,
     ) -> anyhow::Result<Reads> {
-        let (mut latencies, mut requests) = (Latencies::new(), Vec::new());
+        let mut latencies = Latencies::new();
+        let mut requests = Vec::new();
         for entity in entities {
-            let (before, began) = (self.requests().await?, Instant::now());
+            let before = self.requests().await?;
+            let began = Instant::now();
             let found = store
                 .client
                 .history(PARTITION, &Query::new().lock(store.place(entity).1))
@@ -125,7 +127,8 @@ pub(super) async fn run(bench: &BenchArgs, events: u64) -> anyhow::Result<Exit> 
     ensure!(events >= 100 * EVENTS_EACH, "--stored needs at least {} events", 100 * EVENTS_EACH);
     let data = working_directory(bench.data.as_ref())
         .context("could not create a directory for the node's data; choose with --data")?;
-    let (archive, config) = (data.path().join("archive"), data.path().join("waltz.toml"));
+    let archive = data.path().join("archive");
+    let config = data.path().join("waltz.toml");
     fs::create_dir(&archive)?;
     let plan = ClusterPlan {
         nodes: 1,
@@ -133,15 +136,16 @@ pub(super) async fn run(bench: &BenchArgs, events: u64) -> anyhow::Result<Exit> 
         replicas: 1,
         ..ClusterPlan::new(std::env::current_exe()?, data.path())
     };
-    let (mut node, health) =
-        (NodeProcess::new(&plan, 1, None)?, Held::new(Ipv4Addr::LOCALHOST.into())?);
+    let mut node = NodeProcess::new(&plan, 1, None)?;
+    let health = Held::new(Ipv4Addr::LOCALHOST.into())?;
     node.set("health", health.number());
     node.set("archive", archive.display());
     node.set("config", config.display());
     let journal = node.data_directory().to_owned();
     let mut site = Site { bench, node: [(node, health)], config };
     let tenth = events / 10 / EVENTS_EACH * EVENTS_EACH;
-    let (old, recent) = (("old", 9 * tenth), ("recent", tenth));
+    let old = ("old", 9 * tenth);
+    let recent = ("recent", tenth);
     let after = Mark::before(TransactionId(old.1));
 
     let store = site.restart("[archive]\nkeep = \"1G\"\nlag = \"1s\"", old).await?;
@@ -157,7 +161,8 @@ pub(super) async fn run(bench: &BenchArgs, events: u64) -> anyhow::Result<Exit> 
     let journal_index_bytes = settled_index_bytes(&journal).await;
     store.client.close().await;
 
-    let (mut restart, mut rates) = (Latencies::new(), [0.0; 2]);
+    let mut restart = Latencies::new();
+    let mut rates = [0.0; 2];
     let configs = [
         String::new(),
         format!(
@@ -253,8 +258,8 @@ fn print(output: &mut Output, report: &Report, callers: u32) -> std::io::Result<
         ))?;
     }
     output.line(format_args!("restart  the first read from the journal: {}", report.restart))?;
-    let (ample, little) =
-        (report.first_reads_per_second, report.first_reads_per_second_in_little_memory);
+    let ample = report.first_reads_per_second;
+    let little = report.first_reads_per_second_in_little_memory;
     output.line(format_args!("memory   first reads, {callers} at once: {ample:.0}/s, and {little:.0}/s with memory for a tenth of the index"))?;
     for (what, Reads { latency, mean_requests, most_requests }) in [
         ("cold     the first search of the archive", &report.cold_archive),

@@ -64,7 +64,8 @@ impl Searchers {
 
     /// Starts all callers, and returns once the first search has returned.
     pub(super) async fn start(&self) -> anyhow::Result<Running> {
-        let (mut tasks, progress) = (JoinSet::new(), Arc::<Progress>::default());
+        let mut tasks = JoinSet::new();
+        let progress = Arc::<Progress>::default();
         let began = Instant::now();
         for caller in 0..self.callers {
             let partition = PartitionId(caller % self.partitions);
@@ -99,7 +100,8 @@ async fn search(
     partition: PartitionId,
     progress: Arc<Progress>,
 ) -> anyhow::Result<()> {
-    let (query, mut after) = (Query::new().event(EVENT), Mark::NONE);
+    let query = Query::new().event(EVENT);
+    let mut after = Mark::NONE;
     while !progress.is_stopped.load(Ordering::Relaxed) {
         let options = HistoryOptions::new().after(after).partial();
         let page = client.history_with(partition, &query, options).await;

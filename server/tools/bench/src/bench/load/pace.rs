@@ -54,7 +54,8 @@ mod tests {
     #[test]
     fn a_stall_counts_for_all_that_was_due_meanwhile() {
         let mut pace = Pace::of_one(NonZeroU32::new(100).unwrap(), 2, 0);
-        let (start, step) = (pace.due, Duration::from_millis(20));
+        let start = pace.due;
+        let step = Duration::from_millis(20);
         let late = start + Duration::from_millis(1);
         assert_eq!(pace.begin(late), Some(late), "a timer that is late is no stall");
         assert_eq!((pace.begin(late), pace.next(true)), (None, Some(start + step)));

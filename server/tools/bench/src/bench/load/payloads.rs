@@ -24,7 +24,8 @@ impl Payloads {
 
     /// Parts of a text of events, which compresses as those of a service do.
     pub(in crate::bench) fn json(length: usize) -> Self {
-        let (mut text, mut random) = (String::new(), Random::new(1));
+        let mut text = String::new();
+        let mut random = Random::new(1);
         while text.len() < JSON_BYTES.max(length) {
             let [from, to, cents] = [(); 3].map(|()| random.bits() % 100_000);
             let state = ["booked", "pending", "refused"][cents as usize % 3];

@@ -34,7 +34,8 @@ impl Shape {
     /// When a record or a run is longer than any may be.
     pub(super) fn new(payload: usize, run: u32, partitions: u32) -> anyhow::Result<Self> {
         let limits = Limits::default();
-        let (client, generation) = (ClientId(1), Generation(1));
+        let client = ClientId(1);
+        let generation = Generation(1);
         let req_id = ReqId { client, generation, partition: PartitionId(0), sequence: 1 };
         let new = NewRecord {
             req_id,
@@ -47,7 +48,8 @@ impl Shape {
         let mut record = BytesMut::new();
         new.encode(&limits, &mut record)
             .with_context(|| format!("no record has {payload} bytes of data; choose --payload"))?;
-        let (bytes, limit) = (record.len() * run as usize, limits.frame_payload as usize);
+        let bytes = record.len() * run as usize;
+        let limit = limits.frame_payload as usize;
         ensure!(
             bytes <= limit,
             "{run} records of {payload} bytes are longer than a run may be ({limit} bytes); \

@@ -122,7 +122,8 @@ impl Writer {
         let enough = self.written + BATCH_BYTES;
         while self.written < enough {
             for partition in self.partitions() {
-                let (index, count) = (partition.0 as usize, self.shape.run);
+                let index = partition.0 as usize;
+                let count = self.shape.run;
                 let first = self.logs[index];
                 let records = self.shape.records(first)?;
                 self.logs[index] = TransactionId(first.0 + u64::from(count));
@@ -204,8 +205,10 @@ impl Writer {
         &mut self,
         step: impl FnOnce(&mut Storage, &mut Context<'_>, &mut Vec<StorageReply>),
     ) -> anyhow::Result<()> {
-        let (mut effects, mut replies) = (Vec::new(), Vec::new());
-        let (random, tickets) = (&mut self.random, &mut self.tickets);
+        let mut effects = Vec::new();
+        let mut replies = Vec::new();
+        let random = &mut self.random;
+        let tickets = &mut self.tickets;
         let mut cx = Context { now: now(), time: None, random, tickets, effects: &mut effects };
         step(&mut self.storage, &mut cx, &mut replies);
         for effect in effects {

@@ -72,7 +72,8 @@ fn describe(parts: &Parts, bounces: &Bounces, committed: u64) -> String {
     let progress = parts.progress();
     let sum = |of: fn(&Progress) -> u64| progress.iter().map(of).sum::<u64>();
     let read = |progress: &Progress| progress.read.values().map(|read| read.transactions).sum();
-    let (written, retries) = (sum(|progress| progress.written), sum(|progress| progress.retries));
+    let written = sum(|progress| progress.written);
+    let retries = sum(|progress| progress.retries);
     let bounced: u64 = bounces.counts().iter().sum();
     let _ = write!(
         line,
