@@ -36,7 +36,7 @@ impl BatchLimit {
     }
 
     pub(crate) fn committed(&mut self) {
-        self.commits = self.commits + 1;
+        self.commits += 1;
         self.conflicts = 0;
         if self.commits == COMMITS_TO_GROW {
             self.most = self.most.saturating_mul(2);

@@ -89,7 +89,7 @@ impl Watches {
         self.shift(partition, |place| {
             let was_behind = std::mem::take(&mut place.is_behind);
             place.rewinds += u64::from(!was_behind && place.applied > Some(mark));
-            place.beginnings = place.beginnings + 1;
+            place.beginnings += 1;
             place.applied = Some(mark);
         });
     }

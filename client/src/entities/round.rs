@@ -150,7 +150,7 @@ impl<M: Model> Round<'_, M> {
                 }
                 Err(AppendError::Conflict { id, .. }) => {
                     needed = id.mark();
-                    conflicts = conflicts + 1;
+                    conflicts += 1;
                     if conflicts.is_multiple_of(CONFLICTS) {
                         // It only saves time: the next append tells whatever is wrong.
                         let claim =
@@ -215,8 +215,8 @@ impl<M: Model> Round<'_, M> {
                 continue;
             }
             changes.iter().for_each(|(entity, data)| _ = all.batch.push(*entity as u32, data));
-            all.bytes = all.bytes + more;
-            index = index + 1;
+            all.bytes += more;
+            index += 1;
             if is_alone {
                 queue.give_back(jobs.split_off(index));
             }

@@ -494,8 +494,8 @@ fn first_group(rows: &[Prepared], most_bytes: usize) -> (usize, AppendRequest) {
     let mut bytes = rows[0].bytes;
     while let Some(row) = rows.get(length).filter(|row| bytes + row.bytes <= most_bytes) {
         group = group.followed_by(row.request.clone());
-        length = length + 1;
-        bytes = bytes + row.bytes;
+        length += 1;
+        bytes += row.bytes;
     }
     (length, group)
 }

@@ -277,7 +277,7 @@ impl<'a> Taker<'a> {
         if state.demand(&engine.options, now) == Demand::Idle {
             state.wake_tasks();
         }
-        state.takers = state.takers + 1;
+        state.takers += 1;
         state.active_at = Some(now);
         Self(engine)
     }

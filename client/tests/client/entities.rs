@@ -28,8 +28,8 @@ impl Entity for Account {
     type Change = i64;
 
     fn apply(&mut self, change: &i64) {
-        self.balance = self.balance + change;
-        self.applied = self.applied + 1;
+        self.balance += change;
+        self.applied += 1;
     }
 }
 

@@ -44,8 +44,8 @@ impl Report {
             }
             ShowChange::Moved(_, Stage::Sold) => self.sold += 1,
             ShowChange::Moved(_, Stage::Returned) => {
-                self.sold = self.sold - 1;
-                self.returned = self.returned + 1;
+                self.sold -= 1;
+                self.returned += 1;
             }
             ShowChange::Moved(order, Stage::Released) => {
                 self.seats.retain(|(of, _), holder| (of, *holder) != (&show, order));

@@ -77,7 +77,7 @@ impl Content {
             let (part, after) = rest.split_at((BLOCK_BYTES - start).min(rest.len()));
             let block = self.blocks[index].get_or_insert_with(|| Arc::new([0; BLOCK_BYTES]));
             Arc::make_mut(block)[start..start + part.len()].copy_from_slice(part);
-            at = at + part.len();
+            at += part.len();
             rest = after;
         }
     }

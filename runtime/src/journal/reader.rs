@@ -91,7 +91,7 @@ fn neighbours(places: &[Place]) -> (usize, Range<u64>) {
             break;
         }
         end = end_of(place);
-        count = count + 1;
+        count += 1;
     }
     (count, start..end)
 }

@@ -143,8 +143,8 @@ impl Archive {
                     .into_iter()
                     .filter(|(object, _)| limit.includes(object.last))
                 {
-                    shortened.objects = shortened.objects + 1;
-                    shortened.bytes = shortened.bytes + bytes;
+                    shortened.objects += 1;
+                    shortened.bytes += bytes;
                     first.start = first.start.max(object.last.mark());
                     let end = expiry.ends.entry(folder).or_default();
                     *end = Some(object.last.mark()).max(*end);

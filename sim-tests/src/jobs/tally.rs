@@ -57,7 +57,7 @@ impl Checker {
             let (job, seen): (u64, u64) = serde_json::from_slice(&records[0].data)?;
             let count = &mut self.counts[one.partition().0 as usize];
             ensure!(seen == *count, "job {job} has changed a tally of {count} after seeing {seen}");
-            *count = *count + 1;
+            *count += 1;
             self.expected = Some(job);
         }
         Ok(())

@@ -244,11 +244,11 @@ impl Overrides {
         }
         if self.writers.is_some_and(|writers| writers != 0) {
             plan.workload = WorkloadKind::Writers;
-            plan.services = plan.services + 6;
+            plan.services += 6;
         }
         if self.answers.is_some_and(|answers| answers != 0) {
             plan.workload = WorkloadKind::Answers;
-            plan.services = plan.services + 2;
+            plan.services += 2;
         }
         if self.groups.is_some_and(|groups| groups != 0) {
             plan.groups = true;

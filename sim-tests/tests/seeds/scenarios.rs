@@ -349,8 +349,8 @@ fn assert_servers_trim_and_wait_for_consumers(outcomes: &BTreeMap<u64, Outcome>)
     let mut runs = 0;
     for (seed, Outcome { summary, .. }) in outcomes.range(0..120) {
         if Request::new(*seed).plan().retention != RetentionConfig::default() {
-            trimmed = trimmed + summary.trimmed;
-            committed = committed + summary.committed;
+            trimmed += summary.trimmed;
+            committed += summary.committed;
             runs += usize::from(summary.trimmed > 0);
         }
     }

@@ -288,7 +288,7 @@ impl<E> Session<E> {
                 return Err(Spoiled::Interrupted);
             };
             trial.end = end;
-            trial.decisions = trial.decisions + 1;
+            trial.decisions += 1;
             trial.is_unchecked = count > 0;
             let has_failed = self.close_decision().await?;
             if has_failed && self.retries_alone(trial).await {

@@ -221,8 +221,8 @@ mod tests {
             explore(seed, &mut run).expect("nothing is broken");
             committed += run.world.oracle.committed().count();
             let refused = run.world.oracle.refused_so_far();
-            exact = exact + refused.0;
-            false_positives = false_positives + refused.1;
+            exact += refused.0;
+            false_positives += refused.1;
         }
         let reached = [committed, exact, false_positives];
         assert!(reached.iter().all(|count| *count > 50), "{reached:?}");

@@ -29,7 +29,7 @@ impl World {
             MountsOutput::Confirm { round } => {
                 ensure(!self.round_in_flight, "two rounds at a time")?;
                 self.round_in_flight = true;
-                self.rounds = self.rounds + 1;
+                self.rounds += 1;
                 ensure(round == self.rounds, "a round is left out")
             }
             MountsOutput::Read { request, first, to, max_bytes } => {

@@ -212,7 +212,7 @@ fn check(
             return Err(format!("it returned {id}, past the requested end {}", read.to));
         }
         next = TransactionId(id.0 + 1);
-        count = count + 1;
+        count += 1;
     }
     match count {
         0 => Err("it returned no records".to_owned()),

@@ -104,7 +104,7 @@ impl OpenBundle {
             return false;
         }
         write(&self.last, head, body, out);
-        self.count = self.count + 1;
+        self.count += 1;
         self.last = *head;
         true
     }
@@ -269,7 +269,7 @@ impl<'a> Bundled<'a> {
             }
         };
         self.rest = rest;
-        self.left = self.left - 1;
+        self.left -= 1;
         Ok(Some(RecordView::new(self.last, body)))
     }
 

@@ -121,7 +121,7 @@ impl Run {
             if next > first {
                 break;
             }
-            start = start + length;
+            start += length;
             rest = next;
         }
         let records = || {
@@ -142,8 +142,8 @@ impl Run {
             if count > left {
                 break;
             }
-            end = end + length;
-            left = left - count;
+            end += length;
+            left -= count;
         }
         if first == rest && left == 0 {
             let bytes = self.bytes.slice(start..end);
@@ -221,7 +221,7 @@ pub fn said_count(mut bytes: &[u8]) -> usize {
     let mut records = 0;
     while let Some((length, count)) = said_extent(bytes) {
         bytes = &bytes[length..];
-        records = records + count as usize;
+        records += count as usize;
     }
     records
 }

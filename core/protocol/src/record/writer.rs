@@ -114,7 +114,7 @@ impl RunWriter {
         let body_bytes = body.map(<[u8]>::len).iter().sum();
         let plain_bytes = head.plain_bytes(body_bytes);
         self.next = head.id.next();
-        self.count = self.count + 1;
+        self.count += 1;
         self.plain_bytes += plain_bytes;
         self.unfinished = RecordView::new(*head, body[0]).position().unfinished();
         let is_bundled = self.encoding == Encoding::Bundled && body_bytes <= LONGEST_BODY;

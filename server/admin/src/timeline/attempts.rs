@@ -70,7 +70,7 @@ impl Search<'_> {
                     self.add_steps(record, &mut jobs).await?;
                 }
                 cursor = page.mark;
-                count = count + page.transactions.len() as u64;
+                count += page.transactions.len() as u64;
             }
         }
         for (id, job) in jobs {

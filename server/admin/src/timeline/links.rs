@@ -130,7 +130,7 @@ impl Search<'_> {
                 break;
             }
             after = page.mark;
-            count = count + page.transactions.len() as u64;
+            count += page.transactions.len() as u64;
         }
         self.note(format!("no delivery of message {id} was found"));
         Ok(false)

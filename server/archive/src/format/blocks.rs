@@ -233,9 +233,9 @@ impl Index {
             };
             let place = offset..offset + u64::from(stored);
             let unpacked = unpacked as usize;
-            records = records + u64::from(held);
+            records += u64::from(held);
             offset = place.end;
-            left = left - unpacked;
+            left -= unpacked;
             let time = u64::from(u32_at(entry, 16)) | u64::from(u32_at(entry, 20)) << 32;
             let time = (time > 0).then_some(WallTime(time));
             blocks.push(Block { ids, unpacked, place, checksum, time });

@@ -191,8 +191,8 @@ async fn append(
             count == 0 || fits && !unit.checks_locks
         };
         while let Some(one) = unit.take_if(|one| belongs(one, batch.len(), bytes)) {
-            bytes = bytes + one.bytes;
-            next = next + one.count;
+            bytes += one.bytes;
+            next += one.count;
             batch.push((next - 1, one.request.at(at)));
             unit = Unit::read(reader).await?;
         }

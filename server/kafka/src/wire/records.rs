@@ -119,7 +119,7 @@ impl<'a> BatchBuilder<'a> {
         self.out.extend_from_slice(&self.headers);
         self.pushed = Some(all);
         self.marker = None;
-        self.next_offset = self.next_offset + 1;
+        self.next_offset += 1;
         true
     }
 
@@ -127,7 +127,7 @@ impl<'a> BatchBuilder<'a> {
     pub(crate) fn skip(&mut self, record: &RecordView<'_>) {
         assert_eq!(record.id().0, self.next_offset, "a feed has no gaps");
         self.marker = Some(Contents::of(record));
-        self.next_offset = self.next_offset + 1;
+        self.next_offset += 1;
     }
 
     /// Encodes a record's headers, and returns their number.

@@ -211,7 +211,7 @@ impl Books {
                 return Err(DatabaseError::Gap { partition, mark, id });
             }
             mark = id.mark();
-            applied = applied + 1;
+            applied += 1;
             for Posting { account, cents } in operation.postings() {
                 let balance = balances.entry(account).or_insert_with(|| self.balance(account));
                 *balance += cents;

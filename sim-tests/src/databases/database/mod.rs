@@ -267,7 +267,7 @@ impl Database {
     pub(super) fn fail_over(&self) {
         let mut state = self.lock();
         state.tables = state.standby.clone();
-        state.failovers = state.failovers + 1;
+        state.failovers += 1;
         state.insertions = state.standby_insertions.clone();
         state.sessions.clear();
     }

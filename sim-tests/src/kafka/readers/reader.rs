@@ -123,7 +123,7 @@ impl Reader {
                 Ok(()) => {
                     let mut seen = self.seen();
                     seen.committed = positions.clone();
-                    seen.commits = seen.commits + 1;
+                    seen.commits += 1;
                 }
                 Err(code) if !self.is_member || code == DISCONNECTED => return Err(code),
                 Err(_) => {}

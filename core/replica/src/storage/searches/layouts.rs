@@ -50,8 +50,8 @@ impl Layouts {
         let mut records = 0;
         let mut bytes = 0;
         while let Some((length, count)) = said_extent(&body[bytes..]) {
-            records = records + count;
-            bytes = bytes + length;
+            records += count;
+            bytes += length;
             ends.push((records, bytes as u32));
         }
         assert_eq!((records, bytes), (run.count, body.len()), "the body was verified");

@@ -191,9 +191,9 @@ impl Plan {
                     };
                     break 'stretches;
                 }
-                bytes = bytes + record.plain_bytes();
-                left = left - 1;
-                taken = taken + 1;
+                bytes += record.plain_bytes();
+                left -= 1;
+                taken += 1;
             }
         }
         let matches = matches + taken as u64;

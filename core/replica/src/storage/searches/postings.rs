@@ -71,7 +71,7 @@ impl Part {
         while postings.get(high).is_some_and(|one| is_before(*one)) {
             low = high;
             high = postings.len().min(high + step);
-            step = step * 4;
+            step *= 4;
         }
         low + postings[low..high].partition_point(|one| is_before(*one))
     }

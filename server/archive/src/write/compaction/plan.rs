@@ -74,7 +74,7 @@ mod tests {
             {
                 let Plan::Merge(inputs) = plan else {
                     batches = Vec::new();
-                    splits = splits + 1;
+                    splits += 1;
                     continue;
                 };
                 let bytes = batches
