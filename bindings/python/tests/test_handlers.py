@@ -341,7 +341,7 @@ def test_a_failing_trace_hook_fails_the_attempt_and_ends_no_thread(client, until
             yield
             reach("exit")
 
-    monkeypatch.setattr("waltz._tracing.active", Tracing())
+    monkeypatch.setattr("waltz._support.tracing.active", Tracing())
     client.worker("w", events=["placed"], concurrency=1, backoff=0)(
         lambda job: job.append(str(job.attempt), event="paid")
     )

@@ -9,16 +9,21 @@
 logger `waltz`.
 """
 
-from ._async import AsyncClient, AsyncFeed, connect_async
-from ._attachments import Attachments
-from ._callbacks import Callbacks
-from ._client import Client, Feed, connect
-from ._comparison import Comparison, Difference
-from ._database import Database
-from ._decision import Decided, Decision
-from ._draft import AppendedOnce, Draft, Repeated
-from ._entities import AsyncEntities, Entities
-from ._entity import Entity
+# `waltz.testing` has always been usable after a plain `import waltz`.
+from . import testing as testing
+from ._clients.asynchronous import AsyncClient, AsyncFeed, connect_async
+from ._clients.blocking import Client, Feed, connect
+from ._clients.entities import AsyncEntities, Entities
+from ._clients.entity import Entity
+from ._clients.health import Health, PartitionHealth
+from ._clients.imports import ImportProgress, Row
+from ._clients.layouts import Layouts
+from ._clients.progress import RebuildProgress
+from ._clients.rebuild import AsyncRebuild, Rebuild, rebuild, rebuild_async
+from ._clients.rehearsal import rehearse_import, rehearse_import_async
+from ._clients.vault import ERASED, AsyncVault, BulkKeyStore, KeyStore, Vault
+from ._clients.workers import AsyncWorker, Worker, WorkerOptions
+from ._compat import keep_released_modules as _keep_released_modules
 from ._errors import (
     AppendsFailed,
     Closed,
@@ -40,20 +45,18 @@ from ._errors import (
     WaltzError,
     WouldDeadlock,
 )
-from ._health import Health, PartitionHealth
-from ._imports import ImportProgress, Row
-from ._jobs import FailedJob, Job, Timer, message
-from ._keys import SqlKeyStore
-from ._layouts import Layouts
+from ._execution.attachments import Attachments
+from ._execution.callbacks import Callbacks
+from ._execution.decision import Decided, Decision
+from ._execution.draft import AppendedOnce, Draft, Repeated
+from ._execution.jobs import FailedJob, Job, Timer, message
 from ._native import Pending, Transaction, __version__
-from ._process import PerProcess
-from ._progress import RebuildProgress
-from ._rebuild import AsyncRebuild, Rebuild, rebuild, rebuild_async
-from ._rehearsal import rehearse_import, rehearse_import_async
-from ._statements import Statements
+from ._sql.comparison import Comparison, Difference
+from ._sql.database import Database
+from ._sql.keys import SqlKeyStore
+from ._sql.statements import Statements
+from ._support.process import PerProcess
 from ._values import END, NOTHING, History, Lock, Match, Position, Record, batch, partition_of, records
-from ._vault import ERASED, AsyncVault, BulkKeyStore, KeyStore, Vault
-from ._workers import AsyncWorker, Worker, WorkerOptions
 
 __all__ = [
     "END",
@@ -135,3 +138,5 @@ __all__ = [
     "rehearse_import",
     "rehearse_import_async",
 ]
+
+_keep_released_modules([testing.Checks, *(globals()[name] for name in __all__)])

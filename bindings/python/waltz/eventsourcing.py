@@ -23,11 +23,11 @@ from eventsourcing.dcb.persistence import DCBInfrastructureFactory
 from eventsourcing.persistence import IntegrityError, OperationalError, ProgrammingError, TrackingRecorder
 from eventsourcing.utils import Environment, EnvType
 
-from ._client import Client, connect
-from ._draft import Draft
+from ._clients.blocking import Client, connect
 from ._errors import Conflict, WaltzError
+from ._execution.draft import Draft
 from ._native import Transaction
-from ._process import PerProcess
+from ._support.process import PerProcess
 from ._values import History, Lock, Match
 
 __all__ = ["WaltzFactory", "WaltzRecorder"]

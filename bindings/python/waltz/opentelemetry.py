@@ -14,25 +14,25 @@ from contextlib import AbstractContextManager
 from opentelemetry import trace
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from . import _tracing
 from ._native import Transaction, __version__
+from ._support import tracing
 
 __all__ = ["applying", "instrument", "uninstrument"]
 
 
 def instrument(tracer_provider: trace.TracerProvider | None = None) -> None:
     """Turns tracing on for all clients of this process. By default, spans go to the global provider."""
-    _tracing.active = _OpenTelemetry(trace.get_tracer("waltz", __version__, tracer_provider))
+    tracing.active = _OpenTelemetry(trace.get_tracer("waltz", __version__, tracer_provider))
 
 
 def uninstrument() -> None:
     """Turns tracing off."""
-    _tracing.active = None
+    tracing.active = None
 
 
 def applying(transaction: Transaction) -> AbstractContextManager[object]:
     """Continues the trace of a transaction. Waltz does so around `apply`; use this in `apply_some` or with a feed."""
-    return _tracing.applying(transaction)
+    return tracing.applying(transaction)
 
 
 class _OpenTelemetry:

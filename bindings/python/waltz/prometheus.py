@@ -8,8 +8,8 @@ from typing import Any, TypeAlias
 
 from prometheus_client import Metric, registry
 
-from ._async import AsyncClient
-from ._client import Client
+from ._clients.asynchronous import AsyncClient
+from ._clients.blocking import Client
 
 __all__ = ["Collector"]
 

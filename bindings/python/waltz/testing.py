@@ -4,12 +4,12 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime, timezone
 from typing import Any, cast
 
-from ._checks import Checks as Checks
-from ._checks import Recording
-from ._decision import Decision
-from ._draft import Draft
-from ._jobs import Job
+from ._clients.in_process import InProcessCluster
+from ._execution.decision import Decision
+from ._execution.draft import Draft
+from ._execution.jobs import Job
 from ._native import Object, Transaction, library
+from ._sql.checks import Checks as Checks
 from ._values import NOTHING, Data, Lock, micros, since_1970
 
 
@@ -101,7 +101,7 @@ class MemoryKeyStore:
         self._entries[name] = value
 
 
-class TestCluster:
+class TestCluster(InProcessCluster):
     """An in-process cluster without sockets or disks. Pass it instead of an address: `waltz.connect(cluster)`.
 
     Its clients ignore environment variables.
@@ -111,15 +111,7 @@ class TestCluster:
     __test__ = False
 
     def __init__(self, partitions: int = 4, nodes: int = 1) -> None:
-        self._native: Object = library.ask("test_cluster", partitions, nodes)
-        self._recordings: dict[object, Recording] = {}
-
-    def _recording_for(self, checks: Checks | bool, machine: Object | None = None) -> Recording:
-        """Clients share a recording if they have the same options, or `checks=True` and the same database object."""
-        if not isinstance(checks, Checks | bool):
-            raise TypeError(f"`checks` has to be `True` or a `waltz.testing.Checks`, not {checks!r}")
-        key, options = (checks, checks) if isinstance(checks, Checks) else (machine, Checks())
-        return self._recordings.setdefault(key, Recording(options))
+        super().__init__(library.ask("test_cluster", partitions, nodes))
 
     def lose_appends(self, count: int) -> None:
         """Drops the next `count` appends. Decisions are executed again, and plain appends fail."""

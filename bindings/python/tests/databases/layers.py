@@ -20,7 +20,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 import waltz
 import waltz.django
 import waltz.sqlalchemy
-from waltz._functions import resolved, run_blocking
+from waltz._support.functions import resolved, run_blocking
 
 pymysql.install_as_MySQLdb()
 _ALIASES = {alias: {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"} for alias in ("default", "other")}

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import waltz
-from waltz._comparison import compare
+from waltz._sql.comparison import compare
 
 from .layers import MARIADB, POSTGRES, SQLITE
 

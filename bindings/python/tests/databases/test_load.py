@@ -30,7 +30,7 @@ def test_a_decision_leaves_the_queue_of_the_pool_when_it_cannot_finish_in_time(n
         with database.snapshot(decision):
             pass
 
-    monkeypatch.setattr("waltz._marks.Marks._pool_wait", lambda _marks, _left: 0.01)
+    monkeypatch.setattr("waltz._sql.marks.Marks._pool_wait", lambda _marks, _left: 0.01)
     if name == "dbapi":
         database = waltz.Database(postgres.connect, print, pool_size=2)
     else:
@@ -45,7 +45,7 @@ def test_a_decision_leaves_the_queue_of_the_pool_when_it_cannot_finish_in_time(n
 
 
 def test_the_partitions_of_a_quiet_process_share_one_connection(new_layer, postgres, client, monkeypatch, until):
-    monkeypatch.setattr("waltz._turns._SECONDS_PER_TURN", 50)
+    monkeypatch.setattr("waltz._execution.turns._SECONDS_PER_TURN", 50)
     postgres.execute("CREATE TABLE sessions (pid INTEGER)")
     layer = new_layer("dbapi", postgres, partitions=4)
     for partition in range(4):
@@ -56,7 +56,7 @@ def test_the_partitions_of_a_quiet_process_share_one_connection(new_layer, postg
 
 @pytest.mark.parametrize("name", ["dbapi", "sqlalchemy", "async"])
 def test_the_connections_of_a_past_peak_are_closed(new_layer, name, postgres, monkeypatch, until):
-    monkeypatch.setattr("waltz._idle.SECONDS_FOR_SURPLUS", 0.05)
+    monkeypatch.setattr("waltz._support.idle_connections.SECONDS_FOR_SURPLUS", 0.05)
     layer = new_layer(name, postgres)
 
     async def peak():

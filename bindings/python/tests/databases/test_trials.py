@@ -16,7 +16,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 import waltz
 import waltz.opentelemetry
 import waltz.testing
-from waltz._functions import resolved
+from waltz._support.functions import resolved
 
 from .layers import MARIADB, POSTGRES, SQLITE
 

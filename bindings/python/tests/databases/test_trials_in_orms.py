@@ -12,7 +12,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 import waltz
 import waltz.django
-from waltz._declarations import Declarations
+from waltz._clients.declarations import Declarations
 from waltz.sqlalchemy import Database, Service
 
 from .layers import configure_django

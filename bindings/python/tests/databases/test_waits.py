@@ -49,7 +49,7 @@ def layer(relay, new_layer, name):
 @pytest.fixture
 def no_probes(monkeypatch):
     """Only an interruption can then end a wait, so the tests need not measure times."""
-    monkeypatch.setattr("waltz._operation._SECONDS_BEFORE_PROBE", 3600)
+    monkeypatch.setattr("waltz._sql.operation._SECONDS_BEFORE_PROBE", 3600)
 
 
 def reading(layer, sql):

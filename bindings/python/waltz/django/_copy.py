@@ -7,9 +7,9 @@ from typing import Any, TypeVar
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 
-from .._client import connect
-from .._functions import require_synchronous
-from .._process import PerProcess
+from .._clients.blocking import connect
+from .._support.functions import require_synchronous
+from .._support.process import PerProcess
 from . import _service
 from ._process import Process, WatchedDatabase
 from ._settings import (

@@ -10,13 +10,13 @@ from functools import partial
 from django.db import DEFAULT_DB_ALIAS, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from .._decision import Decision
 from .._errors import DatabaseError
-from .._functions import require_synchronous
-from .._marks import Marks, MarksCallbacks, SkipRecords, dispatching
+from .._execution.decision import Decision
 from .._native import Transaction
-from .._pool import Limits, Pool
-from .._process import PerProcess
+from .._sql.marks import Marks, MarksCallbacks, SkipRecords, dispatching
+from .._sql.pool import Limits, Pool
+from .._support.functions import require_synchronous
+from .._support.process import PerProcess
 from ._lease import OrmLease, open_connection
 
 DEFAULT_MARKS = "waltz_marks"

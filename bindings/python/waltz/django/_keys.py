@@ -8,9 +8,9 @@ from typing import Any
 from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from .._keys import PooledKeyStore
 from .._native import library
-from .._pool import Limits, Pool
+from .._sql.keys import PooledKeyStore
+from .._sql.pool import Limits, Pool
 from ._lease import open_connection
 
 _CONNECTIONS = 4

@@ -9,16 +9,16 @@ from django.db import connections
 from django.db import transaction as django_transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from .._callbacks import logger
-from .._drivers import NoConnection, disable_autocommit, sqlite_access
 from .._errors import DatabaseError
-from .._functions import finished
-from .._guard import Streaming
-from .._lease import Applied, Lease, Mode, execute_on
-from .._loan import LoanGuard
-from .._pool import Pool, Pooled
-from .._psycopg import execute_directly
-from .._watchdog import bounded, connecting
+from .._execution.callbacks import logger
+from .._sql.borrowing import LoanGuard
+from .._sql.drivers import NoConnection, disable_autocommit, sqlite_access
+from .._sql.guard import Streaming
+from .._sql.lease import Applied, Lease, Mode, execute_on
+from .._sql.pool import Pool, Pooled
+from .._sql.psycopg import execute_directly
+from .._sql.watchdog import bounded, connecting
+from .._support.functions import finished
 
 # The state machine recognizes a working session by its transaction, which has ended when hooks run.
 _SECONDS_FOR_STATEMENT_OF_HOOK = 15 * 60

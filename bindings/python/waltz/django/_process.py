@@ -3,12 +3,12 @@
 import threading
 from typing import Any
 
-from .._checks import Checks
-from .._client import Client, connect
-from .._keys import PooledKeyStore
+from .._clients.blocking import Client, connect
+from .._clients.vault import KeyStore
 from .._native import Transaction
-from .._process import PerProcess
-from .._vault import KeyStore
+from .._sql.checks import Checks
+from .._sql.keys import PooledKeyStore
+from .._support.process import PerProcess
 from ._database import Database
 from ._keys import key_store
 from ._settings import client_arguments, configured_database, configured_keys

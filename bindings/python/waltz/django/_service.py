@@ -9,16 +9,16 @@ from django.db import connections
 from django.dispatch import receiver
 from django.utils.module_loading import autodiscover_modules
 
-from .._client import Client
-from .._decision import Decided, Decision
-from .._declarations import Declarations, H
+from .._clients.blocking import Client
+from .._clients.declarations import Declarations, H
+from .._clients.recurring import Every, Zone
+from .._clients.vault import Vault
+from .._clients.workers import Handler, Worker, WorkerOptions
 from .._errors import DatabaseError
-from .._functions import finished, run_blocking
-from .._jobs import Job
+from .._execution.decision import Decided, Decision
+from .._execution.jobs import Job
 from .._native import library
-from .._recurring import Every, Zone
-from .._vault import Vault
-from .._workers import Handler, Worker, WorkerOptions
+from .._support.functions import finished, run_blocking
 from ._process import Process
 from ._settings import allows_client_in_test_case, database_alias
 

@@ -10,7 +10,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, connections
 from django.utils.module_loading import import_string
 
-from .._vault import KeyStore
+from .._clients.vault import KeyStore
 from ._database import DEFAULT_MARKS, Database
 
 D = TypeVar("D", bound=Database)

@@ -4,7 +4,7 @@ from django.apps import AppConfig
 from django.db import close_old_connections, connections, reset_queries
 from django.db.models.signals import post_migrate
 
-from .. import _thread_hooks
+from .._support import thread_hooks
 from ._keys import create_table
 from ._settings import keys_alias
 
@@ -15,7 +15,7 @@ class WaltzConfig(AppConfig):
     verbose_name = "Waltz"
 
     def ready(self) -> None:
-        _thread_hooks.active = _thread_hooks.ThreadHooks(_as_between_requests, connections.close_all)
+        thread_hooks.active = thread_hooks.ThreadHooks(_as_between_requests, connections.close_all)
         post_migrate.connect(_create_key_table, sender=self)
 
 

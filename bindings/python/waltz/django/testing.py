@@ -10,10 +10,10 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 from django.test import TransactionTestCase
 
-from .._checks import Recording
+from .._clients.vault import KeyStore
 from .._errors import DatabaseError
-from .._jobs import FailedJob, JobFailures
-from .._vault import KeyStore
+from .._execution.jobs import FailedJob, JobFailures
+from .._sql.checks import Recording
 from ..testing import Checks, MemoryKeyStore, TestCluster
 from . import _service
 from ._process import Process

@@ -14,14 +14,14 @@ from sqlalchemy import Table
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession
 from sqlalchemy.util import await_only, greenlet_spawn
 
-from .._callbacks import DatabaseCallbacks
-from .._decision import Decision
-from .._functions import awaited
-from .._lease import Applied
-from .._loop import Calls
-from .._marks import SkipRecords, dispatching
+from .._execution.callbacks import DatabaseCallbacks
+from .._execution.decision import Decision
 from .._native import Object, Transaction
-from .._snapshot import RunValidation
+from .._sql.lease import Applied
+from .._sql.marks import SkipRecords, dispatching
+from .._sql.snapshot import RunValidation
+from .._support.functions import awaited
+from .._support.loop import Calls
 from .._values import Position
 from ._lease import SESSION_OPTIONS, SessionLease, new_marks
 from ._pools import pools_for

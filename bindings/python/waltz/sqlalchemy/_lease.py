@@ -17,15 +17,15 @@ from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.orm import Session, SessionTransaction
 from sqlalchemy.util import await_only
 
-from .._drivers import NoConnection, disable_autocommit, is_autocommit, sqlite_access
 from .._errors import DatabaseError
-from .._guard import Streaming, refused_call
-from .._lease import Applied, Lease, Mode, execute_on
-from .._loan import LoanGuard
-from .._marks import Marks, SkipRecords
-from .._process import PerProcess
-from .._psycopg import execute_directly, execute_directly_async
-from .._runtime import Runtime
+from .._sql.borrowing import LoanGuard
+from .._sql.drivers import NoConnection, disable_autocommit, is_autocommit, sqlite_access
+from .._sql.guard import Streaming, refused_call
+from .._sql.lease import Applied, Lease, Mode, execute_on
+from .._sql.marks import Marks, SkipRecords
+from .._sql.psycopg import execute_directly, execute_directly_async
+from .._sql.runtime import Runtime
+from .._support.process import PerProcess
 from ._pools import Pools, copy_pool
 
 Apply = Callable[[Applied, "SessionLease"], None]

@@ -10,11 +10,11 @@ from typing import Any
 from sqlalchemy import Engine, Pool, QueuePool, SingletonThreadPool, StaticPool, event
 from sqlalchemy.util import queue
 
-from .. import _idle
 from .._native import ProcessLocal, forks
-from .._pool import Limits
-from .._process import PerProcess
-from .._watchdog import connecting, current_watch
+from .._sql.pool import Limits
+from .._sql.watchdog import connecting, current_watch
+from .._support import idle_connections
+from .._support.process import PerProcess
 from ._runtime import start_task
 
 # For each engine, `forks()` in the process that created its current pool.
@@ -39,7 +39,7 @@ class Pools:
         """For each pool and number of connections, when that many were last in use."""
         # An SQLite database in memory lasts only as long as one of its connections.
         if engine.dialect.name != "sqlite":
-            _idle.register(self)
+            idle_connections.register(self)
 
     def get(self, *, for_snapshot: bool) -> Pool:
         """Returns the pool from which the caller is about to take a connection."""
@@ -68,7 +68,7 @@ class Pools:
     def _needed(self, for_snapshot: bool) -> int:
         now = time.monotonic()
         ages = {count: now - at for (key, count), at in self._needed_at.copy().items() if key == for_snapshot}
-        recent = [count for count, age in ages.items() if age < _idle.SECONDS_FOR_SURPLUS]
+        recent = [count for count, age in ages.items() if age < idle_connections.SECONDS_FOR_SURPLUS]
         return max(recent, default=int(any(age < Limits.idle for age in ages.values())))
 
     def is_current(self, pool: Pool) -> bool:

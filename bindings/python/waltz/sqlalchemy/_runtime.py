@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 from sqlalchemy.util import await_only, greenlet_spawn
 
-from .._async import cancellations
-from .._runtime import Runtime, T
+from .._clients.asynchronous import cancellations
+from .._sql.runtime import Runtime, T
 
 # An event loop has only weak references to its tasks.
 _tasks: set["asyncio.Task[None]"] = set()

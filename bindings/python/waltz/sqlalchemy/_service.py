@@ -10,17 +10,17 @@ from sqlalchemy import Engine
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
 from sqlalchemy.orm import Session
 
-from .._async import AsyncClient, connect_async
-from .._client import Client, connect
-from .._decision import Decided, Decision
-from .._declarations import Declarations, H
+from .._clients.asynchronous import AsyncClient, connect_async
+from .._clients.blocking import Client, connect
+from .._clients.declarations import Declarations, H
+from .._clients.recurring import Every, Zone
+from .._clients.vault import AsyncVault, KeyStore, Vault
+from .._clients.workers import Handler, WorkerOptions
 from .._errors import Closed
-from .._functions import awaited, finished, resolved, run_blocking
-from .._jobs import Job
-from .._keys import PooledKeyStore
-from .._recurring import Every, Zone
-from .._vault import AsyncVault, KeyStore, Vault
-from .._workers import Handler, WorkerOptions
+from .._execution.decision import Decided, Decision
+from .._execution.jobs import Job
+from .._sql.keys import PooledKeyStore
+from .._support.functions import awaited, finished, resolved, run_blocking
 from ._async import AsyncDatabase
 from ._pools import pools_for
 from ._sync import Database

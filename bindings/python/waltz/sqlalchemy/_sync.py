@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterable, Iterator
 from sqlalchemy import Engine, Table
 from sqlalchemy.orm import Session
 
-from .._decision import Decision
-from .._functions import finished, require_synchronous
-from .._lease import Applied
-from .._marks import MarksCallbacks, SkipRecords, dispatching
+from .._execution.decision import Decision
 from .._native import Transaction
-from .._runtime import Runtime
+from .._sql.lease import Applied
+from .._sql.marks import MarksCallbacks, SkipRecords, dispatching
+from .._sql.runtime import Runtime
+from .._support.functions import finished, require_synchronous
 from ._lease import SESSION_OPTIONS, SessionLease, new_marks
 from ._pools import pools_for
 

@@ -10,11 +10,11 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.utils.module_loading import import_string
 
-from ...._client import connect
+from ...._clients.blocking import connect
+from ...._clients.imports import ImportProgress, OnProgress, Row, import_options, run_import
+from ...._clients.rehearsal import rehearse_import
 from ...._errors import WaltzError
-from ...._imports import ImportProgress, OnProgress, Row, import_options, run_import
 from ...._native import Object
-from ...._rehearsal import rehearse_import
 from ... import _service
 from ..._copy import copy_database, without_serving_client
 from ..._database import Database

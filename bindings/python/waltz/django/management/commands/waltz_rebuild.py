@@ -6,9 +6,9 @@ from typing import Any
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 
-from ...._comparison import Comparison
+from ...._clients.rebuild import Rebuild, rebuild
 from ...._errors import WaltzError
-from ...._rebuild import Rebuild, rebuild
+from ...._sql.comparison import Comparison
 from ... import _service
 from ..._copy import copy_database, without_serving_client
 from ..._database import Database

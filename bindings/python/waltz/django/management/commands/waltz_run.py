@@ -8,8 +8,8 @@ from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 
+from ...._clients.progress import progress_of
 from ...._errors import WaltzError
-from ...._progress import progress_of
 from ... import _service
 from .._signals import first_sigterm_as_interrupt
 

@@ -1,0 +1,231 @@
+"""Callbacks that keep a SQL database up to date through a DB-API driver."""
+
+import contextlib
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from types import SimpleNamespace
+from typing import Any
+
+from .._execution.decision import Decision
+from .._native import Transaction, library
+from .._support.functions import finished, require_synchronous
+from .._support.process import PerProcess
+from .borrowing import LoanGuard
+from .drivers import (
+    SQLITE_FILES,
+    dialect_of,
+    disable_autocommit,
+    is_usable_here,
+    joins_statements,
+    sqlite_file_of,
+    unwrapped,
+)
+from .lease import Applied, Lease, Mode, execute_on
+from .marks import Marks, MarksCallbacks, SkipRecords, dispatching
+from .pool import Limits, Pool, Pooled
+from .psycopg import discard_reply, end_snapshot, execute_directly
+from .statements import Statements
+from .watchdog import bounded, connecting
+
+Apply = Callable[[Transaction, Statements], object]
+ApplyTogether = Callable[[list[Transaction], Statements], object]
+
+_SECONDS_FOR_FIRST_CONNECTION = 30
+_SECONDS_FOR_LAST_REPLY = 1
+
+
+class _Connection:
+    """A connection from the application's `connect`."""
+
+    def __init__(self, connection: Any, dialect: str | None) -> None:
+        driver = self.driver = unwrapped(connection)
+        self.outer, self.dialect = connection, dialect_of(driver, dialect)
+        # `connect` may have run statements that set up the session.
+        connection.commit()
+        disable_autocommit(driver, self.dialect)
+        self.joins_statements = joins_statements(connection)
+        self.is_psycopg = self.joins_statements and hasattr(connection, "pgconn")
+        self.has_unread_reply = False
+
+    def is_in_memory(self) -> bool:
+        return self.dialect == "sqlite" and not sqlite_file_of(execute_on(self.outer, SQLITE_FILES)[1])
+
+    def read_reply(self) -> None:
+        if self.has_unread_reply:
+            self.has_unread_reply = False
+            discard_reply(self.outer)
+
+    def close(self) -> None:
+        # This may return the connection to the application's pool.
+        with contextlib.closing(self.outer):
+            if self.has_unread_reply:
+                with bounded(_SECONDS_FOR_LAST_REPLY) as watch:
+                    watch.connection = self.driver
+                    self.read_reply()
+
+
+def _inspect(connect: Callable[[], Any], dialect: str | None) -> tuple[_Connection, bool]:
+    """Opens a first connection to learn about the driver. Closes it, unless it is to an SQLite database in memory."""
+    first = _Connection(connect(), dialect)
+    if not (is_in_memory := first.is_in_memory()):
+        first.close()
+    return first, is_in_memory
+
+
+class _Lease(Lease):
+    statements: Statements
+
+    def __init__(self, pool: Pool[_Connection], apply: Callable[[Applied, Statements], object]) -> None:
+        self._pool = pool
+        self._apply = apply
+        self._pooled: Pooled[_Connection] | None = None
+
+    def bypass_pool(self) -> None:
+        self._pool = self._pool.unpooled()
+
+    def begin(self, mode: Mode) -> None:
+        self._pooled = self._pool.take(for_snapshot=mode == "read")
+        self._connection = self._pooled.connection.outer
+        self._mode = mode
+        self.guard.watch.connection = self._pooled.connection.driver
+        self._is_psycopg = self._pooled.connection.is_psycopg
+        self.may_be_tied_to_thread = self._pooled.connection.dialect == "sqlite"
+        self.statements = Statements(self._connection, self.guard)
+        self._pooled.connection.read_reply()
+
+    def execute(self, sql: str) -> tuple[int, Sequence[Any] | None]:
+        if self._is_psycopg:
+            return execute_directly(self._connection, sql, in_transaction=self._mode != "autocommit")
+        return execute_on(self._connection, sql, commit=self._mode == "autocommit")
+
+    def apply(self, transaction: Applied) -> None:
+        finished(self._apply(transaction, self.statements), "apply")
+
+    def borrow(self, guard: LoanGuard) -> "_Lease":
+        borrowed = _Lease(self._pool, self._apply)
+        connection = self._connection
+        if self.may_be_tied_to_thread and not is_usable_here(connection, "sqlite"):
+            guard.relay = guard.loan.relay
+            connection = SimpleNamespace(cursor=lambda: guard.waiting(self._connection.cursor))
+        borrowed.guard, borrowed.statements = guard, Statements(connection, guard)
+        return borrowed
+
+    def commit(self) -> None:
+        self._connection.commit()
+
+    def commit_snapshot(self) -> None:
+        assert self._pooled is not None
+        if self._is_psycopg and end_snapshot(self._connection):
+            self._pooled.connection.has_unread_reply = True
+        else:
+            self._connection.commit()
+
+    def roll_back(self) -> None:
+        assert self._pooled is not None
+        if not self._pooled.connection.has_unread_reply:
+            self._connection.rollback()
+
+    def release(self, *, reusable: bool, clear_pool: bool) -> None:
+        if self._pooled is not None:
+            self._pool.give_back(self._pooled, reusable=reusable)
+            if clear_pool:
+                self._pool.clear()
+
+
+class Database(MarksCallbacks[_Lease]):
+    """Callbacks that apply each transaction to a SQL database exactly once, through a DB-API driver.
+
+    Any number of instances, in any language, may share the database. `connect` opens a connection of `sqlite3`,
+    `psycopg`, `psycopg2`, `PyMySQL` or `mysqlclient`; for another driver, also pass `dialect`. `apply` updates rows
+    inside the serializable database transaction that advances the mark. It may be retried, so it must have no other
+    side effects, and it can't be a coroutine. The constructor creates the marks table and the application's `tables`.
+
+    `apply_together` gets a list of two or more consecutive transactions in place of `apply`, to save round trips. It
+    must have the same effect as `apply` for each. If it raises, they are applied one by one.
+
+    `trials` is the name of the service, which all its instances share. With it, each decision is executed and applied
+    in one database transaction before its append, so a value that the database refuses fails only its own call.
+    On PostgreSQL, the trials of all partitions take turns. `independent_partitions` lets them run in parallel: it is
+    your promise that no partition reads or writes a row that another one writes.
+
+    `skip` names the records of Waltz that `apply` does not get: the "bookkeeping" of workers, all records of "workers"
+    including timers and messages, or "nothing". Erasures and repairs are always applied. `skip_imports` has the ids of
+    the imports whose rows this database has already.
+
+    Deadlocks and lost connections are retried for `patience` seconds before they are reported.
+
+    Each process opens at most `pool_size` connections, one of which is reserved for `apply`. A connection is replaced
+    after `pool_lifetime` seconds, or after `pool_idle` seconds without use. While a client runs, all idle connections
+    but one are closed after 5 seconds. To use your own pool, let `connect` borrow from it and pass `pool_idle=0`: Waltz
+    then closes each connection right after its use.
+    """
+
+    def __init__(
+        self,
+        connect: Callable[[], Any],
+        apply: Apply,
+        *,
+        apply_together: ApplyTogether | None = None,
+        trials: str | None = None,
+        independent_partitions: bool = False,
+        tables: Iterable[str] = (),
+        marks: str = "waltz_marks",
+        dialect: str | None = None,
+        patience: float = 10,
+        skip: SkipRecords = "bookkeeping",
+        skip_imports: Iterable[str] = (),
+        pool_size: int = 10,
+        pool_lifetime: float = 1800,
+        pool_idle: float = 300,
+    ) -> None:
+        require_synchronous(apply, "apply")
+        require_synchronous(apply_together or apply, "apply_together")
+        library.ask("check_marks_table", marks)
+        limits = Limits(pool_size, patience, pool_lifetime, pool_idle)
+        with bounded(max(patience, _SECONDS_FOR_FIRST_CONNECTION)) as watch:
+            first, is_in_memory = watch.detached(lambda: _inspect(connect, dialect), lambda _: None)
+        dialect = first.dialect
+        # An SQLite database in memory lasts only as long as one of its connections.
+        self._keeps_memory = first if is_in_memory else None
+
+        def new_pool() -> Pool[_Connection]:
+            return Pool(
+                lambda: connecting(lambda: _Connection(connect(), dialect), lambda opened: opened.driver),
+                limits,
+                has_one_writer=has_one_writer,
+                is_usable_here=lambda connection: is_usable_here(connection.outer, connection.dialect),
+            )
+
+        pools = self._pools = PerProcess(new_pool)
+        self._marks = Marks(
+            lambda: _Lease(pools.get(), dispatching(apply, apply_together)),
+            applies_together=apply_together is not None,
+            trials=trials,
+            independent_partitions=independent_partitions,
+            joins_statements=first.joins_statements,
+            dialect=dialect,
+            table=marks,
+            # `sqlite3` opens no transaction before a query.
+            explicit_begin=dialect == "sqlite",
+            create_table=False,
+            patience=patience,
+            skip=skip,
+            skip_imports=skip_imports,
+        )
+        has_one_writer = self._marks.has_one_writer
+        try:
+            self._marks.migrate([tables] if isinstance(tables, str) else list(tables))
+        finally:
+            # Servers often fork after this point. SQLite's file locks break if a connection is open then.
+            pools.get().clear()
+
+    @contextlib.contextmanager
+    def snapshot(self, decision: Decision | None = None) -> Iterator[Statements]:
+        """Opens a consistent, read-only snapshot, and reports its mark to `decision` for the conflict check."""
+        with self._marks.snapshot(decision) as lease:
+            yield lease.statements
+
+    def close(self) -> None:
+        """Closes this process's connections. Close the client first."""
+        self._keeps_memory = None
+        self._marks.close()
+        self._pools.get().clear()
