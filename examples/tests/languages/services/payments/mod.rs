@@ -155,7 +155,7 @@ async fn pay(api: &Endpoints, caller: u64, stop: &AtomicBool) -> anyhow::Result<
             body["payer"] = payer.into();
         }
         if post(&format!("{kind}?seconds={}", RESERVATION.as_secs_f64()), &body).await? {
-            if kind == "reservations" && random.bits() % 4 > 0 {
+            if kind == "reservations" && !random.bits().is_multiple_of(4) {
                 // The capture races with the expiry.
                 sleep(random.between(Duration::ZERO, RESERVATION + PAUSE)).await;
                 post(&format!("reservations/{payer}/{key}/capture"), &Value::Null).await?;
