@@ -1,5 +1,5 @@
 //! Scenario in which servers archive and trim their logs, on an object store with failures, delayed requests and stale
-//! listings (`--set archiving=1`).
+//! listings (`--set archiving`).
 //!
 //! Readers get trimmed records from the archive. At the end it must contain each committed record once, although an
 //! application keeps advancing and removing its own consumer named `archive`.

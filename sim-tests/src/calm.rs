@@ -1,4 +1,4 @@
-//! Fault-free scenarios, which check that no needless failover happens (`--set calm=1`).
+//! Fault-free scenarios, which check that no needless failover happens (`--set calm`).
 //!
 //! Under light or saturating load, no session or lease may end, and no lease may be renewed so late that one more delay
 //! would have expired it. In a variant with packet loss, partitions must not move back and forth between servers.
@@ -37,16 +37,6 @@ impl Calm {
         let mut random = Random::new(seed ^ CALM);
         let kind = [Self::Quiet, Self::Busy, Self::Lossy][(random.bits() % 3) as usize];
         (random.bits() % 100 < PERCENT).then_some(kind)
-    }
-
-    /// The kind of this number on the command line; none is 0.
-    pub(crate) fn numbered(number: u32) -> Option<Self> {
-        match number {
-            0 => None,
-            1 => Some(Self::Quiet),
-            2 => Some(Self::Busy),
-            _ => Some(Self::Lossy),
-        }
     }
 }
 

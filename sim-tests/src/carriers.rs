@@ -1,4 +1,4 @@
-//! Runs in which rival processes carry transfers between two partitions with `Carrier` (`--set carriers=1`).
+//! Runs in which rival processes carry transfers between two partitions with `Carrier` (`--set carriers`).
 //!
 //! Each process has a database of its own, which survives its kills. Every transfer must arrive once, and in order.
 

@@ -1,4 +1,4 @@
-//! Scenario in which logs, most of them trimmed, are copied into the cluster under faults (`--set copying=1`).
+//! Scenario in which logs, most of them trimmed, are copied into the cluster under faults (`--set copying`).
 //!
 //! In each partition two copy commands race, with source logs that diverge at some record. At the end the partition
 //! must equal one source record for record, have that source's identity, and accept appends.

@@ -1,8 +1,8 @@
-//! Runs in which rival processes run one import, and are killed and paused meanwhile (`--set imports=1`).
+//! Runs in which rival processes run one import, and are killed and paused meanwhile (`--set imports`).
 //!
 //! The source grows with time, and each run reads its newest rows in a random order, so the rivals race for the same keys.
 //! It repeats keys, and two keys have the same hash. The processes also append live orders, and share a worker for the
-//! event that the rows have too. Each row must be in the log once, and none may be a job. With `archiving=1`, earlier
+//! event that the rows have too. Each row must be in the log once, and none may be a job. With `archiving`, earlier
 //! rows are trimmed and archived meanwhile. Otherwise they are trimmed at the end, and the next run must fail.
 //!
 //! The last run is rehearsed first, and is followed by a run that reuses a key for another event.

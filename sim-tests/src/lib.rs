@@ -67,7 +67,7 @@ pub use archive::ArchiveUse;
 pub use calm::Calm;
 pub use operations::Doubts;
 pub use operator::is_one_of_two_voters;
-pub use plan::{FaultKind, Overrides, Plan, Shape, Size, Strength};
+pub use plan::{FaultKind, Overrides, Plan, Shape, Size, Strength, listing};
 pub use proofs::{Proof, SHORT_SEARCH, SeedProof, parse_proofs, with_first_seeds};
 pub use restores::Case;
 pub use run::{Outcome, Request, Summary, pinned_traces, run};

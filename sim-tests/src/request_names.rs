@@ -1,4 +1,4 @@
-//! Runs in which processes repeat named requests in a log that retains only its window for names (`--set names=1`).
+//! Runs in which processes repeat named requests in a log that retains only its window for names (`--set request-names`).
 //!
 //! An operator keeps changing the window, and trims one partition within it. Within the shorter window, all attempts
 //! and lookups of a name must find the same transaction. Names may be refused only in the partition that the operator

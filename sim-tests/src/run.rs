@@ -206,11 +206,7 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         world.trace().keep_notes();
     }
     remains.trace.get_or_init(|| world.trace().clone());
-    let product = request.overrides.product.map(|_| restores::Focus::Product);
-    let vault = request.overrides.vault.map(|_| restores::Focus::Vault);
-    let numbered = request.overrides.restores.and_then(restores::Focus::numbered);
-    let case = request.overrides.case.map(restores::Focus::Case);
-    if let Some(focus) = case.or(product).or(vault).or(numbered) {
+    if let Some(focus) = request.overrides.focus() {
         return Box::pin(restores::perform(&world, &plan, focus)).await;
     }
     if plan.sick.is_some() || plan.request_names || plan.rollouts {

@@ -1,4 +1,4 @@
-//! A scripted scenario of permanent replica loss (`--set story=1`). A partition with five replicas on seven nodes loses
+//! A scripted scenario of permanent replica loss (`--set lost-replicas`). A partition with five replicas on seven nodes loses
 //! two, gets two replacements under load, loses two more, and must stay available.
 
 use std::time::Duration;

@@ -39,7 +39,7 @@ const PARTITIONS: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(200);
 const QUIET: Duration = Duration::from_secs(30);
 
-/// The runs that `--set databases=N` selects, from 1 on.
+/// The scenarios that use the simulated database.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Scenario {
     #[default]
@@ -59,20 +59,13 @@ impl Scenario {
 }
 
 /// Makes a plan one of these runs.
-pub(crate) fn prepare(plan: &mut Plan, number: u32) {
+pub(crate) fn prepare(plan: &mut Plan, scenario: Scenario) {
     use FaultKind::{ArchiveOutage, Grow, Trim};
     (plan.databases, plan.archive, plan.services) = (true, false, plan.services.max(2));
     plan.shape.partitions = PARTITIONS;
     plan.retention = RetentionConfig::default();
     plan.faults.retain(|fault, _| ![ArchiveOutage, Grow, Trim].contains(fault));
-    plan.database_scenario = match number {
-        2 => Scenario::Refill,
-        3 => Scenario::Trials,
-        4 => Scenario::Waiting,
-        5 => Scenario::Rebuilds,
-        6 => Scenario::Rules,
-        _ => Scenario::Apply,
-    };
+    plan.database_scenario = scenario;
     if plan.database_scenario.has_trials() {
         trials::prepare(plan);
     } else if plan.database_scenario == Scenario::Rebuilds {

@@ -1,4 +1,4 @@
-//! Runs in which a rebuild fills a second database beside a busy service (`--set databases=5`).
+//! Runs in which a rebuild fills a second database beside a busy service (`--set rebuilds`).
 //!
 //! During the storm the rebuild is killed, its database goes back to older states, the serving table is migrated, and
 //! both databases lose connections. The run checks that:

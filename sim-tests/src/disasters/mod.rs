@@ -1,4 +1,4 @@
-//! The disaster scenario (`--set disasters=1`). While services append, an operator deletes and renames logs, forces
+//! The disaster scenario (`--set disasters`). While services append, an operator deletes and renames logs, forces
 //! recovery without a majority, restores deleted cluster metadata, and wipes disks. Abandoned nodes come back. A run
 //! takes a simulated minute, or hours with quiet periods (`--set hours=N`).
 //!

@@ -1,4 +1,4 @@
-//! Runs with awkward handlers, databases that lag and go back, and deployments that change the worker (`--set jobs=2`).
+//! Runs with awkward handlers, databases that lag and go back, and deployments that change the worker (`--set awkward-jobs`).
 //!
 //! During the storm an operator discards what is parked. Afterwards one job of each awkward kind must get parked with
 //! its reason within a bound, while all other jobs finish. No result may come from a database that lacked its job.

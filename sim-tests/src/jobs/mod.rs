@@ -1,8 +1,8 @@
-//! Runs in which several processes share a worker's jobs, timers and messages (`--set jobs=1`).
+//! Runs in which several processes share a worker's jobs, timers and messages (`--set jobs`).
 //!
 //! Besides the cluster's faults, the processes are killed and paused, and their clocks jump. A quarter of all attempts
-//! fail, and servers trim all that they may. `oracle.rs` checks the log. With `restores=1` the cluster is lost and
-//! restored instead (`restores/jobs.rs`). `jobs=2` runs `handlers.rs` instead, and `jobs=3` runs `rollouts/`.
+//! fail, and servers trim all that they may. `oracle.rs` checks the log. With `restores` the cluster is lost and
+//! restored instead (`restores/jobs.rs`). `awkward-jobs` runs `handlers.rs` instead, and `rollouts` runs `rollouts/`.
 
 mod database;
 mod erasure;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 macro_rules! kinds {
-    ($($(#[$doc:meta])* $kind:ident $name:literal $percent:literal $low:literal..=$high:literal;)*) => {
+    ($($(#[doc = $about:literal])+ $kind:ident $name:literal $percent:literal $low:literal..=$high:literal;)*) => {
         /// A kind of fault.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum FaultKind {
-            $($(#[$doc])* $kind,)*
+            $($(#[doc = $about])+ $kind,)*
         }
 
         impl FaultKind {
@@ -18,6 +18,13 @@ macro_rules! kinds {
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$kind => $name,)*
+                }
+            }
+
+            /// Its doc comment, for `--list`.
+            pub(super) fn about(self) -> &'static str {
+                match self {
+                    $(Self::$kind => concat!($($about),+),)*
                 }
             }
 
@@ -70,7 +77,7 @@ kinds! {
     FailingRead "failing-read" 25 800..=5_000;
     /// A disk has no room for a while.
     FullDisk "full-disk" 20 800..=6_000;
-    /// A bit of a record turns around at rest.
+    /// A bit of a stored record flips.
     Rot "rot" 35 300..=5_000;
     /// A sector of a record is overwritten by another one.
     Misdirect "misdirect" 25 300..=5_000;
@@ -90,17 +97,17 @@ kinds! {
     Loss "loss" 35 500..=30_000;
     /// Packets come twice.
     Duplication "duplication" 35 500..=30_000;
-    /// Something on the way forgets connections.
+    /// A middlebox forgets connections.
     Forgetting "forgetting" 25 50..=1_000;
     /// Packets take up to so many microseconds: they overtake each other.
     Delay "delay" 40 1_000..=20_000;
     /// Clocks run up to so many parts per million too fast or too slow.
     Drift "drift" 40 1_000..=200_000;
-    /// An operator drains a node or lets it work again, or prefers one, or no longer.
+    /// An operator drains or prefers a node, or undoes that.
     Operate "operate" 35 300..=4_000;
     /// An operator adds partitions.
     Grow "grow" 25 1_500..=6_000;
-    /// The archive is away for a while, where there is one.
+    /// The archive, if there is one, is unavailable for a while.
     ArchiveOutage "archive-outage" 60 500..=4_000;
     /// A node comes back with its disk as it was before its last start.
     SetBack "set-back" 60 1_000..=5_000;

@@ -1,14 +1,18 @@
 //! Derives a run's plan from its seed: cluster shape, workload and fault rates.
 
 mod fault;
+mod listing;
 mod overrides;
 mod retention;
+mod scenario;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use fault::{FaultKind, Strength};
+pub use listing::listing;
 pub use overrides::Overrides;
+use scenario::Scenario;
 use waltz_core::locks::LockWindow;
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::planted::Planted;

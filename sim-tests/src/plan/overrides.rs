@@ -9,12 +9,12 @@ use clap::ValueEnum;
 use waltz_core::locks::LockWindow;
 use waltz_core::partition::retention::RetentionConfig;
 
-use super::{FaultKind, Plan, Strength};
+use super::{FaultKind, Plan, Scenario, Strength};
 use crate::calm::{self, Calm};
 use crate::disasters::{Disaster, Pace};
-use crate::restores::Case;
+use crate::restores::{Case, Focus};
 use crate::workloads::WorkloadKind;
-use crate::{disasters, story};
+use crate::{databases, disasters, sick, story};
 
 /// What strikes one disk alone or drains a node for good, and what speaks an older version of the protocol.
 /// Runs with named logs or shards go without.
@@ -31,9 +31,11 @@ const UNFIT: [FaultKind; 8] = [
 /// The same for what trims the log `default`.
 const UNFIT_FOR_LOGS: [FaultKind; 2] = [FaultKind::Trim, FaultKind::ArchiveOutage];
 
-/// Changes to a plan. Written `nodes=3,services=1,without=kill+power`; nothing, if nothing differs.
+/// Changes to a plan. Written `trials,nodes=3,without=kill+power`; nothing, if nothing differs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Overrides {
+    /// At most one scenario of each family.
+    pub(crate) scenarios: BTreeSet<Scenario>,
     /// One situation, in place of the workload and the faults.
     pub case: Option<Case>,
     /// So many nodes.
@@ -52,70 +54,14 @@ pub struct Overrides {
     pub window: Option<u32>,
     /// Faults for so many milliseconds.
     pub storm_ms: Option<u32>,
-    /// If there is a number: five replicas lose two for good, get two others, and lose two more.
-    pub story: Option<u32>,
     /// Whether the coordinator is outside of the cluster: 1 or 0.
     pub outside: Option<u32>,
     /// Whether there is an archive, if logs are trimmed: 1 or 0.
     pub archive: Option<u32>,
-    /// Servers write an archive by themselves, and trim what it has: 1 or 0.
-    pub archiving: Option<u32>,
-    /// Two commands copy rival logs into the cluster, in place of the workload: 1 or 0.
-    pub copying: Option<u32>,
-    /// Instances that share a SQL database take the place of the workload: 1 or 0. With 2, an empty database with very
-    /// few locks then applies the whole log. 3 runs trials, and 4 checks the bounds on waiting without random faults.
-    /// 5 rebuilds a second database, and compares the two. 6 has one directed case for each rule of trials.
-    pub databases: Option<u32>,
-    /// Instances that decide on entities take the place of the workload: 1 or 0.
-    pub entities: Option<u32>,
-    /// Processes that share a worker take the place of the workload: 1 or 0, 2 for awkward handlers, or 3 for rollouts.
-    pub jobs: Option<u32>,
-    /// Carriers take the place of the workload: 1 or 0.
-    pub carriers: Option<u32>,
-    /// Rival importers take the place of the workload: 1 or 0.
-    pub imports: Option<u32>,
-    /// Named requests in a log with a window for names take the place of the workload: 1 or 0.
-    pub names: Option<u32>,
-    /// Clusters are archived, followed, backed up and restored, in place of the workload: 1 or 0. With 2 the
-    /// operator often moves the archive, and with 3 a standby takes over from the running cluster.
-    pub restores: Option<u32>,
-    /// Any number selects the scenario in which a whole application lives through the operator's procedures.
-    pub product: Option<u32>,
-    /// Any number selects the scenario in which rival processes of two logs use one key store.
-    pub vault: Option<u32>,
-    /// Kafka listeners and a consumer group take the place of the workload: 1, or 2 for readers with tokens.
-    pub kafka: Option<u32>,
-    /// Whether servers trim the logs, in seeds in which they do: 1 or 0. With 2 they trim all that they may, unless an
-    /// operator trims.
-    pub retention: Option<u32>,
-    /// Whether nothing fails: 0 for a storm, 1 for clients that do as in a storm, 2 for some that never
-    /// pause.
-    pub calm: Option<u32>,
-    /// 1: named logs are created and deleted meanwhile. 2: a name is reused while a node is cut off, in place of the
-    /// workload. No disk is lost in either, because the simulated operator repairs only the log `default`.
-    pub logs: Option<u32>,
-    /// Clients read by locks and events, and append with conditions: 1 or 0.
-    pub histories: Option<u32>,
-    /// 1: the workload is the bank, whose instances share a database.
-    pub bank: Option<u32>,
-    /// 1: most clients only append, and get receipts instead of records.
-    pub writers: Option<u32>,
-    /// 1: clients send bursts that must keep their order, and use marks that only other clients have seen.
-    pub answers: Option<u32>,
-    /// 1: the workloads of `histories`, `databases` and `restores` append atomic groups. That of `histories` also uses
-    /// colliding keys and request names.
-    pub groups: Option<u32>,
-    /// Any number selects the disaster scenario: recoveries, restores, deletions and renames, without other faults.
-    /// With 2 there are only recoveries by force.
-    pub disasters: Option<u32>,
-    /// The same for so many hours, with quiet times between.
+    /// Runs the disaster scenario for so many hours, with quiet times between.
     pub hours: Option<u32>,
-    /// Lasting faults strike a minority of the nodes (1) or all nodes (2), in place of the workload and the storm.
-    pub sick: Option<u32>,
-    /// Chooses that fault by its position in `sick/faults.rs`, counted from 0.
-    pub sickness: Option<u32>,
-    /// Each process has two shards: 1 or 0. No disk is lost alone then, as the operator knows first shards only.
-    pub shards: Option<u32>,
+    /// The lasting fault in the scenarios with sick nodes.
+    pub(crate) sickness: Option<sick::Fault>,
     /// The cluster replaces disks that are missing for so many milliseconds; 0: the operator does.
     pub heal_ms: Option<u32>,
     /// 0: none of the faults that the seed draws, so that only those of `with` strike.
@@ -131,6 +77,43 @@ pub struct Overrides {
     pub luck: Option<u32>,
 }
 
+/// A setting that is written `NAME=NUMBER`.
+pub(super) struct Number {
+    pub(super) name: &'static str,
+    pub(super) about: &'static str,
+    read: fn(&Overrides) -> Option<u32>,
+    write: fn(&mut Overrides, u32),
+}
+
+/// Makes a [`Number`] of each field, under the field's name.
+macro_rules! numbers {
+    ($($field:ident $about:literal;)*) => {
+        &[$(Number {
+            name: stringify!($field),
+            about: $about,
+            read: |overrides| overrides.$field,
+            write: |overrides, number| overrides.$field = Some(number),
+        },)*]
+    };
+}
+
+pub(super) const NUMBERS: &[Number] = numbers! {
+    nodes "The number of nodes.";
+    replicas "The number of replicas of each partition.";
+    partitions "The number of partitions.";
+    services "The number of application instances.";
+    workers "The number of operations that each instance has in flight.";
+    operations "The number of operations in all.";
+    window "The lock window, in records. With 64, new servers take appends before their lock tables are complete.";
+    storm_ms "For how many milliseconds faults are injected.";
+    outside "1 for an external coordinator, 0 for the embedded one.";
+    archive "1 if what the operator trims is in an archive, 0 if not.";
+    hours "Runs `disasters` for so many hours, with quiet times between, and checks for leaks.";
+    heal_ms "The cluster replaces disks that are missing for so many milliseconds. With 0, the operator does.";
+    faults "0 turns off the faults that the seed has drawn, so that only those of `with` strike.";
+    luck "Keeps the plan, and draws other delays, schedules and times of faults.";
+};
+
 impl Overrides {
     /// No fault of this kind.
     #[must_use]
@@ -139,7 +122,36 @@ impl Overrides {
         self
     }
 
+    fn has(&self, scenario: Scenario) -> bool {
+        self.scenarios.contains(&scenario)
+    }
+
+    /// Returns the value that stands beside the first selected scenario.
+    fn choose<T: Copy>(&self, choices: &[(Scenario, T)]) -> Option<T> {
+        choices.iter().find(|(scenario, _)| self.has(*scenario)).map(|(_, value)| *value)
+    }
+
+    /// Selects the run of `restores/` that replaces the whole plan, if any.
+    pub(crate) fn focus(&self) -> Option<Focus> {
+        self.case.map(Focus::Case).or(self.choose(&[
+            (Scenario::Product, Focus::Product),
+            (Scenario::Vault, Focus::Vault),
+            (Scenario::Restores, Focus::Mixed),
+            (Scenario::ArchiveMoves, Focus::Moves),
+            (Scenario::Takeovers, Focus::Takeovers),
+        ]))
+    }
+
+    /// Later steps overwrite parts of earlier ones, so their order decides what a seed means.
     pub(super) fn apply(&self, plan: &mut Plan) {
+        self.apply_sizes_and_faults(plan);
+        self.apply_cluster(plan);
+        self.apply_application(plan);
+        self.apply_workload(plan);
+        self.apply_scripted_faults(plan);
+    }
+
+    fn apply_sizes_and_faults(&self, plan: &mut Plan) {
         let shape = &mut plan.shape;
         if let Some(nodes) = self.nodes {
             // A node that only stores, or only serves, does both in another cluster.
@@ -170,13 +182,16 @@ impl Overrides {
         plan.outside = self.outside.map_or(plan.outside, |outside| outside != 0);
         plan.archive = self.archive.map_or(plan.archive, |archive| archive != 0) && plan.trims();
         plan.faults.retain(|fault, _| plan.archive || *fault != FaultKind::ArchiveOutage);
+    }
+
+    fn apply_cluster(&self, plan: &mut Plan) {
         // Readers are registered as consumers only where no operator trims. Retention would overtake them otherwise.
-        if self.retention == Some(0) || plan.trims() {
+        if self.has(Scenario::NoRetention) || plan.trims() {
             plan.retention = RetentionConfig::default();
-        } else if self.retention == Some(2) {
+        } else if self.has(Scenario::EagerRetention) {
             plan.retention = RetentionConfig { bytes: Some(1), ..RetentionConfig::default() };
         }
-        if self.logs.is_some_and(|logs| logs != 0) {
+        if self.has(Scenario::NamedLogs) || self.has(Scenario::ReusedNames) {
             plan.logs = true;
             plan.faults
                 .retain(|fault, _| !UNFIT.contains(fault) && !UNFIT_FOR_LOGS.contains(fault));
@@ -184,10 +199,10 @@ impl Overrides {
             plan.archive = false;
             plan.retention = RetentionConfig::default();
         }
-        if self.logs == Some(2) {
+        if self.has(Scenario::ReusedNames) {
             crate::reused_names::prepare(plan);
         }
-        if self.shards.is_some_and(|shards| shards != 0) {
+        if self.has(Scenario::Shards) {
             plan.shards = true;
             plan.old = false;
             // Replicas are moved by command to first shards only.
@@ -196,177 +211,176 @@ impl Overrides {
         if let Some(after) = self.heal_ms {
             plan.heal_after = (after > 0).then(|| Duration::from_millis(after.into()));
         }
-        if let Some(calm) = self.calm {
-            calm::prepare(plan, Calm::numbered(calm));
+        let calm = self.choose(&[
+            (Scenario::NeverCalm, None),
+            (Scenario::Calm, Some(Calm::Quiet)),
+            (Scenario::CalmBusy, Some(Calm::Busy)),
+            (Scenario::CalmLossy, Some(Calm::Lossy)),
+        ]);
+        if let Some(calm) = calm {
+            calm::prepare(plan, calm);
         }
-        if self.names.is_some_and(|names| names != 0) {
+    }
+
+    fn apply_application(&self, plan: &mut Plan) {
+        if self.has(Scenario::RequestNames) {
             crate::request_names::prepare(plan);
         }
-        if self.imports.is_some_and(|imports| imports != 0) {
+        if self.has(Scenario::Imports) {
             crate::imports::prepare(plan);
         }
-        if self.archiving.is_some_and(|archiving| archiving != 0) {
+        if self.has(Scenario::Archiving) {
             crate::archiving::prepare(plan);
         }
-        if self.copying.is_some_and(|copying| copying != 0) {
+        if self.has(Scenario::Copying) {
             crate::copying::prepare(plan);
         }
-        if self.entities.is_some_and(|entities| entities != 0) {
+        if self.has(Scenario::Entities) {
             crate::entities::prepare(plan);
         }
-        if self.jobs.is_some_and(|jobs| jobs != 0) {
+        if self.has(Scenario::Jobs)
+            || self.has(Scenario::AwkwardJobs)
+            || self.has(Scenario::Rollouts)
+        {
             crate::jobs::prepare(plan);
         }
-        if self.jobs == Some(2) {
+        if self.has(Scenario::AwkwardJobs) {
             // A database that goes back needs the log from its beginning.
             plan.awkward_handlers = true;
             plan.retention = Default::default();
         }
-        if self.jobs == Some(3) {
+        if self.has(Scenario::Rollouts) {
             crate::jobs::rollouts::prepare(plan);
         }
-        if self.carriers.is_some_and(|carriers| carriers != 0) {
+        if self.has(Scenario::Carriers) {
             crate::carriers::prepare(plan);
         }
-        if let Some(number @ 1..) = self.databases {
-            crate::databases::prepare(plan, number);
+        let databases = self.choose(&[
+            (Scenario::Databases, databases::Scenario::Apply),
+            (Scenario::Refill, databases::Scenario::Refill),
+            (Scenario::Trials, databases::Scenario::Trials),
+            (Scenario::TrialWaiting, databases::Scenario::Waiting),
+            (Scenario::TrialRules, databases::Scenario::Rules),
+            (Scenario::Rebuilds, databases::Scenario::Rebuilds),
+        ]);
+        if let Some(scenario) = databases {
+            databases::prepare(plan, scenario);
         }
-        match self.kafka {
-            None | Some(0) => {}
-            Some(2) => crate::kafka::readers::prepare(plan),
-            Some(_) => crate::kafka::prepare(plan),
+        if self.has(Scenario::KafkaGroups) {
+            crate::kafka::prepare(plan);
         }
-        if self.bank.is_some_and(|bank| bank != 0) {
+        if self.has(Scenario::KafkaReaders) {
+            crate::kafka::readers::prepare(plan);
+        }
+    }
+
+    fn apply_workload(&self, plan: &mut Plan) {
+        if self.has(Scenario::Bank) {
             plan.workload = WorkloadKind::Bank;
         }
-        if self.histories.is_some_and(|histories| histories != 0) {
+        if self.has(Scenario::Histories) {
             plan.workload = WorkloadKind::Histories;
         }
-        if self.writers.is_some_and(|writers| writers != 0) {
+        if self.has(Scenario::Writers) {
             plan.workload = WorkloadKind::Writers;
             plan.services += 6;
         }
-        if self.answers.is_some_and(|answers| answers != 0) {
+        if self.has(Scenario::Answers) {
             plan.workload = WorkloadKind::Answers;
             plan.services += 2;
         }
-        if self.groups.is_some_and(|groups| groups != 0) {
+        if self.has(Scenario::AtomicGroups) {
             plan.groups = true;
             // Older versions refuse groups.
             plan.faults.remove(&FaultKind::Roll);
             plan.old = false;
         }
-        if let Some(number @ 1..) = self.sick {
-            crate::sick::prepare(plan, number, self.sickness);
+    }
+
+    fn apply_scripted_faults(&self, plan: &mut Plan) {
+        let strikes_all = self.has(Scenario::SickEverywhere);
+        if strikes_all || self.has(Scenario::SickMinority) {
+            sick::prepare(plan, sick::Scenario { strikes_all, fault: self.sickness });
         }
-        if self.story.is_some() {
+        if self.has(Scenario::LostReplicas) {
             story::prepare(plan);
         }
-        plan.only_disaster = (self.disasters == Some(2)).then_some(Disaster::Recover);
+        plan.only_disaster = self.has(Scenario::ForcedRecoveries).then_some(Disaster::Recover);
+        let has_disasters = self.has(Scenario::Disasters) || plan.only_disaster.is_some();
         match self.hours {
             Some(hours) => disasters::prepare(plan, Pace::Hours(hours)),
-            None if self.disasters.is_some() => disasters::prepare(plan, Pace::Seconds),
+            None if has_disasters => disasters::prepare(plan, Pace::Seconds),
             None => {}
         }
     }
 
-    /// Its numbers by name.
-    fn numbers(&self) -> [(&'static str, Option<u32>); 39] {
-        [
-            ("nodes", self.nodes),
-            ("replicas", self.replicas),
-            ("partitions", self.partitions),
-            ("services", self.services),
-            ("workers", self.workers),
-            ("operations", self.operations),
-            ("window", self.window),
-            ("storm_ms", self.storm_ms),
-            ("story", self.story),
-            ("outside", self.outside),
-            ("archive", self.archive),
-            ("archiving", self.archiving),
-            ("copying", self.copying),
-            ("databases", self.databases),
-            ("entities", self.entities),
-            ("jobs", self.jobs),
-            ("carriers", self.carriers),
-            ("imports", self.imports),
-            ("names", self.names),
-            ("restores", self.restores),
-            ("product", self.product),
-            ("vault", self.vault),
-            ("kafka", self.kafka),
-            ("retention", self.retention),
-            ("calm", self.calm),
-            ("logs", self.logs),
-            ("histories", self.histories),
-            ("bank", self.bank),
-            ("writers", self.writers),
-            ("answers", self.answers),
-            ("groups", self.groups),
-            ("disasters", self.disasters),
-            ("hours", self.hours),
-            ("sick", self.sick),
-            ("sickness", self.sickness),
-            ("shards", self.shards),
-            ("heal_ms", self.heal_ms),
-            ("faults", self.faults),
-            ("luck", self.luck),
-        ]
+    /// Reads one item of the list.
+    fn set(&mut self, item: &str) -> Result<(), String> {
+        let Some((name, value)) = item.split_once('=') else {
+            let scenario =
+                Scenario::named(item).ok_or(format!("no scenario is called {item:?}"))?;
+            return self.select(scenario);
+        };
+        match name {
+            "case" => self.case = Some(value_named("case", value)?),
+            "sickness" => self.sickness = Some(sickness_named(value)?),
+            "with" => {
+                for fault in value.split('+') {
+                    self.with.extend([fault_and_number(fault)?]);
+                }
+            }
+            "without" => {
+                for fault in value.split('+') {
+                    self.without.insert(fault_named(fault)?);
+                }
+            }
+            "skip" => {
+                self.skip = value.split('+').map(fault_and_number).collect::<Result<_, _>>()?
+            }
+            _ => self.set_number(name, value)?,
+        }
+        Ok(())
     }
 
-    fn number_mut(&mut self, name: &str) -> Option<&mut Option<u32>> {
-        match name {
-            "nodes" => Some(&mut self.nodes),
-            "replicas" => Some(&mut self.replicas),
-            "partitions" => Some(&mut self.partitions),
-            "services" => Some(&mut self.services),
-            "workers" => Some(&mut self.workers),
-            "operations" => Some(&mut self.operations),
-            "window" => Some(&mut self.window),
-            "storm_ms" => Some(&mut self.storm_ms),
-            "story" => Some(&mut self.story),
-            "outside" => Some(&mut self.outside),
-            "archive" => Some(&mut self.archive),
-            "archiving" => Some(&mut self.archiving),
-            "copying" => Some(&mut self.copying),
-            "databases" => Some(&mut self.databases),
-            "entities" => Some(&mut self.entities),
-            "jobs" => Some(&mut self.jobs),
-            "carriers" => Some(&mut self.carriers),
-            "imports" => Some(&mut self.imports),
-            "names" => Some(&mut self.names),
-            "restores" => Some(&mut self.restores),
-            "product" => Some(&mut self.product),
-            "vault" => Some(&mut self.vault),
-            "kafka" => Some(&mut self.kafka),
-            "retention" => Some(&mut self.retention),
-            "calm" => Some(&mut self.calm),
-            "logs" => Some(&mut self.logs),
-            "bank" => Some(&mut self.bank),
-            "writers" => Some(&mut self.writers),
-            "answers" => Some(&mut self.answers),
-            "histories" => Some(&mut self.histories),
-            "groups" => Some(&mut self.groups),
-            // `upheaval` is the older name, which saved commands may still use.
-            "disasters" | "upheaval" => Some(&mut self.disasters),
-            "hours" => Some(&mut self.hours),
-            "sick" => Some(&mut self.sick),
-            "sickness" => Some(&mut self.sickness),
-            "shards" => Some(&mut self.shards),
-            "heal_ms" => Some(&mut self.heal_ms),
-            "faults" => Some(&mut self.faults),
-            "luck" => Some(&mut self.luck),
-            _ => None,
+    fn set_number(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let parse = || value.parse::<u32>().map_err(|error| format!("{name}={value}: {error}"));
+        if let Some(number) = NUMBERS.iter().find(|number| number.name == name) {
+            (number.write)(self, parse()?);
+            return Ok(());
         }
+        // The remaining names are older spellings, which saved commands may still use.
+        match name {
+            "rot_ms" => self.with.extend([(FaultKind::Rot, parse()?)]),
+            "misdirect_ms" => self.with.extend([(FaultKind::Misdirect, parse()?)]),
+            "upheaval" => self.set_number("disasters", value)?,
+            family if Scenario::is_family(family) => {
+                self.scenarios.retain(|scenario| scenario.family() != family);
+                self.scenarios.extend(Scenario::numbered(family, parse()?)?);
+            }
+            _ => return Err(format!("no setting is called {name:?}")),
+        }
+        Ok(())
+    }
+
+    fn select(&mut self, scenario: Scenario) -> Result<(), String> {
+        let is_rival =
+            |other: &&Scenario| **other != scenario && other.family() == scenario.family();
+        if let Some(rival) = self.scenarios.iter().find(is_rival) {
+            return Err(format!("{} and {} exclude each other", rival.name(), scenario.name()));
+        }
+        self.scenarios.insert(scenario);
+        Ok(())
     }
 }
 
 impl fmt::Display for Overrides {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let numbers = self.numbers().into_iter();
-        let mut parts: Vec<String> =
-            numbers.filter_map(|(name, number)| Some(format!("{name}={}", number?))).collect();
+        let mut parts: Vec<String> = self.scenarios.iter().map(|it| it.name().to_owned()).collect();
+        for Number { name, read, .. } in NUMBERS {
+            parts.extend(read(self).map(|number| format!("{name}={number}")));
+        }
+        let sickness = self.sickness.and_then(|fault| fault.to_possible_value());
+        parts.extend(sickness.map(|value| format!("sickness={}", value.get_name())));
         parts.extend(self.case.map(|case| format!("case={}", case.name())));
         if !self.with.is_empty() {
             let faults = self.with.iter().map(|(fault, every)| format!("{}.{every}", fault.name()));
@@ -389,54 +403,33 @@ impl FromStr for Overrides {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let mut overrides = Self::default();
-        for part in text.split(',').filter(|part| !part.is_empty()) {
-            let (name, value) = part.split_once('=').ok_or("a change is written NAME=VALUE")?;
-            if name == "case" {
-                overrides.case = Some(case_named(value)?);
-                continue;
-            }
-            if name == "with" {
-                for fault in value.split('+') {
-                    overrides.with.extend([fault_and_number(fault)?]);
-                }
-                continue;
-            }
-            // Saved commands may still use these older forms of `with`.
-            if let Some(fault @ ("rot" | "misdirect")) = name.strip_suffix("_ms") {
-                overrides.with.extend([fault_and_number(&format!("{fault}.{value}"))?]);
-                continue;
-            }
-            if name == "without" {
-                for name in value.split('+') {
-                    let fault = FaultKind::named(name);
-                    overrides.without.insert(fault.ok_or(format!("no fault is called {name:?}"))?);
-                }
-                continue;
-            }
-            if name == "skip" {
-                let times = value.split('+').map(fault_and_number);
-                overrides.skip = times.collect::<Result<_, _>>()?;
-                continue;
-            }
-            let number = overrides.number_mut(name).ok_or(format!("nothing is called {name:?}"))?;
-            *number = Some(value.parse().map_err(|error| format!("{part}: {error}"))?);
+        for item in text.split(',').filter(|item| !item.is_empty()) {
+            overrides.set(item).map_err(|error| format!("{error}; see `waltz-sim --list`"))?;
         }
         Ok(overrides)
     }
 }
 
-fn case_named(name: &str) -> Result<Case, String> {
-    Case::from_str(name, false).map_err(|_| {
-        let names: Vec<_> = Case::value_variants().iter().map(|case| case.name()).collect();
-        format!("no case is called {name:?}: the cases are {}", names.join(", "))
-    })
+fn value_named<T: ValueEnum>(kind: &str, name: &str) -> Result<T, String> {
+    T::from_str(name, false).map_err(|_| format!("no {kind} is called {name:?}"))
+}
+
+/// Also accepts the older spelling, which is the position in [`sick::Fault::ALL`].
+fn sickness_named(name: &str) -> Result<sick::Fault, String> {
+    match name.parse::<usize>() {
+        Ok(position) => Ok(sick::Fault::ALL[position % sick::Fault::ALL.len()]),
+        Err(_) => value_named("sickness", name),
+    }
+}
+
+fn fault_named(name: &str) -> Result<FaultKind, String> {
+    FaultKind::named(name).ok_or(format!("no fault is called {name:?}"))
 }
 
 /// Parses a fault with a number, such as `kill.2`.
 fn fault_and_number(text: &str) -> Result<(FaultKind, u32), String> {
     let (name, number) = text.split_once('.').ok_or(format!("write {text:?} as FAULT.NUMBER"))?;
-    let fault = FaultKind::named(name).ok_or(format!("no fault is called {name:?}"))?;
-    Ok((fault, number.parse().map_err(|error| format!("{text}: {error}"))?))
+    Ok((fault_named(name)?, number.parse().map_err(|error| format!("{text}: {error}"))?))
 }
 
 #[cfg(test)]
@@ -455,9 +448,21 @@ mod tests {
         assert_eq!(text.parse(), Ok(overrides));
         assert_eq!("".parse(), Ok(Overrides::default()));
         assert_eq!(Overrides::default().to_string(), "");
-        for (name, _) in Overrides::default().numbers() {
+        for Number { name, .. } in NUMBERS {
             let text = format!("{name}=5");
             assert_eq!(text.parse::<Overrides>().map(|parsed| parsed.to_string()), Ok(text));
+        }
+    }
+
+    #[test]
+    fn every_scenario_survives_being_written_and_changes_the_run() {
+        for scenario in Scenario::ALL {
+            let overrides: Overrides = scenario.name().parse().unwrap();
+            assert_eq!(overrides.scenarios, [*scenario].into());
+            assert_eq!(overrides.to_string(), scenario.name());
+            let mut plans = (0..200).map(|seed| crate::Request::new(seed).plan());
+            let changes_a_plan = plans.any(|plan| plan.clone().with(&overrides) != plan);
+            assert!(changes_a_plan || overrides.focus().is_some(), "{scenario:?} has no effect");
         }
     }
 
@@ -479,9 +484,22 @@ mod tests {
 
     #[test]
     fn older_names_are_still_understood() {
-        let parsed = "upheaval=1,rot_ms=5,misdirect_ms=7".parse::<Overrides>();
-        assert_eq!(parsed, "disasters=1,with=rot.5+misdirect.7".parse());
-        assert!(parsed.is_ok());
+        for (older, name) in [
+            ("upheaval=1,rot_ms=5,misdirect_ms=7", "disasters,with=rot.5+misdirect.7"),
+            ("databases=5", "rebuilds"),
+            ("databases=6,nodes=1", "trial-rules,nodes=1"),
+            ("jobs=3", "rollouts"),
+            ("jobs=1,restores=1", "restores,jobs"),
+            ("logs=2,calm=0", "reused-names,never-calm"),
+            ("sick=1,sickness=11", "sick-minority,sickness=relapsing"),
+            ("jobs=1,jobs=2", "awkward-jobs"),
+            ("story=7", "lost-replicas"),
+            ("jobs=0,retention=1", ""),
+        ] {
+            let parsed = older.parse::<Overrides>();
+            assert_eq!(parsed, name.parse());
+            assert_eq!(parsed.map(|overrides| overrides.to_string()).as_deref(), Ok(name));
+        }
     }
 
     #[test]
@@ -490,6 +508,10 @@ mod tests {
             "nodes",
             "nodes=x",
             "colour=3",
+            "rain",
+            "databases=9",
+            "trials,rebuilds",
+            "sickness=rain",
             "case=rain",
             "without=rain",
             "skip=kill",

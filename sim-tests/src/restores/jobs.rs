@@ -1,4 +1,4 @@
-//! Loses a cluster while a worker runs, and restores it to a random restore point (`--set jobs=1,restores=1`). The
+//! Loses a cluster while a worker runs, and restores it to a random restore point (`--set jobs,restores`). The
 //! worker must then finish exactly the jobs, timers and messages that the restored log has.
 
 use std::time::Duration;

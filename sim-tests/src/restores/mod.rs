@@ -1,4 +1,4 @@
-//! Promise 11: every restore point restores (`--set restores=1`).
+//! Promise 11: every restore point restores (`--set restores`).
 //!
 //! An operator changes the logs of a cluster that archives, while applications append, and nodes and the store fail.
 //! Then the cluster is lost. Its archive is compared with the simulator's own history (`ledger.rs`), also with an
@@ -83,18 +83,6 @@ pub(crate) enum Focus {
     Vault,
     /// One situation instead of random steps (`cases.rs`).
     Case(Case),
-}
-
-impl Focus {
-    /// The meaning of `restores=NUMBER`.
-    pub(crate) fn numbered(number: u32) -> Option<Self> {
-        match number {
-            0 => None,
-            2 => Some(Self::Moves),
-            3 => Some(Self::Takeovers),
-            _ => Some(Self::Mixed),
-        }
-    }
 }
 
 /// The world, as the operator and the applications share it.

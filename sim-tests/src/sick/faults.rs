@@ -3,6 +3,7 @@
 use std::slice;
 use std::time::Duration;
 
+use clap::ValueEnum;
 use madsim::time::sleep;
 use waltz_core::io::Address;
 use waltz_core::time::{Random, Time};
@@ -11,8 +12,8 @@ use waltz_runtime_sim::{Crash, Event, Latency, Quality};
 use super::{Run, SECOND, clients};
 use crate::cluster::address;
 
-/// A lasting fault of one node. `--set sickness=N` chooses one by its position, counted from 0.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// A lasting fault of one node. `--set sickness=NAME` chooses one, and `--list` prints these comments.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Fault {
     /// A firewall drops the connections to the node.
     Inbound,
@@ -22,13 +23,19 @@ pub(crate) enum Fault {
     ShortPauses,
     /// The same with pauses of up to a second.
     LongPauses,
+    /// Its disk completes no sync and no read.
     HungDisk,
+    /// Its disk completes no sync.
     HungWrites,
+    /// Its disk completes no read.
     HungReads,
+    /// Its disk takes one to two seconds for each sync and read.
     SlowDisk,
+    /// Its packets take 60 to 130 ms in each direction.
     SlowNetwork,
     /// It reaches clients and an external coordinator, but no other node.
     Isolated,
+    /// It has lost power.
     Dead,
     /// It loses its network for a few seconds whenever it serves a partition.
     Relapsing,

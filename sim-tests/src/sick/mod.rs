@@ -1,10 +1,10 @@
 //! Promise 9 under faults that do not end, in the manner of TigerBeetle's liveness mode.
 //!
-//! With `--set sick=1`, a minority of the nodes gets lasting faults. Within [`BOUND`], every partition must take
+//! With `--set sick-minority`, a minority of the nodes gets lasting faults. Within [`BOUND`], every partition must take
 //! appends, serve reads and fire timers at its usual pace, the healthy nodes must name the sick nodes, and partitions
 //! must stop moving. Only after these checks are the faults repaired, and each node must then get its share back.
 //!
-//! With `--set sick=2`, all nodes get the same fault. No node may count as sick, and nothing may move in circles.
+//! With `--set sick-everywhere`, all nodes get the same fault. No node may count as sick, and nothing may move in circles.
 
 mod clients;
 mod faults;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use clients::SharedWork;
-use faults::Fault;
+pub(crate) use faults::Fault;
 use madsim::task::JoinHandle;
 use madsim::time::sleep;
 use waltz_core::cluster::LEASE_TTL;
@@ -41,17 +41,16 @@ const LONGEST_WAIT: Duration = Duration::from_secs(5);
 /// Which nodes are sick, and with what.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Scenario {
-    strikes_all: bool,
+    pub(crate) strikes_all: bool,
     /// Without one, the seed draws the faults.
-    fault: Option<Fault>,
+    pub(crate) fault: Option<Fault>,
 }
 
 /// Makes a plan one of these runs. Each node serves one partition, unless the plan has a single partition.
-pub(crate) fn prepare(plan: &mut Plan, number: u32, fault: Option<u32>) {
-    let fault = fault.map(|index| Fault::ALL[index as usize % Fault::ALL.len()]);
-    plan.sick = Some(Scenario { strikes_all: number == 2, fault });
+pub(crate) fn prepare(plan: &mut Plan, scenario: Scenario) {
+    plan.sick = Some(scenario);
     let nodes = plan.shape.nodes.clamp(3, 5);
-    let replicas = if plan.tight && number != 2 { 3 } else { nodes };
+    let replicas = if plan.tight && !scenario.strikes_all { 3 } else { nodes };
     let partitions = if plan.shape.partitions == 1 && replicas == nodes { 1 } else { nodes };
     plan.shape = Shape { nodes, storages: nodes, servers: nodes, replicas, partitions };
     plan.faults.clear();

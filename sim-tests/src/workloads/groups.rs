@@ -1,4 +1,4 @@
-//! Parts of the workload of histories with `--set groups=1`: headers that record a member's position in its atomic
+//! Parts of the workload of histories with `--set atomic-groups`: headers that record a member's position in its atomic
 //! group, and appends with colliding keys.
 
 use waltz_client::{LockKind, PartitionId, PartitionLocalLock, Query};

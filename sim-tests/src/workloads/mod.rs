@@ -69,11 +69,11 @@ pub enum WorkloadKind {
     Storms,
     /// Appends without a pause, where nothing fails.
     Flood,
-    /// Reads by locks and events, and appends with conditions. `--set histories=1` chooses it.
+    /// Reads by locks and events, and appends with conditions. `--set histories` chooses it.
     Histories,
-    /// Clients that only append. `--set writers=1` chooses it.
+    /// Clients that only append. `--set writers` chooses it.
     Writers,
-    /// Bursts of ordered calls, and calls with other clients' marks. `--set answers=1` chooses it.
+    /// Bursts of ordered calls, and calls with other clients' marks. `--set answers` chooses it.
     Answers,
 }
 

@@ -57,65 +57,65 @@ fn random_workloads_and_faults_break_no_invariant() {
 
 #[test]
 fn searches_are_complete_and_conditional_appends_are_exact() {
-    assert_passes("histories=1", 5, 0..300);
+    assert_passes("histories", 5, 0..300);
 }
 
 #[test]
 fn append_only_clients_learn_each_outcome_from_receipts() {
-    assert_passes("writers=1", 3, 0..100);
+    assert_passes("writers", 3, 0..100);
 }
 
 /// The server is lost before its trim reaches any replica, except for one that adopts its log.
 #[test]
 fn a_refusal_may_name_a_trim_that_a_replica_has_only_adopted() {
-    assert_passes("writers=1", 1, 268_188_818..268_188_819);
+    assert_passes("writers", 1, 268_188_818..268_188_819);
 }
 
 #[test]
 fn calls_keep_their_order_and_refusals_are_true() {
-    assert_passes("answers=1", 4, 0..300);
+    assert_passes("answers", 4, 0..300);
 }
 
 #[test]
 fn servers_decide_correctly_while_they_complete_their_lock_tables() {
-    assert_passes("window=64,answers=1", 2, 0..100);
-    assert_passes("window=64,groups=1,histories=1", 2, 0..100);
+    assert_passes("window=64,answers", 2, 0..100);
+    assert_passes("window=64,atomic-groups,histories", 2, 0..100);
 }
 
 #[test]
 fn groups_are_atomic_and_keys_and_request_names_are_exact() {
-    assert_passes("groups=1,histories=1", 3, 0..100);
-    assert_passes("groups=1,histories=1,archiving=1", 1, 40..60);
-    assert_passes("groups=1,databases=1", 1, 0..20);
-    assert_passes("groups=1,restores=1", 1, 0..10);
+    assert_passes("atomic-groups,histories", 3, 0..100);
+    assert_passes("atomic-groups,histories,archiving", 1, 40..60);
+    assert_passes("atomic-groups,databases", 1, 0..20);
+    assert_passes("atomic-groups,restores", 1, 0..10);
 }
 
 #[test]
 fn servers_archive_each_record_once_before_they_trim_it() {
-    assert_passes("archiving=1", 3, 0..200);
-    assert_passes("archiving=1,histories=1", 1, 60..100);
+    assert_passes("archiving", 3, 0..200);
+    assert_passes("archiving,histories", 1, 60..100);
 }
 
 #[test]
 fn a_copied_log_equals_exactly_one_of_two_rival_originals() {
-    assert_passes("copying=1", 2, 0..100);
+    assert_passes("copying", 2, 0..100);
 }
 
 #[test]
 fn every_restore_point_can_be_restored() {
-    let runs = assert_passes("restores=1", 1, 0..80);
+    let runs = assert_passes("restores", 1, 0..80);
     runs.assert_commit_more_than(8_000);
     runs.assert_first_is_repeatable();
 }
 
 #[test]
 fn an_archive_moves_completely_although_the_store_lists_manifests_late() {
-    assert_passes("restores=2", 1, 0..20);
+    assert_passes("archive-moves", 1, 0..20);
 }
 
 #[test]
 fn a_takeover_succeeds_while_followers_keep_copying() {
-    assert_passes("restores=3", 1, 0..20);
+    assert_passes("takeovers", 1, 0..20);
 }
 
 /// A short test runs no seed here, because `planted.txt` has a row for every case.
@@ -128,131 +128,131 @@ fn every_case_passes() {
 
 #[test]
 fn instances_that_share_a_database_apply_each_transaction_once() {
-    assert_passes("databases=1", 3, 0..200).assert_commit_more_than(10_000);
+    assert_passes("databases", 3, 0..200).assert_commit_more_than(10_000);
 }
 
 #[test]
 fn a_rebuild_catches_up_holds_back_retention_and_compares_at_equal_marks() {
-    assert_passes("databases=5", 1, 0..20).assert_first_is_repeatable();
+    assert_passes("rebuilds", 1, 0..20).assert_first_is_repeatable();
 }
 
 #[test]
 fn tried_decisions_are_serializable_and_fail_alone() {
-    let runs = assert_passes("databases=3", 4, 1..100);
+    let runs = assert_passes("trials", 4, 1..100);
     runs.assert_commit_more_than(5_000);
     runs.assert_first_is_repeatable();
 }
 
 #[test]
 fn a_read_error_in_the_search_of_a_tried_decision_is_reported_as_an_outage() {
-    assert_passes("databases=3", 1, 103_560_107..103_560_108);
+    assert_passes("trials", 1, 103_560_107..103_560_108);
 }
 
 #[test]
 fn decisions_end_in_time_under_stalls_outages_and_overload() {
-    assert_passes("databases=4,nodes=1", 17, 0..68);
+    assert_passes("trial-waiting,nodes=1", 17, 0..68);
 }
 
 #[test]
 fn trials_keep_a_serial_order_see_through_migrations_and_do_not_affect_each_other() {
-    assert_passes("databases=6,nodes=1", 16, 0..64);
+    assert_passes("trial-rules,nodes=1", 16, 0..64);
 }
 
 #[test]
 fn entities_are_linearizable_and_stay_readable() {
-    let runs = assert_passes("entities=1", 1, 0..25);
+    let runs = assert_passes("entities", 1, 0..25);
     runs.assert_commit_more_than(2_000);
     runs.assert_first_is_repeatable();
 }
 
 #[test]
 fn kafka_groups_rebalance_and_never_resume_before_a_commit() {
-    let runs = assert_passes("kafka=1", 1, 0..25);
+    let runs = assert_passes("kafka-groups", 1, 0..25);
     runs.assert_commit_more_than(1_500);
     runs.assert_first_is_repeatable();
 }
 
 #[test]
 fn kafka_readers_miss_no_record_and_tokens_do_not_disturb_each_other() {
-    let runs = assert_passes("kafka=2", 1, 0..25);
+    let runs = assert_passes("kafka-readers", 1, 0..25);
     runs.assert_commit_more_than(500);
     runs.assert_first_is_repeatable();
 }
 
 #[test]
 fn jobs_timers_and_messages_are_completed_exactly_once() {
-    let runs = assert_passes("jobs=1", 1, 0..30);
+    let runs = assert_passes("jobs", 1, 0..30);
     runs.assert_commit_more_than(1_000);
     runs.assert_first_is_repeatable();
-    assert_passes("jobs=1,restores=1", 1, 0..8);
+    assert_passes("jobs,restores", 1, 0..8);
 }
 
 #[test]
 fn jobs_survive_deployments_and_a_broken_process() {
-    let runs = assert_passes("jobs=3", 1, 0..40);
+    let runs = assert_passes("rollouts", 1, 0..40);
     runs.assert_first_is_repeatable();
 }
 
 #[test]
 fn awkward_jobs_are_parked_and_all_others_finish() {
-    let runs = assert_passes("jobs=2", 1, 0..20);
+    let runs = assert_passes("awkward-jobs", 1, 0..20);
     runs.assert_commit_more_than(400);
     runs.assert_first_is_repeatable();
 }
 
 #[test]
 fn a_partition_that_misses_a_workers_creation_and_change_runs_no_past_event_of_the_change() {
-    assert_passes("jobs=2", 1, 348_719_485..348_719_486);
+    assert_passes("awkward-jobs", 1, 348_719_485..348_719_486);
 }
 
 #[test]
 fn carriers_deliver_every_transfer_once() {
-    assert_passes("carriers=1", 1, 0..15);
+    assert_passes("carriers", 1, 0..15);
 }
 
 #[test]
 fn request_names_hold_within_their_window_while_retention_trims() {
-    assert_passes("names=1", 1, 0..30).assert_first_is_repeatable();
+    assert_passes("request-names", 1, 0..30).assert_first_is_repeatable();
 }
 
 #[test]
 fn a_server_with_stale_metadata_causes_no_refusal_of_a_request_name() {
-    assert_passes("names=1,nodes=3,replicas=3,outside=1,faults=0,storm_ms=10000", 1, 0..30);
-    assert_passes("names=1", 1, 558_605_547..558_605_548);
-    assert_passes("names=1", 1, 558_606_049..558_606_050);
+    assert_passes("request-names,nodes=3,replicas=3,outside=1,faults=0,storm_ms=10000", 1, 0..30);
+    assert_passes("request-names", 1, 558_605_547..558_605_548);
+    assert_passes("request-names", 1, 558_606_049..558_606_050);
 }
 
 #[test]
 fn killed_and_rival_importers_append_each_row_once() {
-    let runs = assert_passes("imports=1", 1, 0..30);
+    let runs = assert_passes("imports", 1, 0..30);
     runs.assert_commit_more_than(3_000);
     runs.assert_first_is_repeatable();
-    assert_passes("imports=1,archiving=1", 1, 0..15);
+    assert_passes("imports,archiving", 1, 0..15);
 }
 
 #[test]
 fn clients_never_confuse_logs_that_are_created_and_deleted() {
-    assert_passes("logs=1,calm=0", 4, 0..300);
+    assert_passes("named-logs,never-calm", 4, 0..300);
 }
 
 #[test]
 fn a_node_that_is_cut_off_leads_no_client_to_the_earlier_log_of_a_name() {
-    assert_passes("logs=2,calm=0", 4, 0..100);
+    assert_passes("reused-names,never-calm", 4, 0..100);
 }
 
 #[test]
 fn an_application_stays_whole_through_the_operators_procedures() {
-    assert_passes("product=1", 6, 0..60);
+    assert_passes("product", 6, 0..60);
 }
 
 #[test]
 fn no_vault_decrypts_after_an_erasure_or_loses_a_key() {
-    assert_passes("vault=1", 8, 0..200).assert_first_is_repeatable();
+    assert_passes("vault", 8, 0..200).assert_first_is_repeatable();
 }
 
 #[test]
 fn clients_never_mix_up_histories_after_forced_recoveries_and_restores() {
-    assert_passes("disasters=1", 1, 0..40);
+    assert_passes("disasters", 1, 0..40);
 }
 
 #[test]
@@ -262,32 +262,32 @@ fn hours_of_operations_lose_no_data_and_leak_no_space() {
 
 #[test]
 fn shards_of_a_process_die_together_and_keep_one_replica_of_a_partition() {
-    assert_passes("shards=1,calm=0", 4, 0..300);
+    assert_passes("shards,never-calm", 4, 0..300);
 }
 
 #[test]
 fn a_deadline_may_pass_while_a_context_is_told_of_a_conflict() {
-    assert_passes("shards=1,calm=0", 1, 647_637_064..647_637_065);
+    assert_passes("shards,never-calm", 1, 647_637_064..647_637_065);
 }
 
 #[test]
 fn a_healthy_majority_works_around_nodes_that_stay_sick() {
-    assert_passes("sick=1,nodes=3", 16, 0..200).assert_first_is_repeatable();
-    assert_passes("sick=1,nodes=5", 4, 200..300);
+    assert_passes("sick-minority,nodes=3", 16, 0..200).assert_first_is_repeatable();
+    assert_passes("sick-minority,nodes=5", 4, 200..300);
     // In this run, the controller learns of a takeover before it notices the failure itself.
-    assert_passes("sick=1,nodes=3", 1, 5177..5178);
+    assert_passes("sick-minority,nodes=3", 1, 5177..5178);
     // In this run, two voters that receive no connections compete for the coordinator.
-    assert_passes("sick=1,nodes=5", 1, 132_635_680..132_635_681);
+    assert_passes("sick-minority,nodes=5", 1, 132_635_680..132_635_681);
 }
 
 #[test]
 fn a_fault_of_all_nodes_makes_no_node_sick() {
-    assert_passes("sick=2", 4, 0..100);
+    assert_passes("sick-everywhere", 4, 0..100);
 }
 
 #[test]
 fn five_replicas_survive_the_permanent_loss_of_two_twice() {
-    let runs = assert_passes("story=1", 3, 0..100);
+    let runs = assert_passes("lost-replicas", 3, 0..100);
     for (seed, Outcome { summary, .. }) in &runs.outcomes {
         assert!(summary.committed > 0, "seed {seed}: {summary}");
     }

@@ -24,6 +24,10 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "FROM..TO", group = "what", value_parser = range)]
     pub(crate) seeds: Option<(u64, u64)>,
 
+    /// Describe the scenarios, settings and faults that --set accepts
+    #[arg(long, group = "what")]
+    pub(crate) list: bool,
+
     /// Print the trace hashes that tests/pinned.txt holds
     #[arg(long, group = "what")]
     pub(crate) pin: bool,
@@ -72,8 +76,8 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "RULE", value_parser = rule)]
     pub(crate) planted: Option<PlantedBug>,
 
-    /// Change the plan of each seed, such as nodes=3,operations=20,with=kill.50,without=power+pause
-    #[arg(long, value_name = "CHANGES", conflicts_with_all = ["pin", "repair", "table", "explore"], default_value = "")]
+    /// Change the plan of each seed, such as trials,nodes=3,with=kill.50,without=power+pause; see --list
+    #[arg(long, value_name = "CHANGES", conflicts_with_all = ["list", "pin", "repair", "table", "explore"], default_value = "")]
     set: Overrides,
 
     /// If the run fails, minimize it and print it as a test

@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use arguments::Arguments;
 use clap::Parser;
 use waltz_sim_tests::shrink::{self, shrink};
-use waltz_sim_tests::{Outcome, Request, pinned_traces, run};
+use waltz_sim_tests::{Outcome, Request, listing, pinned_traces, run};
 
 fn report(arguments: &Arguments, request: &Request, outcome: &Outcome) {
     let seed = request.seed;
@@ -101,6 +101,10 @@ fn main() -> ExitCode {
     if arguments.repair {
         return exit_code(repair::repair(arguments.planted));
     }
+    if arguments.list {
+        print!("{}", listing());
+        return ExitCode::SUCCESS;
+    }
     if arguments.pin {
         print!("{}", pinned_traces());
         return ExitCode::SUCCESS;
@@ -113,7 +117,7 @@ fn main() -> ExitCode {
         let all_hold = explore::print(&arguments, start.as_deref());
         return ExitCode::from(u8::from(!all_hold));
     }
-    let range = arguments.seeds.expect("clap asks for one of the six");
+    let range = arguments.seeds.expect("clap asks for one of the modes");
     let totals = many::run_all(
         range,
         |seed| arguments.request(seed),

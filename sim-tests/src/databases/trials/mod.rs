@@ -1,8 +1,8 @@
 //! Runs in which instances try their decisions on the database before they append (`docs/contributing/trials.md`).
 //!
-//! `storm.rs` has random requests and faults (`--set databases=3`), `waiting.rs` checks the bounds on waiting
-//! (`--set databases=4`), and `rules.rs` goes straight to the situations that the rules of trials are about
-//! (`--set databases=6`). After each, `oracle.rs` replays the log and checks that:
+//! `storm.rs` has random requests and faults (`--set trials`), `waiting.rs` checks the bounds on waiting
+//! (`--set trial-waiting`), and `rules.rs` goes straight to the situations that the rules of trials are about
+//! (`--set trial-rules`). After each, `oracle.rs` replays the log and checks that:
 //!
 //! - every commit of the database has the rows that the replay has at its mark;
 //! - every decision in the log has read its account as it was directly before, even if it has declared no lock;

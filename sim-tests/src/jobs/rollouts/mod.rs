@@ -1,4 +1,4 @@
-//! Runs with rolling deployments, orderly closes and a process that fails every job (`--set jobs=3`).
+//! Runs with rolling deployments, orderly closes and a process that fails every job (`--set rollouts`).
 //!
 //! Releases are rolled out and back during the cluster's faults, and every order must get exactly one result. The rules
 //! that need a working cluster are checked afterwards. To keep a run short, its seed chooses one of the longer checks.

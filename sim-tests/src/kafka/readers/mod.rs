@@ -1,4 +1,4 @@
-//! Runs in which consumers send real Kafka requests to the listeners (`--set kafka=2`). They have two checks:
+//! Runs in which consumers send real Kafka requests to the listeners (`--set kafka-readers`). They have two checks:
 //!
 //! - A reader that gets no error has missed no record. `reader.rs` checks this through the storm, and `histories.rs`
 //!   afterwards for a replaced log and gaps in the archive.

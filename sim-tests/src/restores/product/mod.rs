@@ -1,5 +1,5 @@
 //! Promise 12: after any documented procedure, an application continues with exactly what its log holds, or stops with
-//! an error that names the cause (`--set product=1`).
+//! an error that names the cause (`--set product`).
 //!
 //! A shop with a SQL copy, entities, a worker, timers, messages, a vault and a Kafka group runs on a cluster that
 //! archives and trims all that it may. An operator runs the real procedures of `waltz admin`, expires and moves the

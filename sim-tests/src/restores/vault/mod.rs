@@ -1,4 +1,4 @@
-//! Rival processes of two logs encrypt, decrypt and erase in bulk, with one key store (`--set vault=1`).
+//! Rival processes of two logs encrypt, decrypt and erase in bulk, with one key store (`--set vault`).
 //!
 //! Both logs have persons with the same ids. Calls are abandoned at any point, nodes and the key store fail, and the
 //! key store is restored from backups between rounds. Every result is checked:
