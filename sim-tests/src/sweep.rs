@@ -7,8 +7,22 @@ use std::thread;
 
 use crate::run::{Outcome, Request, run};
 
-/// The result of each seed. No further seed begins once a result `is_enough`.
+/// Returns the result of each seed. No further seed begins once a result `is_enough`, but all seeds before it are there.
 pub fn sweep<T: Send>(
+    seeds: Range<u64>,
+    run: impl Fn(u64) -> T + Sync,
+    is_enough: impl Fn(&T) -> bool + Sync,
+) -> BTreeMap<u64, T> {
+    sweep_on(cores(), seeds, run, is_enough)
+}
+
+pub(crate) fn cores() -> usize {
+    thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Like [`sweep`], on so many threads.
+pub(crate) fn sweep_on<T: Send>(
+    threads: usize,
     seeds: Range<u64>,
     run: impl Fn(u64) -> T + Sync,
     is_enough: impl Fn(&T) -> bool + Sync,
@@ -24,8 +38,7 @@ pub fn sweep<T: Send>(
     };
     let work = || std::iter::from_fn(take).collect::<Vec<_>>();
     thread::scope(|scope| {
-        let cores = thread::available_parallelism().map_or(1, usize::from);
-        let workers: Vec<_> = (0..cores).map(|_| scope.spawn(work)).collect();
+        let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
         workers.into_iter().flat_map(|worker| worker.join().expect("runs catch panics")).collect()
     })
 }

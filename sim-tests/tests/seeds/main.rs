@@ -7,6 +7,7 @@ mod determinism;
 mod directed;
 mod planted;
 mod scenarios;
+mod shrinking;
 
 use waltz_sim_tests::{Overrides, Request};
 

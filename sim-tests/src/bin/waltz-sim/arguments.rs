@@ -15,6 +15,8 @@ use waltz_trace_viewer::Filter;
 /// Simulate whole clusters from a seed.
 #[derive(Debug, Parser)]
 #[command(name = "waltz-sim", group = ArgGroup::new("what").required(true))]
+#[command(group = ArgGroup::new("seeded").args(["seed", "seeds"]))]
+#[command(group = ArgGroup::new("one_run").args(["seed", "shrink"]).multiple(true))]
 pub(crate) struct Arguments {
     /// Replay this seed
     #[arg(long, group = "what")]
@@ -80,12 +82,12 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "CHANGES", conflicts_with_all = ["list", "pin", "repair", "table", "explore"], default_value = "")]
     set: Overrides,
 
-    /// If the run fails, minimize it and print it as a test
-    #[arg(long, requires = "seed")]
+    /// Minimize the seed, or the first failing seed of the range, and print it as a test; Ctrl-C prints the best so far
+    #[arg(long, requires = "seeded", conflicts_with_all = ["list", "pin", "repair", "table", "explore"])]
     pub(crate) shrink: bool,
 
     /// Write the run to this file, as a page for a browser; with --shrink, the smaller run beside it
-    #[arg(long, value_name = "FILE", requires = "seed")]
+    #[arg(long, value_name = "FILE", requires = "one_run")]
     pub(crate) html: Option<PathBuf>,
 
     /// Write the last inputs of each node to this directory, for `waltz replay`

@@ -8,14 +8,17 @@ mod explore;
 mod files;
 mod many;
 mod repair;
+mod shrinking;
 mod table;
 
 use std::process::ExitCode;
 
 use arguments::Arguments;
 use clap::Parser;
-use waltz_sim_tests::shrink::{self, shrink};
 use waltz_sim_tests::{Outcome, Request, listing, pinned_traces, run};
+
+/// How many violations of each seed `--seeds` prints. One bug often causes hundreds.
+const VIOLATIONS_IN_A_RANGE: usize = 3;
 
 fn report(arguments: &Arguments, request: &Request, outcome: &Outcome) {
     let seed = request.seed;
@@ -26,8 +29,12 @@ fn report(arguments: &Arguments, request: &Request, outcome: &Outcome) {
         };
         lines.iter().for_each(|line| println!("{line}"));
     }
-    for violation in &outcome.violations {
+    let limit = if arguments.seed.is_some() { usize::MAX } else { VIOLATIONS_IN_A_RANGE };
+    for violation in outcome.violations.iter().take(limit) {
         println!("seed {seed}: {violation}");
+    }
+    if outcome.violations.len() > limit {
+        println!("seed {seed}: and {} more", outcome.violations.len() - limit);
     }
     println!("seed {seed}: {}", outcome.summary);
     if !outcome.violations.is_empty() {
@@ -38,9 +45,6 @@ fn report(arguments: &Arguments, request: &Request, outcome: &Outcome) {
 /// Runs one seed. Whether it kept every promise.
 fn run_one(arguments: &Arguments, seed: u64) -> Result<bool, String> {
     let request = arguments.request(seed);
-    if arguments.shrink {
-        return shrink_one(arguments, request);
-    }
     let outcome = run(request.clone());
     // Before anything is printed: whoever reads that may have seen enough.
     if let Some(directory) = &arguments.recordings {
@@ -51,28 +55,6 @@ fn run_one(arguments: &Arguments, seed: u64) -> Result<bool, String> {
     let [(request, outcome)] = &runs;
     report(arguments, request, outcome);
     Ok(outcome.violations.is_empty())
-}
-
-/// Makes a failing run smaller. Whether there was nothing to do, as it does not fail.
-fn shrink_one(arguments: &Arguments, request: Request) -> Result<bool, String> {
-    let smallest = shrink(request.clone(), |smaller| {
-        println!("{}: {}", smaller.request.overrides, smaller.violation);
-    });
-    let mut requests = vec![request];
-    match &smallest {
-        None => println!("seed {} does not fail", requests[0].seed),
-        Some(smallest) => {
-            println!("\n{}", shrink::test_of(smallest));
-            println!("replay with: {}", arguments.replay(&smallest.request));
-            requests.insert(0, smallest.request.clone());
-        }
-    }
-    if arguments.html.is_some() {
-        let told = requests.into_iter().map(|request| Request { is_told: true, ..request });
-        let runs: Vec<_> = told.map(|request| (request.clone(), run(request))).collect();
-        write_page(arguments, &runs)?;
-    }
-    Ok(smallest.is_none())
 }
 
 /// Writes the page that was asked for, if one was.
@@ -95,6 +77,9 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     // A violation is reported in words; the panic's own message would only double it.
     std::panic::set_hook(Box::new(|_| ()));
+    if arguments.shrink {
+        return exit_code(shrinking::shrink_first_failure(&arguments));
+    }
     if let Some(seed) = arguments.seed {
         return exit_code(run_one(&arguments, seed));
     }
