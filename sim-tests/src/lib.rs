@@ -70,6 +70,6 @@ pub use operator::is_one_of_two_voters;
 pub use plan::{FaultKind, Overrides, Plan, Shape, Size, Strength, listing};
 pub use proofs::{Proof, SHORT_SEARCH, SeedProof, parse_proofs, with_first_seeds};
 pub use restores::Case;
-pub use run::{Outcome, Request, Summary, pinned_traces, run};
+pub use run::{Outcome, Request, Summary, pinned_traces, run, run_cached};
 pub use sweep::{assert_all_hold, sweep};
 pub use workloads::WorkloadKind;

@@ -4,13 +4,12 @@
 //! Callers pass the text in, so that an edit of the table does not make Cargo compile the simulator again.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock};
 
 use waltz_core::planted::{Planted, PlantedBug};
 
 use crate::plan::Overrides;
 use crate::planted::all_bugs;
-use crate::run::{Request, run};
+use crate::run::{Request, run, run_cached};
 
 /// How many seeds of a row the tests try. They miss a bug that one seed in five detects about once in 800 searches.
 pub const SHORT_SEARCH: u64 = 30;
@@ -48,23 +47,13 @@ impl SeedProof {
         let Some(seed) = (self.first_seed..self.first_seed + count).find(fails) else {
             return Ok(None);
         };
-        let violations = violations_without_bug(request(seed));
+        let violations = run_cached(request(seed)).violations;
         let replay = request(seed).replay();
         match violations.is_empty() {
             true => Ok(Some(seed)),
             false => Err(format!("even without {bug:?}: {violations:#?}\nreplay with: {replay}")),
         }
     }
-}
-
-/// Many rows share a seed and a scenario, so the results are cached.
-fn violations_without_bug(request: Request) -> Vec<String> {
-    type Cached = Arc<OnceLock<Vec<String>>>;
-    static RESULTS: Mutex<BTreeMap<(u64, Overrides), Cached>> = Mutex::new(BTreeMap::new());
-    let mut results = RESULTS.lock().expect("nothing panics with the lock held");
-    let cached = results.entry((request.seed, request.overrides.clone())).or_default().clone();
-    drop(results);
-    cached.get_or_init(|| run(request).violations).clone()
 }
 
 /// Parses the rows of the table. A bug may have several.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::PoisonError;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use madsim::time::{sleep, timeout};
@@ -179,10 +179,25 @@ pub fn run(request: Request) -> Outcome {
     Outcome { summary, violations, struck, timeline, recordings }
 }
 
+/// Like [`run`], but runs each request only once in a process. Many tests need the same run without a planted bug.
+pub fn run_cached(request: Request) -> Outcome {
+    type Cached = Arc<OnceLock<Outcome>>;
+    static OUTCOMES: Mutex<Vec<(Request, Cached)>> = Mutex::new(Vec::new());
+    let cached = {
+        let mut outcomes = OUTCOMES.lock().expect("nothing panics with the lock held");
+        let index = outcomes.iter().position(|(known, _)| *known == request).unwrap_or_else(|| {
+            outcomes.push((request.clone(), Cached::default()));
+            outcomes.len() - 1
+        });
+        outcomes[index].1.clone()
+    };
+    cached.get_or_init(|| run(request)).clone()
+}
+
 /// Runs the pinned seeds, and returns the text for `tests/pinned.txt`: each seed, its trace hash and its number of events.
 pub fn pinned_traces() -> String {
     let line = |seed| {
-        let Summary { trace, events, .. } = run(Request::new(seed)).summary;
+        let Summary { trace, events, .. } = run_cached(Request::new(seed)).summary;
         format!("{seed} {trace:016x} {events}\n")
     };
     PINNED.map(line).collect()

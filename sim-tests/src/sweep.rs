@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use crate::run::{Outcome, Request, run};
+use crate::run::{Outcome, Request, run_cached};
 
 /// Returns the result of each seed. No further seed begins once a result `is_enough`, but all seeds before it are there.
 pub fn sweep<T: Send>(
@@ -51,7 +51,7 @@ pub fn assert_all_hold(
     seeds: Range<u64>,
     request: impl Fn(u64) -> Request + Sync,
 ) -> BTreeMap<u64, Outcome> {
-    let outcomes = sweep(seeds, |seed| run(request(seed)), |it| !it.violations.is_empty());
+    let outcomes = sweep(seeds, |seed| run_cached(request(seed)), |it| !it.violations.is_empty());
     for (seed, Outcome { violations, .. }) in &outcomes {
         assert!(violations.is_empty(), "{violations:#?}\nreplay with: {}", request(*seed).replay());
     }

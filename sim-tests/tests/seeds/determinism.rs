@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use waltz_core::diagnostics::recorder::Recording;
-use waltz_sim_tests::{Request, pinned_traces, run};
+use waltz_sim_tests::{Request, pinned_traces, run, run_cached};
 
 use crate::REPAIR;
 
@@ -36,7 +36,7 @@ fn traces_match_their_pinned_hashes() {
 #[test]
 fn recording_does_not_change_a_run_and_recordings_replay_exactly() {
     let recorded = run(Request { is_recorded: true, ..Request::new(3) });
-    let plain = run(Request::new(3));
+    let plain = run_cached(Request::new(3));
     assert_eq!(recorded.summary, plain.summary);
     assert!(plain.recordings.is_empty() && plain.timeline.is_none());
     assert!(!recorded.recordings.is_empty());

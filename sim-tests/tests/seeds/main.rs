@@ -8,6 +8,7 @@ mod directed;
 mod planted;
 mod scenarios;
 mod shrinking;
+mod trace_output;
 
 use waltz_sim_tests::{Overrides, Request};
 

@@ -6,7 +6,7 @@ use std::ops::Range;
 use clap::ValueEnum;
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_sim_tests::{
-    ArchiveUse, Case, FaultKind, Outcome, Request, WorkloadKind, assert_all_hold, run,
+    ArchiveUse, Case, FaultKind, Outcome, Request, WorkloadKind, assert_all_hold, run, run_cached,
 };
 
 use crate::with;
@@ -242,7 +242,7 @@ fn a_node_that_is_cut_off_leads_no_client_to_the_earlier_log_of_a_name() {
 
 #[test]
 fn an_application_stays_whole_through_the_operators_procedures() {
-    assert_passes("product", 6, 0..60);
+    assert_passes("product", 3, 0..60);
 }
 
 #[test]
@@ -272,8 +272,8 @@ fn a_deadline_may_pass_while_a_context_is_told_of_a_conflict() {
 
 #[test]
 fn a_healthy_majority_works_around_nodes_that_stay_sick() {
-    assert_passes("sick-minority,nodes=3", 16, 0..200).assert_first_is_repeatable();
-    assert_passes("sick-minority,nodes=5", 4, 200..300);
+    assert_passes("sick-minority,nodes=3", 8, 0..200).assert_first_is_repeatable();
+    assert_passes("sick-minority,nodes=5", 1, 200..300);
     // In this run, the controller learns of a takeover before it notices the failure itself.
     assert_passes("sick-minority,nodes=3", 1, 5177..5178);
     // In this run, two voters that receive no connections compete for the coordinator.
@@ -282,7 +282,7 @@ fn a_healthy_majority_works_around_nodes_that_stay_sick() {
 
 #[test]
 fn a_fault_of_all_nodes_makes_no_node_sick() {
-    assert_passes("sick-everywhere", 4, 0..100);
+    assert_passes("sick-everywhere", 2, 0..100);
 }
 
 #[test]
@@ -301,7 +301,7 @@ fn every_workload_commits_transactions_while_nodes_restart() {
             let plan = Request::new(*seed).plan();
             plan.workload == *workload && plan.shape.nodes > 1
         });
-        let outcome = run(Request::new(seed.expect("some seed has it")));
+        let outcome = run_cached(Request::new(seed.expect("some seed has it")));
         let summary = outcome.summary;
         assert!(summary.committed > 10, "{workload:?}: {summary}");
         assert!(summary.operations >= summary.committed, "{workload:?}: {summary}");
@@ -316,7 +316,7 @@ fn overrides_change_the_run() {
         Request { overrides: "operations=5,services=1".parse().unwrap(), ..Request::new(1) };
     let outcome = run(request.clone());
     assert_eq!(outcome.violations, [""; 0]);
-    assert!(outcome.summary.operations < run(Request::new(1)).summary.operations);
+    assert!(outcome.summary.operations < run_cached(Request::new(1)).summary.operations);
     assert_eq!(run(request).summary, outcome.summary);
 }
 

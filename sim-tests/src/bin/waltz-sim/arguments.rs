@@ -34,7 +34,7 @@ pub(crate) struct Arguments {
     #[arg(long, group = "what")]
     pub(crate) pin: bool,
 
-    /// Rewrite tests/pinned.txt, and the rows of tests/planted.txt whose short search no longer finds their bug
+    /// Rewrite tests/pinned.txt, and the rows of tests/planted.txt whose first seeds no longer find their bug
     #[arg(long, group = "what")]
     pub(crate) repair: bool,
 

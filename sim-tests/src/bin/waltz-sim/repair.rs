@@ -1,19 +1,21 @@
-//! Updates the two files in `tests/` that depend on traces: `pinned.txt`, and the rows of `planted.txt` whose short search
-//! no longer finds their bug.
+//! Updates the two files in `tests/` that depend on traces: `pinned.txt`, and the rows of `planted.txt` whose first seeds
+//! no longer find their bug.
 
 use std::collections::BTreeMap;
 use std::fs;
 
 use waltz_core::planted::PlantedBug;
-use waltz_sim_tests::{
-    Proof, SHORT_SEARCH, SeedProof, parse_proofs, pinned_traces, sweep, with_first_seeds,
-};
+use waltz_sim_tests::{Proof, SeedProof, parse_proofs, pinned_traces, sweep, with_first_seeds};
 
 const PINNED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/pinned.txt");
 const TABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/planted.txt");
 
 /// How many seeds of a row are tried.
 const LONG_SEARCH: u64 = 500;
+
+/// A row keeps its first seed if its search takes at most so many runs. The tests would accept more, but they would
+/// repeat the fruitless runs every time.
+const TOLERATED_SEARCH: u64 = 3;
 
 /// Repairs the rows of all bugs, or of one. Returns whether each of them detects its bug now.
 pub(crate) fn repair(only: Option<PlantedBug>) -> Result<bool, String> {
@@ -44,7 +46,7 @@ fn new_first_seed(bug: PlantedBug, proof: &SeedProof) -> Result<Option<u64>, Str
     })?;
     let tried = seed - proof.first_seed + 1;
     println!("{bug:?}: detected by seed {seed}, in run {tried} of its search");
-    Ok((tried > SHORT_SEARCH).then_some(seed))
+    Ok((tried > TOLERATED_SEARCH).then_some(seed))
 }
 
 fn write(path: &str, text: &str) -> Result<(), String> {
