@@ -3,7 +3,7 @@
 - A `console` block has commands, each after `$ ` and followed by its output. In the output, `...` stands for any text.
   If no output is shown, only the exit status counts.
 - After the line `<!-- fails -->`, the block's commands must fail, and their output includes stderr.
-- A command that ends with `&` starts the node.
+- A command that ends with `&` runs in the background until the tutorial ends. If it shows output, it starts the node.
 - Any other block follows a file name in backticks and a colon. A `diff` block edits that file, and others create it.
 """
 

@@ -3,8 +3,10 @@
 import argparse
 import json
 import os
+import re
 import shlex
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -77,10 +79,17 @@ def terminal_with_rust(work: Path, program: Path | None, uses_git: bool) -> Term
     return Terminal(work, variables, f'cargo() {{ case $1 in {skipped}*) command cargo "$@" ;; esac; }}')
 
 
+def free_port() -> int:
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        port: int = probe.getsockname()[1]
+    return port
+
+
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     languages = parser.add_subparsers(dest="language", required=True)
-    for language in ("python", "java"):
+    for language in ("python", "java", "django", "spring"):
         languages.add_parser(language).add_argument("packages", type=Path, help="made by deploy/packages/build.sh")
     rust = languages.add_parser("rust")
     rust.add_argument("--git", metavar="URL", help="without it, the workspace's build takes the place of `cargo add`")
@@ -103,6 +112,8 @@ def main() -> None:
             terminal = terminal_with_rust(Path(work), arguments.program, uses_git=bool(arguments.git))
         else:
             page = page.replace("/path/to/packages", shlex.quote(str(arguments.packages.resolve(strict=True))))
+            # The port of a tutorial's web server may be in use on this machine.
+            page = re.sub(r"\b8000\b", str(free_port()), page)
             terminal = terminal_without_rust(Path(work))
         try:
             terminal.follow(list(steps(page)))

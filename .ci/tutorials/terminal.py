@@ -37,8 +37,10 @@ class Terminal:
                 elif isinstance(step, Edit):
                     (folder / step.path).write_text(step.apply((folder / step.path).read_text()))
                 elif step.text.endswith("&"):
-                    node = background.enter_context(self._shell(f"exec {step.text[:-1]}", stderr=None))
-                    self._wait_until_ready(step, node)
+                    process = background.enter_context(self._shell(f"exec {step.text[:-1]}", stderr=None))
+                    self.transcript += f"$ {step.text}\n"
+                    if step.output:
+                        self._wait_until_ready(step, process)
                 else:
                     self._run(step)
 
@@ -63,7 +65,7 @@ class Terminal:
     def _wait_until_ready(self, command: Command, node: "subprocess.Popen[str]") -> None:
         assert node.stdout is not None
         line = node.stdout.readline() if select.select([node.stdout], [], [], SECONDS_PER_COMMAND)[0] else ""
-        self.transcript += f"$ {command.text}\n{line}"
+        self.transcript += line
         if not (address := re.search(r"127\.0\.0\.1:\d+", line)):
             raise Failure(f"`{command.text}` did not print the address of a node")
         self._variables["WALTZ_SERVER"] = address[0]

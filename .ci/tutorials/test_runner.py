@@ -19,6 +19,11 @@ def test_files_edits_variables_and_the_folder_carry_over(tmp_path: Path) -> None
     terminal_without_rust(tmp_path).follow(steps(FILE + edit + commands))
 
 
+def test_a_background_command_runs_beside_the_later_ones(tmp_path: Path) -> None:
+    commands = console("$ mkfifo pipe\n$ echo one >pipe &\n$ cat pipe\none")
+    terminal_without_rust(tmp_path).follow(steps(commands))
+
+
 @pytest.mark.parametrize(
     ("page", "message"),
     [
@@ -26,7 +31,7 @@ def test_files_edits_variables_and_the_folder_carry_over(tmp_path: Path) -> None
         (console("$ false"), "status 1"),
         (console("$ true", "<!-- fails -->"), "status 0"),
         (console("$ cargo --version"), "status 127"),
-        (console("$ true &"), "address of a node"),
+        (console("$ true &\nready"), "address of a node"),
         (FILE + "Edit `a/b.txt`:\n```diff\n-three\n```\n", "exactly once"),
         ("Run:\n```sh\ntrue\n```\n", "neither a command nor a named file"),
         (FILE + "- Run:\n  ```console\n  $ true\n  ```\n", "unindented"),
