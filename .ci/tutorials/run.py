@@ -86,6 +86,12 @@ def free_port() -> int:
     return port
 
 
+def terminal_with_simulator(work: Path, program: Path) -> Terminal:
+    """Returns a terminal in which an existing build takes the place of the page's `cargo build`."""
+    link = f"mkdir -p target/seeds && ln -s {shlex.quote(str(program.resolve(strict=True)))} target/seeds/waltz-sim"
+    return Terminal(work, inherited_variables(), f'cargo() {{ [ "$1" = build ] && {link}; }}')
+
+
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     languages = parser.add_subparsers(dest="language", required=True)
@@ -94,6 +100,8 @@ def parse_arguments() -> argparse.Namespace:
     rust = languages.add_parser("rust")
     rust.add_argument("--git", metavar="URL", help="without it, the workspace's build takes the place of `cargo add`")
     rust.add_argument("--program", type=Path, help="a build of `waltz` that takes the place of `cargo install`")
+    simulator = languages.add_parser("simulator", help="the session in docs/trust.md")
+    simulator.add_argument("program", type=Path, help="a build of `waltz-sim` that takes the place of `cargo build`")
     arguments = parser.parse_args()
     if arguments.language == "rust" and not (arguments.git or arguments.program):
         rust.error("pass --git, --program or both")
@@ -104,12 +112,14 @@ def main() -> None:
     arguments = parse_arguments()
     # The exception stops the node and removes the folder.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    name = f"docs/tutorial-{arguments.language}.md"
+    name = "docs/trust.md" if arguments.language == "simulator" else f"docs/tutorial-{arguments.language}.md"
     page = (ROOT / name).read_text()
     with tempfile.TemporaryDirectory(prefix="waltz-tutorial-") as work:
         if arguments.language == "rust":
             page = page.replace("--git URL", f"--git {shlex.quote(arguments.git or 'URL')}")
             terminal = terminal_with_rust(Path(work), arguments.program, uses_git=bool(arguments.git))
+        elif arguments.language == "simulator":
+            terminal = terminal_with_simulator(Path(work), arguments.program)
         else:
             page = page.replace("/path/to/packages", shlex.quote(str(arguments.packages.resolve(strict=True))))
             # The port of a tutorial's web server may be in use on this machine.
