@@ -11,6 +11,7 @@ use serde::Serialize;
 use thiserror::Error;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
+use unicode_width::UnicodeWidthStr;
 use waltz_core::text::escape::{Escaped, escape_json};
 
 /// The destination of a command's output.
@@ -203,12 +204,12 @@ pub fn complain_in_lines(text: &str) {
 pub struct Check {
     /// What must hold.
     pub name: &'static str,
-    /// Nothing, when it does.
+    /// Empty if the invariant holds.
     pub violations: Vec<String>,
 }
 
 impl Check {
-    /// Shows it: whether it holds, and some of what speaks against it.
+    /// Prints whether the invariant holds, and its first violations.
     ///
     /// # Errors
     /// When it can't be printed.
@@ -227,7 +228,9 @@ impl Check {
     }
 }
 
-/// Rows under a header, columns aligned; columns of numbers to the right.
+/// Rows under a header, in aligned columns. Columns of numbers are aligned to the right.
+///
+/// Text is measured as a terminal shows it: a Chinese character is two cells wide, and a combining accent takes none.
 #[derive(Debug, Clone, Default)]
 pub struct Table {
     rows: Vec<Vec<String>>,
@@ -251,7 +254,7 @@ impl Table {
 
     fn width(&self, column: usize) -> usize {
         let cells = self.rows.iter().filter_map(|row| row.get(column));
-        cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
+        cells.map(|cell| cell.width()).max().unwrap_or(0)
     }
 
     fn is_number(&self, column: usize) -> bool {
@@ -270,10 +273,12 @@ impl Printable for Table {
             let mut line = String::new();
             for (column, (cell, &(width, is_number))) in row.iter().zip(&shapes).enumerate() {
                 let gap = if column == 0 { "" } else { "  " };
+                // The padding of `format!` counts characters, and not their width.
+                let padding = " ".repeat(width - cell.width());
                 if is_number {
-                    line += &format!("{gap}{cell:>width$}");
+                    line += &format!("{gap}{padding}{cell}");
                 } else {
-                    line += &format!("{gap}{cell:<width$}");
+                    line += &format!("{gap}{cell}{padding}");
                 }
             }
             writeln!(out, "{}", line.trim_end())?;
@@ -300,6 +305,23 @@ mod tests {
              p0             9  open\n\
              p10          120  opening\n\
              p\\r\\n\\u{1b}    1  open\n"
+        );
+    }
+
+    #[test]
+    fn columns_line_up_after_wide_characters_and_combining_accents() {
+        let mut table = Table::new("name, jobs");
+        table.row(["订单处理".into(), "7".into()]);
+        table.row(["cafe\u{301}".into(), "12".into()]);
+        table.row(["mail".into(), "3".into()]);
+        let mut output = Output::kept();
+        output.line(table).unwrap();
+        assert_eq!(
+            output.text().unwrap(),
+            "name      jobs\n\
+             订单处理     7\n\
+             cafe\u{301}        12\n\
+             mail         3\n"
         );
     }
 }
