@@ -254,13 +254,9 @@ fn parse<T: std::str::FromStr>(
     })
 }
 
+/// The length rules out the other forms of ISO 8601 that jiff parses, such as `19930131` or a date with a time.
 fn is_date(text: &str) -> bool {
-    let digits =
-        |part: &str, length| part.len() == length && part.bytes().all(|byte| byte.is_ascii_digit());
-    let parts: Vec<_> = text.split('-').collect();
-    matches!(parts[..], [year, month, day]
-        if digits(year, 4) && digits(month, 2) && digits(day, 2)
-            && ("01"..="12").contains(&month) && ("01"..="31").contains(&day))
+    text.len() == "1993-01-31".len() && text.parse::<jiff::civil::Date>().is_ok()
 }
 
 #[cfg(test)]
@@ -293,6 +289,8 @@ mod tests {
             ("1993-01-01,1,1,1,1\n1993-01-02,2,1,1\n", "line 3: 4 fields; expected 5"),
             ("1993-01-01,1,1,1.5,1\n", "line 2: amount_cents is \"1.5\"; expected whole cents"),
             ("1993-13-01,1,1,1,1\n", "line 2: date is \"1993-13-01\""),
+            ("1993-02-29,1,1,1,1\n", "line 2: date is \"1993-02-29\""),
+            ("19930131,1,1,1,1\n", "line 2: date is \"19930131\""),
             (
                 "1993-01-01,1,1,1,1\n1993-01-01,1,2,1,1\n",
                 "line 3: transaction 1 was already on line 2",
