@@ -70,23 +70,39 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
         let mut reading = copy.marks.compare(&original.marks, scope, timeout);
         let began = Instant::now();
         let mut answer = None;
-        let mut snapshots = [None, None];
+        let mut snapshots = Snapshots { original: None, copy: None };
         loop {
             match reading.resume(Time::ZERO + began.elapsed(), answer.take()) {
                 ReadStep::Open(side) => {
-                    snapshots[side as usize] = Some(match side {
+                    let snapshot = match side {
                         Side::Original => OpenSnapshot::of(original).await?,
                         Side::Copy => OpenSnapshot::of(copy).await?,
-                    });
+                    };
+                    *snapshots.of(side) = Some(snapshot);
                 }
                 ReadStep::Query(side, query) => {
-                    let snapshot = snapshots[side as usize].as_mut();
+                    let snapshot = snapshots.of(side).as_mut();
                     answer = snapshot.expect("a query follows `Open`").query(query.sql).await?;
                 }
-                ReadStep::Close(side) => snapshots[side as usize] = None,
+                ReadStep::Close(side) => *snapshots.of(side) = None,
                 ReadStep::Sleep(pause) => sleep(pause).await,
                 ReadStep::End(result) => return Ok(result?),
             }
+        }
+    }
+}
+
+/// The snapshots that a comparison has open.
+struct Snapshots<'a, DB: SqlDatabase> {
+    original: Option<OpenSnapshot<'a, DB>>,
+    copy: Option<OpenSnapshot<'a, DB>>,
+}
+
+impl<'a, DB: SqlDatabase> Snapshots<'a, DB> {
+    fn of(&mut self, side: Side) -> &mut Option<OpenSnapshot<'a, DB>> {
+        match side {
+            Side::Original => &mut self.original,
+            Side::Copy => &mut self.copy,
         }
     }
 }

@@ -1,4 +1,7 @@
 //! Finds differing rows of two tables in bounded memory, by the sums of their hashes.
+//!
+//! The two databases may sort their keys differently, so their rows can't simply be merged in order. A sum of hashes
+//! does not depend on the order. A second pass then fetches only the rows of buckets whose sums differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -6,6 +9,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use super::Row;
 use super::catalog::Table;
 use super::difference::Unmatched;
+use super::pairing::Pair;
 use super::scan::Scan;
 use super::source::{RowsError, Side, Source};
 
@@ -22,10 +26,11 @@ struct Bucket {
 
 /// Returns the row counts of both tables, and some rows that differ if there are any.
 pub(super) async fn sample_differences(
-    sources: [&Source; 2],
-    tables: &[Table; 2],
-) -> Result<([u64; 2], Unmatched), RowsError> {
-    let key = &tables[0].key;
+    sources: Pair<&Source>,
+    tables: &Pair<Table>,
+) -> Result<(Pair<u64>, Unmatched), RowsError> {
+    let key = &tables.original.key;
+    // Two versions of one row have to fall into the same bucket, so that the second pass finds both.
     let bucket_of = |row: &Row| match key.is_empty() {
         true => hash(row) as u16,
         false => hash(key.iter().map(|column| &row[*column])) as u16,
@@ -54,6 +59,7 @@ pub(super) async fn sample_differences(
     Ok((counts, unmatched))
 }
 
+/// Chooses the differing buckets whose rows were read first, as many as fit into [`SAMPLE_BYTES`].
 fn choose(buckets: BTreeMap<u16, Bucket>) -> BTreeSet<u16> {
     let mut differing = Vec::from_iter(buckets.into_iter().filter(|(_, it)| it.balance != 0));
     differing.sort_by_key(|(_, bucket)| bucket.rank);
@@ -71,16 +77,16 @@ fn choose(buckets: BTreeMap<u16, Bucket>) -> BTreeSet<u16> {
 
 /// Reads the two tables in turns, so that neither snapshot is idle for long. Returns their row counts.
 async fn visit_rows(
-    sources: [&Source; 2],
-    tables: &[Table; 2],
+    sources: Pair<&Source>,
+    tables: &Pair<Table>,
     mut visit: impl FnMut(Side, Row),
-) -> Result<[u64; 2], RowsError> {
-    let mut original = Scan::begin(sources[0], &tables[0]).await?;
-    let mut copy = Scan::begin(sources[1], &tables[1]).await?;
+) -> Result<Pair<u64>, RowsError> {
+    let mut original = Scan::begin(sources.original, &tables.original).await?;
+    let mut copy = Scan::begin(sources.copy, &tables.copy).await?;
     loop {
         let pages = [(Side::Original, original.page().await?), (Side::Copy, copy.page().await?)];
         if pages.iter().all(|(_, rows)| rows.is_empty()) {
-            return Ok([original.count, copy.count]);
+            return Ok(Pair { original: original.count, copy: copy.count });
         }
         for (side, rows) in pages {
             rows.into_iter().for_each(|row| visit(side, row));

@@ -1,14 +1,22 @@
-//! Compares two databases table by table, in memory or in two open snapshots.
+//! Compares two databases table by table, and collects the result.
+//!
+//! There are two ways to get the rows. [`Contents`] holds a whole database in memory. That suits the small database of
+//! a test, and lets one database be compared with an earlier state of itself. [`compare_snapshots`] reads two open
+//! snapshots page by page, so it works for tables of any size.
+//!
+//! Both ways compare only the tables and columns that both databases have, because a rebuilt copy often has a newer
+//! schema. The result lists everything else as not compared, so that "equal" does not claim more than was checked.
 
 use std::fmt;
 
+use super::Row;
 use super::buckets::sample_differences;
 use super::catalog::{self, Table};
 use super::difference::{Difference, Unmatched, sort_key};
+use super::pairing::{self, Pair};
 use super::scan::Scan;
 use super::scope::Scope;
 use super::source::{QueryPurpose, RowsError, Side, Source};
-use super::{Row, pairing};
 use crate::dialect::Dialect;
 use crate::error::Stale;
 use crate::planted::MarksBug;
@@ -36,29 +44,39 @@ impl Comparison {
         self.differences.is_empty()
     }
 
-    fn add(&mut self, table: &Table, counts: [u64; 2], unmatched: &Unmatched) {
+    /// Adds the result for one table.
+    fn add(&mut self, table: &Table, row_counts: Pair<u64>, unmatched: &Unmatched) {
         self.tables += 1;
-        self.rows += counts[0];
-        self.differences.extend(unmatched.first(table, counts));
-        self.differences.sort_by_key(|difference| difference.cause);
+        self.rows += row_counts.original;
+        if let Some(difference) = unmatched.first(table, row_counts) {
+            self.differences.push(difference);
+            // One cause, such as a generated id, can explain the differences of other tables, and is shown first.
+            self.differences.sort_by_key(|difference| difference.cause);
+        }
     }
 }
 
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { tables, rows, differences, not_compared } = self;
-        let plural = |count: u64| if count == 1 { "" } else { "s" };
-        let tables = format!("{tables} table{}", plural(*tables as u64));
-        match differences.len() {
-            0 => write!(f, "the copy is equal: {rows} row{} in {tables}", plural(*rows))?,
-            differing => write!(f, "the copy differs in {differing} of {tables}")?,
+        let tables = counted(self.tables as u64, "table");
+        if self.is_equal() {
+            write!(f, "the copy is equal: {} in {tables}", counted(self.rows, "row"))?;
+        } else {
+            write!(f, "the copy differs in {} of {tables}", self.differences.len())?;
         }
-        differences.iter().try_for_each(|difference| write!(f, "\n{difference}"))?;
-        if !not_compared.is_empty() {
-            write!(f, "\nnot compared: {}", not_compared.join(", "))?;
+        for difference in &self.differences {
+            write!(f, "\n{difference}")?;
+        }
+        if !self.not_compared.is_empty() {
+            write!(f, "\nnot compared: {}", self.not_compared.join(", "))?;
         }
         Ok(())
     }
+}
+
+/// Such as `1 row` or `2 rows`.
+fn counted(count: u64, noun: &str) -> String {
+    if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
 }
 
 /// The rows of a small database, in memory.
@@ -71,8 +89,9 @@ pub struct Contents {
 impl Contents {
     pub(super) async fn read(source: &Source, scope: &Scope) -> Result<Self, RowsError> {
         let mut tables = Vec::new();
-        for table in scope.select(&catalog::read(source, &scope.schemas()).await?, source.side)? {
+        for table in tables_in_scope(source, scope).await? {
             let mut rows = Scan::begin(source, &table).await?.all().await?;
+            // Databases differ in how they sort text, so the rows are sorted here.
             rows.sort_by_cached_key(|row| sort_key(&table, row));
             tables.push((table, rows));
         }
@@ -82,49 +101,65 @@ impl Contents {
     /// Compares the tables that have equal names. `self` is the original.
     pub fn compare(&self, copy: &Self) -> Comparison {
         let mut comparison = Comparison::default();
-        let tables = [self, copy].map(|it| it.tables.iter().map(|(table, _)| table).collect());
-        for pair in pairing::by_name(tables, &mut comparison.not_compared) {
-            let both = [&self.tables[pair[0]], &copy.tables[pair[1]]];
-            let [common, _] =
-                pairing::common_columns(both.map(|(table, _)| table), &mut comparison.not_compared);
+        let all_tables = Pair { original: self, copy }
+            .map(|contents| contents.tables.iter().map(|(table, _)| table).collect());
+        for index in pairing::by_name(all_tables, &mut comparison.not_compared) {
+            let (original_table, original_rows) = &self.tables[index.original];
+            let (copy_table, copy_rows) = &copy.tables[index.copy];
+            let tables = Pair { original: original_table, copy: copy_table };
+            let common = pairing::common_columns(tables, &mut comparison.not_compared).original;
+
             let mut unmatched = Unmatched::default();
-            for (side, (table, rows)) in [Side::Original, Side::Copy].into_iter().zip(both) {
-                let columns =
-                    Vec::from_iter(common.columns.iter().filter_map(|it| table.column(&it.name)));
-                for row in rows {
-                    unmatched.add(side, columns.iter().map(|at| row[*at].clone()).collect());
-                }
+            for row in project(original_rows, original_table, &common) {
+                unmatched.add(Side::Original, row);
             }
-            comparison.add(&common, both.map(|(_, rows)| rows.len() as u64), &unmatched);
+            for row in project(copy_rows, copy_table, &common) {
+                unmatched.add(Side::Copy, row);
+            }
+            let row_counts =
+                Pair { original: original_rows.len() as u64, copy: copy_rows.len() as u64 };
+            comparison.add(&common, row_counts, &unmatched);
         }
         comparison
     }
 }
 
+/// Reduces the rows of `table` to the columns of `common`, in its order, so that equal rows of both sides cancel out.
+fn project(rows: &[Row], table: &Table, common: &Table) -> impl Iterator<Item = Row> {
+    let indexes: Vec<usize> =
+        common.columns.iter().filter_map(|column| table.column(&column.name)).collect();
+    rows.iter().map(move |row| indexes.iter().map(|index| row[*index].clone()).collect())
+}
+
+/// Compares two databases in bounded memory. The snapshots of both sources must be open.
 pub(super) async fn compare_snapshots(
-    sources: [&Source; 2],
+    sources: Pair<&Source>,
     scope: &Scope,
 ) -> Result<Comparison, RowsError> {
     let mut comparison = Comparison::default();
-    let schemas = scope.schemas();
-    let original = scope.select(&catalog::read(sources[0], &schemas).await?, Side::Original)?;
-    let copy = scope.select(&catalog::read(sources[1], &schemas).await?, Side::Copy)?;
-    let pairs = match scope.is_explicit() {
-        true => (0..original.len()).map(|index| [index; 2]).collect(),
-        false => {
-            pairing::by_name([&original, &copy].map(Vec::from_iter), &mut comparison.not_compared)
-        }
+    let original_tables = tables_in_scope(sources.original, scope).await?;
+    let copy_tables = tables_in_scope(sources.copy, scope).await?;
+    let counterparts = if scope.is_explicit() {
+        // The user has paired the tables, whose names may differ. Both lists follow the order of these pairs.
+        (0..original_tables.len()).map(|index| Pair { original: index, copy: index }).collect()
+    } else {
+        let all_tables =
+            Pair { original: original_tables.iter().collect(), copy: copy_tables.iter().collect() };
+        pairing::by_name(all_tables, &mut comparison.not_compared)
     };
-    for pair in pairs {
-        let both = [&original[pair[0]], &copy[pair[1]]];
-        if both[0].is_same(both[1]) {
-            comparison.not_compared.push(format!("{} (both use the same table)", both[0].name));
+    for index in counterparts {
+        let original = &original_tables[index.original];
+        let copy = &copy_tables[index.copy];
+        // A copy may live in the original's database. A table that is compared with itself would prove nothing.
+        if original.is_same(copy) {
+            comparison.not_compared.push(format!("{} (both use the same table)", original.name));
             continue;
         }
-        let tables = pairing::common_columns(both, &mut comparison.not_compared);
-        let (counts, unmatched) = sample_differences(sources, &tables).await?;
-        comparison.add(&tables[0], counts, &unmatched);
+        let tables = pairing::common_columns(Pair { original, copy }, &mut comparison.not_compared);
+        let (row_counts, unmatched) = sample_differences(sources, &tables).await?;
+        comparison.add(&tables.original, row_counts, &unmatched);
     }
+    // A comparison of nothing must not report that the copy is equal.
     if comparison.tables == 0 {
         return Err(RowsError::Invalid(
             "no table of the original has a counterpart in the copy. If the copy's tables have other names, list them in \
@@ -132,21 +167,28 @@ pub(super) async fn compare_snapshots(
                 .to_owned(),
         ));
     }
-    for source in sources {
-        refuse_migration(source).await?;
-    }
+    // This comes last, because a migration can commit at any time until a table is read.
+    refuse_migration(sources.original).await?;
+    refuse_migration(sources.copy).await?;
     Ok(comparison)
 }
 
-/// A table that PostgreSQL has rewritten since the snapshot looks empty.
+async fn tables_in_scope(source: &Source, scope: &Scope) -> Result<Vec<Table>, RowsError> {
+    let all = catalog::read(source, &scope.schemas()).await?;
+    scope.select(&all, source.side)
+}
+
+/// Fails if a migration has changed a table since the snapshot began. On PostgreSQL, a table that was rewritten looks
+/// empty to an older snapshot, without any error, so the comparison would report differences that don't exist.
 async fn refuse_migration(source: &Source) -> Result<(), RowsError> {
-    if source.options.dialect == Dialect::Postgres {
-        let changed = postgres_changed_object(Examined::PossiblyUsed, source.options.planted);
-        let sql = format!("SELECT {changed}");
-        let table = source.query(QueryPurpose::ChangedTable, sql).await;
-        if !table.is_empty() && !source.options.planted.has(MarksBug::CompareRewrittenTable) {
-            return Err(RowsError::Incomplete(Stale::TableChanged(table).to_string()));
-        }
+    if source.options.dialect != Dialect::Postgres {
+        return Ok(());
     }
-    Ok(())
+    let planted = source.options.planted;
+    let sql = format!("SELECT {}", postgres_changed_object(Examined::PossiblyUsed, planted));
+    let changed_table = source.query(QueryPurpose::ChangedTable, sql).await;
+    if changed_table.is_empty() || planted.has(MarksBug::CompareRewrittenTable) {
+        return Ok(());
+    }
+    Err(RowsError::Incomplete(Stale::TableChanged(changed_table).to_string()))
 }

@@ -5,6 +5,7 @@ use std::fmt;
 
 use super::Row;
 use super::catalog::{Column, Table};
+use super::pairing::Pair;
 use super::source::Side;
 use super::sql::LONGEST_VALUE;
 
@@ -91,14 +92,10 @@ impl Unmatched {
         }
     }
 
-    /// Describes the original's first unmatched row, or else the copy's. `counts` are the sizes of the whole tables.
-    pub(super) fn first(&self, table: &Table, counts: [u64; 2]) -> Option<Difference> {
-        let [missing, extra] = [1, -1].map(|sign| {
-            let rows = self.0.iter().filter(|(_, surplus)| surplus.signum() == sign);
-            let mut rows = Vec::from_iter(rows.map(|(row, _)| row));
-            rows.sort_by_cached_key(|row| sort_key(table, row));
-            rows
-        });
+    /// Describes the original's first unmatched row, or else the copy's. `row_counts` are the sizes of the whole tables.
+    pub(super) fn first(&self, table: &Table, row_counts: Pair<u64>) -> Option<Difference> {
+        let missing = self.only_in(Side::Original, table);
+        let extra = self.only_in(Side::Copy, table);
         let row = *missing.first().or(extra.first())?;
         let named = |at: usize| format!("{} = {}", table.columns[at].name, shown(&row[at]));
         let mut difference = Difference {
@@ -107,7 +104,7 @@ impl Unmatched {
             column: None,
             original: None,
             copy: None,
-            cause: if counts[1] == 0 { Cause::EmptyTable } else { Cause::MissingRow },
+            cause: if row_counts.copy == 0 { Cause::EmptyTable } else { Cause::MissingRow },
         };
         if missing.is_empty() {
             difference.cause = Cause::ExtraRow;
@@ -118,6 +115,18 @@ impl Unmatched {
             difference.copy = other[at].clone();
         }
         Some(difference)
+    }
+
+    /// The rows that one side has more often than the other, sorted by their key.
+    fn only_in(&self, side: Side, table: &Table) -> Vec<&Row> {
+        let is_of_side = |surplus: i64| match side {
+            Side::Original => surplus > 0,
+            Side::Copy => surplus < 0,
+        };
+        let rows = self.0.iter().filter(|(_, surplus)| is_of_side(**surplus));
+        let mut rows: Vec<_> = rows.map(|(row, _)| row).collect();
+        rows.sort_by_cached_key(|row| sort_key(table, row));
+        rows
     }
 }
 

@@ -36,16 +36,17 @@ pub(super) async fn open_at_equal_marks(
     let channel = &copy.channel;
     let planted = copy.options.planted;
     let began = channel.now();
-    let tables = [marks_table(original).await?, marks_table(copy).await?];
-    if tables[0].is_same(&tables[1]) {
+    let original_marks = marks_table(original).await?;
+    let copy_marks = marks_table(copy).await?;
+    if original_marks.is_same(&copy_marks) {
         let problem = "the copy and the original have the same marks table, so they are one copy";
         return Err(RowsError::Invalid(problem.to_owned()));
     }
     let is_busy = || RowsError::Invalid("another comparison of this copy is starting".to_owned());
     let closed = gate.close().ok_or_else(is_busy)?;
-    let mut target = open(original, &tables[0]).await?;
+    let mut target = open(original, &original_marks).await?;
     loop {
-        let reached = open(copy, &tables[1]).await?;
+        let reached = open(copy, &copy_marks).await?;
         reached.require_logs_of(&target)?;
         let ahead = reached.lead_over(&target).filter(|_| !planted.has(MarksBug::CompareCopyAhead));
         let behind =
@@ -70,7 +71,7 @@ pub(super) async fn open_at_equal_marks(
         channel.ask(ReadStep::Sleep(POLL_EVERY)).await;
         if ahead.is_some() {
             original.close().await;
-            target = open(original, &tables[0]).await?;
+            target = open(original, &original_marks).await?;
         }
     }
 }

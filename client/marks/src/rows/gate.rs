@@ -1,4 +1,7 @@
 //! `Gate`, with which a comparison stops a copy at chosen marks.
+//!
+//! Two databases can only be compared when both have applied the same transactions. The original serves users and must
+//! not wait, so the copy is held back instead: each of its batches asks the gate how many transactions it may apply.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;

@@ -3,32 +3,68 @@
 use super::catalog::{Kind, Table};
 use super::source::Side;
 
+/// One value for each of the two databases of a comparison.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Pair<T> {
+    pub(super) original: T,
+    pub(super) copy: T,
+}
+
+impl<T> Pair<T> {
+    pub(super) fn of(&self, side: Side) -> &T {
+        match side {
+            Side::Original => &self.original,
+            Side::Copy => &self.copy,
+        }
+    }
+
+    pub(super) fn map<U>(self, mut change: impl FnMut(T) -> U) -> Pair<U> {
+        Pair { original: change(self.original), copy: change(self.copy) }
+    }
+}
+
 /// Returns the indexes of the tables that have equal names.
-pub(super) fn by_name(sides: [Vec<&Table>; 2], not_compared: &mut Vec<String>) -> Vec<[usize; 2]> {
-    let names = sides.map(|tables| Vec::from_iter(tables.iter().map(|table| &*table.name)));
+pub(super) fn by_name(
+    tables: Pair<Vec<&Table>>,
+    not_compared: &mut Vec<String>,
+) -> Vec<Pair<usize>> {
+    let names = tables.map(|tables| tables.into_iter().map(|table| table.name.as_str()).collect());
     matching(&names, "", not_compared)
 }
 
 /// Reduces two tables to the columns that both have, in the order of the original.
-pub(super) fn common_columns(tables: [&Table; 2], not_compared: &mut Vec<String>) -> [Table; 2] {
-    let name = &tables[0].name;
-    if tables.iter().any(|table| table.kind == Kind::Filtered) {
+pub(super) fn common_columns(tables: Pair<&Table>, not_compared: &mut Vec<String>) -> Pair<Table> {
+    let Pair { original, copy } = tables;
+    let name = &original.name;
+    if original.kind == Kind::Filtered || copy.kind == Kind::Filtered {
         not_compared.push(format!("the rows of {name} that row-level security hides"));
     }
-    let names = tables.map(|table| Vec::from_iter(table.columns.iter().map(|it| &*it.name)));
-    let pairs = matching(&names, &format!("{name}."), not_compared);
-    [0, 1].map(|side| {
-        let columns = pairs.iter().map(|pair| tables[side].columns[pair[side]].clone());
-        tables[side].with_columns(columns.collect())
-    })
+    let names =
+        tables.map(|table| table.columns.iter().map(|column| column.name.as_str()).collect());
+    let common = matching(&names, &format!("{name}."), not_compared);
+    let of_original = common.iter().map(|index| original.columns[index.original].clone());
+    let of_copy = common.iter().map(|index| copy.columns[index.copy].clone());
+    Pair {
+        original: original.with_columns(of_original.collect()),
+        copy: copy.with_columns(of_copy.collect()),
+    }
 }
 
-fn matching(names: &[Vec<&str>; 2], prefix: &str, unmatched: &mut Vec<String>) -> Vec<[usize; 2]> {
-    let [original, copy] = names;
-    for (side, own, other) in [(Side::Original, original, copy), (Side::Copy, copy, original)] {
-        let alone = own.iter().filter(|name| !other.contains(name));
-        unmatched.extend(alone.map(|name| format!("{prefix}{name} (only in {side})")));
+/// Returns the indexes of the names that both sides have. The other names go to `unmatched`, after `prefix`.
+fn matching(
+    names: &Pair<Vec<&str>>,
+    prefix: &str,
+    unmatched: &mut Vec<String>,
+) -> Vec<Pair<usize>> {
+    let mut matched = Vec::new();
+    for (original, name) in names.original.iter().enumerate() {
+        match names.copy.iter().position(|other| other == name) {
+            Some(copy) => matched.push(Pair { original, copy }),
+            None => unmatched.push(format!("{prefix}{name} (only in {})", Side::Original)),
+        }
     }
-    let pair = |(index, name)| Some([index, copy.iter().position(|other| other == name)?]);
-    original.iter().enumerate().filter_map(pair).collect()
+    for name in names.copy.iter().filter(|name| !names.original.contains(name)) {
+        unmatched.push(format!("{prefix}{name} (only in {})", Side::Copy));
+    }
+    matched
 }

@@ -11,6 +11,7 @@ use super::catalog::{self, Table};
 use super::comparison::{Comparison, Contents, compare_snapshots};
 use super::equal_marks::open_at_equal_marks;
 use super::gate::Gate;
+use super::pairing::Pair;
 use super::scope::Scope;
 use super::source::{Channel, ReadStep, RowsError, Side, Source};
 use crate::options::Options;
@@ -46,8 +47,8 @@ impl Reading<Comparison> {
         gate: Option<(Gate, Duration)>,
     ) -> Self {
         Self::new(original, |original| async move {
-            let dialects = [original.options.dialect, copy.dialect];
-            if dialects[0] != dialects[1] {
+            if original.options.dialect != copy.dialect {
+                let dialects = [original.options.dialect, copy.dialect];
                 return Err(RowsError::Invalid(format!(
                     "only databases of the same kind can be compared, unlike {dialects:?}"
                 )));
@@ -60,7 +61,7 @@ impl Reading<Comparison> {
                 original.open().await;
                 copy.open().await;
             }
-            compare_snapshots([&original, &copy], &scope).await
+            compare_snapshots(Pair { original: &original, copy: &copy }, &scope).await
         })
     }
 }

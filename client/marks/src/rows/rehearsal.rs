@@ -1,4 +1,7 @@
 //! Judges the comparisons before and after the rehearsal of an import.
+//!
+//! A log can't take an import back. A rehearsal therefore applies the rows to an empty copy first, and the import is
+//! safe if that copy then equals the original.
 
 use thiserror::Error;
 

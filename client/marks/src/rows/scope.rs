@@ -1,6 +1,7 @@
 //! `Scope`, which chooses the tables and columns to read.
 
 use super::catalog::{Table, find};
+use super::pairing::Pair;
 use super::source::{RowsError, Side};
 
 /// Tables that migration tools and frameworks fill by themselves.
@@ -22,7 +23,7 @@ const NOT_FROM_LOG: [&str; 10] = [
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Scope {
     /// The name of each table in the original and in the copy.
-    tables: Vec<[String; 2]>,
+    tables: Vec<Pair<String>>,
     ignored: Vec<String>,
 }
 
@@ -33,7 +34,7 @@ impl Scope {
         for name in names {
             let name = name.as_ref();
             let (original, copy) = name.split_once('=').unwrap_or((name, name));
-            self.tables.push([original, copy].map(|name| name.trim().to_owned()));
+            self.tables.push(Pair { original, copy }.map(|name| name.trim().to_owned()));
         }
         self
     }
@@ -51,7 +52,8 @@ impl Scope {
     }
 
     pub(super) fn schemas(&self) -> Vec<String> {
-        let qualified = self.tables.iter().flatten().filter_map(|name| name.split_once('.'));
+        let names = self.tables.iter().flat_map(|names| [&names.original, &names.copy]);
+        let qualified = names.filter_map(|name| name.split_once('.'));
         qualified.flat_map(|(schema, _)| [schema.to_owned(), schema.to_lowercase()]).collect()
     }
 
@@ -60,10 +62,14 @@ impl Scope {
             let chosen = all.iter().filter(|it| is_default(it) && !self.ignores(&it.name));
             return Ok(chosen.map(|table| self.without_ignored(table, &[&table.name])).collect());
         }
-        let chosen = self.tables.iter().filter(|names| !names.iter().any(|it| self.ignores(it)));
+        let chosen = self
+            .tables
+            .iter()
+            .filter(|names| !self.ignores(&names.original) && !self.ignores(&names.copy));
         let found = chosen.map(|names| {
-            let name = &names[side as usize];
-            let table = find(all, name).map(|table| self.without_ignored(table, &names.each_ref()));
+            let name = names.of(side);
+            let table = find(all, name)
+                .map(|table| self.without_ignored(table, &[&names.original, &names.copy]));
             table.ok_or_else(|| RowsError::Invalid(format!("{side} has no table {name:?}")))
         });
         found.collect()

@@ -1,4 +1,8 @@
 //! A key store for erasure, in the table `waltz_keys`.
+//!
+//! The SQL, the retries and the checks of durability are in [`KeyRules`], which Python and Java use too. `driver.rs`
+//! performs the steps of those rules with `sqlx`. This module turns each method of [`KeyStore`] into a
+//! [`KeyOperation`], and chooses the pool that it runs on.
 
 mod driver;
 
@@ -23,7 +27,7 @@ use crate::pools::{empty_copy, is_exhausted};
 pub struct SqlKeyStore<DB: sqlx::Database> {
     pool: Pool<DB>,
     rules: Arc<KeyRules>,
-    /// Set only during [`Self::open`], whose released bounds give it nothing but the methods of [`KeyStore`].
+    /// Makes [`KeyStore::get`] create the table first. It is set only during [`Self::open`], which says why.
     creates_table: bool,
 }
 
@@ -36,46 +40,24 @@ impl<DB: sqlx::Database> SqlKeyStore<DB> {
     where
         Self: KeyStore,
     {
-        let store = Self { pool, rules: Arc::default(), creates_table: true };
+        // Creating the table needs the bound `DB: KeyDatabase`. Adding that to this released signature would break
+        // generic callers, so the request travels through `KeyStore::get`, whose implementation has the bound.
+        let mut store = Self { pool, rules: Arc::default(), creates_table: true };
         store.get("").await?;
-        Ok(Self { creates_table: false, ..store })
+        store.creates_table = false;
+        Ok(store)
     }
 }
 
+// A derived implementation would demand `DB: Clone`, which the database types of `sqlx` are not.
 impl<DB: sqlx::Database> Clone for SqlKeyStore<DB> {
     fn clone(&self) -> Self {
-        Self { pool: self.pool.clone(), rules: self.rules.clone(), ..*self }
+        Self {
+            pool: self.pool.clone(),
+            rules: self.rules.clone(),
+            creates_table: self.creates_table,
+        }
     }
-}
-
-/// Returns the pool for an operation, and makes sure that a decision does not wait for its own trial.
-fn pool_for<DB: KeyDatabase>(
-    SqlKeyStore { pool, .. }: &SqlKeyStore<DB>,
-    operation: &KeyOperation,
-) -> Pool<DB> {
-    let Some(trial) = Trial::current() else { return pool.clone() };
-    let blocks_writes = |lease: Arc<Lease<DB>>| DB::share_write_lock(&lease.pools.given, pool);
-    if !matches!(operation, KeyOperation::Get(_)) && Lease::of(&trial).is_some_and(blocks_writes) {
-        trial.leave();
-    }
-    // Trials may hold all connections of a pool that they share with the key store.
-    if is_exhausted(pool) { empty_copy(pool) } else { pool.clone() }
-}
-
-/// Runs in a task of its own, so that the connection gets its settings back even if the caller is cancelled.
-async fn perform<DB: KeyDatabase>(
-    store: &SqlKeyStore<DB>,
-    operation: KeyOperation,
-) -> Result<KeyRows, CallbackError> {
-    let rules = store.rules.clone();
-    let mut driver = Driver::new(pool_for(store, &operation));
-    let task = tokio::spawn(async move { rules.perform(&mut driver, &operation).await });
-    task.await?.map_err(|failure| match failure {
-        KeyFailure::Permanent(error)
-        | KeyFailure::Contention(error)
-        | KeyFailure::Unavailable(error) => error.into(),
-        KeyFailure::Refused(reason) => reason.into(),
-    })
 }
 
 impl<DB: KeyDatabase> KeyStore for SqlKeyStore<DB> {
@@ -83,15 +65,18 @@ impl<DB: KeyDatabase> KeyStore for SqlKeyStore<DB> {
         if self.creates_table {
             perform(self, KeyOperation::Create).await?;
         }
-        Ok(self.get_entries(&[name.to_owned()]).await?.into_values().next())
+        let entries = self.get_entries(&[name.to_owned()]).await?;
+        Ok(entries.into_values().next())
     }
 
     async fn insert(&self, name: &str, value: &str) -> Result<(), CallbackError> {
-        perform(self, KeyOperation::Insert(name.to_owned(), value.to_owned())).await.map(drop)
+        perform(self, KeyOperation::Insert(name.to_owned(), value.to_owned())).await?;
+        Ok(())
     }
 
     async fn update(&self, name: &str, value: &str) -> Result<(), CallbackError> {
-        perform(self, KeyOperation::Update(name.to_owned(), value.to_owned())).await.map(drop)
+        perform(self, KeyOperation::Update(name.to_owned(), value.to_owned())).await?;
+        Ok(())
     }
 
     async fn get_entries(
@@ -99,13 +84,57 @@ impl<DB: KeyDatabase> KeyStore for SqlKeyStore<DB> {
         names: &[String],
     ) -> Result<BTreeMap<String, String>, CallbackError> {
         let found = perform(self, KeyOperation::Get(names.to_vec())).await?;
-        Ok(found.rows.into_iter().map(|mut row| (row.remove(0), row.remove(0))).collect())
+        let entries = found.rows.into_iter().map(|row| {
+            let mut columns = row.into_iter();
+            let name = columns.next().expect("each row of `Get` has a name");
+            let value = columns.next().expect("each row of `Get` has a value");
+            (name, value)
+        });
+        Ok(entries.collect())
     }
 
     async fn insert_entries(&self, entries: &[(String, String)]) -> Result<usize, CallbackError> {
-        Ok(perform(self, KeyOperation::InsertEntries(entries.to_vec()))
-            .await?
-            .changed
-            .try_into()?)
+        let inserted = perform(self, KeyOperation::InsertEntries(entries.to_vec())).await?;
+        Ok(usize::try_from(inserted.changed)?)
     }
+}
+
+/// Performs one operation, with all its retries.
+async fn perform<DB: KeyDatabase>(
+    store: &SqlKeyStore<DB>,
+    operation: KeyOperation,
+) -> Result<KeyRows, CallbackError> {
+    let rules = Arc::clone(&store.rules);
+    let mut driver = Driver::new(pool_for(&store.pool, &operation));
+    // The rules change settings of a pooled connection, and restore them at the end. In a task of its own, the
+    // operation gets that far even if the caller's future is dropped.
+    let task = tokio::spawn(async move { rules.perform(&mut driver, &operation).await });
+    match task.await? {
+        Ok(rows) => Ok(rows),
+        // The kinds of failure matter only for the retries, which are over.
+        Err(
+            KeyFailure::Permanent(error)
+            | KeyFailure::Contention(error)
+            | KeyFailure::Unavailable(error),
+        ) => Err(error.into()),
+        Err(KeyFailure::Refused(reason)) => Err(reason.into()),
+    }
+}
+
+/// Returns the pool for an operation.
+///
+/// A decision that encrypts may be running in a trial, whose database transaction stays open until the decision
+/// returns. An operation that waited for something that the trial holds would therefore deadlock.
+fn pool_for<DB: KeyDatabase>(pool: &Pool<DB>, operation: &KeyOperation) -> Pool<DB> {
+    let Some(trial) = Trial::current() else { return pool.clone() };
+
+    // SQLite has one write lock for each file. If the keys are in the trial's file, the trial has to end.
+    let is_write = !matches!(operation, KeyOperation::Get(_));
+    let holds_write_lock = |lease: Arc<Lease<DB>>| DB::share_write_lock(&lease.pools.given, pool);
+    if is_write && Lease::of(&trial).is_some_and(holds_write_lock) {
+        trial.leave();
+    }
+
+    // Trials may hold all connections of a pool that they share with the key store. The operation then opens its own.
+    if is_exhausted(pool) { empty_copy(pool) } else { pool.clone() }
 }
