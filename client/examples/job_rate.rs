@@ -11,8 +11,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::future::{join_all, try_join_all};
+use waltz_client::errors::CallbackError;
 use waltz_client::workers::{Timer, Worker, WorkerOptions, WorkerStart};
-use waltz_client::{AppendRequest, CallbackError, Client, ClientConfig, NoDatabase, PartitionId};
+use waltz_client::{AppendRequest, Client, ClientConfig, NoDatabase, PartitionId};
 
 const JOBS: u32 = 200_000;
 const KEYS: u32 = 10_000;

@@ -234,7 +234,8 @@ impl Client {
         self.wait(self.client.flush())
     }
 
-    /// Returns the mark up to which the application has applied a partition, or `None` if that is not known.
+    /// Like [`Client::high_water_mark`](crate::Client::high_water_mark): the mark up to which the application has applied a
+    /// partition, and not the end of the log.
     pub fn high_water_mark(&self, partition: PartitionId) -> Option<Mark> {
         self.client.high_water_mark(partition)
     }

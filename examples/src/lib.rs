@@ -10,10 +10,8 @@ pub mod store;
 pub mod tickets;
 
 use anyhow::Context;
-use waltz_client::{
-    Client, ClientConfig, Log, LogSettings, NoDatabase, OperateError, OperatorRefusal,
-    OperatorRequest, Partitions,
-};
+use waltz_client::operator::{Log, LogSettings, OperateError, OperatorRefusal, OperatorRequest};
+use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
 
 const PARTITIONS: u32 = 4;
 

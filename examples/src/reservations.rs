@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
+use waltz_client::errors::CallbackError;
 use waltz_client::{
-    CallbackError, ClientCallbacks, Json, Mark, PartitionId, PartitionLocalLock, Transaction,
-    TransactionBuilder, TransactionContext, partition_of,
+    ClientCallbacks, Json, Mark, PartitionId, PartitionLocalLock, Transaction, TransactionBuilder,
+    TransactionContext, partition_of,
 };
 
 /// The header of reservations. Others may use the log, too: their transactions are passed over.

@@ -15,8 +15,9 @@ use sqlx::{
     Connection as _, Encode, Executor, IntoArguments, MySql, MySqlPool, PgPool, Pool, Postgres,
     Sqlite, Type,
 };
+use waltz_client::errors::CallbackError;
 use waltz_client::{
-    CallbackError, ClientCallbacks, ClientId, Mark, PartitionId, ReqId, Transaction, TransactionId,
+    ClientCallbacks, ClientId, Mark, PartitionId, ReqId, Transaction, TransactionId,
 };
 use waltz_core::id::Generation;
 use waltz_core::limits::Limits;

@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{PgPool, Postgres};
+use waltz_client::errors::CallbackError;
 use waltz_client::{
-    CallbackError, Client, ClientConfig, Decision, PartitionId, PartitionLocalLock, SubmitOptions,
-    Transaction, TransactionBuilder, Utf8,
+    Client, ClientConfig, Decision, PartitionId, PartitionLocalLock, SubmitOptions, Transaction,
+    TransactionBuilder, Utf8,
 };
 use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlOptions};
 

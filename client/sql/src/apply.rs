@@ -20,7 +20,7 @@ pub trait SqlApply<DB: SqlDatabase>: Send + Sync + 'static {
     /// # Errors
     /// An error rolls back the changes and is passed to [`Self::uncaught_exception`], and the transaction is retried.
     /// Transient database errors, such as lost connections and deadlocks, are retried without being reported.
-    /// [`NotYetKnown`](waltz_client::NotYetKnown) is not reported either; it leaves the transaction to a newer version
+    /// [`NotYetKnown`](waltz_client::errors::NotYetKnown) is not reported either; it leaves the transaction to a newer version
     /// of the application.
     fn apply(
         &self,

@@ -32,7 +32,8 @@
 //!
 #![cfg_attr(feature = "postgres", doc = "```no_run")]
 #![cfg_attr(not(feature = "postgres"), doc = "```ignore")]
-//! use waltz_client::{CallbackError, Client, ClientConfig, Transaction, Utf8};
+//! use waltz_client::errors::CallbackError;
+//! use waltz_client::{Client, ClientConfig, Transaction, Utf8};
 //! use waltz_sql::sqlx::{self, Postgres, PgPool};
 //! use waltz_sql::{Connection, SqlApply, SqlCallbacks};
 //!
@@ -79,7 +80,8 @@
 //!
 #![cfg_attr(feature = "mysql", doc = "```no_run")]
 #![cfg_attr(not(feature = "mysql"), doc = "```ignore")]
-//! use waltz_client::{CallbackError, Client, ClientConfig, Transaction, Utf8};
+//! use waltz_client::errors::CallbackError;
+//! use waltz_client::{Client, ClientConfig, Transaction, Utf8};
 //! use waltz_sql::sqlx::{self, MySql, MySqlPool};
 //! use waltz_sql::{Connection, SqlApply, SqlCallbacks};
 //!
@@ -120,7 +122,8 @@
 //!
 #![cfg_attr(feature = "sqlite", doc = "```no_run")]
 #![cfg_attr(not(feature = "sqlite"), doc = "```ignore")]
-//! use waltz_client::{CallbackError, Client, ClientConfig, Transaction, Utf8};
+//! use waltz_client::errors::CallbackError;
+//! use waltz_client::{Client, ClientConfig, Transaction, Utf8};
 //! use waltz_sql::sqlx::{self, Sqlite, SqlitePool};
 //! use waltz_sql::{Connection, SqlApply, SqlCallbacks};
 //!

@@ -99,7 +99,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
     ///
     /// # Errors
     /// When the database fails, or lacks transactions that the client has applied. The context should return the error
-    /// unchanged. In the second case it is [`DatabaseWentBack`](waltz_client::DatabaseWentBack), which makes the client
+    /// unchanged. In the second case it is [`DatabaseWentBack`](waltz_client::errors::DatabaseWentBack), which makes the client
     /// restart its feed at the database's mark and execute the context again.
     ///
     /// It also fails in a trial, and with [`Overloaded`](waltz_client::errors::Overloaded) if the pool has no connection

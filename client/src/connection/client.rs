@@ -247,13 +247,17 @@ impl Client {
     }
 
     /// Returns the mark up to which the application has applied a partition, or `None` if that is not known.
+    ///
+    /// This is the client's own position, which may lag behind the log. Java calls it `WaltzClient.getApplied`, and
+    /// Python `Client.applied`. Java's `WaltzClient.getHighWaterMark` is something else: the end of the log, which
+    /// [`Self::end_of`] returns here.
     pub fn high_water_mark(&self, partition: PartitionId) -> Option<Mark> {
         self.shared.marks.of(partition)
     }
 
     /// Returns the stalled partitions with the reason for each, for health checks. A partition is listed while its next
     /// transaction fails to apply or is left to a newer version of the application
-    /// ([`NotYetKnown`](crate::NotYetKnown)).
+    /// ([`NotYetKnown`](crate::NotYetKnown)). Prefer [`Self::health`], which reports these stalls and all other problems.
     pub fn standstills(&self) -> BTreeMap<PartitionId, String> {
         self.shared.standstills.all()
     }

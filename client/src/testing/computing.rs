@@ -11,10 +11,8 @@ use crate::values::error::CallbackError;
 ///
 /// ```
 /// use waltz_client::testing::execute;
-/// use waltz_client::{
-///     CallbackError, LockKind, Mark, PartitionId, PartitionLocalLock, TransactionBuilder,
-///     TransactionContext,
-/// };
+/// use waltz_client::errors::CallbackError;
+/// use waltz_client::{LockKind, Mark, PartitionId, PartitionLocalLock, TransactionBuilder, TransactionContext};
 ///
 /// struct Withdraw {
 ///     balance: u64,

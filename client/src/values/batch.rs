@@ -26,7 +26,8 @@ const RECORD_PREFIX_BYTES: usize = 8;
 /// An ordered list of records that are appended atomically, as the data of one transaction.
 ///
 /// ```
-/// use waltz_client::{AppendRequest, Batch, PartitionLocalLock};
+/// use waltz_client::legacy::Batch;
+/// use waltz_client::{AppendRequest, PartitionLocalLock};
 ///
 /// let mut batch = Batch::new();
 /// batch.push(1, "debit 7 by 20").push(2, "credit 9 by 20");
@@ -39,7 +40,7 @@ const RECORD_PREFIX_BYTES: usize = 8;
 /// assert_eq!(records[1].header, 2);
 /// assert_eq!(records[1].data, "credit 9 by 20");
 /// # let _ = request;
-/// # Ok::<(), waltz_client::BatchError>(())
+/// # Ok::<(), waltz_client::legacy::BatchError>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch(BytesMut);

@@ -10,8 +10,9 @@ use std::time::Duration;
 use anyhow::ensure;
 use clap::Parser;
 use serde::{Deserialize, Serialize};
+use waltz_client::errors::CallbackError;
 use waltz_client::{
-    AppendRequest, CallbackError, Client, Json, Rebuild, RebuildOptions, Transaction, partition_of,
+    AppendRequest, Client, Json, Rebuild, RebuildOptions, Transaction, partition_of,
 };
 use waltz_examples::own_log;
 use waltz_sql::sqlx::sqlite::SqliteConnectOptions;

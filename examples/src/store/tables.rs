@@ -1,7 +1,7 @@
 //! The store's tables, and how each event changes them.
 
-use waltz_client::CallbackError;
 use waltz_client::erasure::Vault;
+use waltz_client::errors::CallbackError;
 use waltz_sql::sqlx::{Sqlite, query};
 use waltz_sql::{Connection, SqlKeyStore};
 

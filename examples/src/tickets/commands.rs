@@ -11,7 +11,7 @@
 //! After the answer `failed: …`, or none, a command can be repeated at any instance.
 
 use anyhow::bail;
-use waltz_client::DecideError;
+use waltz_client::errors::DecideError;
 
 use super::BoxOffice;
 use super::show::Refusal;

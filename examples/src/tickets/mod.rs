@@ -18,7 +18,8 @@ pub mod show;
 
 use account::{Account, BOX_OFFICE, Payment};
 use show::{Refusal, Show, Stage};
-use waltz_client::{Client, DecideError, Entities, EntityError};
+use waltz_client::errors::{DecideError, EntityError};
+use waltz_client::{Client, Entities};
 
 /// The number that a customer gives to one purchase.
 pub type Order = u64;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use waltz_client::{Client, Entities, Entity, EntityError, FeedOptions, Marks, Query};
+use waltz_client::errors::EntityError;
+use waltz_client::{Client, Entities, Entity, FeedOptions, Marks, Query};
 
 use super::Order;
 use super::show::{Show, ShowChange, Stage};

@@ -2,7 +2,8 @@
 
 use anyhow::{bail, ensure};
 use tokio::task::JoinSet;
-use waltz_client::{Client, DecideError};
+use waltz_client::Client;
+use waltz_client::errors::DecideError;
 
 use super::account::BOX_OFFICE;
 use super::report::Report;

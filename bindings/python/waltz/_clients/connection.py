@@ -97,7 +97,10 @@ class Connection:
 
     @property
     def standstills(self) -> dict[int, str]:
-        """The stalled partitions, each with the reason why its next transaction is not applied."""
+        """The stalled partitions, each with the reason why its next transaction is not applied.
+
+        Prefer `health`, which reports these stalls and all other problems.
+        """
         return dict(self._native.ask("standstills"))
 
     def applied(self, partition: int) -> int | None:

@@ -13,7 +13,8 @@ use waltz_protocol::locks::PartitionLocalLock;
 /// and serialized as a string:
 ///
 /// ```
-/// use waltz_client::{CreationId, Origin, PartitionId, TransactionId};
+/// use waltz_client::legacy::Origin;
+/// use waltz_client::{CreationId, PartitionId, TransactionId};
 ///
 /// let log = CreationId(0xc0ffee);
 /// let partition = PartitionId(3);

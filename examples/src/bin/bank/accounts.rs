@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use waltz_client::{
-    CallbackError, Conflict, Json, NotYetKnown, PartitionId, Transaction, TransactionBuilder,
-    TransactionContext,
-};
+use waltz_client::errors::{CallbackError, Conflict, NotYetKnown};
+use waltz_client::{Json, PartitionId, Transaction, TransactionBuilder, TransactionContext};
 use waltz_sql::sqlx::{self, PgPool, Postgres};
 use waltz_sql::{Connection, Reader, SqlApply, SqlCallbacks};
 

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use waltz_client::{CallbackError, Json, NotYetKnown, Transaction};
+use waltz_client::errors::{CallbackError, NotYetKnown};
+use waltz_client::{Json, Transaction};
 use waltz_sql::sqlx::{self, PgPool, Postgres};
 use waltz_sql::{Connection, SqlApply};
 

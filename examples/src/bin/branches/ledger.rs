@@ -1,6 +1,7 @@
 //! The branches' database: account balances, the state of each transfer, and what each branch has received.
 
-use waltz_client::{CallbackError, Json, NotYetKnown, PartitionId, Transaction};
+use waltz_client::errors::{CallbackError, NotYetKnown};
+use waltz_client::{Json, PartitionId, Transaction};
 use waltz_sql::sqlx::query::QueryScalar;
 use waltz_sql::sqlx::sqlite::SqliteArguments;
 use waltz_sql::sqlx::{self, Sqlite, SqlitePool};

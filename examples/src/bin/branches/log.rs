@@ -1,7 +1,8 @@
 //! The transactions of the branches, and the partitions that they are written to.
 
 use serde::{Deserialize, Serialize};
-use waltz_client::{Origin, PartitionId, PartitionLocalLock};
+use waltz_client::legacy::Origin;
+use waltz_client::{PartitionId, PartitionLocalLock};
 
 /// The header of these transactions.
 pub(crate) const BRANCHES: u32 = u32::from_be_bytes(*b"brch");

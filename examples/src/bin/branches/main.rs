@@ -14,7 +14,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{bail, ensure};
 use clap::Parser;
-use waltz_client::{Carrier, Client, Outcome, PartitionId};
+use waltz_client::legacy::Carrier;
+use waltz_client::{Client, Outcome, PartitionId};
 use waltz_examples::own_log;
 use waltz_sql::sqlx::sqlite::SqliteConnectOptions;
 use waltz_sql::sqlx::{self, SqlitePool};

@@ -1,8 +1,9 @@
 //! Transfers between branches: debits an account in one partition and credits an account in the other.
 
+use waltz_client::errors::CallbackError;
+use waltz_client::legacy::{Delivery, Origin, Recipient};
 use waltz_client::{
-    CallbackError, Delivery, Json, Origin, PartitionId, PartitionLocalLock, Recipient, Transaction,
-    TransactionBuilder, TransactionContext,
+    Json, PartitionId, PartitionLocalLock, Transaction, TransactionBuilder, TransactionContext,
 };
 
 use crate::ledger::{self, Books};

@@ -4,9 +4,9 @@
 //! read the pending orders from the database and process them.
 
 use anyhow::bail;
+use waltz_client::errors::{CallbackError, NotYetKnown};
 use waltz_client::{
-    CallbackError, Client, Json, NotYetKnown, Outcome, PartitionId, Transaction,
-    TransactionBuilder, TransactionContext,
+    Client, Json, Outcome, PartitionId, Transaction, TransactionBuilder, TransactionContext,
 };
 use waltz_sql::sqlx::query::QueryScalar;
 use waltz_sql::sqlx::sqlite::SqliteArguments;

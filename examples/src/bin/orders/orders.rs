@@ -1,9 +1,7 @@
 //! The order service: accepts orders and tracks their status.
 
-use waltz_client::{
-    CallbackError, Json, NotYetKnown, PartitionId, Transaction, TransactionBuilder,
-    TransactionContext,
-};
+use waltz_client::errors::{CallbackError, NotYetKnown};
+use waltz_client::{Json, PartitionId, Transaction, TransactionBuilder, TransactionContext};
 use waltz_sql::sqlx::{self, Sqlite, SqlitePool};
 use waltz_sql::{Connection, SqlApply, SqlCallbacks};
 

@@ -10,9 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
-use waltz_client::{
-    CallbackError, ClientCallbacks, Mark, PartitionId, Transaction, TransactionId, Utf8,
-};
+use waltz_client::errors::CallbackError;
+use waltz_client::{ClientCallbacks, Mark, PartitionId, Transaction, TransactionId, Utf8};
 
 /// The header of articles. Others use the log, too: their transactions are passed over.
 pub(crate) const ARTICLE: u32 = u32::from_be_bytes(*b"artc");

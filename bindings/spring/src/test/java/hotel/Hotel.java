@@ -63,7 +63,7 @@ class Hotel implements TransactionApplier {
             .forEach(email -> mail.send(email, job.id()));
     }
 
-    @WaltzWorker("expire")
+    @WaltzWorker(name = "expire")
     void expire(Job job, TransactionBuilder result) {
         result.set(new Draft(job.key()).event("expired").writeLock(new PartitionLocalLock("room", job.key())));
     }

@@ -19,7 +19,7 @@ record Jobs(MovementRepository movements, StockRepository stocks, Mail mail, Jso
     @Value("${shop.manager}") String manager) {
 
     /** If a payment or cancellation commits first, this result is dropped. */
-    @WaltzWorker("expire")
+    @WaltzWorker(name = "expire")
     void expire(Job job, TransactionBuilder result) {
         result.set(new Draft(job.transaction().getData()).event(Shop.EXPIRED));
     }

@@ -29,7 +29,10 @@ public interface TransactionBuilder {
     /** Returns the partition to which the transaction will be appended. */
     int getPartitionId();
 
-    /** Returns the mark that the client had applied before this execution. Locks are checked against this mark. */
+    /**
+     * Returns the mark that the client had applied before this execution. Locks are checked against this mark. Unlike
+     * {@link WaltzClient#getHighWaterMark}, it is not the end of the log.
+     */
     long getHighWaterMark();
 
     /** Reports the mark of a state that the decision has read. Locks are checked against the oldest mark. */

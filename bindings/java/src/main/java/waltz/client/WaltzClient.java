@@ -343,7 +343,13 @@ public class WaltzClient implements AutoCloseable {
         return Transaction.listOf(client.ask("fetch", partitionId, transactionId), source).get(0);
     }
 
-    /** Returns the id of a partition's last committed transaction, or -1 if there is none. */
+    /**
+     * Returns the id of a partition's last committed transaction, or -1 if there is none. This asks the cluster, and
+     * the client may not have applied that far. Rust and Python call it {@code end_of}.
+     *
+     * <p>Rust's {@code Client::high_water_mark} is something else: the applied mark, which {@link #getApplied} returns
+     * here. {@link TransactionBuilder#getHighWaterMark} is an applied mark too.
+     */
     public long getHighWaterMark(int partitionId) {
         return client.askNumber("end_of", partitionId);
     }
@@ -354,8 +360,8 @@ public class WaltzClient implements AutoCloseable {
     }
 
     /**
-     * Returns the stalled partitions, each with the reason why its next transaction is not applied. See also
-     * {@link #getHealth}.
+     * Returns the stalled partitions, each with the reason why its next transaction is not applied. Prefer
+     * {@link #getHealth}, which reports these stalls and all other problems.
      */
     public Map<Integer, String> getStandstills() {
         Map<Integer, String> standstills = new TreeMap<>();
