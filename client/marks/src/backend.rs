@@ -1,4 +1,8 @@
 //! The identity and settings of the database session that an operation uses.
+//!
+//! While an operation waits for the database, its own connection can't be asked anything. So the operation publishes
+//! here which session it uses. A watch on another connection can then ask the server about that session, or cancel its
+//! statement.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,10 +17,10 @@ use crate::schema::{MySqlCounters, POSTGRES_XMIN};
 #[derive(Debug, Clone, Default)]
 pub struct Backend(Arc<Mutex<State>>);
 
-/// It is reset whenever the operation takes a connection.
+/// What is known about the current session. It is reset whenever the operation takes a connection.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct State {
-    /// `None` until the server has told it.
+    /// `None` until the server has reported it.
     pub(crate) identity: Option<Identity>,
     pub(crate) cleanup: Option<&'static str>,
     /// How long the server lets this session's batch be idle. Zero outside of a batch.

@@ -1,4 +1,7 @@
 //! Exponential backoff with jitter between the retries of an operation.
+//!
+//! Instances that share a database often fail together, for example in a deadlock. The jitter keeps them from retrying
+//! at the same moment and colliding again.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! The options and the cached state that all operations of one service instance share.
+//!
+//! An operation lasts for one batch or snapshot. What it learns about the database, such as the layout of the marks
+//! table or a privilege that the role lacks, is kept here, so that later operations need not find it out again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -68,10 +71,16 @@ impl Known {
     }
 }
 
-/// Clones share their state.
+#[derive(Debug)]
+struct Shared {
+    options: Options,
+    known: Mutex<Known>,
+}
+
+/// One service instance, as its operations see it. Clones share the options and what is [`Known`].
 #[derive(Debug, Clone)]
 pub(crate) struct Instance {
-    shared: Arc<(Options, Mutex<Known>)>,
+    shared: Arc<Shared>,
     pub(crate) gate: Gate,
     pub(crate) joins_statements: bool,
     pub(crate) cleans_up: bool,
@@ -108,7 +117,7 @@ impl Instance {
             random: Random::new(options.seed),
         };
         Self {
-            shared: Arc::new((options, Mutex::new(known))),
+            shared: Arc::new(Shared { options, known: Mutex::new(known) }),
             gate: Gate::default(),
             joins_statements: false,
             cleans_up: false,
@@ -119,10 +128,10 @@ impl Instance {
     }
 
     pub(crate) fn options(&self) -> &Options {
-        &self.shared.0
+        &self.shared.options
     }
 
     pub(crate) fn known(&self) -> MutexGuard<'_, Known> {
-        self.shared.1.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,7 @@
 //! `Observer`, which collects what the checks have to know about a running test.
+//!
+//! The checks run after the test, when some facts can no longer be read from the database or the log: the rows that
+//! existed before the first batch, the tables that `apply` has written, and the texts of locks.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,7 @@
 //! The transactions of a batch that the application does not get, and how steps number the others.
+//!
+//! Skipped transactions, such as the bookkeeping of workers, still move the mark. So the state machine counts all
+//! transactions of a batch, while the driver has loaded only those that the application gets.
 
 use std::ops::Range;
 

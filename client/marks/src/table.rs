@@ -1,4 +1,7 @@
 //! `TableName`, the validated name of the marks table.
+//!
+//! A table's name can't be a parameter of a statement, so it becomes part of the SQL text. Accepting only plain
+//! identifiers rules out SQL injection, and needs no quoting, which differs between databases.
 
 use std::fmt;
 use std::str::FromStr;

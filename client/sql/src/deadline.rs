@@ -1,4 +1,7 @@
 //! `Deadline`, the time limits of a decision that reads a snapshot.
+//!
+//! Under overload, a decision whose caller has given up would still take a connection from those that can succeed. So
+//! its waits end with [`Overloaded`] once the result would come too late.
 
 use std::time::Duration;
 

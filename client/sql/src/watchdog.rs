@@ -1,4 +1,7 @@
 //! Bounds each wait for the database, by running [`Marks::watch`] beside it.
+//!
+//! `sqlx` waits for ever on a connection that has died silently, and a plain timeout would also cut a statement that is
+//! merely slow. The watch asks the server which of the two it is.
 
 use std::io::{self, ErrorKind};
 use std::pin::pin;

@@ -1,4 +1,8 @@
 //! The outcome of a decision, and the fields in which two outcomes differ.
+//!
+//! The Locks check executes a decision on two states, and reports a race if the outcomes differ although no lock
+//! conflicts. A decision may also put a random id or the time into its event. Outcomes are therefore compared in small
+//! fields, so that the fields that always vary can be ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 

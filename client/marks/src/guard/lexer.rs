@@ -1,4 +1,7 @@
 //! Splits SQL text into tokens, with each database's default rules for comments and quotes.
+//!
+//! The guard has to find statements such as `COMMIT` without mistaking a string or a comment for one, and without
+//! missing one that hides behind them. That needs only tokens, so there is no parser.
 
 use crate::dialect::Dialect;
 

@@ -1,5 +1,8 @@
 //! Stores facts about the database in the marks table. Each fact has a row for a partition that no log has, and its
 //! value is in that row's column `log_id`.
+//!
+//! A fact, such as the rebuild that owns the database, has to be stored with the data that it describes. Using the
+//! marks table for that spares users a second table and its migration.
 
 use waltz_core_client::{DatabaseFact, StoredFact};
 use waltz_protocol::id::{CreationId, PartitionId};

@@ -1,4 +1,8 @@
 //! Detects the layout of the marks table, and creates or upgrades it.
+//!
+//! Three layouts are in use: the current one, an older one without the column `log_id`, and that of WePay's Waltz. The
+//! service's role may not be allowed to change tables, and several instances may start at once. So the layout is found
+//! by reading the table, and is read again after each change instead of trusting that change's result.
 
 use waltz_protocol::id::PartitionId;
 

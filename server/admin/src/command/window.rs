@@ -1,4 +1,7 @@
 //! A queue of in-flight calls that yields their results in submission order.
+//!
+//! A command that waited for each append before sending the next would be limited by the round trip. With this queue it
+//! keeps many in flight, and still prints their results in the order of its input.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -12,7 +15,7 @@ pub struct Window<T, C> {
 }
 
 impl<T, C: Future + Unpin> Window<T, C> {
-    /// An empty one.
+    /// Creates an empty window.
     pub fn new() -> Self {
         Self { pending: VecDeque::new() }
     }
@@ -22,17 +25,17 @@ impl<T, C: Future + Unpin> Window<T, C> {
         self.pending.push_back((note, call));
     }
 
-    /// How many are in flight.
+    /// How many calls are in flight.
     pub fn len(&self) -> usize {
         self.pending.len()
     }
 
-    /// Whether none is.
+    /// Whether no call is in flight.
     pub fn is_empty(&self) -> bool {
         self.pending.is_empty()
     }
 
-    /// Waits for the oldest; never ready when there is none. Loses nothing when dropped.
+    /// Waits for the oldest call. If the window is empty, this waits for ever. It is cancel-safe, so it suits `select!`.
     pub async fn next(&mut self) -> (T, C::Output) {
         let answer = poll_fn(|cx| match self.pending.front_mut() {
             Some((_, call)) => Pin::new(call).poll(cx),
@@ -42,7 +45,7 @@ impl<T, C: Future + Unpin> Window<T, C> {
         self.take(answer)
     }
 
-    /// The oldest, if it has ended.
+    /// Returns the oldest call if it has ended, without waiting.
     pub async fn next_ready(&mut self) -> Option<(T, C::Output)> {
         let (_, call) = self.pending.front_mut()?;
         let answer = poll_fn(|cx| match Pin::new(&mut *call).poll(cx) {

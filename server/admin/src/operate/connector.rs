@@ -1,4 +1,8 @@
 //! Opens the further clients that some procedures need, on whichever runtime their caller uses.
+//!
+//! A client is bound to one log, and remembers the partitions that it has seen. A procedure that needs another log, one
+//! particular node or a fresh view connects again. The caller supplies the function for that, so that a procedure works
+//! on tokio and in the simulator alike.
 
 use std::fmt;
 use std::sync::Arc;
@@ -28,13 +32,13 @@ impl Connector {
         Self { addresses, log: ALL_LOGS.to_owned(), open }
     }
 
-    /// The same for one log.
+    /// Returns a connector whose clients use this log.
     #[must_use]
     pub fn of_log(&self, name: &str) -> Self {
         Self { log: name.to_owned(), ..self.clone() }
     }
 
-    /// The same for one node.
+    /// Returns a connector whose clients connect to the node at this address.
     #[must_use]
     pub fn at(&self, address: &str) -> Self {
         Self { addresses: vec![address.to_owned()], ..self.clone() }

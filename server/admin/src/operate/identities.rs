@@ -11,7 +11,7 @@ use waltz_client::{
 };
 use waltz_core::wire::Version;
 
-/// What the nodes say of the partitions of the log that a client uses, by their numbers within it.
+/// The status of each partition of a client's log, by the partition's number within that log.
 #[derive(Debug)]
 pub struct Logs<'a> {
     client: &'a Client,
@@ -20,7 +20,7 @@ pub struct Logs<'a> {
 }
 
 impl<'a> Logs<'a> {
-    /// Asks the nodes.
+    /// Asks all nodes for the partitions that they serve.
     ///
     /// # Errors
     /// When no node describes the cluster.
@@ -37,15 +37,15 @@ impl<'a> Logs<'a> {
         )
     }
 
-    /// A partition's log, and how its server says that it is.
+    /// Returns the name of a partition's log in archives, and the status that its server has reported.
     ///
     /// # Errors
-    /// When nobody serves it, or says what log it has.
+    /// When no node serves the partition, or none reports the log's id.
     pub async fn of(&self, partition: PartitionId) -> anyhow::Result<(LogName, &PartitionStatus)> {
         let status = self.served.get(&partition).filter(|status| status.open);
         let status = status.context("no node serves the partition; try again")?;
         let creation = self.identity(status).await?;
-        // As nodes look for it: the records have the same number, and the creation tells logs apart.
+        // Nodes use the same name. Partitions of different logs can have the same number, so only the id tells them apart.
         Ok((LogName { partition, creation }, status))
     }
 
@@ -79,7 +79,7 @@ impl<'a> Logs<'a> {
 /// unreadable. Returns the log's identity, or `None` if the server runs 0.1.0 (01b2313).
 ///
 /// # Errors
-/// When nobody serves it in the client's time.
+/// When no node serves the partition within the client's timeout.
 pub async fn wait_until_served(
     client: &Client,
     partition: PartitionId,

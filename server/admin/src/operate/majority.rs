@@ -1,4 +1,7 @@
 //! Warns before a drain if the remaining nodes can't form a working majority.
+//!
+//! An operator usually drains a node in order to stop it. The drain can succeed while another replica is down, lagging
+//! or full, and stopping the node would then stall the partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,6 @@
 //! Paces the loops that wait for a change of the cluster, on a client's clock.
+//!
+//! Procedures never use tokio's clock directly, so that the simulator can run them unchanged, in simulated time.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! Removes the oldest transactions of partitions, optionally after archiving them.
+//!
+//! A trim can't be undone. So it asks for confirmation, and first registers any retention holds that the cluster
+//! metadata has lost. With an archive, a partition is trimmed only after its transactions were written there and read
+//! back.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +26,7 @@ pub struct Trim {
     pub partitions: PartitionRanges,
     /// The last transaction to remove.
     pub to: TransactionId,
-    /// Whether it also removes the histories of entities.
+    /// Whether the trim also removes the histories of entities.
     pub force: bool,
 }
 
@@ -32,9 +36,9 @@ pub struct Keeping<'a> {
     pub archive: &'a Archive,
     /// The name of the operator's log, unless it is `default`.
     pub log: Option<&'a str>,
-    /// Whether it may be another archive than those that the log is kept for.
+    /// Whether to accept an archive that is not one of those registered for the log.
     pub is_other: bool,
-    /// Whether it may lack transactions that were trimmed earlier.
+    /// Whether the archive may lack transactions that were trimmed earlier.
     pub accept_gap: bool,
     pub progress: Progress<'a>,
 }
@@ -48,11 +52,11 @@ pub struct ArchivedLine<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log: Option<&'a str>,
     pub partition: u32,
-    /// Where the archive is.
+    /// The archive's URL.
     pub archive: &'a str,
-    /// The last transaction there.
+    /// The last transaction that is archived.
     pub to: u64,
-    /// How it came there.
+    /// What the upload has done. `None` in a dry run.
     #[serde(flatten)]
     pub archived: Option<&'a Archived>,
 }

@@ -1,4 +1,7 @@
 //! Finishes a rolling upgrade by restarting one node at a time with the newest protocol version.
+//!
+//! This is a step of its own because it can't be rolled back. Before the first restart and after each one, the
+//! procedure waits until all replicas have joined, so that no restart takes a quorum away.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! Works out what the recovery of a partition by force is known to lose, from the replicas that answer. No I/O.
+//!
+//! The operator sees this before confirming. A replica that does not answer may hold anything, so the counts are lower
+//! bounds, and such replicas are listed by name.
 
 use std::collections::BTreeSet;
 
@@ -8,19 +11,19 @@ use waltz_client::{Mark, NodeInspection, PartitionId};
 use crate::command::output::Output;
 use crate::status::{MemberLine, PartitionLine, ReplicaLine};
 
-/// What is known about what would be lost.
+/// What a recovery by force would lose in one partition. The *survivors* are the replicas that it continues with.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Loss {
     partition: u32,
-    /// The last transaction of the survivors, if one of them has said so.
+    /// The last transaction of the survivors, if one of them has reported it.
     survivors_end: Option<u64>,
-    /// How many transactions that a replica at hand knows to be committed the survivors lack.
+    /// How many transactions the survivors lack that another reachable replica knows to be committed.
     lost: u64,
-    /// How many more transactions, committed or not, only others at hand hold.
+    /// How many further transactions, committed or not, only the other reachable replicas have.
     uncertain: u64,
-    /// Survivors that have not said what they hold.
+    /// The survivors that have not answered.
     silent: Vec<u32>,
-    /// Replicas that are not at hand: what only they hold is lost, however much that is.
+    /// The other replicas that have not answered. Whatever only they have is lost too.
     unknown: Vec<u32>,
     /// Transactions that no survivor may be able to read.
     damaged: u64,
@@ -28,8 +31,8 @@ pub(super) struct Loss {
     archived: bool,
 }
 
-/// A node tells what it keeps itself: the partition's server may have heard nothing of its replica yet, and
-/// there may be no server.
+/// Replaces what a partition's server has reported about a replica by that node's own report. The server may not have
+/// heard from the replica yet, or there may be no server.
 pub(super) fn hear(line: &mut PartitionLine, partition: PartitionId, node: &NodeInspection) {
     let disk = node.storage.map(|storage| storage.to_string());
     let is_it =
@@ -50,7 +53,7 @@ pub(super) fn hear(line: &mut PartitionLine, partition: PartitionId, node: &Node
     });
 }
 
-/// What is known of the replicas that have answered.
+/// Computes the loss from the replicas that have answered.
 pub(super) fn loss(line: &PartitionLine, survivors: &[u32], archived: bool) -> Loss {
     let count = |id: Option<u64>| id.map_or(0, |id| id + 1);
     let has_answered = |replica: &&ReplicaLine| replica.disk.is_some();
