@@ -9,7 +9,7 @@ use waltz_client::{ClientConfig, Partitions, TlsFiles};
 use crate::config::Settings;
 
 /// How long such a client waits for the cluster.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client of the node that listens here. It mounts nothing, and has no certificate.
 pub(crate) fn config(settings: &Settings, node: SocketAddr) -> ClientConfig {

@@ -250,14 +250,17 @@ pub(crate) fn lock_all_marks(Options { dialect, table, .. }: &Options) -> String
     }
 }
 
+const MYSQL_REPEATABLE_READ: &str = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ";
+
 /// The statements that open the snapshot of a decision. On MySQL the read of the mark then fixes the snapshot, so the
 /// schema version can be read before.
 pub(crate) fn begin_decision(options: &Options) -> Vec<String> {
-    let mut statements = begin(options, Mode::Read);
-    if options.dialect == Dialect::MySql {
-        statements[1] = "START TRANSACTION READ ONLY".to_owned();
+    match options.dialect {
+        Dialect::MySql => {
+            vec![MYSQL_REPEATABLE_READ.to_owned(), "START TRANSACTION READ ONLY".to_owned()]
+        }
+        _ => begin(options, Mode::Read),
     }
-    statements
 }
 
 /// The statements that open a serializable transaction or a snapshot.
@@ -277,7 +280,7 @@ pub(crate) fn begin(options: &Options, mode: Mode) -> Vec<String> {
             "START TRANSACTION READ WRITE".to_owned(),
         ],
         (Dialect::MySql, Mode::Read) => vec![
-            "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ".to_owned(),
+            MYSQL_REPEATABLE_READ.to_owned(),
             "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY".to_owned(),
         ],
         (Dialect::Sqlite, _) => {

@@ -29,6 +29,8 @@ use crate::values::planted::ClientBug;
 pub(crate) const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(120);
 /// How often the archives' progress is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A wait for the archives that takes this long is logged, with its reason.
+const WARN_AFTER: Duration = Duration::from_secs(1);
 /// How long a node may take to answer, before it is asked again in the next round.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a partition must be idle if its server can't confirm where it ends.
@@ -188,7 +190,7 @@ impl<'a> Deletion<'a> {
                     "{obstacle}; the log of the nodes or of `waltz archive follow` says why. Try again"
                 )));
             }
-            if waited >= Duration::from_secs(1) && !std::mem::replace(&mut has_announced, true) {
+            if waited >= WARN_AFTER && !std::mem::replace(&mut has_announced, true) {
                 tracing::warn!("waiting until log {} is archived: {obstacle}", self.name);
             }
             clock.sleep(POLL_INTERVAL).await;

@@ -10,6 +10,11 @@ use crate::connection::client::Client;
 use crate::values::error::{ClientError, OperateError};
 use crate::values::marks::Marks;
 
+/// How long [`Client::wait_for_consumer_marks`] waits for partitions that have no server.
+const SERVER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause before it asks again.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
 /// # Holding back retention
 impl Client {
     /// Returns the marks that the cluster stores for a registered consumer. Partitions in which the consumer is not
@@ -59,13 +64,13 @@ impl Client {
     /// Like [`Self::consumer_marks`], but asks again for up to 10 s while a partition has no server, as in a new log.
     #[doc(hidden)]
     pub async fn wait_for_consumer_marks(&self, consumer: &str) -> Result<Marks, ClientError> {
-        let deadline = self.clock().now() + Duration::from_secs(10);
+        let deadline = self.clock().now() + SERVER_TIMEOUT;
         loop {
             match self.consumer_marks(consumer).await {
                 Err(ClientError::TimedOut(_)) if self.clock().now() < deadline => {}
                 result => return result,
             }
-            self.clock().sleep(Duration::from_millis(20)).await;
+            self.clock().sleep(RETRY_PAUSE).await;
         }
     }
 

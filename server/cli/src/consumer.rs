@@ -23,6 +23,8 @@ use crate::status::consumer_table;
 
 /// How long a list waits for partitions that are getting a server.
 const SERVER_WAIT: Duration = Duration::from_secs(4);
+/// The pause before it asks again.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// What errors say then.
 const UNCHANGED: &str = "no consumer was changed";
@@ -186,7 +188,7 @@ async fn list(client: &Client, args: &ListArgs) -> anyhow::Result<()> {
         if lines.iter().all(|line| line.answered) || client.clock().now() >= deadline {
             break (survey, lines);
         }
-        client.clock().sleep(SERVER_WAIT / 20).await;
+        client.clock().sleep(RETRY_PAUSE).await;
     };
     date_consumers(client, &survey.view, &mut lines).await?;
     let mut output = Output::new();

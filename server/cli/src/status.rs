@@ -161,10 +161,10 @@ pub fn replica_table(lines: &[PartitionLine]) -> Table {
     for line in lines {
         let unknown = line.members.iter().filter(|_| !line.answered);
         for MemberLine { node, disk } in unknown {
-            let [state, last, lag, damaged] = [UNKNOWN; 4].map(str::to_owned);
+            let unknown = || UNKNOWN.to_owned();
             let partition = line.name.clone();
             let node = node.to_string();
-            table.row([partition, node, disk.clone(), state, last, lag, damaged]);
+            table.row([partition, node, disk.clone(), unknown(), unknown(), unknown(), unknown()]);
         }
         for replica in &line.replicas {
             table.row([

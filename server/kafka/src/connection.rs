@@ -23,6 +23,8 @@ const REQUEST_BYTES: u32 = 2 << 20;
 const UNAUTHENTICATED_BYTES: u32 = 16 << 10;
 /// How long a client without a role may keep a connection.
 const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the rest of a request may take once its first byte has arrived.
+const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -103,7 +105,7 @@ impl Connection<'_> {
                 self.fetcher.close_idle(broker.clock.now());
                 continue;
             }
-            let frame = broker.clock.timeout(AUTHENTICATION_TIMEOUT, self.read_frame()).await;
+            let frame = broker.clock.timeout(FRAME_TIMEOUT, self.read_frame()).await;
             self.answer(frame.ok_or(Malformed::Invalid("its end did not arrive in time"))??)
                 .await?;
         }

@@ -1,5 +1,7 @@
 //! `POST /v1/operations`: runs `waltz admin` operations with the permissions of the caller's token.
 
+use std::time::Duration;
+
 use axum::body::Bytes;
 use axum::http::request::Parts;
 use axum::response::Response;
@@ -14,7 +16,9 @@ use super::callers::Caller;
 use super::path_params::named_log;
 use super::query::Query;
 use super::refusal::Refusal;
-use crate::own_client::TIMEOUT;
+
+/// How long an operation waits for the cluster, like `--timeout` of the same command.
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Serialize)]
 struct Answer {
@@ -63,7 +67,7 @@ impl OperationRequest {
     pub(super) async fn carry_out(&self, caller: &Caller) -> Result<Response, Refusal> {
         let Self { operation, dry_run } = self;
         let Outcome { done, text } =
-            match operation.run(caller.client.clone(), TIMEOUT, *dry_run).await {
+            match operation.run(caller.client.clone(), OPERATION_TIMEOUT, *dry_run).await {
                 Ok(outcome) => outcome,
                 Err(error) => Outcome { done: false, text: what_hinders(error)? },
             };

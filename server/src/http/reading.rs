@@ -33,6 +33,8 @@ const MOST: u64 = 1000;
 const ENOUGH_BYTES: usize = 4 << 20;
 /// How long an answer may be waited for: proxies give up after a minute.
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
+/// A search that has run for this long answers with what it has found, for the same reason.
+const LONGEST_SEARCH: Duration = Duration::from_secs(30);
 
 #[derive(Serialize)]
 struct Page<'a> {
@@ -153,7 +155,7 @@ impl Reading<'_> {
                 read.transactions.push(transaction);
             }
             let is_full = length >= ENOUGH_BYTES || read.transactions.len() as u64 == limit;
-            if is_full || began.elapsed() >= LONGEST_WAIT {
+            if is_full || began.elapsed() >= LONGEST_SEARCH {
                 return Ok(read);
             }
             if read.mark == read.newest {

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
@@ -12,13 +13,15 @@ use waltz_admin::values::log_mark::LogMark;
 use waltz_client::{LockId, Mark, PartitionId, PartitionLocalLock};
 
 use super::answer::json;
-use super::attempt::TIMEOUT;
 use super::bounds::{IDEMPOTENCY_KEY_BYTES, REQUEST_NAME_BYTES};
 use super::callers::Caller;
 use super::history::PartitionReader;
 use super::parse::check_length;
 use super::query::Query;
 use super::refusal::Refusal;
+
+/// How long the search for a request name may take.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
 
 const HEADER: &str = "Idempotency-Key";
 /// How many keys of `MARK.KEY` are remembered at least, for each token and log.
@@ -186,7 +189,7 @@ pub(super) async fn look_up(
         }
         Ok::<_, Refusal>(None)
     };
-    let id = timeout(TIMEOUT, search)
+    let id = timeout(LOOKUP_TIMEOUT, search)
         .await
         .map_err(|_| Refusal::later("the log could not be searched in time; try again"))??;
     Ok(json(&Lookup { committed: id.is_some(), id: id.map(|id| id.0), log: reader.log() }))

@@ -43,8 +43,10 @@ const DESCRIPTION: &str = include_str!("openapi.json");
 
 /// How many KiB of requests are held at once.
 const BODY_PERMITS: u32 = 64 << 10;
-/// How long a request may wait for memory permits, and then for its body to arrive.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a request may wait for the memory that its body needs.
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long its body may then take to arrive.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What requests are answered with.
 pub(super) struct Front {
@@ -95,7 +97,8 @@ impl Front {
         }
         let permits =
             u32::try_from(length >> 10).unwrap_or(BODY_PERMITS).saturating_add(1).min(BODY_PERMITS);
-        let Ok(Ok(_permit)) = timeout(TIMEOUT, self.body_permits.acquire_many(permits)).await
+        let Ok(Ok(_permit)) =
+            timeout(PERMIT_TIMEOUT, self.body_permits.acquire_many(permits)).await
         else {
             return Err(Refusal::busy("too many requests are in flight; try again"));
         };
@@ -114,7 +117,7 @@ impl Front {
             }
             Ok(all.into())
         };
-        timeout(TIMEOUT, read).await.unwrap_or_else(|_| {
+        timeout(BODY_TIMEOUT, read).await.unwrap_or_else(|_| {
             Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body"))
         })
     }

@@ -48,7 +48,7 @@ impl Entities {
         }
         let closing = Signal::new();
         let (sender, tasks) = mpsc::unbounded_channel();
-        let remote = Remote::new(kind, sender, [closing.listener(), client_closing]);
+        let remote = Remote::new(kind, sender, closing.listener(), client_closing);
         let mut engine = Engine::new(client.clone(), remote.clone(), partitions);
         if let Some(capacity) = arguments.optional(|it| it.number("the capacity"))? {
             engine = engine.capacity(capacity);

@@ -55,8 +55,8 @@ impl Attached {
 pub(super) struct Remote {
     kind: Arc<str>,
     tasks: mpsc::UnboundedSender<Task>,
-    /// The closing of the entities, and of their client.
-    closing: [Listener; 2],
+    entities_closing: Listener,
+    client_closing: Listener,
     numbered: Arc<AtomicU64>,
 }
 
@@ -77,17 +77,25 @@ impl Remote {
     pub(super) fn new(
         kind: String,
         tasks: mpsc::UnboundedSender<Task>,
-        closing: [Listener; 2],
+        entities_closing: Listener,
+        client_closing: Listener,
     ) -> Self {
-        Self { kind: kind.into(), tasks, closing, numbered: Arc::default() }
+        Self {
+            kind: kind.into(),
+            tasks,
+            entities_closing,
+            client_closing,
+            numbered: Arc::default(),
+        }
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.closing.iter().any(Listener::has_happened)
+        self.entities_closing.has_happened() || self.client_closing.has_happened()
     }
 
     pub(super) async fn unless_closed<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        let [entities, client] = self.closing.clone();
+        let entities = self.entities_closing.clone();
+        let client = self.client_closing.clone();
         entities.unless(client.unless(work)).await?
     }
 

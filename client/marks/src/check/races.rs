@@ -90,7 +90,7 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
                     other.view().id(),
                     other.partition().0
                 );
-                self.compare(index, state, [before, after], source).await?;
+                self.compare(index, state, before, after, source).await?;
             }
             // A race counts once its decision is known to be the same as in the test.
             for subject in self.subjects.iter().filter(|it| it.origin <= position) {
@@ -217,7 +217,7 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
             return Ok(None);
         }
         let after = self.execute(index, state).await?;
-        self.compare(index, state, [before.clone(), after.clone()], source).await?;
+        self.compare(index, state, before.clone(), after.clone(), source).await?;
         Ok(Some(after))
     }
 
@@ -226,7 +226,8 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
         &mut self,
         index: usize,
         state: &[Group],
-        [before, after]: [Outcome; 2],
+        before: Outcome,
+        after: Outcome,
         source: String,
     ) -> Result<(), Stop<E>> {
         let (other, earlier) = state.split_last().expect("the state has the other transaction");

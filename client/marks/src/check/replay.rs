@@ -15,6 +15,9 @@ use crate::error::Error;
 use crate::operation::Step;
 use crate::rows::{Cause, Contents, Difference, Row, Table};
 
+/// After this wait, a clock that shows whole seconds gives another value.
+const CLOCK_TICK: Duration = Duration::from_secs(1);
+
 const GENERATED: &str = "`apply` draws a generated id, which differs in every copy. Take the id in the \
     decision, and put it in the event. If nothing refers to the column, add it to `ignore`.";
 const CLOCK: &str = "`apply` or a column's default reads the clock. Take the time in the decision, and put \
@@ -247,7 +250,7 @@ impl<E> Replay<'_, '_, E> {
         }
         if suspects.iter().any(|it| it.2 == Resolution::Second) {
             self.sandbox.close().await;
-            self.sandbox.session.port.ask(Step::Sleep(Duration::from_secs(1))).await;
+            self.sandbox.session.port.ask(Step::Sleep(CLOCK_TICK)).await;
         }
         Ok(date)
     }

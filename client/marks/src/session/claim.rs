@@ -1,8 +1,8 @@
 //! Opens the database transaction of a batch, and locks the partition's mark in it.
 //!
-//! The lock on the mark is what makes applying exactly-once when several instances share a database. The claim matches
-//! the row only if the mark is still where the batch begins, so of two instances with the same batch, only one applies
-//! it. The other locks in this module only order the writers, so that they wait instead of aborting each other.
+//! The lock on the mark is what makes applying exactly-once when several instances share a database. A batch applies
+//! only the transactions that follow the locked mark, so of two instances with the same batch, only one applies it. The
+//! other locks in this module order the writers, so that they wait for each other instead of aborting each other.
 
 use waltz_core_client::TrialRequest;
 use waltz_protocol::id::PartitionId;

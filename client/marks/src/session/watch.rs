@@ -16,10 +16,18 @@ pub const WATCH_AFTER: Duration = Duration::from_secs(2);
 
 /// How long a reply may be outstanding while the server reports that the session is not working.
 pub(crate) const SILENCE: Duration = Duration::from_secs(5);
+/// The pause between two questions about the state of a session.
+const ASK_EVERY: Duration = Duration::from_secs(2);
 /// How long a wait may last while the session's server can't be asked.
 const UNREACHABLE: Duration = Duration::from_secs(30);
 /// How long a wait may last while the server refuses to tell the session's state.
 const UNKNOWN: Duration = Duration::from_secs(15 * 60);
+/// How long connecting may take, until an attempt has been abandoned.
+const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a decision whose waits the driver can't see may run, until one has been interrupted.
+const FIRST_DECISION_TIMEOUT: Duration = Duration::from_secs(30);
+/// The limit up to which the two timeouts above grow, and the most that the retry timeout extends a wait.
+const LONGEST_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 const ASK: &str = "ask for the state of a session";
 
@@ -36,11 +44,12 @@ impl<E> Session<E> {
 
     /// A decision that is merely slow looks the same here. So this waits much longer, and twice as long after each time.
     pub(crate) async fn watch_unseen(&mut self, watched: &Backend) -> String {
-        let timeout =
-            UNREACHABLE.max(self.options().timeout).max(self.instance.known().decision_timeout);
+        let timeout = FIRST_DECISION_TIMEOUT
+            .max(self.options().timeout)
+            .max(self.instance.known().decision_timeout);
         self.port.ask(Step::Sleep(timeout)).await;
         self.watch(watched).await;
-        self.instance.known().decision_timeout = UNKNOWN.min(timeout.saturating_mul(2));
+        self.instance.known().decision_timeout = LONGEST_TIMEOUT.min(timeout.saturating_mul(2));
         format!(
             "a decision is interrupted after {} s, because the database is not working for it; its connection may be \
              dead. If it needs more time, raise the retry timeout of the database (`patience`)",
@@ -51,9 +60,9 @@ impl<E> Session<E> {
     /// Until the session is known, the driver only connects and runs short statements. Connecting can be slow, for
     /// example if the first of several hosts is down, so the next attempt gets twice the time.
     async fn watch_connecting(&mut self) -> String {
-        let timeout = SILENCE.max(self.instance.known().connect_timeout);
+        let timeout = FIRST_CONNECT_TIMEOUT.max(self.instance.known().connect_timeout);
         self.port.ask(Step::Sleep(timeout - WATCH_AFTER)).await;
-        self.instance.known().connect_timeout = UNKNOWN.min(2 * timeout);
+        self.instance.known().connect_timeout = LONGEST_TIMEOUT.min(2 * timeout);
         format!("it has not answered for {} s", timeout.as_secs())
     }
 
@@ -61,10 +70,11 @@ impl<E> Session<E> {
         let mut working_at = self.port.now();
         let mut pause = SILENCE - WATCH_AFTER;
         // A batch's idle timeout grows with each abandoned attempt, so a long statement finishes in the end.
-        let unreachable = UNREACHABLE.max(self.options().timeout.min(UNKNOWN)).max(idle_timeout);
+        let unreachable =
+            UNREACHABLE.max(self.options().timeout.min(LONGEST_TIMEOUT)).max(idle_timeout);
         loop {
             self.port.ask(Step::Sleep(pause)).await;
-            pause = WATCH_AFTER;
+            pause = ASK_EVERY;
             let state = self.state_of(identity).await;
             self.release().await;
             let (limit, finding) = match state.as_deref() {

@@ -13,6 +13,8 @@ use crate::connection::shared::Shared;
 
 /// The pause between two rounds. A partition that has applied a batch during it is not checked.
 const PERIOD: Duration = Duration::from_secs(2);
+/// After this long, the round stops waiting for the check of a partition that is applying a batch.
+const SLOW_CHECK: Duration = Duration::from_secs(2);
 /// The pause between the checks of a routine round, which bounds the load of many partitions.
 const SPACING: Duration = Duration::from_millis(10);
 /// The least pause between two rounds, while errors keep asking for them.
@@ -33,7 +35,7 @@ pub(crate) async fn run(shared: Arc<Shared>, calls: WeakCallSender, clock: Clock
             let checked = request(&calls.upgrade()?, partition, since);
             let mut checked = pin!(checked);
             // A slow batch that got ahead of the request must not delay the other partitions.
-            while clock.timeout(PERIOD, &mut checked).await.is_none()
+            while clock.timeout(SLOW_CHECK, &mut checked).await.is_none()
                 && !checks.is_applying(partition)
             {}
             if !is_urgent && clock.timeout(SPACING, checks.urgent.notified()).await.is_some() {

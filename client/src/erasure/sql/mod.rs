@@ -23,6 +23,8 @@ const TIMEOUTS: [u64; 4] = [5, 5, 5, 15];
 const LOCK_TIMEOUT: u64 = 2;
 /// No retry begins after this time.
 const RETRY_FOR: Duration = Duration::from_secs(60);
+/// If creating the table fails within this time, enough time is left to check whether it exists anyway.
+const LOOK_FOR_TABLE_WITHIN: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(20);
 const UPDATE_ATTEMPTS: usize = 3;
 
@@ -71,7 +73,7 @@ impl KeyRules {
     async fn create<D: KeyDriver>(&self, driver: &mut D) -> Outcome<D> {
         match self.retry(driver, &KeyOperation::Create).await {
             // The statement can fail although the table exists: in a race, or for lack of the privilege.
-            Err(failure) if driver.elapsed() < RETRY_FOR / 2 => {
+            Err(failure) if driver.elapsed() < LOOK_FOR_TABLE_WITHIN => {
                 self.retry(driver, &KeyOperation::Get(vec![String::new()])).await.or(Err(failure))
             }
             outcome => outcome,

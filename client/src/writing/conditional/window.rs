@@ -28,6 +28,8 @@ const SKIP_FOR: Duration = Duration::from_secs(2);
 const WARNING_INTERVAL: Duration = Duration::from_secs(3600);
 /// How long a client looks for a partition's server to ask.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the first attempt waits for an answer.
+const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A partition's holds for request names, as its server lists them.
@@ -87,7 +89,7 @@ impl Client {
             // A dead server never answers, and a busy one needs longer with each attempt.
             let waited = self.clock().now().since(began);
             let asking = Box::pin(self.ask_for_name_holds(partition, read));
-            match within(self, waited.max(Duration::from_secs(1)), asking).await? {
+            match within(self, waited.max(FIRST_ANSWER_TIMEOUT), asking).await? {
                 Some(Ok(Some(holds))) => return Ok(holds),
                 Some(Ok(None) | Err(ClientError::TimedOut(_) | ClientError::UnknownNode(_)))
                 | None => self.pause(PAUSE).await?,

@@ -24,9 +24,14 @@ use crate::read::resolver::Resolver;
 use crate::store::index_files::IndexSource;
 use crate::{Archive, ArchiveStatistics, ArchiverConfig, LogName, PIECE_BYTES};
 
+/// The longest pause between two rounds of the indexer.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// After a failure, or after it has looked for lost tables, the indexer waits so many pauses before it does so again.
 const RETRY_PAUSES: u32 = 15;
+/// How often a node that only reads the archive checks whether a search has missed the index.
+const READER_POLL: Duration = Duration::from_secs(1);
+/// How long such a node waits after it has indexed.
+const READER_REST: Duration = Duration::from_secs(15);
 /// How long a node that only reads the archive waits after a failure. Its credentials may not allow it to write.
 const READER_RETRY: Duration = Duration::from_secs(3600);
 /// A new table ends at the latest after reading so many full objects.
@@ -91,13 +96,13 @@ pub async fn index_on_demand(
     let clock = Clock::of(runtime.clone());
     let mut missed = 0;
     loop {
-        clock.sleep(LONGEST_PAUSE).await;
+        clock.sleep(READER_POLL).await;
         if statistics.unindexed_searches() == missed {
             continue;
         }
         missed = statistics.unindexed_searches();
         match index_trimmed(config, runtime.clone(), client.clone(), archive).await {
-            Ok(()) => clock.sleep(RETRY_PAUSES * LONGEST_PAUSE).await,
+            Ok(()) => clock.sleep(READER_REST).await,
             Err(error) => {
                 tracing::warn!(
                     "the archive's index can't be written, so searches of trimmed transactions may be slow: {}",

@@ -18,6 +18,8 @@ const WITHIN_LAG: u32 = 8;
 const WAITING: usize = 16;
 /// A node that has taken none looks again after this time at the latest.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// Failures that last for less than this are never reported.
+const BRIEF_FAILURE: Duration = Duration::from_secs(1);
 /// Failures are reported this often at most.
 const BETWEEN_REPORTS: Duration = Duration::from_secs(60);
 
@@ -76,7 +78,7 @@ pub(crate) async fn run(
             report_at = None;
         } else if let Err(error) = written.renew(&client, &archive, (node, lag)).await {
             // Brief failures are part of every failover.
-            if clock.now() >= *report_at.get_or_insert(clock.now() + lag.max(LONGEST_PAUSE)) {
+            if clock.now() >= *report_at.get_or_insert(clock.now() + lag.max(BRIEF_FAILURE)) {
                 report_at = Some(clock.now() + BETWEEN_REPORTS);
                 if error.is::<ArchiveError>()
                     || report_stall(&archive, clock.wall_time(), &error).await.is_err()

@@ -27,6 +27,8 @@ const UNDER_WAY: usize = 4;
 const SEARCHES: usize = 8;
 /// A read that takes longer fails; the store's client notices a silent one sooner.
 const TIMEOUT: Duration = Duration::from_secs(600);
+/// Loading ahead is given up after this time. Nobody waits for it.
+const PREFETCH_TIMEOUT: Duration = Duration::from_secs(600);
 
 type Asked = (ArchiveTicket, ArchiveRead);
 type AskedSearch = (ArchiveTicket, CreationId, Search);
@@ -119,7 +121,7 @@ async fn serve(
             let _ = answers.send(ArchiveEvent { ticket, result });
             drop(turn);
             // Each load ahead follows one of those that are kept, so these are bounded, too.
-            let _ = timeout(TIMEOUT, reader.read_ahead(ticket.partition, read)).await;
+            let _ = timeout(PREFETCH_TIMEOUT, reader.read_ahead(ticket.partition, read)).await;
         });
     }
 }
@@ -138,7 +140,8 @@ async fn serve_searches(
             let result = in_time(reader.search(ticket.partition, creation, search)).await;
             // A node that is gone needs no answer.
             let _ = answers.send(ArchiveEvent { ticket, result });
-            let _ = timeout(TIMEOUT, reader.preload_filters(ticket.partition, creation)).await;
+            let _ =
+                timeout(PREFETCH_TIMEOUT, reader.preload_filters(ticket.partition, creation)).await;
             drop(turn);
         });
     }

@@ -20,7 +20,7 @@ use crate::security::Security;
 
 /// How long a call may take. A node prolongs its lease so often that nothing else has to probe the
 /// connection; etcd ends one that is probed more often than it likes.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How soon a write that was refused is asked for again, and for how long.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);

@@ -1,6 +1,7 @@
 //! Opens the gRPC channel to an etcd member, and turns its failures into error messages.
 
 use std::io;
+use std::time::Duration;
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
@@ -9,11 +10,12 @@ use tonic::{Code, Status};
 use tower::service_fn;
 use waltz_runtime_tokio::Tls;
 
-use super::calls::TIMEOUT;
 use crate::dial::{Failure, dial};
 
 /// What etcd speaks over TLS.
 const HTTP_2: &[u8] = b"h2";
+/// How long connecting to a member may take.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Connects to a member, `HOST:PORT`. Over TLS, why the connection fails later is noted.
 pub(super) async fn connect(
@@ -25,7 +27,7 @@ pub(super) async fn connect(
     let scheme = if tls.is_some() { "https" } else { "http" };
     let endpoint = Endpoint::from_shared(format!("{scheme}://{member}"))
         .map_err(unreachable)?
-        .connect_timeout(TIMEOUT)
+        .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true);
     let connected = match tls {
         None => endpoint.connect().await,

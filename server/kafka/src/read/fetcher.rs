@@ -56,8 +56,10 @@ pub(crate) struct Fetcher {
 }
 
 impl Fetcher {
-    /// A cursor is closed when no fetch has named it for this long. No fetch waits longer, either.
+    /// A cursor is closed when no fetch has named it for this long.
     pub(crate) const IDLE: Duration = Duration::from_secs(30);
+    /// The limit for the time that a fetch waits for records, whatever the client asks for.
+    const LONGEST_WAIT: Duration = Duration::from_secs(30);
 
     pub(crate) fn new(shared: &SharedReads) -> Self {
         Self { positions: BTreeMap::new(), gaps: shared.gaps.clone().unwrap_or_default() }
@@ -136,7 +138,7 @@ impl Fetcher {
             }
         }
         let response = Response::new(response, now, max_bytes);
-        let max_wait = fetch.max_wait.min(Self::IDLE);
+        let max_wait = fetch.max_wait.min(Self::LONGEST_WAIT);
         Ok(response.complete(self, &shared.clock, fetch.min_bytes, max_wait).await)
     }
 

@@ -25,7 +25,6 @@ use waltz_client::{AppendRequest, PartitionId, Query as LogQuery};
 use waltz_core::text::duration::parse_duration;
 
 use super::answer::json;
-use super::attempt::TIMEOUT;
 use super::bounds::ADDRESS_BYTES;
 use super::callers::Caller;
 use super::history::PartitionReader;
@@ -47,6 +46,10 @@ const DEFAULT_WAIT: Duration = Duration::from_secs(1);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a response waits for each further job.
 const LINGER: Duration = Duration::from_millis(1);
+/// Even with `wait=0`, the worker gets this long to hand out a job that is ready.
+const SHORTEST_WAIT: Duration = Duration::from_millis(10);
+/// How long the outcome of a job may take to commit. After that, the caller is told that it is in doubt.
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often a waiting request checks that its token has not been revoked.
 const ACCESS_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -85,7 +88,7 @@ impl TakeRequest {
         let attempts = query.one("attempts", str::parse)?;
         let backoff = query.one("backoff", parse_duration)?;
         let timeout = query.one("timeout", parse_duration)?.unwrap_or(DEFAULT_TIMEOUT);
-        let wait = query.one("wait", read_wait)?.unwrap_or(DEFAULT_WAIT).max(10 * LINGER);
+        let wait = query.one("wait", read_wait)?.unwrap_or(DEFAULT_WAIT).max(SHORTEST_WAIT);
         let limit = read_limit(&mut query, JOBS)?.unwrap_or(1);
         query.end()?;
         let worker = events.into_iter().fold(WorkerOptions::new(name), WorkerOptions::event);
@@ -324,7 +327,9 @@ async fn read_receipt(caller: &Caller, mut query: Query<'_>) -> Result<String, R
 }
 
 async fn outcome(completion: Completion) -> Answer {
-    let Err(error) = timeout(TIMEOUT, completion).await.unwrap_or(Err(JobError::InDoubt)) else {
+    let Err(error) =
+        timeout(COMPLETION_TIMEOUT, completion).await.unwrap_or(Err(JobError::InDoubt))
+    else {
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
     let status = match error {

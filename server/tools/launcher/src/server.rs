@@ -80,10 +80,11 @@ impl Server {
     /// # Errors
     /// When it has to be started and can't be.
     pub fn shared(kind: Kind) -> Result<Arc<Self>, ServerError> {
-        static SHARED: [Mutex<Weak<Server>>; 2] = [const { Mutex::new(Weak::new()) }; 2];
+        static POSTGRES: Mutex<Weak<Server>> = Mutex::new(Weak::new());
+        static MARIADB: Mutex<Weak<Server>> = Mutex::new(Weak::new());
         let shared = match kind {
-            Kind::Postgres => &SHARED[0],
-            Kind::MariaDb => &SHARED[1],
+            Kind::Postgres => &POSTGRES,
+            Kind::MariaDb => &MARIADB,
         };
         let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(server) = shared.upgrade() {

@@ -57,13 +57,18 @@ pub(super) fn of_partitions(survey: &Survey) -> Vec<Problem> {
     let mut stranded = BTreeMap::<_, Vec<_>>::new();
     let mut closed = Vec::new();
     for view in &survey.view.partitions {
-        let [survivors, missing] = [true, false].map(|wanted| {
-            let replicas =
-                view.replicas.0.iter().filter(|replica| is_there(survey, **replica) == wanted);
-            Vec::from_iter(replicas.map(|replica| replica.node).collect::<BTreeSet<_>>())
-        });
+        let mut survivors = BTreeSet::new();
+        let mut missing = BTreeSet::new();
+        for replica in &view.replicas.0 {
+            if is_there(survey, *replica) {
+                survivors.insert(replica.node);
+            } else {
+                missing.insert(replica.node);
+            }
+        }
         if survivors.len() <= missing.len() {
-            stranded.entry((missing, survivors)).or_default().push(view.partition);
+            let nodes = (Vec::from_iter(missing), Vec::from_iter(survivors));
+            stranded.entry(nodes).or_default().push(view.partition);
         } else if served.get(&view.partition).is_none_or(|status| !status.open) {
             closed.push(view.partition);
         }

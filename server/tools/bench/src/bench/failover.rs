@@ -28,7 +28,11 @@ use crate::measure::latency::{Latencies, Percentiles};
 use crate::working_directory;
 
 /// How long the cluster may take to be whole again after a loss.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often the cluster is asked whether it is whole again.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a node may take to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a cluster has to stay as it is to be at rest: partitions come back to a node that is back.
 const AT_REST: Duration = Duration::from_millis(1500);
 /// How long the client appends before and after a loss.
@@ -149,7 +153,7 @@ pub(super) async fn run(args: FailoverBench) -> anyhow::Result<Exit> {
             let victim = (round % args.nodes) as usize;
             if loss == Loss::Hang && round > 0 {
                 // Nodes wait longer for a node that has hung before, until they are restarted.
-                cluster.stop(TIMEOUT).await?;
+                cluster.stop(STOP_TIMEOUT).await?;
                 for node in 0..cluster.len() {
                     cluster.restart(node).await?;
                 }
@@ -172,9 +176,9 @@ async fn lose(
     let lost_at = Instant::now();
     match loss {
         Loss::Kill => cluster.kill(victim).await?,
-        Loss::Stop => cluster.stop_one(victim, TIMEOUT).await?,
+        Loss::Stop => cluster.stop_one(victim, STOP_TIMEOUT).await?,
         Loss::Restart => {
-            cluster.stop_one(victim, TIMEOUT).await?;
+            cluster.stop_one(victim, STOP_TIMEOUT).await?;
             cluster.restart(victim).await?;
             wait_until_at_rest(cluster, victim).await?;
         }
@@ -213,8 +217,8 @@ async fn start_appender(
 async fn client(cluster: &LocalCluster, partitions: Partitions) -> anyhow::Result<Client> {
     let config = ClientConfig::new(cluster.addresses())
         .partitions(partitions)
-        .connect_timeout(TIMEOUT)
-        .mount_timeout(TIMEOUT);
+        .connect_timeout(RECOVERY_TIMEOUT)
+        .mount_timeout(RECOVERY_TIMEOUT);
     connect(config, NoDatabase::newest()).await
 }
 
@@ -222,7 +226,7 @@ async fn client(cluster: &LocalCluster, partitions: Partitions) -> anyhow::Resul
 /// that this node serves.
 async fn wait_until_at_rest(cluster: &LocalCluster, node: usize) -> anyhow::Result<PartitionId> {
     let client = client(cluster, Partitions::none()).await?;
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + RECOVERY_TIMEOUT;
     let mut seen = None;
     let mut since = Instant::now();
     loop {
@@ -240,9 +244,9 @@ async fn wait_until_at_rest(cluster: &LocalCluster, node: usize) -> anyhow::Resu
         anyhow::ensure!(
             Instant::now() < deadline,
             "the cluster had not recovered {} s after a node was lost",
-            TIMEOUT.as_secs()
+            RECOVERY_TIMEOUT.as_secs()
         );
-        sleep(Duration::from_millis(50)).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

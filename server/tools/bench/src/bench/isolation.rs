@@ -36,6 +36,8 @@ const THINK_TIME: Duration = Duration::from_millis(1);
 const COOL_DOWN: Duration = Duration::from_millis(1100);
 /// How long the cluster may take to create a log or to move a partition.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often the cluster is asked whether a new log has its server.
+const SETUP_POLL: Duration = Duration::from_millis(20);
 /// How many events a small history has.
 const SMALL_HISTORY: usize = 20;
 /// How many events are stored together.
@@ -167,7 +169,10 @@ pub(super) async fn run(args: IsolationBench) -> anyhow::Result<Exit> {
     let durable = target.durability().await?;
     let config = target.config().log(ALL_LOGS).partitions(Partitions::none());
     let operator = connect(config, NoDatabase::newest()).await?;
-    let names = ["measured", "searched"].map(|role| format!("bench-{role}-{}", operator.id()));
+    let names = LogNames {
+        measured: format!("bench-measured-{}", operator.id()),
+        searched: format!("bench-searched-{}", operator.id()),
+    };
     let results = async {
         create_logs(&operator, &names, bench.partitions, durable.replicas as u32).await?;
         measure(&target, &bench, &names, events).await
@@ -193,14 +198,23 @@ pub(super) async fn run(args: IsolationBench) -> anyhow::Result<Exit> {
         false => print(&mut output, &report)?,
     }
     output.flush()?;
-    deleted.with_context(|| format!("could not delete the logs {}", names.join(" and ")))?;
+    deleted.with_context(|| {
+        format!("could not delete the logs {} and {}", names.measured, names.searched)
+    })?;
     Ok(Exit::Success)
+}
+
+struct LogNames {
+    /// The log whose latencies are measured.
+    measured: String,
+    /// The log that the competing searches read.
+    searched: String,
 }
 
 /// Creates the measured log and the searched log, and has one node serve the first partition of both.
 async fn create_logs(
     operator: &Client,
-    [measured, searched]: &[String; 2],
+    LogNames { measured, searched }: &LogNames,
     partitions: u32,
     replicas: u32,
 ) -> anyhow::Result<()> {
@@ -235,7 +249,7 @@ async fn wait_for_server(
             });
             match served.filter(|(_, node)| wanted.is_none_or(|wanted| wanted == *node)) {
                 Some(served) => return Ok(served),
-                None => sleep(Duration::from_millis(20)).await,
+                None => sleep(SETUP_POLL).await,
             }
         }
     };
@@ -243,9 +257,9 @@ async fn wait_for_server(
     served.with_context(|| format!("the log {name} did not get its server; see `waltz status`"))?
 }
 
-async fn delete_logs(operator: &Client, names: &[String; 2]) -> anyhow::Result<()> {
+async fn delete_logs(operator: &Client, names: &LogNames) -> anyhow::Result<()> {
     for (id, log) in operator.logs().await? {
-        if names.contains(&log.name) {
+        if log.name == names.measured || log.name == names.searched {
             operator.operate(OperatorRequest::DeleteLog { name: log.name, id }).await?;
         }
     }
@@ -255,7 +269,7 @@ async fn delete_logs(operator: &Client, names: &[String; 2]) -> anyhow::Result<(
 async fn measure(
     target: &Target,
     bench: &BenchArgs,
-    [measured, searched]: &[String; 2],
+    LogNames { measured, searched }: &LogNames,
     events: u64,
 ) -> anyhow::Result<Results> {
     let payload = load::Payloads::same(bench.payload).of(0);

@@ -18,7 +18,12 @@ use crate::cluster::{ClusterPlan, LocalCluster};
 use crate::measure::disk::{SyncSpeed, measure_sync};
 use crate::working_directory;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a client waits for a connection, a mount or an answer.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a measurement waits for the nodes to finish their background work.
+const QUIET_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a node may take to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const QUIET_FOR: Duration = Duration::from_millis(400);
 
 /// Where appended records are durable when they are acknowledged.
@@ -101,9 +106,9 @@ impl Target {
     /// How to connect to it.
     pub(super) fn config(&self) -> ClientConfig {
         let config = ClientConfig::new(self.addresses.iter().cloned())
-            .connect_timeout(TIMEOUT)
-            .mount_timeout(TIMEOUT)
-            .request_timeout(TIMEOUT);
+            .connect_timeout(CLIENT_TIMEOUT)
+            .mount_timeout(CLIENT_TIMEOUT)
+            .request_timeout(CLIENT_TIMEOUT);
         let config = match &self.log {
             Some(log) => config.log(log),
             None => config,
@@ -135,7 +140,7 @@ impl Target {
                 before = now;
             }
         };
-        if tokio::time::timeout(TIMEOUT, waiting).await.is_err() {
+        if tokio::time::timeout(QUIET_TIMEOUT, waiting).await.is_err() {
             tracing::warn!("the nodes are busy without load; the results include that work");
         }
     }
@@ -193,7 +198,7 @@ impl Target {
     /// Stops what was started here.
     pub(super) async fn stop(mut self) -> anyhow::Result<()> {
         if let Some((cluster, _)) = &mut self.own {
-            cluster.stop(TIMEOUT).await?;
+            cluster.stop(STOP_TIMEOUT).await?;
         }
         Ok(())
     }

@@ -139,16 +139,14 @@ pub(super) async fn run(
     let settings = store.as_ref().map(|store| archive::settings(store.path(), KEEP));
     let first = Target::start_of(args, against, |_| Vec::new()).await?;
     let second = Target::start_with(args, |_| settings.unwrap_or_default()).await?;
-    let mut both = [
-        Contender::warm_up(first, load, bystanders).await?,
-        Contender::warm_up(second, load, bystanders).await?,
-    ];
+    let mut first = Contender::warm_up(first, load, bystanders).await?;
+    let mut second = Contender::warm_up(second, load, bystanders).await?;
 
     let turns = (args.duration.div_duration_f64(TURN).ceil() as usize).max(2);
-    for index in [0, 1].repeat(turns) {
-        both[index].take_turn(load).await?;
+    for _ in 0..turns {
+        first.take_turn(load).await?;
+        second.take_turn(load).await?;
     }
-    let [first, second] = both;
     let (ratio, ratio_margin) = ratio(&second.committed, &first.committed);
     let (baseline, measured) = tokio::try_join!(first.end(), second.end())?;
     let bench = "append by turns";
@@ -156,7 +154,11 @@ pub(super) async fn run(
     let in_flight = args.in_flight;
     let report =
         Report { bench, payload_bytes, in_flight, turns, baseline, measured, ratio, ratio_margin };
-    print(args.json, if archive { ["without", "archive"] } else { ["other", "this"] }, &report)
+    if archive {
+        print(args.json, "without", "archive", &report)
+    } else {
+        print(args.json, "other", "this", &report)
+    }
 }
 
 /// The ratio of two sums, and twice its standard error by the pairs that they are made of.
@@ -168,7 +170,12 @@ fn ratio(measured: &[f64], baseline: &[f64]) -> (f64, f64) {
     (ratio, 2.0 * (errors.sum::<f64>() * pairs / (pairs - 1.0)).sqrt() / whole)
 }
 
-fn print(json: bool, names: [&str; 2], report: &Report) -> anyhow::Result<Exit> {
+fn print(
+    json: bool,
+    baseline_name: &str,
+    measured_name: &str,
+    report: &Report,
+) -> anyhow::Result<Exit> {
     let Report { payload_bytes, in_flight, turns, baseline, measured, ratio, ratio_margin, .. } =
         report;
     let mut output = Output::new();
@@ -178,7 +185,7 @@ fn print(json: bool, names: [&str; 2], report: &Report) -> anyhow::Result<Exit> 
         output.line(format_args!(
             "append   {payload_bytes} B, in flight: {in_flight}, {turns} turns of {TURN:?} each"
         ))?;
-        for (name, figures) in names.into_iter().zip([baseline, measured]) {
+        for (name, figures) in [(baseline_name, baseline), (measured_name, measured)] {
             let Figures { committed_per_second, failed, archived, latency, cpu_us_per_record } =
                 figures;
             let cpu = cpu_us_per_record.map(|cpu| format!(", {cpu:.2} µs of CPU a record"));

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use waltz_admin::command::exit::Multiline;
 
 use crate::checked::Progress;
-use crate::trial::PATIENCE;
+use crate::trial::{CLIENT_TIMEOUT, STOP_TIMEOUT};
 
 /// What clients run: a program that does what [`crate::checked::client`] says.
 #[derive(Debug, Clone)]
@@ -73,7 +73,7 @@ impl ClientProcess {
         let mut child = Command::new(&self.program.file)
             .args(&self.program.arguments)
             .args(["--server", &self.servers])
-            .arg(format!("--timeout={}s", PATIENCE.as_secs()))
+            .arg(format!("--timeout={}s", CLIENT_TIMEOUT.as_secs()))
             .arg(format!("--directory={}", self.directory.display()))
             .arg(format!("--client={}", self.number))
             .arg(format!("--life={}", self.life))
@@ -147,7 +147,7 @@ impl ClientProcess {
 
     pub(super) async fn ended(&mut self) -> anyhow::Result<()> {
         let Some((mut child, hearing)) = self.running.take() else { return Ok(()) };
-        let ended = timeout(PATIENCE, child.wait()).await;
+        let ended = timeout(STOP_TIMEOUT, child.wait()).await;
         let status = ended
             .with_context(|| self.failure(format_args!("did not stop, at {:?}", self.total())))??;
         if !status.success() {

@@ -18,7 +18,7 @@ use waltz_launcher::{CoordinatorServer, Server, ServerError};
 
 use crate::checked::Progress;
 use crate::cluster::{ClusterPlan, LocalCluster};
-use crate::trial::PATIENCE;
+use crate::trial::STOP_TIMEOUT;
 
 const CLIENTS: u32 = 2;
 /// How often it is looked whether all clients have stopped.
@@ -138,7 +138,7 @@ impl Parts {
             }
             anyhow::Ok(())
         };
-        timeout(PATIENCE, stopping).await.context("a client did not stop submitting")??;
+        timeout(STOP_TIMEOUT, stopping).await.context("a client did not stop submitting")??;
         for client in &mut self.clients {
             client.ask_to_end();
         }
@@ -155,7 +155,7 @@ impl Parts {
         let nodes = self.cluster.len();
         let others = usize::from(self.outside.is_some());
         match (part.checked_sub(nodes), &self.outside) {
-            (None, _) if kindly => self.cluster.stop_one(part, PATIENCE).await?,
+            (None, _) if kindly => self.cluster.stop_one(part, STOP_TIMEOUT).await?,
             (None, _) => self.cluster.kill(part).await?,
             (Some(0), Some(outside)) => block_in_place(|| outside.kill())?,
             (Some(index), _) => {

@@ -6,7 +6,7 @@ use waltz_admin::command::output::Check;
 use waltz_bank::{Audit, Replay, Totals, Violation};
 use waltz_client::PartitionId;
 
-use super::PATIENCE;
+use super::STOP_TIMEOUT;
 use super::logs::Digest;
 use super::replicas::{compare_logs, wait_until_whole};
 use super::work::{Bank, Plan};
@@ -42,7 +42,7 @@ impl Evidence {
             Err(error) => (Replay::new(plan.opening_cents), vec![error.to_string()]),
         };
         bank.close().await;
-        cluster.stop(PATIENCE).await?;
+        cluster.stop(STOP_TIMEOUT).await?;
         let (partitions, unlike) = compare_logs(&cluster, &sets, replay.marks());
         let shared = bank.shared.balances()?;
         let derived = bank.derived.balances()?;

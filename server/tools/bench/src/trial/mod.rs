@@ -26,5 +26,11 @@ pub use replicas::{Sets, compare_logs, wait_until_whole};
 pub use report::{Kill, Report};
 pub use work::{Bank, Crew, Plan};
 
-/// How long anything may take that should take seconds.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+/// How long a client waits for a connection, a mount or an answer. It is long enough to outlast a failover.
+pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a node or a client may take to stop.
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+
+// The released name.
+#[doc(hidden)]
+pub use CLIENT_TIMEOUT as PATIENCE;

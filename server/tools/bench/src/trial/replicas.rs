@@ -8,9 +8,11 @@ use waltz_admin::command::connect::connect;
 use waltz_admin::status::{ClusterStatus, PartitionLine, gather};
 use waltz_client::{ClientConfig, Mark, NoDatabase, PartitionId, Partitions};
 
-use super::PATIENCE;
 use super::logs::{Digest, digests};
 use crate::cluster::LocalCluster;
+
+/// How long the replicas may take to catch up after the last fault.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 
 const POLL: Duration = Duration::from_millis(100);
 
@@ -38,9 +40,9 @@ pub async fn wait_until_whole(config: &ClientConfig) -> anyhow::Result<Sets> {
             tokio::time::sleep(POLL).await;
         }
     };
-    let sets = match tokio::time::timeout(PATIENCE, waiting).await {
+    let sets = match tokio::time::timeout(CATCH_UP_TIMEOUT, waiting).await {
         Ok(sets) => sets?,
-        Err(_) => bail!("a replica did not catch up within {} s", PATIENCE.as_secs()),
+        Err(_) => bail!("a replica did not catch up within {} s", CATCH_UP_TIMEOUT.as_secs()),
     };
     client.close().await;
     Ok(sets)

@@ -14,8 +14,11 @@ use waltz_bank::{
 use waltz_client::{Client, ClientConfig, NoDatabase, PartitionId, Partitions};
 use waltz_runtime_tokio::TokioRuntime;
 
-use super::{PATIENCE, Pauses};
+use super::{CLIENT_TIMEOUT, Pauses};
 use crate::measure::latency::Latencies;
+
+/// The trial fails if no operation completes for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What every account opens with, for transfers.
 const OPENING_CENTS: i64 = 100_000;
@@ -105,9 +108,9 @@ impl Bank {
         tally: Tally,
     ) -> anyhow::Result<Self> {
         let config = ClientConfig::new(addresses.iter().cloned())
-            .connect_timeout(PATIENCE)
-            .mount_timeout(PATIENCE)
-            .request_timeout(PATIENCE);
+            .connect_timeout(CLIENT_TIMEOUT)
+            .mount_timeout(CLIENT_TIMEOUT)
+            .request_timeout(CLIENT_TIMEOUT);
         let open = |name: &str, projection| {
             let path = directory.join(name);
             Database::open(&path, projection, plan.opening_cents)
@@ -196,7 +199,7 @@ async fn listen(
     let mut latencies = Latencies::new();
     let progress = progress_bar(operations);
     loop {
-        match tokio::time::timeout(PATIENCE, ended.recv()).await {
+        match tokio::time::timeout(STALL_TIMEOUT, ended.recv()).await {
             Ok(None) => break,
             Ok(Some(end)) => {
                 progress.inc(1);
@@ -206,7 +209,10 @@ async fn listen(
                 }
             }
             Err(_) => {
-                bail!("no operation completed for {} s; the cluster stalled", PATIENCE.as_secs());
+                bail!(
+                    "no operation completed for {} s; the cluster stalled",
+                    STALL_TIMEOUT.as_secs()
+                );
             }
         }
     }

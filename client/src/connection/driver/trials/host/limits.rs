@@ -14,9 +14,13 @@ use crate::values::trial::TrialError;
 /// How often the limits are checked.
 pub(super) const TICK: Duration = Duration::from_millis(25);
 /// The limit of a decision, and of its `apply`. The database ends a transaction that is idle for 5 s.
-pub(super) const LONGEST_DECISION: Duration = Duration::from_secs(4);
+const LONGEST_DECISION: Duration = Duration::from_secs(4);
 /// A decision may take this long, whatever the timeouts of other calls are.
 const SHORT_DECISION: Duration = Duration::from_millis(250);
+/// The limit of a decision whose caller no longer waits for it.
+const ABANDONED_DECISION: Duration = Duration::from_millis(25);
+/// A trial that has waited for less than this is not published as delayed.
+const NOTABLE_DELAY: Duration = Duration::from_millis(250);
 /// While the log does not answer, the database's side hears of that at this interval. A failover is usually quicker.
 const SLOW_APPEND: Duration = Duration::from_millis(500);
 const LONGEST_APPEND: Duration = Duration::from_secs(2);
@@ -94,7 +98,7 @@ impl TrialHost {
         let queue = &*self.queue;
         let call = running.map(|ticket| ticket.call);
         let limit = if call.is_some_and(|call| !queue.is_wanted(call)) {
-            TICK
+            ABANDONED_DECISION
         } else {
             let members = state.batch.tickets().filter(|other| Some(other.call) != call);
             let timeouts = members
@@ -107,7 +111,7 @@ impl TrialHost {
     }
 
     fn publish_delay(&self, state: &State, took: Duration) {
-        if took < SHORT_DECISION {
+        if took < NOTABLE_DELAY {
             return;
         }
         let queue = &*self.queue;

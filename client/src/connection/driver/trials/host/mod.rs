@@ -19,7 +19,7 @@ use waltz_protocol::time::Time;
 use waltz_runtime::Timer;
 
 use self::decision::Decided;
-use self::limits::{Appending, LONGEST_DECISION, TICK};
+use self::limits::{Appending, TICK};
 use super::batch::Batch;
 use super::queue::{Queue, Ticket};
 use crate::connection::driver::Event;
@@ -33,9 +33,11 @@ use crate::values::transaction::{Guess, Transaction};
 use crate::values::trial::{Host, OnInterrupt, Resource, Trial};
 
 /// After this many restarts a decision is tried alone. It fails at the next one once it is as old as
-/// [`LONGEST_DECISION`], and at the latest after [`MOST_SETBACKS`].
+/// [`OLD_DECISION`], and at the latest after [`MOST_SETBACKS`].
 const FEW_SETBACKS: u32 = 3;
 const MOST_SETBACKS: u32 = 20;
+/// The age, counted from its submission, at which a decision gets no more than [`FEW_SETBACKS`].
+const OLD_DECISION: Duration = Duration::from_secs(4);
 /// A trial that begins this soon after a failed one continues its delay.
 const SAME_OUTAGE: Duration = Duration::from_secs(1);
 
@@ -168,7 +170,7 @@ impl TrialHost {
         let Some(ticket) = batch.latest_mut() else { return false };
         ticket.setbacks += 1;
         ticket.is_alone |= ticket.setbacks >= FEW_SETBACKS;
-        let is_old = now.since(ticket.submitted) > LONGEST_DECISION;
+        let is_old = now.since(ticket.submitted) > OLD_DECISION;
         is_only && ticket.setbacks > if is_old { FEW_SETBACKS } else { MOST_SETBACKS }
     }
 

@@ -18,9 +18,12 @@ use waltz_client::{AppendRequest, Client, ClientConfig, NoDatabase, PartitionId}
 use waltz_core::text::duration::parse_duration;
 use waltz_launcher::Held;
 
-use super::{TIMEOUT, settings};
+use super::{STOP_TIMEOUT, settings};
 use crate::cluster::{ClusterPlan, NodeProcess};
 use crate::working_directory;
+
+/// How long a new node may take to serve its partitions.
+const MOUNT_TIMEOUT: Duration = Duration::from_secs(120);
 
 const NODES: u32 = 3;
 /// A new server lists each partition for four times the lag. The count begins after that.
@@ -93,7 +96,7 @@ pub(super) async fn measure(args: &CostArgs, base: &ClusterPlan) -> anyhow::Resu
         nodes.push((node, health));
     }
     let client = connect(
-        ClientConfig::new([nodes[0].0.address()]).mount_timeout(TIMEOUT),
+        ClientConfig::new([nodes[0].0.address()]).mount_timeout(MOUNT_TIMEOUT),
         NoDatabase::newest(),
     )
     .await?;
@@ -106,7 +109,7 @@ pub(super) async fn measure(args: &CostArgs, base: &ClusterPlan) -> anyhow::Resu
     let hours = began.elapsed().div_duration_f64(lag) / 60.0;
     client.close().await;
     for (node, _) in &mut nodes {
-        node.stop(TIMEOUT).await?;
+        node.stop(STOP_TIMEOUT).await?;
     }
     let hourly = |of: fn(Requests) -> f64| {
         (of(after) - of(before)) / hours + of(DAILY_PER_PARTITION) * f64::from(partitions) / 24.0

@@ -31,7 +31,12 @@ use crate::measure::latency::{Latencies, Percentiles};
 use crate::working_directory;
 
 const PARTITION: PartitionId = PartitionId(0);
-const TIMEOUT: Duration = Duration::from_secs(120);
+/// How long the archive may take to receive all records.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(120);
+/// How often the archive's progress is read.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a node may take to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 /// The number of bytes in flight.
 const IN_FLIGHT_BYTES: usize = 2 << 20;
 /// Appends wait for the archive after each such part of what the node keeps.
@@ -124,7 +129,7 @@ pub(super) async fn run(args: ArchiveBench) -> anyhow::Result<Exit> {
     let read_bytes_per_second = bytes / began.elapsed().as_secs_f64();
     let single_record = history.read_singles(&reader).await?;
     reader.close().await;
-    cluster.stop(TIMEOUT).await?;
+    cluster.stop(STOP_TIMEOUT).await?;
     let restored = match args.restore {
         true => Some(restore(&plan, store.path(), &history).await?),
         false => None,
@@ -172,7 +177,7 @@ async fn restore(
     let reader = connect(config.partitions(Partitions::none()), NoDatabase::newest()).await?;
     history.read(&reader).await?;
     reader.close().await;
-    cluster.stop(TIMEOUT).await?;
+    cluster.stop(STOP_TIMEOUT).await?;
     Ok(took)
 }
 
@@ -257,10 +262,10 @@ pub(super) async fn archived(client: &Client) -> anyhow::Result<u64> {
 }
 
 pub(super) async fn until_archived(client: &Client, records: u64) -> anyhow::Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + ARCHIVE_TIMEOUT;
     while archived(client).await? < records {
         ensure!(Instant::now() < deadline, "the archive did not receive {records} records in time");
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

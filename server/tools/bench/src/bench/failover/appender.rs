@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 use waltz_client::{AppendRequest, Client, Mark, PartitionId, TransactionId};
 use waltz_core::locks::LockId;
 
-use super::{ASIDE, TIMEOUT};
+use super::{ASIDE, RECOVERY_TIMEOUT};
 
 /// A client that appends in the background.
 #[derive(Debug)]
@@ -45,11 +45,11 @@ impl Appender {
     /// When there is no such answer in time.
     pub async fn end_after(mut self, lost_at: Instant) -> anyhow::Result<Outcome> {
         let answered = self.answered.wait_for(|sent| *sent > lost_at);
-        let answered = timeout(TIMEOUT, answered).await.is_ok();
+        let answered = timeout(RECOVERY_TIMEOUT, answered).await.is_ok();
         anyhow::ensure!(
             answered,
             "nothing was appended in the {} s after a server was lost",
-            TIMEOUT.as_secs()
+            RECOVERY_TIMEOUT.as_secs()
         );
         sleep(ASIDE).await;
         self.ends.send_replace(true);

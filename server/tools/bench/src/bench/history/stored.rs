@@ -27,7 +27,10 @@ use crate::measure::latency::{Latencies, Percentiles};
 use crate::working_directory;
 
 const PARTITION: PartitionId = PartitionId(0);
-const TIMEOUT: Duration = Duration::from_secs(600);
+/// How long a node may take to read its journal and serve the partition.
+const MOUNT_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long a node may take to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 /// The index counts as complete once its files have not changed for this long.
 const SETTLED: Duration = Duration::from_secs(3);
 const SAMPLES: u64 = 200;
@@ -78,7 +81,7 @@ impl Site<'_> {
         fs::write(&self.config, config)?;
         node.restart().await?;
         let client = connect(
-            ClientConfig::new([node.address()]).mount_timeout(TIMEOUT),
+            ClientConfig::new([node.address()]).mount_timeout(MOUNT_TIMEOUT),
             NoDatabase::newest(),
         )
         .await?;
@@ -162,22 +165,24 @@ pub(super) async fn run(bench: &BenchArgs, events: u64) -> anyhow::Result<Exit> 
     store.client.close().await;
 
     let mut restart = Latencies::new();
-    let mut rates = [0.0; 2];
-    let configs = [
-        String::new(),
-        format!(
-            "[storage]\nindex_memory = \"{}K\"",
-            (journal_index_bytes / 10).div_ceil(1024).max(1)
-        ),
-    ];
-    for turn in 0..2 * TURNS as usize {
-        let store = Store { after, ..site.restart(&configs[turn % 2], recent).await? };
+    let mut first_reads_per_second = 0.0;
+    let mut first_reads_per_second_in_little_memory = 0.0;
+    let little_memory = format!(
+        "[storage]\nindex_memory = \"{}K\"",
+        (journal_index_bytes / 10).div_ceil(1024).max(1)
+    );
+    // The two configurations take turns, so that a drift of the machine's speed affects both alike.
+    for turn in 0..2 * u64::from(TURNS) {
+        let (config, rate) = match turn % 2 {
+            0 => ("", &mut first_reads_per_second),
+            _ => (little_memory.as_str(), &mut first_reads_per_second_in_little_memory),
+        };
+        let store = Store { after, ..site.restart(config, recent).await? };
         let began = Instant::now();
-        store.work(Work::Read, turn as u64).await?;
+        store.work(Work::Read, turn).await?;
         restart.record(began.elapsed());
-        rates[turn % 2] +=
-            store.measure(Work::First, bench.in_flight, bench.duration).await?.per_second
-                / f64::from(TURNS);
+        let measured = store.measure(Work::First, bench.in_flight, bench.duration).await?;
+        *rate += measured.per_second / f64::from(TURNS);
         store.client.close().await;
     }
 
@@ -193,15 +198,15 @@ pub(super) async fn run(bench: &BenchArgs, events: u64) -> anyhow::Result<Exit> 
         archive_index_bytes,
         journal_index_bytes,
         restart: restart.percentiles(),
-        first_reads_per_second: rates[0],
-        first_reads_per_second_in_little_memory: rates[1],
+        first_reads_per_second,
+        first_reads_per_second_in_little_memory,
         cold_archive: site.read(&store, unused(1), 0, SETTLED).await?,
         unused_key: site.read(&store, unused(SAMPLES), 0, Duration::ZERO).await?,
         archived_entity: site.read(&store, used, EVENTS_EACH, Duration::ZERO).await?,
     };
     check_uniqueness(&store).await?;
     store.client.close().await;
-    site.node[0].0.stop(TIMEOUT).await?;
+    site.node[0].0.stop(STOP_TIMEOUT).await?;
     let mut output = Output::new();
     match bench.json {
         true => output.json(&report)?,

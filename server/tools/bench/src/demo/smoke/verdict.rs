@@ -12,7 +12,7 @@ use waltz_client::{
 
 use crate::checked::{Findings, Ledger, Prefix, Progress, Told, read_all};
 use crate::parts::{Bounces, Parts};
-use crate::trial::{Digest, PATIENCE, compare_logs, wait_until_whole};
+use crate::trial::{CLIENT_TIMEOUT, Digest, STOP_TIMEOUT, compare_logs, wait_until_whole};
 
 /// The report.
 #[derive(Debug, Serialize)]
@@ -56,14 +56,14 @@ impl Verdict {
         parts.finish().await?;
         let clients = parts.progress();
         let config = ClientConfig::new(parts.cluster.addresses())
-            .connect_timeout(PATIENCE)
-            .mount_timeout(PATIENCE)
-            .request_timeout(PATIENCE)
+            .connect_timeout(CLIENT_TIMEOUT)
+            .mount_timeout(CLIENT_TIMEOUT)
+            .request_timeout(CLIENT_TIMEOUT)
             .partitions(Partitions::none());
         let sets = wait_until_whole(&config).await?;
         let ledger = Ledger::new(0);
         let logs = read_logs(&config, sets.keys().copied(), &ledger).await?;
-        parts.cluster.stop(PATIENCE).await?;
+        parts.cluster.stop(STOP_TIMEOUT).await?;
         let marks = logs.iter().map(|(partition, log)| (*partition, mark(log))).collect();
         let (digests, unlike) = compare_logs(&parts.cluster, &sets, &marks);
         let mut told = 0;
