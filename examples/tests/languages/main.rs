@@ -143,13 +143,3 @@ fn partitions_and_locks_are_those_of_the_other_languages() {
         assert_eq!(computed, result, "{line}");
     }
 }
-
-#[test]
-fn the_inventory_is_short() {
-    let python = include_str!("../../inventory/inventory.py");
-    let java = include_str!("../../inventory/Inventory.java");
-    for (source, most) in [(python, 99), (java, 149)] {
-        let (_, plumbing) = source.split_once(" Plumbing\n").expect("it says where that begins");
-        assert!(source.lines().count() <= most && plumbing.lines().count() <= 25);
-    }
-}

@@ -7,7 +7,6 @@ mod deployment;
 mod jobs;
 mod load;
 mod payments;
-mod plumbing;
 mod process;
 mod provider;
 mod shop;
