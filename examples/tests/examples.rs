@@ -1,15 +1,12 @@
 //! Runs each example to completion against a real node and real databases.
 
-#[path = "../../client/sql/tests/databases/node.rs"]
-mod node;
-
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use node::TestNode;
 use tempfile::TempDir;
 use waltz_databases::{Kind, Server};
+use waltz_test_node::TestNode;
 
 const BANK: &str = env!("CARGO_BIN_EXE_bank");
 const BRANCHES: &str = env!("CARGO_BIN_EXE_branches");

@@ -3,7 +3,6 @@
 //! Those that are ignored need a wheel and a jar: `bindings/test` builds them, and runs these.
 
 mod instance;
-mod proxy;
 mod services;
 mod storm;
 mod tickets;
@@ -14,6 +13,7 @@ use anyhow::Context;
 use tokio::process::Command;
 use waltz_client::{PartitionLocalLock, partition_of};
 use waltz_databases::{Kind, Server};
+use waltz_test_proxy::Proxy;
 
 /// The repository, or the earlier release whose tests `.ci/release released` runs.
 fn root() -> PathBuf {
@@ -39,19 +39,28 @@ fn kills(short: usize, long: usize) -> anyhow::Result<usize> {
     }
 }
 
-/// A server with an empty database, and its URL on a port: not every driver takes a socket.
-async fn database(kind: Kind) -> anyhow::Result<(Server, String)> {
-    waltz_databases::install(kind.programs())?;
-    let server = Server::start(kind)?;
-    server.create_database("test")?;
-    let url = server.url_at(proxy::start(server.socket()).await?, "test");
-    Ok((server, url))
+/// An empty database on a server of its own, which runs until this is dropped.
+struct Database {
+    /// The URL names the proxy's TCP port, because not every driver can use the server's Unix socket.
+    url: String,
+    _proxy: Proxy,
+    _server: Server,
+}
+
+impl Database {
+    fn start(kind: Kind) -> anyhow::Result<Self> {
+        waltz_databases::install(kind.programs())?;
+        let server = Server::start(kind)?;
+        server.create_database("test")?;
+        let proxy = Proxy::start(server.socket());
+        Ok(Self { url: server.url_at(proxy.port(), "test"), _proxy: proxy, _server: server })
+    }
 }
 
 async fn run_suite(mut command: Command) -> anyhow::Result<()> {
-    let postgres = database(Kind::Postgres).await?;
-    let mariadb = database(Kind::MariaDb).await?;
-    command.env("WALTZ_TEST_POSTGRES", &postgres.1).env("WALTZ_TEST_MARIADB", &mariadb.1);
+    let postgres = Database::start(Kind::Postgres)?;
+    let mariadb = Database::start(Kind::MariaDb)?;
+    command.env("WALTZ_TEST_POSTGRES", &postgres.url).env("WALTZ_TEST_MARIADB", &mariadb.url);
     run(command).await
 }
 

@@ -15,7 +15,7 @@ use waltz_databases::Kind;
 use waltz_sql::sqlx::{self, PgPool};
 
 use crate::instance::{Example, LANGUAGES, Site};
-use crate::{database, program};
+use crate::{Database, program};
 
 const WAREHOUSES: [&str; 3] = ["north", "south", "west"];
 const PRODUCTS: [&str; 3] = ["apples", "pears", "plums"];
@@ -32,7 +32,8 @@ async fn three_languages_share_an_inventory_through_kills() -> anyhow::Result<()
     let kills = crate::kills(8, 24)?;
     let nodes = tempfile::tempdir()?;
     let folder = tempfile::tempdir()?;
-    let (_server, url) = database(Kind::Postgres).await?;
+    let database = Database::start(Kind::Postgres)?;
+    let url = database.url.clone();
     let pool = PgPool::connect(&url).await?;
     sqlx::raw_sql(include_str!("../../inventory/tables.sql")).execute(&pool).await?;
     let mut cluster = LocalCluster::start(&ClusterPlan::new(program(), nodes.path())).await?;

@@ -1,4 +1,4 @@
-//! The interface of the write methods that the benchmark compares, and their timing.
+//! The interface of the writers that the benchmark compares, and their timing.
 
 use std::io;
 use std::time::Duration;

@@ -1,27 +1,21 @@
-//! Benchmarks the journal on real files against a raw write-and-sync baseline, and compares write methods:
+//! Benchmarks the journal on real files against a raw write-and-sync baseline:
 //! `cargo bench -p waltz-runtime-tokio --bench journal`.
 //!
 //! The contenders take turns, a few operations at a time. The result is the median ratio over all turns, because a
 //! shared disk has slow phases that affect all contenders.
-//!
-//! Each write method implements [`waltz_runtime::disk::Disk`], the journal's only interface to files.
 
 mod bare;
 mod contender;
 mod counted;
-mod direct;
 mod log;
 mod nowhere;
 mod table;
-#[cfg(target_os = "linux")]
-mod uring;
 
 use std::io::{self, Write};
 use std::path::Path;
 
 use bare::Bare;
 use contender::{Contender, compare};
-use direct::{DirectDisk, Durability};
 use log::{Load, Log};
 use nowhere::Nowhere;
 use table::print;
@@ -65,27 +59,15 @@ fn main() -> io::Result<()> {
     print(&mut out, "batches of 1000 entries of 100 B", &rows)
 }
 
-/// The bare minimum, and a journal in every way.
+/// The baseline, the journal on real files, and the journal without a disk, which shows its own overhead.
 fn contenders(
     bare: Box<dyn Contender>,
     base: &Path,
     load: Load,
 ) -> io::Result<Vec<Box<dyn Contender>>> {
-    let direct = |durability| move |disk: &FileDisk| DirectDisk::new(disk.clone(), durability);
-    let mut contenders = vec![
+    Ok(vec![
         bare,
         Box::new(Log::begin("buffered, fdatasync", base, load, FileDisk::clone)?),
-        Box::new(Log::begin("O_DIRECT, fdatasync", base, load, direct(Durability::Sync))?),
-        Box::new(Log::begin("O_DIRECT, O_DSYNC", base, load, direct(Durability::EachWrite))?),
-    ];
-    #[cfg(target_os = "linux")]
-    match uring::UringDisk::is_there() {
-        true => {
-            let linked = |disk: &FileDisk| uring::UringDisk::new(disk.clone());
-            contenders.push(Box::new(Log::begin("io_uring, linked", base, load, linked)?));
-        }
-        false => writeln!(io::stderr(), "this kernel has no io_uring, or forbids it")?,
-    }
-    contenders.push(Box::new(Log::begin("no disk", base, load, |_| Nowhere::default())?));
-    Ok(contenders)
+        Box::new(Log::begin("no disk", base, load, |_| Nowhere::default())?),
+    ])
 }

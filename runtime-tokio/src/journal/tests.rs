@@ -1,10 +1,8 @@
 //! Tests the journal's I/O threads over real files, through a disk whose syncs a test can hold back and count.
 
 use std::collections::HashSet;
-use std::fs::File;
 use std::future::poll_fn;
-use std::path::PathBuf;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Condvar, Mutex};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
@@ -15,6 +13,7 @@ use waltz_core::limits::Limits;
 use waltz_core::planted::Planted;
 use waltz_runtime::disk::ReadDisk;
 use waltz_runtime::journal::{JournalConfig, JournalError};
+use waltz_test_disks::{InterceptedDisk, Interceptor, Operation};
 
 use super::*;
 use crate::disk::FileDisk;
@@ -32,83 +31,55 @@ struct Syncs {
     makers: HashSet<ThreadId>,
 }
 
-#[derive(Debug, Clone)]
-struct TestDisk {
-    disk: FileDisk,
-    syncs: Arc<(Mutex<Syncs>, Condvar)>,
+type TestDisk = InterceptedDisk<FileDisk, Controls>;
+
+/// Lets a test count, hold back and fail the operations of the journal's threads.
+#[derive(Debug, Default)]
+struct Controls {
+    syncs: Mutex<Syncs>,
+    changed: Condvar,
 }
 
-impl TestDisk {
-    fn open(path: impl Into<PathBuf>) -> Self {
-        Self { disk: FileDisk::open(path).unwrap(), syncs: Arc::default() }
-    }
-
+impl Controls {
     fn set(&self, change: impl FnOnce(&mut Syncs)) {
-        change(&mut self.syncs.0.lock().unwrap());
-        self.syncs.1.notify_all();
+        change(&mut self.syncs.lock().unwrap());
+        self.changed.notify_all();
     }
 
     fn count(&self) -> usize {
-        self.syncs.0.lock().unwrap().count
+        self.syncs.lock().unwrap().count
     }
 
     fn wait_for(&self, count: usize) {
-        let syncs = self.syncs.0.lock().unwrap();
-        drop(self.syncs.1.wait_while(syncs, |syncs| syncs.count < count).unwrap());
-    }
-}
-
-impl ReadDisk for TestDisk {
-    type File = File;
-
-    fn list(&mut self) -> io::Result<Vec<String>> {
-        self.disk.list()
+        let syncs = self.syncs.lock().unwrap();
+        drop(self.changed.wait_while(syncs, |syncs| syncs.count < count).unwrap());
     }
 
-    fn open(&mut self, name: &str) -> io::Result<(File, u64)> {
-        ReadDisk::open(&mut self.disk, name)
-    }
-
-    fn read_at(&mut self, file: &File, offset: u64, length: usize) -> io::Result<Bytes> {
-        self.disk.read_at(file, offset, length)
-    }
-}
-
-impl Disk for TestDisk {
-    fn create_zeroed(&mut self, name: &str, length: u64) -> io::Result<File> {
-        let mut syncs = self.syncs.0.lock().unwrap();
+    fn delay_or_fail_creation(&self) -> io::Result<()> {
+        let mut syncs = self.syncs.lock().unwrap();
         syncs.makers.insert(thread::current().id());
         let Syncs { is_full, making, .. } = *syncs;
         drop(syncs);
         thread::sleep(making);
-        match is_full {
-            true => Err(io::ErrorKind::StorageFull.into()),
-            false => self.disk.create_zeroed(name, length),
-        }
+        if is_full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
-    fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
-        self.disk.rename(from, to)
-    }
-
-    fn remove(&mut self, name: &str) -> io::Result<()> {
-        self.disk.remove(name)
-    }
-
-    fn write_at(&mut self, file: &File, offset: u64, slices: &[Bytes]) -> io::Result<()> {
-        self.disk.write_at(file, offset, slices)
-    }
-
-    fn sync(&mut self, file: &File) -> io::Result<()> {
-        let mut syncs = self.syncs.0.lock().unwrap();
+    fn hold_or_fail_sync(&self) -> io::Result<()> {
+        let mut syncs = self.syncs.lock().unwrap();
         syncs.count += 1;
-        self.syncs.1.notify_all();
-        let syncs = self.syncs.1.wait_while(syncs, |syncs| syncs.are_held).unwrap();
-        if syncs.fail {
-            return Err(io::Error::other("on purpose"));
+        self.changed.notify_all();
+        let syncs = self.changed.wait_while(syncs, |syncs| syncs.are_held).unwrap();
+        if syncs.fail { Err(io::Error::other("on purpose")) } else { Ok(()) }
+    }
+}
+
+impl Interceptor<FileDisk> for Controls {
+    fn before(&self, operation: Operation) -> io::Result<()> {
+        match operation {
+            Operation::Create => self.delay_or_fail_creation(),
+            Operation::Sync => self.hold_or_fail_sync(),
+            _ => Ok(()),
         }
-        drop(syncs);
-        self.disk.sync(file)
     }
 }
 
@@ -167,7 +138,7 @@ fn open<D: Disk + Clone>(disk: &D) -> Result<(Journal<D>, Vec<EntryHead>), Journ
 /// A new journal, started, in a directory that lasts as long as the first of the three.
 fn started() -> (tempfile::TempDir, TestDisk, JournalThread) {
     let directory = tempfile::tempdir().unwrap();
-    let disk = TestDisk::open(directory.path());
+    let disk = TestDisk::new(FileDisk::open(directory.path()).unwrap());
     let (journal, _) = open(&disk).unwrap();
     let port = JournalThread::start(journal, disk.clone()).unwrap();
     (directory, disk, port)

@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
 use waltz_core::id::{ClusterKey, Epoch, Mark, NodeId, PartitionId, SessionId, TransactionId};
@@ -16,15 +16,16 @@ use waltz_core::time::Random;
 use waltz_runtime::disk::{Disk, ReadDisk};
 use waltz_runtime::journal::{Journal, JournalConfig, Synced};
 use waltz_runtime_tokio::FileDisk;
+use waltz_test_disks::{InterceptedDisk, Interceptor, Operation};
 
 /// Files that forget what was not synced. Clones share them.
-#[derive(Debug, Clone)]
-struct ForgetfulDisk {
-    disk: FileDisk,
-    state: Arc<Mutex<State>>,
-}
+type ForgetfulDisk = InterceptedDisk<FileDisk, Crashes>;
 
-#[derive(Debug)]
+/// Lets the process die after a number of operations, and remembers how to undo the unsynced writes.
+#[derive(Debug, Default)]
+struct Crashes(Mutex<State>);
+
+#[derive(Debug, Default)]
 struct State {
     /// How many operations succeed before the process dies.
     left: u64,
@@ -41,13 +42,9 @@ struct Unsynced {
     before: Bytes,
 }
 
-impl ForgetfulDisk {
-    fn new(disk: FileDisk) -> Self {
-        Self { disk, state: Arc::new(Mutex::new(State { left: 0, unsynced: Vec::new() })) }
-    }
-
+impl Crashes {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no test panics while it holds the disk")
+        self.0.lock().expect("no test panics while it holds the disk")
     }
 
     fn live_for(&self, operations: u64) {
@@ -61,7 +58,7 @@ impl ForgetfulDisk {
     }
 
     /// Any sectors of what was not synced are as they were before.
-    fn lose_power(&mut self, random: &mut Random) {
+    fn lose_power(&self, mut files: FileDisk, random: &mut Random) {
         let keeps_all = random.bits().is_multiple_of(8);
         let loses_all = random.bits().is_multiple_of(8);
         let unsynced = std::mem::take(&mut self.state().unsynced);
@@ -73,7 +70,7 @@ impl ForgetfulDisk {
                 let next = ((at / sector + 1) * sector).min(end);
                 if !keeps_all && (loses_all || random.bits().is_multiple_of(2)) {
                     let old = before.slice((at - offset) as usize..(next - offset) as usize);
-                    self.disk.write_at(file, at, &[old]).expect("the file system works");
+                    files.write_at(file, at, &[old]).expect("the file system works");
                 }
                 at = next;
             }
@@ -85,51 +82,33 @@ fn inode(file: &File) -> io::Result<u64> {
     Ok(file.metadata()?.ino())
 }
 
-impl ReadDisk for ForgetfulDisk {
-    type File = File;
-
-    fn list(&mut self) -> io::Result<Vec<String>> {
-        self.disk.list()
+impl Interceptor<FileDisk> for Crashes {
+    fn before(&self, operation: Operation) -> io::Result<()> {
+        match operation {
+            // A death before a read leaves the same files as a death before the next change.
+            Operation::List | Operation::Open | Operation::Read => Ok(()),
+            _ => self.operation().map(drop),
+        }
     }
 
-    fn open(&mut self, name: &str) -> io::Result<(File, u64)> {
-        ReadDisk::open(&mut self.disk, name)
-    }
-
-    fn read_at(&mut self, file: &File, offset: u64, length: usize) -> io::Result<Bytes> {
-        self.disk.read_at(file, offset, length)
-    }
-}
-
-impl Disk for ForgetfulDisk {
-    fn create_zeroed(&mut self, name: &str, length: u64) -> io::Result<File> {
+    fn before_write(
+        &self,
+        disk: &mut FileDisk,
+        file: &File,
+        offset: u64,
+        length: usize,
+    ) -> io::Result<()> {
         drop(self.operation()?);
-        self.disk.create_zeroed(name, length)
+        let before = disk.read_at(file, offset, length)?;
+        let write = Unsynced { file: file.try_clone()?, inode: inode(file)?, offset, before };
+        self.state().unsynced.push(write);
+        Ok(())
     }
 
-    fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
-        drop(self.operation()?);
-        self.disk.rename(from, to)
-    }
-
-    fn remove(&mut self, name: &str) -> io::Result<()> {
-        drop(self.operation()?);
-        self.disk.remove(name)
-    }
-
-    fn write_at(&mut self, file: &File, offset: u64, slices: &[Bytes]) -> io::Result<()> {
-        drop(self.operation()?);
-        let before = self.disk.read_at(file, offset, slices.iter().map(Bytes::len).sum())?;
-        let inode = inode(file)?;
-        let file_too = file.try_clone()?;
-        self.state().unsynced.push(Unsynced { file: file_too, inode, offset, before });
-        self.disk.write_at(file, offset, slices)
-    }
-
-    fn sync(&mut self, file: &File) -> io::Result<()> {
+    fn before_sync(&self, file: &File) -> io::Result<()> {
         let synced = inode(file)?;
-        self.operation()?.unsynced.retain(|one| one.inode != synced);
-        self.disk.sync(file)
+        self.operation()?.unsynced.retain(|write| write.inode != synced);
+        Ok(())
     }
 }
 
@@ -292,14 +271,14 @@ fn live(disk: &ForgetfulDisk, model: &mut Model, random: &mut Random, life: u64)
 fn cycles(count: u64) {
     let directory = tempfile::tempdir().expect("there is room for files");
     let disk = FileDisk::open(directory.path().join("journal")).expect("it can be used");
-    let mut disk = ForgetfulDisk::new(disk);
+    let disk = ForgetfulDisk::new(disk);
     let mut model = Model::default();
     let mut random = Random::new(count);
     let mut deaths = 0;
     for life in 0..count {
         live(&disk, &mut model, &mut random, life);
         if random.bits().is_multiple_of(2) {
-            disk.lose_power(&mut random);
+            disk.lose_power(disk.inner().clone(), &mut random);
             deaths += 1;
         }
     }

@@ -10,13 +10,14 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
 
-use faulty::{Fault, FaultyDisk, Operation};
+use faulty::{Fault, FaultyDisk};
 use numbered::{BODY_BYTES, commit, entry, open};
 use rustix::io::Errno;
 use tempfile::TempDir;
 use waltz_core::journal::{Lost, Place, segment_name};
 use waltz_runtime::journal::{Journal, JournalError, Reader};
 use waltz_runtime_tokio::FileDisk;
+use waltz_test_disks::Operation;
 
 /// Errors of a failing device, a file system that has become read-only, and lost permissions.
 const ERRORS: [Errno; 3] = [Errno::IO, Errno::ROFS, Errno::ACCESS];

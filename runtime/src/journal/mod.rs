@@ -28,7 +28,10 @@ mod every_byte_tests;
 mod full_tests;
 #[cfg(test)]
 mod ledger;
+// The crate `waltz-test-disks` implements the traits of this library, not those of its build with unit tests.
 #[cfg(test)]
+#[path = "../../../tests/kit/disks/src/memory.rs"]
+#[allow(dead_code, unreachable_pub, reason = "other tests use this file as part of a library")]
 mod memory_disk;
 #[cfg(test)]
 mod release_tests;

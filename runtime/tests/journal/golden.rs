@@ -17,8 +17,8 @@ use waltz_core::io::Ticket;
 use waltz_core::journal::{Damage, Entry, Fold, FoundEntry};
 use waltz_core::node::Recovered;
 use waltz_core::planted::Planted;
+use waltz_test_disks::{Contents, MemoryDisk};
 
-use super::files::{Files, read_directory};
 use super::sample;
 
 /// The version that this program writes.
@@ -32,11 +32,19 @@ fn directory(version: u32) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/journal/golden/version-{version}"))
 }
 
+fn read_directory(path: &Path) -> std::io::Result<Contents> {
+    let files = std::fs::read_dir(path)?.map(|entry| {
+        let entry = entry?;
+        Ok((entry.file_name().to_string_lossy().into_owned(), std::fs::read(entry.path())?))
+    });
+    files.collect()
+}
+
 /// The files of a version, and in words what is in them.
-fn golden(version: u32) -> (Files, String) {
+fn golden(version: u32) -> (MemoryDisk, String) {
     let mut contents = read_directory(&directory(version)).expect("the files can be read");
     let words = contents.remove(ENTRIES).expect("it says what is in the files");
-    (Files::new(&contents), String::from_utf8(words).expect("it is text"))
+    (MemoryDisk::with_contents(&contents), String::from_utf8(words).expect("it is text"))
 }
 
 /// Every entry, a line each, and where it is.
@@ -71,7 +79,7 @@ impl Fold for Words {
 }
 
 /// What an opening finds, in words.
-fn words(files: &Files) -> String {
+fn words(files: &MemoryDisk) -> String {
     let mut words = Words::default();
     let (_, recovery) = sample::open(files, 9, &mut words).expect("it opens");
     assert_eq!((recovery.damaged.len(), recovery.torn), (0, None));
@@ -121,7 +129,7 @@ fn what_an_older_program_wrote_is_gone_on_with() {
 #[test]
 fn the_newest_version_is_written_as_it_was() {
     let (expected, _) = golden(NEWEST);
-    let expected = expected.contents();
+    let expected = expected.all_contents();
     let written = sample::write();
     assert!(written.keys().eq(expected.keys()), "{:?}", written.keys());
     for (name, bytes) in written {
@@ -134,13 +142,13 @@ fn the_newest_version_is_written_as_it_was() {
 #[test]
 fn a_version_of_the_future_is_refused_by_its_number() {
     let (files, _) = golden(NEWEST);
-    let mut contents = files.contents();
+    let mut contents = files.all_contents();
     let last = contents.last_entry().expect("there are segments").into_mut();
     let copy = last.len() - 4096;
     for header in [0, copy] {
         last[header + 8..header + 12].copy_from_slice(&77_u32.to_le_bytes());
     }
-    let refused = sample::open(&Files::new(&contents), 9, &mut Words::default());
+    let refused = sample::open(&MemoryDisk::with_contents(&contents), 9, &mut Words::default());
     let error = refused.expect_err("nobody knows what it says").to_string();
     assert!(error.contains("version is 77") && error.contains("journal-"), "{error}");
 }
@@ -151,7 +159,7 @@ fn rewrite_the_newest_version() {
     let directory = directory(NEWEST);
     std::fs::create_dir_all(&directory).expect("there is room");
     let contents = sample::write();
-    let words = words(&Files::new(&contents));
+    let words = words(&MemoryDisk::with_contents(&contents));
     std::fs::write(directory.join(ENTRIES), words).expect("there is room");
     for (name, bytes) in contents {
         std::fs::write(directory.join(name), bytes).expect("there is room");

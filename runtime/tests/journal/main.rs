@@ -1,7 +1,6 @@
 //! Tests journals as bytes: files that the format's versions left on disks, and damage to them.
 
 mod damage;
-mod files;
 mod golden;
 mod hostile;
 mod sample;

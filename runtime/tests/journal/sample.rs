@@ -12,8 +12,7 @@ use waltz_core::limits::Limits;
 use waltz_core::log::{LogSummary, SetChange};
 use waltz_core::planted::Planted;
 use waltz_runtime::journal::{Journal, JournalConfig, JournalError, Recovery};
-
-use super::files::{Contents, Files};
+use waltz_test_disks::{Contents, MemoryDisk};
 
 /// Draws the journal's name and its openings' nonces.
 const RANDOM: [u64; 2] = [7, 8];
@@ -36,16 +35,16 @@ pub(crate) fn config() -> JournalConfig {
 
 /// Opens a directory.
 pub(crate) fn open(
-    files: &Files,
+    files: &MemoryDisk,
     random: u64,
     fold: &mut dyn Fold,
-) -> Result<(Journal<Files>, Recovery), JournalError> {
+) -> Result<(Journal<MemoryDisk>, Recovery), JournalError> {
     Journal::open(files.clone(), config(), random, fold)
 }
 
 /// The sample's files, as this program writes them.
 pub(crate) fn write() -> Contents {
-    let files = Files::default();
+    let files = MemoryDisk::default();
     let batches = batches();
     let (first, second) = batches.split_at(batches.len() - 2);
     let mut ticket = 0;
@@ -60,7 +59,7 @@ pub(crate) fn write() -> Contents {
             journal.sync().expect("memory does not fail");
         }
     }
-    files.contents()
+    files.all_contents()
 }
 
 /// Takes any entry.

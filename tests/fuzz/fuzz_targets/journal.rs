@@ -4,9 +4,6 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../../runtime/tests/journal/files.rs"]
-#[expect(dead_code, reason = "other tests read directories")]
-mod files;
 #[path = "../../../runtime/tests/journal/hostile/mod.rs"]
 mod hostile;
 #[path = "../../../runtime/tests/journal/sample.rs"]

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use waltz_client::{AppendRequest, Client, PartitionId, Rebuild, RebuildOptions};
 use waltz_sql::Scope;
+use waltz_test_node::TestNode;
 
 use crate::ledger::Books;
-use crate::node::TestNode;
 use crate::support::TestDatabase;
 
 crate::on_every_database!(a_copy_is_compared_while_the_service_writes);

@@ -10,7 +10,7 @@ use waltz_databases::Kind;
 use waltz_sql::{SqlError, SqlOptions};
 
 use crate::ledger::{Books, follow, on_pool};
-use crate::proxy::{Cut, Proxy};
+use crate::proxy::{CommitCutter, Cut};
 use crate::support::{
     OnServer, P, TestDatabase, mariadb_at, postgres_at, transaction, transactions,
 };
@@ -64,8 +64,8 @@ async fn mariadb_commits_whose_answer_is_lost_are_resolved() {
 async fn check_lost_answers<DB: TestDatabase<Place = OnServer>>(connect: fn(&str) -> Pool<DB>) {
     let books = Books::<DB>::new().await;
     let OnServer { server, name } = &books.place;
-    let proxy = Proxy::start(server.socket()).await;
-    let pool = connect(&server.url_at(proxy.port, name));
+    let proxy = CommitCutter::start(server.socket());
+    let pool = connect(&server.url_at(proxy.port(), name));
     let callbacks = on_pool(pool, 1, SqlOptions::default());
     let all = transactions(P, 0..8);
     for (batch, cut) in all.chunks(2).zip([Cut::BeforeCommit, Cut::BeforeAnswer].repeat(2)) {

@@ -8,9 +8,9 @@ use waltz_client::{
     TransactionContext, TransactionId,
 };
 use waltz_sql::{Connection, SqlApply, SqlCallbacks};
+use waltz_test_node::TestNode;
 
 use crate::ledger::Books;
-use crate::node::TestNode;
 use crate::support::TestDatabase;
 
 crate::on_every_database!(

@@ -7,9 +7,9 @@ use waltz_client::{
     TransactionBuilder, TransactionContext,
 };
 use waltz_sql::{Connection, SqlApply, SqlCallbacks};
+use waltz_test_node::TestNode;
 
 use crate::ledger::Books;
-use crate::node::TestNode;
 use crate::support::TestDatabase;
 
 crate::on_every_database!(

@@ -5,8 +5,7 @@ use sqlx::sqlite::SqlitePoolOptions;
 use waltz_client::import::{ImportError, ImportOptions, ImportRow};
 use waltz_client::{AppendRequest, CallbackError, Client, PartitionId, Transaction};
 use waltz_sql::{Connection, Scope, SqlApply, SqlCallbacks, SqlOptions};
-
-use crate::node::TestNode;
+use waltz_test_node::TestNode;
 
 /// Each person but the first refers to the previous one.
 const INSERT: &str = "INSERT INTO people VALUES ($1, nullif($1 - 1, 0))";

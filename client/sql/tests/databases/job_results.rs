@@ -7,8 +7,8 @@ use sqlx::{AssertSqlSafe, Pool};
 use waltz_client::workers::{Job, JobError, Worker, WorkerOptions};
 use waltz_client::{AppendRequest, CallbackError, Client, LockId, PartitionId, Query, Transaction};
 use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlOptions};
+use waltz_test_node::TestNode;
 
-use crate::node::TestNode;
 use crate::support::TestDatabase;
 
 crate::on_every_database!(

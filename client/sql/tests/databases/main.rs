@@ -9,7 +9,6 @@ mod imports;
 mod job_results;
 mod keys;
 mod ledger;
-mod node;
 mod operations;
 mod other_log;
 mod overload;

@@ -11,9 +11,9 @@ use waltz_client::{
 };
 use waltz_databases::Kind;
 use waltz_sql::{SqlCallbacks, SqlOptions};
+use waltz_test_node::TestNode;
 
 use crate::ledger::{Books, Ledger, follow, on_pool};
-use crate::node::TestNode;
 use crate::support::{P, postgres_at, transaction};
 
 const ACCOUNTS: &str = "CREATE TABLE accounts (id INT PRIMARY KEY, balance INT); \

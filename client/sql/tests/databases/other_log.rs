@@ -7,9 +7,9 @@ use waltz_client::{
     NoDatabase, PartitionId, TransactionId,
 };
 use waltz_sql::{SqlError, SqlOptions};
+use waltz_test_node::TestNode;
 
 use crate::ledger::{Books, follow};
-use crate::node::TestNode;
 use crate::support::{P, TestDatabase, mark, transactions};
 
 crate::on_every_database!(

@@ -1,11 +1,12 @@
-//! A proxy between an instance and its server, which breaks connections at the worst moment.
+//! A proxy between an instance and its database server, which breaks a connection around its `COMMIT`.
 
+use std::future::ready;
+use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream, UnixStream};
-use tokio::task::JoinHandle;
+use waltz_test_proxy::{Connection, Direction, Proxy, Verdict};
 
 /// When the next commit's connection breaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,80 +16,47 @@ pub(crate) enum Cut {
     BeforeAnswer,
 }
 
-/// Passes bytes between clients and the socket of a server; ends when dropped.
-pub(crate) struct Proxy {
-    pub(crate) port: u16,
-    cut: Arc<Mutex<Option<Cut>>>,
-    task: JoinHandle<()>,
+/// The cut that the next commit on any connection gets.
+type NextCut = Arc<Mutex<Option<Cut>>>;
+
+pub(crate) struct CommitCutter {
+    proxy: Proxy,
+    next_cut: NextCut,
 }
 
-impl Proxy {
-    pub(crate) async fn start(server: PathBuf) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
-        let port = listener.local_addr().expect("it listens").port();
-        let cut = Arc::new(Mutex::new(None));
-        let next_cut = cut.clone();
-        let task = tokio::spawn(async move {
-            loop {
-                let (client, _) = listener.accept().await.expect("it accepts");
-                let server = UnixStream::connect(&server).await.expect("the server listens");
-                let cut = next_cut.clone();
-                // A broken connection is what it is here for.
-                tokio::spawn(async move { drop(pass(client, server, &cut).await) });
-            }
-        });
-        Self { port, cut, task }
+impl CommitCutter {
+    /// Starts a proxy in front of the Unix socket `server`.
+    pub(crate) fn start(server: PathBuf) -> Self {
+        let next_cut = NextCut::default();
+        let shared = next_cut.clone();
+        let handler = move |connection| forward(connection, server.clone(), shared.clone());
+        Self { proxy: Proxy::start_with(handler), next_cut }
+    }
+
+    pub(crate) fn port(&self) -> u16 {
+        self.proxy.port()
     }
 
     pub(crate) fn cut_next(&self, cut: Cut) {
-        *self.cut.lock().unwrap_or_else(PoisonError::into_inner) = Some(cut);
+        *self.next_cut.lock().unwrap() = Some(cut);
     }
 
-    /// Whether nothing was cut since it was asked for.
+    /// Whether the cut that was asked for has yet to happen.
     pub(crate) fn is_armed(&self) -> bool {
-        self.cut.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.next_cut.lock().unwrap().is_some()
     }
 }
 
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
-async fn pass(
-    mut client: TcpStream,
-    mut server: UnixStream,
-    cut: &Mutex<Option<Cut>>,
-) -> std::io::Result<()> {
-    let mut asked = vec![0; 1 << 16];
-    let mut answered = vec![0; 1 << 16];
-    loop {
-        tokio::select! {
-            read = client.read(&mut asked) => {
-                let bytes = &asked[..read?];
-                if bytes.is_empty() {
-                    return Ok(());
-                }
-                let commits = bytes.windows(6).any(|window| window == b"COMMIT");
-                let cut = commits.then(|| cut.lock().unwrap_or_else(PoisonError::into_inner).take());
-                match cut.flatten() {
-                    Some(Cut::BeforeCommit) => return Ok(()),
-                    Some(Cut::BeforeAnswer) => {
-                        server.write_all(bytes).await?;
-                        server.read_exact(&mut answered[..1]).await?;
-                        return Ok(());
-                    }
-                    None => server.write_all(bytes).await?,
-                }
-            }
-            read = server.read(&mut answered) => {
-                let bytes = &answered[..read?];
-                if bytes.is_empty() {
-                    return Ok(());
-                }
-                client.write_all(bytes).await?;
-            }
+async fn forward(mut connection: Connection, server: PathBuf, next_cut: NextCut) -> io::Result<()> {
+    let loses_answer = AtomicBool::new(false);
+    let judge = |direction: Direction, bytes: &[u8]| match direction {
+        Direction::ToServer if bytes.windows(6).any(|window| window == b"COMMIT") => {
+            let cut = next_cut.lock().unwrap().take();
+            loses_answer.store(cut == Some(Cut::BeforeAnswer), Ordering::Relaxed);
+            if cut == Some(Cut::BeforeCommit) { Verdict::Abort } else { Verdict::Forward }
         }
-    }
+        Direction::ToClient if loses_answer.load(Ordering::Relaxed) => Verdict::Abort,
+        Direction::ToServer | Direction::ToClient => Verdict::Forward,
+    };
+    connection.forward_with(server, |direction, bytes| ready(judge(direction, bytes))).await
 }

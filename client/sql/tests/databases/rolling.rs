@@ -9,8 +9,8 @@ use waltz_client::{
     Transaction,
 };
 use waltz_sql::{Connection, SqlApply, SqlCallbacks};
+use waltz_test_node::TestNode;
 
-use crate::node::TestNode;
 use crate::support::TestDatabase;
 
 crate::on_every_database!(new_events_are_left_to_the_version_that_knows_them);

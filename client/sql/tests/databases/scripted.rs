@@ -11,8 +11,8 @@ use waltz_client::{
     CallbackError, Client, Deciding, PartitionId, Transaction, TransactionBuilder, Utf8,
 };
 use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlOptions};
+use waltz_test_node::TestNode;
 
-use crate::node::TestNode;
 use crate::support::TestDatabase;
 
 pub(crate) struct Scripts {

@@ -10,8 +10,8 @@ use waltz_client::{
     PartitionId, SkipRecords, Transaction,
 };
 use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlOptions};
+use waltz_test_node::TestNode;
 
-use crate::node::TestNode;
 use crate::support::TestDatabase;
 
 crate::on_every_database!(

@@ -16,13 +16,14 @@ use waltz_bench::cluster::{ClusterPlan, LocalCluster};
 use waltz_client::{Client, ClientConfig, NoDatabase};
 use waltz_databases::{Held, Kind, Server};
 use waltz_sql::sqlx::{self, AssertSqlSafe, PgPool, Postgres, Transaction};
+use waltz_test_proxy::Proxy;
 
 use super::jobs::{wait_for_retries, without_failed_jobs};
 use super::load::{Endpoints, http_client};
 use super::process::Process;
 use super::provider::Provider;
 use super::{Launch, Service, TIMEOUT, wait_for};
-use crate::{program, proxy, run};
+use crate::{program, run};
 
 /// The application that waits for a lock on the table `$1`.
 const SELECT_WAITER: &str = "SELECT application_name FROM pg_locks JOIN pg_stat_activity USING (pid) \
@@ -89,6 +90,7 @@ pub(super) struct Deployment<S> {
     postgres: Server,
     provider: Provider,
     http: reqwest::Client,
+    _postgres_proxy: Proxy,
     _folder: TempDir,
     _service: PhantomData<S>,
 }
@@ -104,7 +106,8 @@ impl<S: Service> Deployment<S> {
         run(create_log).await?;
         waltz_databases::install(Kind::Postgres.programs())?;
         let postgres = Server::start(Kind::Postgres)?;
-        let postgres_port = proxy::start(postgres.socket()).await?;
+        let postgres_proxy = Proxy::start(postgres.socket());
+        let postgres_port = postgres_proxy.port();
         let keys_name = format!("{}_keys", S::LOG);
         let keys = PgPool::connect_lazy(&postgres.create_database(&keys_name)?)?;
         let provider = Provider::start(S::HAS_FLAKY_PROVIDER).await?;
@@ -144,6 +147,7 @@ impl<S: Service> Deployment<S> {
             postgres,
             provider,
             http,
+            _postgres_proxy: postgres_proxy,
             _folder: folder,
             _service: PhantomData,
         })

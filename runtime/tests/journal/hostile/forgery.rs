@@ -4,9 +4,9 @@
 //! It follows the format documentation in `waltz_core::journal`, and does not use the production encoder.
 
 use waltz_core::journal::{BLOCK_BYTES, SECTOR_BYTES};
+use waltz_test_disks::Contents;
 
 use super::structure::{number, seal};
-use crate::files::Contents;
 
 const BLOCK: usize = BLOCK_BYTES as usize;
 const BATCH_HEADER: usize = 64;

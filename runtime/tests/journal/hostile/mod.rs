@@ -15,8 +15,8 @@ use std::sync::LazyLock;
 
 use choices::Choices;
 use structure::Structure;
+use waltz_test_disks::Contents;
 
-use super::files::Contents;
 use super::sample;
 
 /// The journal before anything happened to it.

@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use waltz_core::journal::{BLOCK_BYTES, SECTOR_BYTES, segment_name, spare_name};
+use waltz_test_disks::Contents;
 
 use super::choices::Choices;
 use super::structure::Structure;
-use crate::files::Contents;
 
 const BLOCK: usize = BLOCK_BYTES as usize;
 /// Numbers at which arithmetic goes wrong.

@@ -5,8 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use waltz_core::journal::{Entry, FoundBatch, SegmentHeader, segment_name};
 use waltz_runtime::journal::{Examiner, JournalError, examine};
-
-use crate::files::{Contents, Files};
+use waltz_test_disks::{Contents, MemoryDisk};
 
 /// A batch of a valid journal.
 #[derive(Debug)]
@@ -29,7 +28,8 @@ pub(super) struct Structure {
 impl Structure {
     pub(super) fn of(contents: &Contents) -> Self {
         let mut structure = Self::default();
-        examine(&mut Files::new(contents), &mut structure).expect("the journal is valid");
+        examine(&mut MemoryDisk::with_contents(contents), &mut structure)
+            .expect("the journal is valid");
         for batch in &mut structure.batches {
             batch.seal = seal(&contents[&segment_name(batch.segment)], batch.bytes.start);
         }

@@ -10,9 +10,9 @@ use waltz_core::journal::{
 use waltz_core::node::Recovered;
 use waltz_core::planted::Planted;
 use waltz_runtime::journal::{Examiner, JournalError, Reader, Recovery, examine, fold_batch};
+use waltz_test_disks::{Contents, MemoryDisk};
 
 use super::structure::{Structure, Written};
-use crate::files::{Contents, Files};
 use crate::sample;
 
 /// What is found, in order.
@@ -65,7 +65,7 @@ impl Examiner for RecoveredEntries {
 
 /// What an opening found, and the files after it.
 struct Opened {
-    files: Files,
+    files: MemoryDisk,
     recovery: Recovery,
     found: RecoveredEntries,
 }
@@ -73,20 +73,20 @@ struct Opened {
 /// Looks, opens, reads and folds, none of which panics; what an opening does, unless it
 /// refuses.
 fn opened(changed: &Contents) -> Option<Opened> {
-    let files = Files::new(changed);
+    let files = MemoryDisk::with_contents(changed);
     let mut seen = RecoveredEntries::default();
     let examined = examine(&mut files.clone(), &mut seen);
-    assert!(files.contents() == *changed, "looking changes nothing");
+    assert!(files.all_contents() == *changed, "looking changes nothing");
     let mut state = Recovered::new(sample::config().limits, Planted::NONE);
     // The entries may contradict one another; that is for the fold to say.
-    let _ = sample::open(&Files::new(changed), 11, &mut state);
+    let _ = sample::open(&MemoryDisk::with_contents(changed), 11, &mut state);
     let mut found = RecoveredEntries::default();
     let Ok((_, recovery)) = sample::open(&files, 12, &mut found) else {
-        assert!(files.contents() == *changed, "what is refused stays as it is");
+        assert!(files.all_contents() == *changed, "what is refused stays as it is");
         return None;
     };
     if recovery.suspect.is_some() {
-        assert!(files.contents() == *changed, "a suspect journal stays as it is");
+        assert!(files.all_contents() == *changed, "a suspect journal stays as it is");
     }
     let examination = examined.expect("what opens can be looked at");
     assert_eq!(examination.recovery.suspect, recovery.suspect);

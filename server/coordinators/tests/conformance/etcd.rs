@@ -5,8 +5,7 @@ use waltz_coordinators::{CoordinatorAddress, Engine, Port};
 use waltz_databases::{CoordinatorKind, CoordinatorServer};
 use waltz_runtime::CoordinatorPort;
 use waltz_runtime_tokio::TokioTimer;
-
-use crate::proxy::Proxy;
+use waltz_test_proxy::Proxy;
 
 struct Etcd {
     proxy: Proxy,
@@ -33,6 +32,6 @@ impl Subject for Etcd {
 async fn etcd_conforms() {
     waltz_databases::needs!(waltz_databases::CoordinatorKind::Etcd.programs());
     let server = CoordinatorServer::start(CoordinatorKind::Etcd).expect("a server");
-    let proxy = Proxy::start(format!("127.0.0.1:{}", server.port())).await;
+    let proxy = Proxy::start(format!("127.0.0.1:{}", server.port()));
     super::pass(&mut Etcd { proxy }).await;
 }

@@ -6,9 +6,9 @@ use tokio::time::{Instant, sleep};
 use waltz_coordinators::{CoordinatorAddress, Engine};
 use waltz_core::coordinator::LeaseId;
 use waltz_databases::{CoordinatorKind, CoordinatorServer};
+use waltz_test_proxy::Proxy;
 
 use crate::node::Node;
-use crate::proxy::Proxy;
 
 const LEASE: LeaseId = LeaseId(0xfeed_0000_0000_0001);
 const TTL: Duration = Duration::from_secs(3);
@@ -81,7 +81,7 @@ async fn a_node_finds_its_way_back_after_its_lease_ended(kind: CoordinatorKind) 
 
 async fn a_cut_shorter_than_a_lease_does_not_end_it(kind: CoordinatorKind) {
     let (server, _) = start(kind);
-    let proxy = Proxy::start(format!("127.0.0.1:{}", server.port())).await;
+    let proxy = Proxy::start(format!("127.0.0.1:{}", server.port()));
     let mut node = Node::open(&through(&proxy, kind)).await;
     let ttl = 2 * TTL;
     node.keep_alive(LEASE, ttl).await;

@@ -5,7 +5,6 @@ mod faults;
 mod full;
 mod memory;
 mod node;
-mod proxy;
 mod secured;
 mod zookeeper;
 

@@ -12,10 +12,10 @@ use waltz_core::io::tls::TlsFiles;
 use waltz_databases::{CoordinatorKind, CoordinatorServer, ServerTls};
 use waltz_runtime::CoordinatorPort;
 use waltz_runtime_tokio::{ClientCertificates, Tls, TokioTimer};
+use waltz_test_proxy::Proxy;
 use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Permission};
 
 use crate::node::Node;
-use crate::proxy::Proxy;
 
 const CLUSTER: &str = "secured";
 const USER: &str = "waltz";
@@ -115,7 +115,7 @@ impl Subject for Secured {
 async fn conforms(kind: CoordinatorKind, engine: Engine) {
     let ours = Authority::new("ours");
     let server = start(kind, &ours).await;
-    let proxy = Proxy::start(format!("127.0.0.1:{}", server.port())).await;
+    let proxy = Proxy::start(format!("127.0.0.1:{}", server.port()));
     let security = tls(ours.named("node")).with_login(login(PASSWORD));
     super::pass(&mut Secured { engine, proxy, security }).await;
 }
@@ -191,7 +191,7 @@ async fn a_token_that_is_not_valid_any_more_is_replaced() {
     waltz_databases::needs!(waltz_databases::CoordinatorKind::Etcd.programs());
     let ours = Authority::new("ours");
     let server = start(CoordinatorKind::Etcd, &ours).await;
-    let proxy = Proxy::start(format!("127.0.0.1:{}", server.port())).await;
+    let proxy = Proxy::start(format!("127.0.0.1:{}", server.port()));
     let address = CoordinatorAddress::new(Engine::Etcd, [proxy.address()]).expect("it is one");
     let security = tls(ours.named("node")).with_login(login(PASSWORD));
     let mut node = Node::new(Port::connect_secured(&address, CLUSTER, security));

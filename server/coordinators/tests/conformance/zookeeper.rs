@@ -10,10 +10,10 @@ use waltz_core::id::{LogId, PartitionId};
 use waltz_databases::{CoordinatorKind, CoordinatorServer};
 use waltz_runtime::CoordinatorPort;
 use waltz_runtime_tokio::TokioTimer;
+use waltz_test_proxy::Proxy;
 use zookeeper_client::Client;
 
 use crate::node::Node;
-use crate::proxy::Proxy;
 
 struct ZooKeeper(Proxy);
 
@@ -38,7 +38,7 @@ impl Subject for ZooKeeper {
 async fn zookeeper_conforms() {
     waltz_databases::needs!(waltz_databases::CoordinatorKind::ZooKeeper.programs());
     let server = CoordinatorServer::start(CoordinatorKind::ZooKeeper).expect("a server");
-    let proxy = Proxy::start(format!("127.0.0.1:{}", server.port())).await;
+    let proxy = Proxy::start(format!("127.0.0.1:{}", server.port()));
     super::pass(&mut ZooKeeper(proxy)).await;
 }
 

@@ -38,7 +38,7 @@ use clap::{Parser, ValueEnum};
 use faults::Faults;
 use links::{Links, Machine};
 use machines::{Machines, host};
-use proxy::Proxy;
+use proxy::LinkProxy;
 use scene::Scene;
 use waltz_bank::{Tally, Transfers};
 use waltz_bench::cluster::{self, ClusterPlan, LocalCluster};
@@ -187,7 +187,7 @@ impl Stage<'_> {
         &self,
         members: &[CoordinatorServer],
         directory: &Path,
-    ) -> anyhow::Result<(LocalCluster, Vec<Proxy>)> {
+    ) -> anyhow::Result<(LocalCluster, Vec<LinkProxy>)> {
         let mut places = Vec::new();
         let mut proxies = Vec::new();
         for node in 0..NODES {
@@ -198,8 +198,8 @@ impl Stage<'_> {
                     ..cluster::Place::default()
                 },
                 None => {
-                    let proxy = Proxy::start(self.links.clone(), node, CLIENTS).await?;
-                    let advertise = Some(proxy.address.to_string());
+                    let proxy = LinkProxy::start(self.links.clone(), node, CLIENTS);
+                    let advertise = Some(proxy.address());
                     proxies.push(proxy);
                     cluster::Place { advertise, ..cluster::Place::default() }
                 }

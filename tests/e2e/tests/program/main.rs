@@ -58,8 +58,6 @@ mod other_clusters;
 mod other_log;
 mod overload;
 mod power_cuts;
-#[path = "../../../../server/coordinators/tests/conformance/proxy.rs"]
-mod proxy;
 #[path = "../../../../client/tests/client/purses.rs"]
 mod purses;
 mod quota;

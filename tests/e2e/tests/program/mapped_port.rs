@@ -6,14 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tokio::io::{AsyncWriteExt, copy_bidirectional};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use waltz_client::{AppendRequest, Client, ClientConfig, Mark, NoDatabase, PartitionId};
 use waltz_databases::Held;
+use waltz_test_proxy::{Connection, Proxy};
 
 use crate::hello::read_hello;
-use crate::proxy::Proxy;
 use crate::support::{Node, fed, waltz};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -22,39 +20,32 @@ const PARTITIONS: u32 = 2;
 /// An advertised address that only works inside the node's container. It forwards the connections between shards, and
 /// closes those of clients.
 struct Advertised {
-    address: String,
+    proxy: Proxy,
     /// How many clients have dialled it. On a real machine, they might have reached another cluster.
     clients: Arc<AtomicUsize>,
 }
 
 impl Advertised {
-    async fn start(node: String) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
+    fn start(node: String) -> Self {
         let clients = Arc::<AtomicUsize>::default();
         let counter = clients.clone();
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(forward_nodes(stream, node.clone(), counter.clone()));
-            }
-        });
-        Self { address, clients }
+        let handler = move |connection| forward_nodes(connection, node.clone(), counter.clone());
+        Self { proxy: Proxy::start_with(handler), clients }
     }
 }
 
 async fn forward_nodes(
-    mut dialler: TcpStream,
+    mut connection: Connection,
     node: String,
     clients: Arc<AtomicUsize>,
 ) -> io::Result<()> {
-    let (received, is_client) = read_hello(&mut dialler).await?;
+    let (hello, is_client) = read_hello(connection.client()).await?;
     if is_client {
         clients.fetch_add(1, Ordering::SeqCst);
         return Ok(());
     }
-    let mut node = TcpStream::connect(node).await?;
-    node.write_all(&received).await?;
-    copy_bidirectional(&mut dialler, &mut node).await.map(drop)
+    connection.unread(&hello);
+    connection.forward(node).await
 }
 
 async fn append_to_each_partition(client: &Client) {
@@ -68,11 +59,11 @@ async fn use_a_node_through_a_mapped_port(shards: u32) {
     let directory = tempfile::tempdir().unwrap();
     let port = Held::new(Ipv4Addr::LOCALHOST.into()).unwrap();
     let listen = format!("127.0.0.1:{}", port.number());
-    let advertised = Advertised::start(listen.clone()).await;
-    let mapped = Proxy::start(listen.clone()).await;
+    let advertised = Advertised::start(listen.clone());
+    let mapped = Proxy::start(listen.clone());
     let flags = [
         format!("--listen={listen}"),
-        format!("--advertise={}", advertised.address),
+        format!("--advertise={}", advertised.proxy.address()),
         format!("--shards={shards}"),
         format!("--partitions={PARTITIONS}"),
     ];

@@ -79,7 +79,7 @@ impl Cluster {
             match fault {
                 _ if number != victim => {}
                 Fault::Dropped | Fault::Closed | Fault::ClientsDropped => {
-                    address = firewall.insert(Firewall::start(address)?).address.clone();
+                    address = firewall.insert(Firewall::start(address)?).address();
                 }
                 Fault::HungDisk => {
                     disk = Disk::mount(&directory);

@@ -6,9 +6,9 @@ use futures_util::future::try_join_all;
 use waltz_client::erasure::{KeyStore, VaultError};
 use waltz_client::{Client, NoDatabase};
 use waltz_sql::SqlKeyStore;
+use waltz_test_node::TestNode;
 
 use crate::ledger::Books;
-use crate::node::TestNode;
 use crate::support::TestDatabase;
 
 crate::on_every_database!(racing_callers_share_one_key_until_it_is_erased);

@@ -5,13 +5,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, Executor, MySql, PgPool, Postgres};
-use tokio::io::copy_bidirectional;
-use tokio::net::{TcpListener, UnixStream};
-use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use waltz_client::erasure::KeyStore;
 use waltz_databases::{Kind, needs};
 use waltz_sql::SqlKeyStore;
+use waltz_test_proxy::Proxy;
 
 use crate::pgbouncer::{PORT, PgBouncer};
 use crate::support::{OnServer, TestDatabase};
@@ -148,31 +146,15 @@ async fn callers_get_their_own_keys_behind_pgbouncer_in_transaction_mode() {
 async fn silent_connections_are_replaced() {
     needs!(Kind::Postgres.programs());
     let place = Postgres::place().await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = place.server.url_at(listener.local_addr().unwrap().port(), &place.name);
-    let silence = watch::Sender::new(());
-    let socket = place.server.socket();
-    let signals = silence.clone();
-    tokio::spawn(async move {
-        while let Ok((mut client, _)) = listener.accept().await {
-            let mut server = UnixStream::connect(&socket).await.unwrap();
-            let mut silenced = signals.subscribe();
-            tokio::spawn(async move {
-                tokio::select! {
-                    biased;
-                    _ = silenced.changed() => std::future::pending().await,
-                    _ = copy_bidirectional(&mut client, &mut server) => {}
-                }
-            });
-        }
-    });
+    let proxy = Proxy::start(place.server.socket());
+    let url = place.server.url_at(proxy.port(), &place.name);
     let mut stores = Vec::new();
     for pings in [false, true] {
         let options = PgPoolOptions::new().max_connections(1).test_before_acquire(pings);
         stores.push(SqlKeyStore::open(options.connect(&url).await.unwrap()).await.unwrap());
     }
     stores[0].insert("a", "key").await.unwrap();
-    silence.send_replace(());
+    proxy.silence();
     let values = join_all(stores.iter().map(|store| value(store, "a")));
     assert_eq!(timeout(LIMIT, values).await.unwrap(), ["key", "key"]);
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
@@ -11,15 +12,18 @@ use waltz_core::time::Random;
 
 use crate::disk::{Disk, ReadDisk};
 
+/// The bytes of each file, by its name.
+pub type Contents = BTreeMap<String, Vec<u8>>;
+
 /// A handle on the disk; clones share its files.
 #[derive(Debug, Clone, Default)]
-pub(super) struct MemoryDisk {
+pub struct MemoryDisk {
     state: Arc<Mutex<State>>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    files: BTreeMap<String, Arc<Mutex<File>>>,
+    files: BTreeMap<String, Arc<Mutex<MemoryFile>>>,
     /// How many more operations succeed, when they are numbered.
     operations_left: Option<u64>,
     syncs: u64,
@@ -28,20 +32,36 @@ struct State {
     capacity: Option<u64>,
 }
 
-/// What is durable, and the unsynced writes on top.
+/// A file of a [`MemoryDisk`]: its durable bytes, and the unsynced writes on top of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct File {
+pub struct MemoryFile {
     durable: Vec<u8>,
     unsynced: Vec<(usize, Vec<u8>)>,
 }
 
-impl File {
-    fn seen(&self) -> Vec<u8> {
-        let mut seen = self.durable.clone();
+impl MemoryFile {
+    /// The bytes in `range` as a reader sees them, with the unsynced writes. `None` if the file is too short.
+    fn read(&self, range: Range<usize>) -> Option<Vec<u8>> {
+        let mut seen = self.durable.get(range.clone())?.to_vec();
         for (offset, bytes) in &self.unsynced {
-            seen[*offset..offset + bytes.len()].copy_from_slice(bytes);
+            let from = range.start.max(*offset);
+            let to = range.end.min(offset + bytes.len());
+            if from < to {
+                let written = &bytes[from - offset..to - offset];
+                seen[from - range.start..to - range.start].copy_from_slice(written);
+            }
         }
-        seen
+        Some(seen)
+    }
+
+    fn read_all(&self) -> Vec<u8> {
+        self.read(0..self.durable.len()).expect("the range is the whole file")
+    }
+
+    fn sync(&mut self) {
+        for (offset, bytes) in self.unsynced.drain(..) {
+            self.durable[offset..offset + bytes.len()].copy_from_slice(&bytes);
+        }
     }
 
     /// Makes each unit of each unsynced write durable or not. A unit keeps what some prefix of the
@@ -70,28 +90,37 @@ impl File {
 }
 
 impl MemoryDisk {
+    /// A disk on which these files are durable.
+    pub fn with_contents(contents: &Contents) -> Self {
+        let disk = Self::default();
+        for (name, bytes) in contents {
+            disk.put(name, bytes.clone());
+        }
+        disk
+    }
+
     /// Gives it room for so many bytes.
-    pub(super) fn resize(&self, capacity: u64) {
+    pub fn resize(&self, capacity: u64) {
         self.state().capacity = Some(capacity);
     }
 
     /// How many bytes all files have.
-    pub(super) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.state().bytes()
     }
 
     /// Lets this many operations succeed and every later one fail.
-    pub(super) fn stop_after(&self, operations: u64) {
+    pub fn stop_after(&self, operations: u64) {
         self.state().operations_left = Some(operations);
     }
 
     /// The process died: handles are gone, what was written is still seen and not yet durable.
-    pub(super) fn restart(&self) {
+    pub fn restart(&self) {
         self.state().operations_left = None;
     }
 
     /// The machine died: any part of what was not synced is lost.
-    pub(super) fn lose_power(&self, random: &mut Random) {
+    pub fn lose_power(&self, random: &mut Random) {
         self.restart();
         for file in self.state().files.values() {
             let unit =
@@ -101,23 +130,29 @@ impl MemoryDisk {
     }
 
     /// Changes a byte at rest.
-    pub(super) fn flip(&self, name: &str, offset: usize) {
+    pub fn flip(&self, name: &str, offset: usize) {
         lock(&self.state().files[name]).durable[offset] ^= 0x04;
     }
 
     /// What a file holds.
-    pub(super) fn contents(&self, name: &str) -> Vec<u8> {
-        lock(&self.state().files[name]).seen()
+    pub fn contents(&self, name: &str) -> Vec<u8> {
+        lock(&self.state().files[name]).read_all()
+    }
+
+    /// What all files hold.
+    pub fn all_contents(&self) -> Contents {
+        let state = self.state();
+        state.files.iter().map(|(name, file)| (name.clone(), lock(file).read_all())).collect()
     }
 
     /// Puts a file there, durable.
-    pub(super) fn put(&self, name: &str, durable: Vec<u8>) {
-        let file = File { durable, unsynced: Vec::new() };
+    pub fn put(&self, name: &str, durable: Vec<u8>) {
+        let file = MemoryFile { durable, unsynced: Vec::new() };
         self.state().files.insert(name.to_owned(), Arc::new(Mutex::new(file)));
     }
 
     /// A disk with the same files, that changes on its own from now on.
-    pub(super) fn fork(&self) -> Self {
+    pub fn fork(&self) -> Self {
         let fork = Self::default();
         for (name, file) in &self.state().files {
             let file = Arc::new(Mutex::new(lock(file).clone()));
@@ -127,17 +162,17 @@ impl MemoryDisk {
     }
 
     /// The names of all files.
-    pub(super) fn names(&self) -> Vec<String> {
+    pub fn names(&self) -> Vec<String> {
         self.state().files.keys().cloned().collect()
     }
 
     /// How often something was synced.
-    pub(super) fn syncs(&self) -> u64 {
+    pub fn syncs(&self) -> u64 {
         self.state().syncs
     }
 
     /// How often something was read.
-    pub(super) fn reads(&self) -> u64 {
+    pub fn reads(&self) -> u64 {
         self.state().reads
     }
 
@@ -162,7 +197,7 @@ impl State {
     }
 }
 
-fn lock(file: &Arc<Mutex<File>>) -> MutexGuard<'_, File> {
+fn lock(file: &Arc<Mutex<MemoryFile>>) -> MutexGuard<'_, MemoryFile> {
     file.lock().expect("no test panics while it holds a file")
 }
 
@@ -171,7 +206,7 @@ fn not_found() -> io::Error {
 }
 
 impl ReadDisk for MemoryDisk {
-    type File = Arc<Mutex<File>>;
+    type File = Arc<Mutex<MemoryFile>>;
 
     fn list(&mut self) -> io::Result<Vec<String>> {
         Ok(self.operation()?.files.keys().cloned().collect())
@@ -186,12 +221,9 @@ impl ReadDisk for MemoryDisk {
 
     fn read_at(&mut self, file: &Self::File, offset: u64, length: usize) -> io::Result<Bytes> {
         self.operation()?.reads += 1;
-        let seen = Bytes::from(lock(file).seen());
         let start = offset as usize;
-        if start + length > seen.len() {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        Ok(seen.slice(start..start + length))
+        let bytes = lock(file).read(start..start + length);
+        bytes.map(Bytes::from).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
 }
 
@@ -201,7 +233,7 @@ impl Disk for MemoryDisk {
         if state.capacity.is_some_and(|capacity| state.bytes() + length > capacity) {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let file = File { durable: vec![0; length as usize], unsynced: Vec::new() };
+        let file = MemoryFile { durable: vec![0; length as usize], unsynced: Vec::new() };
         let file = Arc::new(Mutex::new(file));
         state.files.insert(name.to_owned(), Arc::clone(&file));
         Ok(file)
@@ -229,9 +261,7 @@ impl Disk for MemoryDisk {
 
     fn sync(&mut self, file: &Self::File) -> io::Result<()> {
         self.operation()?.syncs += 1;
-        let mut file = lock(file);
-        file.durable = file.seen();
-        file.unsynced.clear();
+        lock(file).sync();
         Ok(())
     }
 }

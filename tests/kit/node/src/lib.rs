@@ -1,4 +1,7 @@
-//! A Waltz node in this process.
+//! A Waltz node inside a test's own process, with real sockets and files.
+//!
+//! It is for the tests of crates that can't build the `waltz` program, and that need more than the simulated network of
+//! `waltz_client::testing`, for example because other processes connect to the node.
 
 use std::net::TcpListener;
 use std::thread::JoinHandle;
@@ -17,8 +20,9 @@ use waltz_runtime_tokio::{FileDisk, JournalThread, TcpNet, TokioTimer, run_shard
 const CLUSTER: ClusterKey = ClusterKey(7);
 const NODE: NodeId = NodeId(1);
 
-/// A cluster of one node, on a thread of its own; it ends when dropped.
-pub(crate) struct TestNode {
+/// A cluster of one node, which runs on its own thread until it is dropped.
+#[derive(Debug)]
+pub struct TestNode {
     address: String,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
@@ -26,7 +30,8 @@ pub(crate) struct TestNode {
 }
 
 impl TestNode {
-    pub(crate) fn start(partitions: u32) -> Self {
+    /// Starts a node whose default log has this number of partitions.
+    pub fn start(partitions: u32) -> Self {
         let directory = TempDir::new().expect("a directory");
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
         let address = listener.local_addr().expect("it listens").to_string();
@@ -70,7 +75,8 @@ impl TestNode {
         Self { address, stop: Some(stop), thread: Some(thread), _directory: directory }
     }
 
-    pub(crate) fn config(&self) -> ClientConfig {
+    /// The configuration for a client of this node.
+    pub fn config(&self) -> ClientConfig {
         ClientConfig::new([self.address.clone()]).cluster(CLUSTER)
     }
 }
