@@ -5,7 +5,6 @@ Usage: continued.py PROGRAM FOLDER, with the node's program and a folder that ha
 
 import contextlib
 import os
-import re
 import signal
 import sqlite3
 import subprocess
@@ -16,6 +15,7 @@ from datetime import datetime
 from pathlib import Path
 
 import waltz
+from waltz_testkit.nodes import Node
 
 PEOPLE = [(id, f"person {id}") for id in range(600)]
 BEGUN = 250
@@ -70,17 +70,12 @@ def check(program: str, previous: Path, folder: Path) -> None:
         with contextlib.closing(sqlite3.connect(folder / name)) as connection, connection:
             connection.execute("CREATE TABLE people (id INT PRIMARY KEY, name TEXT)")
             connection.executemany(INSERT, people)
-    command = [program, "serve", "--listen=127.0.0.1:0", "--partitions=4", f"--data={folder}/node"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as node:
-        try:
-            assert node.stdout is not None
-            server = re.findall(r"127\.0\.0\.1:\d+", node.stdout.readline())[0]
-            phase, old = [sys.executable, __file__, server, str(folder)], os.environ | {"PYTHONPATH": str(previous)}
-            begun = subprocess.run([*phase, "begin"], env=old, timeout=120, check=False)
-            assert begun.returncode == -signal.SIGKILL, "the previous release has failed"
-            subprocess.run([*phase, "go-on"], timeout=120, check=True)
-        finally:
-            node.kill()
+    with Node(program, folder, "--partitions=4") as node:
+        phase = [sys.executable, __file__, node.address, str(folder)]
+        old = os.environ | {"PYTHONPATH": str(previous)}
+        begun = subprocess.run([*phase, "begin"], env=old, timeout=120, check=False)
+        assert begun.returncode == -signal.SIGKILL, "the previous release has failed"
+        subprocess.run([*phase, "go-on"], timeout=120, check=True)
 
 
 if __name__ == "__main__":

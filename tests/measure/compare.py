@@ -6,13 +6,14 @@ After `bindings/test build` and `cargo build --release`, run it with `bindings/t
 import argparse
 import contextlib
 import json
-import re
 import statistics
 import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
+
+from waltz_testkit.nodes import three_nodes
 
 HERE = Path(__file__).resolve().parent
 BUILT = HERE.parents[1] / "bindings/target"
@@ -26,16 +27,9 @@ def run(*command: object) -> str:
 
 @contextlib.contextmanager
 def cluster(program: Path, folder: str) -> Iterator[str]:
-    """Gives the address of its first node."""
-    addresses: list[str] = []
-    with contextlib.ExitStack() as nodes:
-        for number in (1, 2, 3):
-            place = [f"--coordinator={addresses[0]}"] if addresses else ["--partitions=1", "--replicas=3"]
-            command = [program, "serve", "--listen=0", f"--node={number}", f"--data={folder}/{number}", *place]
-            node = nodes.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL))
-            nodes.callback(node.kill)
-            addresses += re.findall(r"127\.0\.0\.1:\d+", node.stdout.readline().decode())[:1]
-        yield addresses[0]
+    """Yields the address of the first of three nodes."""
+    with three_nodes(program, folder, "--partitions=1") as nodes:
+        yield nodes[0].address
 
 
 def one_round(program: Path, server: str, load: list[object]) -> dict[str, float]:

@@ -5,7 +5,7 @@ import os
 import tempfile
 from pathlib import Path
 
-from harness.node import Node
+from harness.node import start_node
 
 from . import engines
 from .case import Case, Dialect
@@ -48,7 +48,7 @@ class Bench:
 
     def _replace_node(self) -> None:
         self._node_cleanup.close()
-        self._node = Node(_temporary_folder(self._node_cleanup), _PARTITIONS)
+        self._node = start_node(_temporary_folder(self._node_cleanup), _PARTITIONS)
         self._node_cleanup.callback(self._node.kill)
         self._unused = range(_PARTITIONS)
 

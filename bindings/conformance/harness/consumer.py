@@ -5,7 +5,8 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from .daemons import frozen
+from waltz_testkit.daemons import frozen
+
 from .steps import Switch
 from .submissions import Submission
 from .waiting import TIMEOUT, until

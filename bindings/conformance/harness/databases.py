@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from .daemons import pgbouncer
+from .pgbouncer import pgbouncer
 from .proxy import Proxy
 from .servers import MySqlServer, PostgresServer, Server, execute
 

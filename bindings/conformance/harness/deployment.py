@@ -12,7 +12,7 @@ import waltz
 from .consumer import Consumer
 from .databases import Database, Postgres
 from .drivers import Driver
-from .node import Node
+from .node import start_node
 from .waiting import IS_LONG, TIMEOUT, until
 
 _PARTITIONS = 384 if IS_LONG else 192
@@ -76,7 +76,7 @@ class Deployment:
         self.unused_partitions = iter(range(1, _PARTITIONS))
         self._statements = "prepared"
         database.reset()
-        self.node = Node(folder, _PARTITIONS)
+        self.node = start_node(folder, _PARTITIONS)
         self.client = waltz.connect(self.node.address)
 
     def instance(self, number: int) -> Consumer:

@@ -3,13 +3,15 @@
 import contextlib
 import enum
 import re
-import select
-import socket
 import threading
 import time
+import weakref
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Protocol
+
+import waltz_testkit.proxy
+from waltz_testkit.proxy import Connection
 
 _COMMIT = re.compile(rb"\bCOMMIT\b", re.IGNORECASE)
 _INSERT = re.compile(rb"INSERT INTO \W?applied", re.IGNORECASE)
@@ -76,33 +78,29 @@ class MySqlDecoder:
         return (len(query) + 1).to_bytes(3, "little") + b"\0" + self._QUERY + query
 
 
-@dataclass(eq=False)
-class _Connection:
-    client: socket.socket
-    server: socket.socket = field(default_factory=lambda: socket.socket(socket.AF_UNIX))
-    silent_until: threading.Event | None = None
+@dataclass
+class _Session:
+    """What the proxy knows about the database session on one connection."""
+
+    decoder: Decoder
     hides_replies: bool = False
     has_reported: bool = False
     has_inserted: bool = False
     """Whether `apply` has inserted a row since the last commit."""
 
 
-class Proxy:
-    """Forwards each connection on a thread of its own."""
+class Proxy(waltz_testkit.proxy.Proxy):
+    """Follows the database's protocol, to inject faults at particular statements."""
 
     def __init__(self, server: str, decoder: Callable[[], Decoder]) -> None:
-        self.server = server
-        """The Unix socket for new connections. Open connections stay where they are, as after a change in DNS."""
         self._decoder = decoder
         self._lock = threading.Lock()
-        self._connections: set[_Connection] = set()
+        self._sessions = weakref.WeakKeyDictionary[Connection, _Session]()
         self._next_cut: tuple[Cut, threading.Event] | None = None
         self._awaited_reply: tuple[re.Pattern[bytes], list[str]] | None = None
         self._silence_trigger: tuple[bytes, threading.Event] | None = None
         self._last_message = time.monotonic()
-        self._listener = socket.create_server(("127.0.0.1", 0))
-        self.port: int = self._listener.getsockname()[1]
-        threading.Thread(target=self._accept, daemon=True).start()
+        super().__init__(server)
 
     def cut_next_commit(self, cut: Cut) -> threading.Event:
         """Breaks the connection that next commits inserted rows. The event is set when that has happened."""
@@ -126,35 +124,19 @@ class Proxy:
 
         The result tells whether each session has sent a watched reply or has ended: a pool may close one at any time.
         """
-        connections = set(self._open_connections())
+        connections = set(self.open_connections())
         for connection in connections:
-            connection.hides_replies, connection.has_reported = True, False
+            session = self._sessions[connection]
+            session.hides_replies = True
+            session.has_reported = False
             with contextlib.suppress(OSError):
-                connection.server.sendall(self._decoder().encode(query.encode()))
-        return lambda: all(one.has_reported for one in connections.intersection(self._open_connections()))
+                connection.server.sendall(session.decoder.encode(query.encode()))
 
-    def drop_connections(self) -> int:
-        """Breaks all open connections, and returns their number."""
-        connections = self._open_connections()
-        for connection in connections:
-            with contextlib.suppress(OSError):
-                connection.client.shutdown(socket.SHUT_RDWR)
-        return len(connections)
+        def have_all_reported() -> bool:
+            still_open = connections.intersection(self.open_connections())
+            return all(self._sessions[connection].has_reported for connection in still_open)
 
-    @contextlib.contextmanager
-    def silence(self) -> Iterator[None]:
-        """The open connections forward nothing, not even a close, and break after the block. New connections work."""
-        connections, ended = self._open_connections(), threading.Event()
-        assert connections, "there is no connection to silence"
-        for connection in connections:
-            connection.silent_until = ended
-        try:
-            yield
-        finally:
-            ended.set()
-            for connection in connections:
-                with contextlib.suppress(OSError):
-                    connection.client.shutdown(socket.SHUT_RDWR)
+        return have_all_reported
 
     @contextlib.contextmanager
     def silence_after(self, text: str) -> Iterator[None]:
@@ -168,64 +150,39 @@ class Proxy:
             self._silence_trigger = None
             ended.set()
 
-    def close(self) -> None:
-        self._listener.shutdown(socket.SHUT_RDWR)
-        self._listener.close()
-        self.drop_connections()
+    def on_accept(self, connection: Connection) -> None:
+        self._sessions[connection] = _Session(self._decoder())
 
-    def _open_connections(self) -> list[_Connection]:
-        with self._lock:
-            return list(self._connections)
+    def on_request(self, connection: Connection, received: bytes) -> bool:
+        self._last_message = time.monotonic()
+        if armed := self._take_cut(self._sessions[connection], received):
+            cut, happened = armed
+            if cut is Cut.AFTER_COMMIT:
+                connection.server.sendall(received)
+                connection.server.recv(1)
+            happened.set()
+            return False
+        connection.server.sendall(received)
+        if (trigger := self._silence_trigger) and trigger[0] in received:
+            connection.silent_until = trigger[1]
+            self._silence_trigger = None
+        return True
 
-    def _accept(self) -> None:
-        with contextlib.suppress(OSError):
-            while True:
-                connection = _Connection(self._listener.accept()[0])
-                with self._lock:
-                    self._connections.add(connection)
-                threading.Thread(target=self._serve, args=(connection, self.server), daemon=True).start()
+    def on_reply(self, connection: Connection, received: bytes) -> None:
+        self._last_message = time.monotonic()
+        session = self._sessions[connection]
+        if (awaited := self._awaited_reply) and (matches := awaited[0].findall(received)):
+            awaited[1].extend(match.decode() for match in matches)
+            session.has_reported = True
+        if not session.hides_replies:
+            connection.client.sendall(received)
 
-    def _serve(self, connection: _Connection, address: str) -> None:
-        with contextlib.suppress(OSError), connection.client, connection.server:
-            connection.server.connect(address)
-            connection.client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._forward(connection)
-        with self._lock:
-            self._connections.remove(connection)
-
-    def _forward(self, connection: _Connection) -> None:
-        client, server, decoder = connection.client, connection.server, self._decoder()
-        while True:
-            source = select.select([server, client], [], [])[0][0]
-            if connection.silent_until:
-                connection.silent_until.wait()
-                return
-            if not (received := source.recv(1 << 16)):
-                return
-            self._last_message = time.monotonic()
-            if source is server:
-                if (awaited := self._awaited_reply) and (matches := awaited[0].findall(received)):
-                    awaited[1].extend(match.decode() for match in matches)
-                    connection.has_reported = True
-                if not connection.hides_replies:
-                    client.sendall(received)
-            elif armed := self._take_cut(connection, list(decoder.statements(received))):
-                cut, happened = armed
-                if cut is Cut.AFTER_COMMIT:
-                    server.sendall(received)
-                    server.recv(1)
-                happened.set()
-                return
-            else:
-                server.sendall(received)
-                if (trigger := self._silence_trigger) and trigger[0] in received:
-                    connection.silent_until, self._silence_trigger = trigger[1], None
-
-    def _take_cut(self, connection: _Connection, statements: list[bytes]) -> tuple[Cut, threading.Event] | None:
-        connection.has_inserted |= any(map(_INSERT.search, statements))
-        if not (connection.has_inserted and any(map(_COMMIT.search, statements))):
+    def _take_cut(self, session: _Session, received: bytes) -> tuple[Cut, threading.Event] | None:
+        statements = list(session.decoder.statements(received))
+        session.has_inserted |= any(map(_INSERT.search, statements))
+        if not (session.has_inserted and any(map(_COMMIT.search, statements))):
             return None
-        connection.has_inserted = False
+        session.has_inserted = False
         with self._lock:
             armed, self._next_cut = self._next_cut, None
         return armed

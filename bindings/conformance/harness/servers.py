@@ -6,18 +6,18 @@ import contextlib
 import functools
 import itertools
 import os
-import signal
 from pathlib import Path
 from typing import Any
 
 import psycopg
 import pymysql
 
-from .daemons import Daemon, find_program
+from waltz_testkit.daemons import Daemon, find_program
+from waltz_testkit.postgres import Postgres
+
 from .proxy import Decoder, MySqlDecoder, PostgresDecoder, Proxy
 from .waiting import TIMEOUT
 
-_POSTGRES_BIN = os.environ.get("WALTZ_TEST_POSTGRES_BIN")
 _MYSQL_BIN = os.environ.get("WALTZ_TEST_MYSQL_BIN")
 IS_MARIADB = not _MYSQL_BIN
 
@@ -52,22 +52,8 @@ class Server(Daemon, abc.ABC):
             return execute(connection, statement)
 
 
-class PostgresServer(Server):
+class PostgresServer(Postgres, Server):
     decoder = PostgresDecoder
-
-    def __init__(self, primary: Server | None = None) -> None:
-        super().__init__()
-        self.socket = str(self.folder / ".s.PGSQL.5432")
-        options = "--pgdata=data", "--username=waltz", "--no-sync"
-        if primary:
-            source = f"--host={primary.folder}", "--port=5432"
-            self.prepare(self._program("pg_basebackup"), *options, *source, "--checkpoint=fast")
-            self.prepare("touch", "data/standby.signal")
-        else:
-            self.prepare(self._program("initdb"), *options, "--auth=trust", "--encoding=UTF8", "--locale=C")
-        settings = "--port=5432", "--listen_addresses=", "--max_connections=200", "--fsync=off"
-        command = self._program("postgres"), "-D", "data", "-k", str(self.folder), *settings
-        self.start(*command, ready="ready to accept", end=signal.SIGQUIT)
 
     def connect(self) -> Any:
         place = f"host={self.folder} port=5432 user=waltz dbname=postgres options=--lock_timeout={TIMEOUT:.0f}s"
@@ -81,12 +67,6 @@ class PostgresServer(Server):
 
     def promote(self) -> None:
         assert self.execute("SELECT pg_promote()") == [(True,)]
-
-    @staticmethod
-    def _program(name: str) -> str:
-        if _POSTGRES_BIN:
-            return f"{_POSTGRES_BIN}/{name}"
-        return find_program(name, *sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True))
 
 
 def _mysql_options(folder: Path) -> list[str]:

@@ -1,6 +1,5 @@
 import contextlib
 import os
-import re
 import signal
 import socket
 import subprocess
@@ -14,6 +13,7 @@ import pytest
 
 import waltz
 from waltz.testing import TestCluster
+from waltz_testkit.nodes import Node
 
 
 @pytest.fixture
@@ -57,12 +57,8 @@ def start_node(waltz_program, tmp_path):
 
     @contextlib.contextmanager
     def start(*flags):
-        command = [waltz_program, "serve", "--listen=0", f"--data={tmp_path / 'data'}", *flags]
-        with (tmp_path / "log").open("w") as log, subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log) as it:
-            try:
-                yield re.search(r"127\.0\.0\.1:\d+", it.stdout.readline().decode())[0]
-            finally:
-                it.kill()
+        with Node(waltz_program, tmp_path, *flags) as started:
+            yield started.address
 
     return start
 

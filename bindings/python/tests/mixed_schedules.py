@@ -6,7 +6,6 @@ Usage: mixed_schedules.py WALTZ_PROGRAM DIRECTORY_WITH_THE_PREVIOUS_PACKAGE
 import contextlib
 import itertools
 import os
-import re
 import subprocess
 import sys
 import tempfile
@@ -14,6 +13,7 @@ import time
 from datetime import datetime, timedelta
 
 import waltz
+from waltz_testkit.nodes import Node
 
 INTERVAL = timedelta(milliseconds=300)
 SERVICE = f"""
@@ -29,9 +29,7 @@ class Deployment:
     def __init__(self, stack: contextlib.ExitStack, program: str, previous: str) -> None:
         self._stack, self._program, self._previous = stack, program, previous
         data = stack.enter_context(tempfile.TemporaryDirectory())
-        node = self._spawn([program, "serve", "--listen=0", f"--data={data}"], {})
-        assert node.stdout is not None
-        self._address: str = re.findall(r"127\.0\.0\.1:\d+", node.stdout.readline().decode())[0]
+        self._address = stack.enter_context(Node(program, data)).address
         self.client = stack.enter_context(waltz.connect(self._address))
 
     def _spawn(self, command: list[str], variables: dict[str, str]) -> "subprocess.Popen[bytes]":

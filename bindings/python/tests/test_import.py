@@ -2,12 +2,10 @@
 
 import array
 import asyncio
-import contextlib
 import dataclasses
 import random
 import re
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -18,6 +16,7 @@ import pytest
 
 import waltz
 import waltz.testing
+from waltz_testkit.nodes import addresses_of, three_nodes
 
 FOUNDED = datetime(1961, 4, 12, 6, 7, 0, 5, tzinfo=timezone.utc)
 
@@ -194,34 +193,16 @@ with waltz.connect(server) as client:
 
 
 @pytest.fixture
-def three_nodes(waltz_program, tmp_path):
-    """Gives the nodes' addresses, and a function that kills a node and starts it again."""
-    with contextlib.ExitStack() as sockets:
-        ports = [sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(3)]
-    addresses, nodes = [f"127.0.0.1:{port}" for port in ports], {}
-
-    def restart(index):
-        if index in nodes:
-            with nodes[index] as old:
-                old.kill()
-        place = [f"--coordinator={addresses[0]}"] if index else ["--partitions=2", "--replicas=3"]
-        flags = [f"--listen={addresses[index]}", f"--node={index + 1}", f"--data={tmp_path / str(index)}", *place]
-        with (tmp_path / f"{index}.log").open("a") as log:
-            nodes[index] = subprocess.Popen([waltz_program, "serve", *flags], stdout=subprocess.PIPE, stderr=log)
-        assert re.search(r"127\.0\.0\.1:\d+", nodes[index].stdout.readline().decode())
-
-    try:
-        for index in range(3):
-            restart(index)
-        yield ",".join(addresses), restart
-    finally:
-        for process in nodes.values():
-            with process:
-                process.kill()
+def nodes(waltz_program, tmp_path):
+    with three_nodes(waltz_program, tmp_path, "--partitions=2") as running:
+        yield running
 
 
-def test_an_import_that_is_killed_20_times_with_node_kills_in_between_gives_each_row_once(three_nodes, until):
-    (server, restart), step, kills, stored = three_nodes, 300, 0, []
+def test_an_import_that_is_killed_20_times_with_node_kills_in_between_gives_each_row_once(nodes, until):
+    server = addresses_of(nodes)
+    step = 300
+    kills = 0
+    stored = []
     with waltz.connect(server) as client:
         # Each run has new rows, and those of its predecessor, which may be missing, committed or still in flight.
         while kills < 20:
@@ -236,7 +217,7 @@ def test_an_import_that_is_killed_20_times_with_node_kills_in_between_gives_each
                     # This varies where the kill strikes. The test does not depend on it.
                     time.sleep(random.uniform(0, 0.04))
                     if len(stored) % 4 == 3:
-                        restart(len(stored) % 3)
+                        nodes[len(stored) % 3].kill_and_restart()
                 finally:
                     importer.kill()
             assert importer.returncode in (0, -signal.SIGKILL)

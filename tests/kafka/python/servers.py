@@ -13,6 +13,8 @@ from typing import Any
 
 from confluent_kafka.admin import AdminClient, NewTopic
 
+import waltz_testkit.nodes
+
 WALTZ = os.environ["WALTZ_TEST_PROGRAM"]
 HERE = Path(__file__).resolve().parent
 BUILT = HERE.parents[2] / "target/kafka-clients"
@@ -41,7 +43,7 @@ def run(*command: object, stdin: str = "") -> str:
     return done.stdout
 
 
-def kill(process: subprocess.Popen[bytes]) -> None:
+def kill(process: subprocess.Popen[Any]) -> None:
     with process:
         process.kill()
 
@@ -75,32 +77,33 @@ class Site(ExitStack):
         return path.read_text("utf-8", "replace").split("\n")[:-1] if path.exists() else []
 
 
-class Node:
+class Node(waltz_testkit.nodes.Node):
+    """A node with a Kafka listener, an HTTP interface and health checks, each on a reserved port."""
+
     def __init__(
         self, site: Site, number: int, *flags: str, is_broker: bool = True, open_files: int | None = None
     ) -> None:
-        self.site, self.name = site, f"node-{number}"
-        self.limits = ["prlimit", f"--nofile={open_files}"] if open_files else []
         # The flags with which commands authenticate.
         self.login = ""
         self.listen, self.kafka, self.http, self.health = (f"127.0.0.1:{site.port()}" for _ in range(4))
-        ports = [
-            f"--{flag}={getattr(self, flag)}"
-            for flag in ("listen", "kafka", "http", "health")
-            if is_broker or flag != "kafka"
-        ]
-        self.flags = [f"--node={number}", f"--data={self.name}", *ports, *flags]
-        self.start()
-
-    def start(self) -> None:
-        starts = len(self.site.lines(f"{self.name}.out"))
-        serve = ["env", "WALTZ_STORAGE__KEEP_FREE=0", self.site.program, "serve", "--while-stdin-open"]
-        self.process = self.site.spawn(self.name, *self.limits, *serve, *self.flags)
-        until(lambda: len(self.site.lines(f"{self.name}.out")) > starts or self.process.poll() is not None)
-        assert self.process.poll() is None, self.log()
-
-    def log(self) -> str:
-        return "\n".join(self.site.lines(f"{self.name}.err"))
+        ports = [f"--http={self.http}", f"--health={self.health}"]
+        if is_broker:
+            ports.append(f"--kafka={self.kafka}")
+        prefix = ["env", "WALTZ_STORAGE__KEEP_FREE=0"]
+        if open_files:
+            prefix += ["prlimit", f"--nofile={open_files}"]
+        super().__init__(
+            site.program,
+            site.path,
+            f"--node={number}",
+            *ports,
+            *flags,
+            name=f"node-{number}",
+            listen=self.listen,
+            prefix=prefix,
+            timeout=TIMEOUT,
+        )
+        site.callback(self.kill)
 
     def waltz(self, words: str, stdin: str = "") -> str:
         return run(WALTZ, *f"{words} {self.login}".split(), f"--server={self.listen}", "--timeout=60s", stdin=stdin)

@@ -29,7 +29,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from distance import distant
 from instance import ACCOUNTS, CALLERS, Service
 from machine import Postgres, cluster
 from psycopg_service import rebuild
@@ -38,9 +37,12 @@ from stacks import STACKS, Instance, Result, add_options, command_of, open_servi
 from tables import print_head, print_row
 
 import waltz
+from waltz_testkit.proxy import Proxy
 
 WAYS = ("outbox", "quorum", "waltz", "trials", "bare")
 VARIANTS = ("plain", "writer", "distant")
+DISTANCE_SECONDS = 0.001
+"""What the variant `distant` adds to each round trip to the database."""
 # The instances, the callers in each, and how many accounts pay. Instances are never stopped, so their number grows.
 LOADS = {"1x1": (1, 1, ACCOUNTS), "2x8": (2, CALLERS, ACCOUNTS), "hot": (2, CALLERS, 1), "8x1": (8, 1, ACCOUNTS)}
 WARM_UP_SECONDS = 0.3
@@ -108,7 +110,10 @@ class Comparison:
             postgres, kind = self._servers.postgres[way], "outbox" if way == "quorum" else way
             name = f"{self._stack.lower()}_{way}_{len(self._services)}"
             postgres.create(name)
-            port = self._cleanup.enter_context(distant(postgres.port)) if is_distant else postgres.port
+            port = postgres.port
+            if is_distant:
+                proxy = Proxy(("127.0.0.1", postgres.port), delay=DISTANCE_SECONDS)
+                port = self._cleanup.enter_context(contextlib.closing(proxy)).port
             partition = 0 if kind == "outbox" else next(self._servers.unused_partitions)
             self._services[way, is_distant] = Service(name, kind, port, name, partition)
         return self._services[way, is_distant]
@@ -170,9 +175,9 @@ def main() -> None:
         folder = Path(running.enter_context(tempfile.TemporaryDirectory()))
         partitions = 2 * len(given.only) * len(given.ways)
         nodes = running.enter_context(cluster(given.program, folder, partitions))
-        postgres = dict.fromkeys(WAYS, running.enter_context(Postgres.start(folder)))
+        postgres = dict.fromkeys(WAYS, running.enter_context(Postgres()))
         if "quorum" in given.ways:
-            postgres["quorum"] = running.enter_context(Postgres.start_quorum(folder))
+            postgres["quorum"] = running.enter_context(Postgres.with_quorum())
         servers = Servers(nodes, running.enter_context(waltz.connect(nodes)), postgres, iter(range(partitions)))
         print_head("stack", "load", *given.ways)
         for stack in given.only:

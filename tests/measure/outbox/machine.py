@@ -3,61 +3,43 @@
 import contextlib
 import os
 import re
-import shutil
-import socket
-import subprocess
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import psycopg
 from instance import ACCOUNTS
 
+import waltz_testkit.postgres
+from waltz_testkit.nodes import addresses_of, three_nodes
+
 
 def connect(port: int, database: str, **options: Any) -> psycopg.Connection[Any]:
     return psycopg.connect(host="127.0.0.1", port=port, user="postgres", dbname=database, **options)
 
 
-@dataclass
-class Postgres:
-    port: int
-    log: Path
+class Postgres(waltz_testkit.postgres.Postgres):
+    """A server that syncs and listens on TCP, as in production. With a `primary`, it is a streaming standby."""
+
+    def __init__(self, primary: "Postgres | None" = None) -> None:
+        super().__init__(
+            user="postgres", has_tcp=True, is_durable=True, max_connections=150, primary=primary, follows_primary=True
+        )
+
+    def __enter__(self) -> "Postgres":
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
 
     @classmethod
     @contextlib.contextmanager
-    def start(cls, folder: Path, name: str = "postgres", primary: "Postgres | None" = None) -> Iterator["Postgres"]:
-        """Starts a server, or a standby of `primary`."""
-        tools = max(Path("/usr/lib/postgresql").glob("*/bin"))
-        # PostgreSQL refuses to run as root.
-        user = "postgres" if os.getuid() == 0 else None
-
-        def run(tool: str, *arguments: str) -> None:
-            command = [f"{tools}/{tool}", "-D", f"{folder}/{name}", *arguments]
-            subprocess.run(command, stdout=subprocess.DEVNULL, cwd="/", check=True, user=user)
-
-        if user:
-            shutil.chown(folder, user)
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            postgres = cls(free.getsockname()[1], folder / f"{name}.log")
-        if primary:
-            run("pg_basebackup", "-R", "-c", "fast", "-h", "127.0.0.1", "-p", str(primary.port), "-U", "postgres")
-        else:
-            run("initdb", "-A", "trust", "-U", "postgres")
-        run("pg_ctl", "-l", str(postgres.log), "-o", f"-p {postgres.port} -k {folder} -h 127.0.0.1 -N 150", "start")
-        try:
-            yield postgres
-        finally:
-            run("pg_ctl", "-m", "immediate", "stop")
-
-    @classmethod
-    @contextlib.contextmanager
-    def start_quorum(cls, folder: Path) -> Iterator["Postgres"]:
+    def with_quorum(cls) -> Iterator["Postgres"]:
         """Yields a primary whose commits wait until one of two standbys has them on disk."""
-        with cls.start(folder, "primary") as primary:
+        with cls() as primary:
             primary._administer("ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)'", "SELECT pg_reload_conf()")
-            with cls.start(folder, "standby1", primary), cls.start(folder, "standby2", primary):
+            with cls(primary), cls(primary):
                 primary._await_quorum()
                 yield primary
 
@@ -101,13 +83,5 @@ class Postgres:
 @contextlib.contextmanager
 def cluster(program: Path, folder: Path, partitions: int) -> Iterator[str]:
     """Yields the addresses of three nodes."""
-    addresses: list[str] = []
-    with contextlib.ExitStack() as nodes:
-        for number in (1, 2, 3):
-            place = [f"--coordinator={addresses[0]}"] if addresses else [f"--partitions={partitions}", "--replicas=3"]
-            command = [str(program), "serve", "--listen=0", f"--node={number}", f"--data={folder}/{number}", *place]
-            node = nodes.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL))
-            nodes.callback(node.kill)
-            assert node.stdout is not None
-            addresses += re.findall(r"127\.0\.0\.1:\d+", node.stdout.readline().decode())[:1]
-        yield ",".join(addresses)
+    with three_nodes(program, folder, f"--partitions={partitions}") as nodes:
+        yield addresses_of(nodes)

@@ -40,7 +40,7 @@ def main() -> None:
         sys.exit(f"{given.previous} has no package `waltz`")
     with (
         tempfile.TemporaryDirectory() as folder,
-        Postgres.start(Path(folder)) as postgres,
+        Postgres() as postgres,
         cluster(given.program, Path(folder), partitions=1) as nodes,
     ):
         for database in "copy", "rebuilt":

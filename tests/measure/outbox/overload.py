@@ -154,7 +154,7 @@ def main() -> None:
     with (
         tempfile.TemporaryDirectory() as folder,
         cluster(given.program, Path(folder), len(rows)) as nodes,
-        Postgres.start(Path(folder)) as postgres,
+        Postgres() as postgres,
         ThreadPoolExecutor(given.parallel) as threads,
     ):
 

@@ -28,7 +28,7 @@ def measure(given: argparse.Namespace, load: str) -> list[str]:
     count, callers, payers = LOADS[load]
     with contextlib.ExitStack() as running:
         folder = Path(running.enter_context(tempfile.TemporaryDirectory()))
-        postgres = running.enter_context(Postgres.start(folder))
+        postgres = running.enter_context(Postgres())
         deployments: dict[Service, list[Instance]] = {}
         for kind in KINDS:
             # A service applies all partitions of its log, so each needs a cluster of its own.

@@ -86,7 +86,7 @@ def main() -> None:
     print_head(
         "way", "load", "requests a second", "connections per worker", "at most", "round trips each", "pages each"
     )
-    with tempfile.TemporaryDirectory() as folder, Postgres.start(Path(folder)) as postgres:
+    with tempfile.TemporaryDirectory() as folder, Postgres() as postgres:
         for way in given.ways:
             with cluster(given.program, Path(folder) / way, given.partitions) as nodes, contextlib.ExitStack() as stack:
                 postgres.create(way)

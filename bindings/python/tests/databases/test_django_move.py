@@ -7,7 +7,6 @@ import contextlib
 import json
 import os
 import random
-import re
 import signal
 import socket
 import subprocess
@@ -22,6 +21,7 @@ from pathlib import Path
 import pytest
 
 import waltz
+from waltz_testkit.nodes import three_nodes
 
 ACCOUNTS = 100
 BUSY_ACCOUNTS = 3
@@ -57,9 +57,7 @@ class Deployment:
         self.processes, self.program = processes, program
         # gunicorn puts its control socket into one of these folders.
         self.variables = os.environ | {"HOME": str(folder), "XDG_RUNTIME_DIR": str(folder)}
-        self.node = self.start_node(1, folder, "--replicas=3")
-        for number in 2, 3:
-            self.start_node(number, folder, f"--coordinator={self.node}")
+        self.node = processes.enter_context(three_nodes(program, folder))[0].address
         self.variables |= {
             "DJANGO_SETTINGS_MODULE": "bank.settings",
             "DATABASES": json.dumps(databases),
@@ -76,10 +74,6 @@ class Deployment:
         self.processes.enter_context(process)
         self.processes.callback(kill)
         return process
-
-    def start_node(self, number, folder, flag):
-        node = self.start([self.program, "serve", f"--node={number}", "--listen=0", f"--data={folder}/{number}", flag])
-        return re.search(r"127\.0\.0\.1:\d+", node.stdout.readline())[0]
 
     def serve(self, release):
         with socket.create_server(("127.0.0.1", 0)) as listener:

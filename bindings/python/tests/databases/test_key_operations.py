@@ -138,7 +138,7 @@ def test_silent_connections_are_replaced(postgres, mariadb):
                 engine = sqlalchemy.create_engine(URLS[database.kind], creator=behind.connect, pool_pre_ping=pings)
                 stack.callback(engine.dispose)
                 stores.append(stack.enter_context(opened(engine.raw_connection)))
-            relay.silence()
+            relay.silence_until_closed()
         assert list(threads.map(lambda keys: keys.get("a"), stores, timeout=35)) == ["key"] * 6
 
 

@@ -72,7 +72,7 @@ def test_the_timeout_ends_a_statement(no_probes, layer, relay):
 def test_the_timeout_ends_beginning_and_connecting(no_probes, layer, relay):
     layer.submit(reading(layer, "SELECT 1"))
     relay.silences_new = True
-    relay.silence()
+    relay.silence_until_closed()
     for _ in range(2):
         with pytest.raises(waltz.TimedOut):
             layer.submit(reading(layer, "SELECT 1"), timeout=0.3)
@@ -211,7 +211,7 @@ def test_a_statement_that_has_timed_out_does_not_stay_on_the_server(layer, store
 @few_unless_long(("sqlalchemy", "postgres"))
 def test_a_decision_without_a_timeout_gets_a_new_connection(layer, relay):
     layer.submit(reading(layer, "SELECT 1"))
-    relay.silence()
+    relay.silence_until_closed()
     assert layer.submit(reading(layer, "SELECT 1")).value == [(1,)]
 
 

@@ -1,4 +1,4 @@
-"""Runs the processes of database servers and of PgBouncer."""
+"""Runs the processes of servers that refuse to run as root, such as databases."""
 
 import contextlib
 import functools
@@ -19,7 +19,7 @@ _USER = "nobody" if os.getuid() == 0 else None
 def find_program(name: str, *folders: Path) -> str:
     """Searches the folders, and then the path."""
     found = shutil.which(name, path=os.pathsep.join([*map(str, folders), os.environ["PATH"], "/usr/sbin"]))
-    assert found, f"{name} is not installed: run this suite with bindings/test"
+    assert found, f"{name} is not installed: as root, `bindings/test` installs it"
     return found
 
 
@@ -39,7 +39,8 @@ class Daemon:
     """A server process in a temporary folder. It ends with this process, even if this process is killed."""
 
     def __init__(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="waltz-conformance-"))
+        self.folder = Path(tempfile.mkdtemp(prefix="waltz-"))
+        self.log = self.folder / "log"
         self._cleanup = contextlib.ExitStack()
         self._cleanup.callback(shutil.rmtree, self.folder)
         self._running = self._cleanup.enter_context(contextlib.ExitStack())
@@ -54,17 +55,16 @@ class Daemon:
     def start(self, *command: str, ready: str, end: signal.Signals = signal.SIGKILL) -> None:
         """Returns when the server has logged the text `ready`."""
         self._start_again = functools.partial(self.start, *command, ready=ready, end=end)
-        log = self.folder / "log"
-        with log.open("w") as output:
+        with self.log.open("w") as output:
             process = subprocess.Popen(command, user=_USER, cwd=self.folder, stdout=output, stderr=output)
         self._running.callback(process.wait, TIMEOUT)
         # The guard sends the signal when its input is closed.
         guard = ["sh", "-c", f"read -r _; kill -{end.value} {process.pid}"]
         self._running.enter_context(subprocess.Popen(guard, stdin=subprocess.PIPE, start_new_session=True))
         try:
-            until(lambda: ready in log.read_text(), f"{command[0]} to start")
+            until(lambda: ready in self.log.read_text(), f"{command[0]} to start")
         except AssertionError:
-            print(log.read_text())
+            print(self.log.read_text())
             self.close()
             raise
 
@@ -75,25 +75,3 @@ class Daemon:
     def close(self) -> None:
         """Ends the server as a crash would, and deletes its files."""
         self._cleanup.close()
-
-
-@contextlib.contextmanager
-def pgbouncer(server_socket: str, mode: str) -> Iterator[str]:
-    """Runs PgBouncer in front of a PostgreSQL server, and yields its Unix socket."""
-    with contextlib.closing(Daemon()) as daemon:
-        settings = [
-            "[databases]",
-            f"postgres = host={Path(server_socket).parent} user=waltz",
-            "[pgbouncer]",
-            "listen_addr =",
-            f"unix_socket_dir = {daemon.folder}",
-            "auth_type = any",
-            "ignore_startup_parameters = extra_float_digits",
-            f"pool_mode = {mode}",
-            "default_pool_size = 50",
-            # A client then gets another session for almost every transaction.
-            "server_round_robin = 1",
-        ]
-        (daemon.folder / "pgbouncer.ini").write_text("\n".join(settings))
-        daemon.start(find_program("pgbouncer"), "pgbouncer.ini", ready="process up")
-        yield str(daemon.folder / ".s.PGSQL.6432")
