@@ -1,6 +1,7 @@
 //! Manages a server's child process, and runs setup programs to completion.
 
 use std::collections::VecDeque;
+use std::ffi::OsStr;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -58,7 +59,7 @@ impl ServerProcess {
         let action = format!("start {}", program.display());
         let mut child = command.spawn().map_err(ServerError::system(action))?;
         let log = child.stderr.take().expect("the log is piped");
-        let guard = match guard(child.id()) {
+        let guard = match guard(child.id(), end) {
             Ok(guard) => guard,
             Err(error) => {
                 // One that can't be guarded must not stay; one that can't be killed has ended.
@@ -111,11 +112,23 @@ impl Drop for ServerProcess {
     }
 }
 
-/// Kills a server when this process ends without having ended it, as one that is killed itself: its
-/// end of the pipe is closed then.
-fn guard(server: u32) -> io::Result<Child> {
+/// Sends the signal `end` to a server if this process ends without dropping the server, for example because it is killed.
+fn guard(server: u32, end: Signal) -> io::Result<Child> {
+    run_at_exit(&format!("kill -{} \"$1\"", end.as_raw()), server.to_string().as_ref())
+}
+
+/// Removes a server's directory when this process ends. The returned process must be kept until then.
+pub(crate) fn remove_at_exit(directory: &Path) -> Result<Child, ServerError> {
+    // The first attempt can fail, because the server may create a file while it exits.
+    run_at_exit(r#"rm -rf "$1" || { sleep 1; rm -rf "$1"; }"#, directory.as_os_str())
+        .map_err(ServerError::system("arrange the removal of a server's directory"))
+}
+
+/// Starts a shell that runs `script` when its standard input is closed, which happens however this process ends.
+fn run_at_exit(script: &str, argument: &OsStr) -> io::Result<Child> {
     Command::new("sh")
-        .args(["-c", "read -r _; kill -s KILL \"$1\"", "sh", &server.to_string()])
+        .args(["-c", &format!("read -r _; {script}"), "sh"])
+        .arg(argument)
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::null())

@@ -1,7 +1,8 @@
 //! Runs a local PostgreSQL or MariaDB in its own directory.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::process::Child;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
@@ -10,6 +11,7 @@ use crate::account::Account;
 use crate::error::ServerError;
 use crate::mariadb::MariaDb;
 use crate::postgres::Postgres;
+use crate::process::remove_at_exit;
 use crate::programs::Program;
 use crate::running::{Running, directory};
 
@@ -48,6 +50,13 @@ pub struct Server {
     directory: TempDir,
 }
 
+/// A server in a static, which is never dropped. When the process ends, the server's guard stops the server, and the
+/// cleaner removes its directory.
+struct SharedServer {
+    server: Arc<Server>,
+    _cleaner: Child,
+}
+
 #[derive(Debug)]
 enum Programs {
     Postgres(Postgres),
@@ -75,23 +84,26 @@ impl Server {
         Ok(server)
     }
 
-    /// The server of this kind that all tests of a process share, as long as one of them has it.
+    /// The server of this kind that all tests of a process share. The first call starts it.
+    ///
+    /// It runs until the process ends, because initializing a server takes longer than most tests do.
     ///
     /// # Errors
     /// When it has to be started and can't be.
     pub fn shared(kind: Kind) -> Result<Arc<Self>, ServerError> {
-        static POSTGRES: Mutex<Weak<Server>> = Mutex::new(Weak::new());
-        static MARIADB: Mutex<Weak<Server>> = Mutex::new(Weak::new());
-        let shared = match kind {
+        static POSTGRES: Mutex<Option<SharedServer>> = Mutex::new(None);
+        static MARIADB: Mutex<Option<SharedServer>> = Mutex::new(None);
+        let slot = match kind {
             Kind::Postgres => &POSTGRES,
             Kind::MariaDb => &MARIADB,
         };
-        let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(server) = shared.upgrade() {
-            return Ok(server);
+        let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(shared) = &*slot {
+            return Ok(Arc::clone(&shared.server));
         }
         let server = Arc::new(Self::start(kind)?);
-        *shared = Arc::downgrade(&server);
+        let cleaner = remove_at_exit(server.directory.path())?;
+        *slot = Some(SharedServer { server: Arc::clone(&server), _cleaner: cleaner });
         Ok(server)
     }
 
@@ -203,10 +215,12 @@ mod tests {
     }
 
     #[test]
-    fn tests_share_a_server_while_they_run() {
+    fn the_shared_server_outlives_the_test_that_started_it() {
         waltz_databases::needs!(Kind::Postgres.programs());
-        let one = Server::shared(Kind::Postgres).expect("a server");
-        let other = Server::shared(Kind::Postgres).expect("the same");
-        assert!(Arc::ptr_eq(&one, &other));
+        let first = Server::shared(Kind::Postgres).expect("a server");
+        first.create_database("kept").expect("a database");
+        drop(first);
+        let second = Server::shared(Kind::Postgres).expect("the same server");
+        assert!(second.create_database("kept").is_err(), "the database is still there");
     }
 }
