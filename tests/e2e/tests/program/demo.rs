@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::support::{WALTZ, assert_fails, json_lines, signal, waltz};
+use super::support::{POLL_INTERVAL, WALTZ, assert_fails, json_lines, signal, waltz};
 
 #[test]
 fn every_part_is_bounced_and_all_checksums_are_equal() {
@@ -253,7 +253,7 @@ fn an_interrupted_demo_leaves_neither_processes_nor_files() {
     };
     while !nodes_are_up() {
         assert!(demo.try_wait().unwrap().is_none(), "the demo goes on for minutes");
-        std::thread::yield_now();
+        std::thread::sleep(POLL_INTERVAL);
     }
     signal(&demo, Signal::INT);
     let output = demo.wait_with_output().unwrap();

@@ -11,7 +11,7 @@ use waltz_core::cluster::LEASE_TTL;
 use waltz_databases::{CoordinatorKind, CoordinatorServer};
 
 use super::load;
-use super::support::{json_lines, waltz};
+use super::support::{POLL_INTERVAL, json_lines, waltz};
 
 const NODES: u32 = 3;
 /// On which node the coordinator is.
@@ -77,7 +77,7 @@ impl Scene {
             if replicas.len() == NODES as usize && replicas.iter().all(current) {
                 return;
             }
-            tokio::task::yield_now().await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -95,7 +95,7 @@ async fn served_by(cluster: &LocalCluster, server: usize) -> PartitionId {
             let partition = owners[&Some(server as u64 + 1)].expect("a number");
             return PartitionId(partition as u32);
         }
-        tokio::task::yield_now().await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -19,7 +19,7 @@ use waltz_client::{
 
 use super::load;
 use crate::small_disk::SmallDisk;
-use crate::support::{Node, fed, json_lines, stdout};
+use crate::support::{Node, POLL_INTERVAL, fed, json_lines, stdout};
 
 const P: PartitionId = PartitionId(0);
 const RECORD_BYTES: usize = 200_000;
@@ -164,6 +164,7 @@ fn until_taken(node: &Node) {
     let began = Instant::now();
     while !node.run(["append", "--partition=0", "--data=x"]).status.success() {
         assert!(began.elapsed() < Duration::from_secs(60), "no space comes back");
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::support::Node;
+use super::support::{Node, POLL_INTERVAL};
 
 /// What an operator waits for a state that is bound to come.
 const SOON: Duration = Duration::from_secs(60);
@@ -41,7 +41,7 @@ pub(super) fn wait_for(node: &Node, path: &str, expected: impl Fn(u16, &str) -> 
             return body;
         }
         assert!(began.elapsed() < SOON, "{path} still says {status}: {body}");
-        std::thread::yield_now();
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

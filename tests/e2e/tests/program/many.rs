@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::support::{Node, json_lines};
+use crate::support::{Node, POLL_INTERVAL, json_lines};
 
 const PARTITIONS: usize = 10_000;
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -26,6 +26,7 @@ fn ten_thousand_partitions_are_made_and_opened_again() {
         let started = Instant::now();
         while open(&node) < PARTITIONS {
             assert!(started.elapsed() < TIMEOUT, "{} are open", open(&node));
+            std::thread::sleep(POLL_INTERVAL);
         }
         for partition in [0, PARTITIONS - 1] {
             let partition = format!("--partition={partition}");

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use crate::load;
-use crate::support::{Node, json_lines, stdout};
+use crate::support::{Node, POLL_INTERVAL, json_lines, stdout};
 
 pub(crate) fn start(directory: &Path, node: u32, args: &[&str]) -> Node {
     let log = directory.join(format!("node-{node}.log"));
@@ -27,6 +27,7 @@ pub(crate) fn run_soon<const N: usize>(node: &Node, args: [&str; N]) {
     let begun = Instant::now();
     while !node.run(args).status.success() {
         assert!(begun.elapsed() < Duration::from_secs(60), "{args:?}");
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -75,7 +76,7 @@ async fn nodes_that_were_given_up_do_not_go_on_by_themselves() {
     let begun = Instant::now();
     while !(2..=3).any(|node| said(directory.path(), node, told)) {
         assert!(begun.elapsed() < Duration::from_secs(60), "nobody was told");
-        tokio::task::yield_now().await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     let create = ["admin", "log", "create", "other", "--partitions=1", "--timeout=1s"];
     assert!(!second.run(create).status.success(), "nobody coordinates");

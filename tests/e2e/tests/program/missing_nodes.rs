@@ -10,7 +10,7 @@ use waltz_bench::cluster::LocalCluster;
 use waltz_databases::Held;
 
 use super::load;
-use super::support::{Node, WALTZ, assert_fails, json_lines, stdout, waltz};
+use super::support::{Node, POLL_INTERVAL, WALTZ, assert_fails, json_lines, stdout, waltz};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// What no command may take that could tell at once what is known. A busy machine is slow.
@@ -49,7 +49,7 @@ async fn commands_tell_what_is_known_and_what_is_not() {
     cluster.kill(2).await.unwrap();
     cluster.kill(0).await.unwrap();
     while live(&addresses[1]) != [false, true, false] {
-        tokio::task::yield_now().await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     let replace = soon(["admin", "storage", "replace", "1", "--yes", "--server", &addresses[1]]);
     assert!(!stdout(&replace).contains("nothing has to be moved"));
@@ -100,7 +100,7 @@ async fn a_second_process_with_the_number_of_a_node_ends_unless_that_one_is_dead
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = load::start(directory.path(), 3, 2).await;
     while live(&cluster.addresses()[0]) != [true; 3] {
-        tokio::task::yield_now().await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     let address = cluster.addresses()[1].clone();
     let mut second = again(directory.path(), &cluster, 2).spawn().unwrap();
@@ -143,7 +143,7 @@ fn a_coordinator_that_is_not_reached_is_not_met_with_silence() {
     );
     let told = |text: &str| std::fs::read_to_string(&log).unwrap().matches(text).count();
     while told("found no node that knows the cluster") == 0 {
-        std::thread::yield_now();
+        std::thread::sleep(POLL_INTERVAL);
     }
     let reason = format!("the coordinator is unreachable: connecting to {address} failed");
     assert_eq!(told(&reason), 1, "{}", std::fs::read_to_string(&log).unwrap());

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::first_release::{data, sample};
 use crate::load;
 use crate::restore::done;
-use crate::support::{Node, fed, json_lines, stdout, waltz};
+use crate::support::{Node, POLL_INTERVAL, fed, json_lines, stdout, waltz};
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("a name")
@@ -65,6 +65,7 @@ fn a_node_goes_on_with_its_data() {
     let deadline = Instant::now() + Duration::from_secs(30);
     while consumer(&node)["lag_seconds"].is_null() {
         assert!(Instant::now() < deadline, "{}", consumer(&node));
+        std::thread::sleep(POLL_INTERVAL);
     }
     assert_eq!(consumer(&node)["lag"], 1);
     assert!(stdout(&node.run(["status"])).contains("audit"));

@@ -19,7 +19,7 @@ use waltz_core::journal::DEFAULT_SEGMENT_BYTES;
 
 use super::archive_follow::{append, bounds, log, wait_until};
 use super::restore::{Site, done};
-use super::support::{json_lines, waltz};
+use super::support::{is_long_run, json_lines, waltz};
 use super::{load, upgrade};
 use crate::ext4_disk::Ext4Disk;
 
@@ -29,8 +29,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// The numbers of a test's rounds. Each round ends with a cut.
 fn rounds(short: u64) -> Range<u64> {
-    let is_long = std::env::var_os("WALTZ_TEST_LONG").is_some_and(|it| !it.is_empty() && it != "0");
-    0..if is_long { 6 * short } else { short }
+    0..if is_long_run() { 6 * short } else { short }
 }
 
 fn mount(path: PathBuf) -> Option<Ext4Disk> {

@@ -8,7 +8,7 @@ use waltz_bench::cluster::LocalCluster;
 use waltz_client::PartitionId;
 
 use super::load;
-use super::support::{Node, assert_fails, json_lines, stdout, waltz};
+use super::support::{Node, POLL_INTERVAL, assert_fails, json_lines, stdout, waltz};
 
 const PARTITION: PartitionId = PartitionId(0);
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -54,7 +54,7 @@ async fn five_replicas_lose_two_for_good_get_two_new_ones_and_lose_two_others() 
         }
         let registered = |status: Value| status["nodes"].as_array().unwrap().len();
         while registered(status(&coordinator)) < 7 {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let set = [
             "admin",
@@ -103,7 +103,7 @@ async fn a_wiped_node_is_filled_again_without_a_command() {
         cluster.restart(2).await.unwrap();
         let state = || partition(&coordinator)["replicas"][2]["state"].clone();
         while disk() == before || state() != "joined" {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         cluster.kill(1).await.unwrap();
         load::grow(cluster.addresses(), PARTITION, 500).await;
@@ -131,7 +131,7 @@ async fn a_lost_majority_is_recovered_from_by_force_after_it_was_told_what_is_lo
         lose(&mut cluster, index).await;
     }
     while partition(&addresses[0])["open"] == true {
-        tokio::task::yield_now().await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     let unasked = recover("--survivors=1", "--json");
     assert_fails(&unasked, 1, "nothing was changed");

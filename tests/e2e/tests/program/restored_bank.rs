@@ -10,11 +10,15 @@ use waltz_core::time::Random;
 use super::load;
 use super::purses::{OPENING, Purses};
 use super::restore::Site;
-use super::support::{Node, archiving_prefix, json_lines};
+use super::support::{Node, archiving_prefix, is_long_run, json_lines};
 
 const BRANCHES: u32 = 4;
 const ROUNDS: u32 = 300;
-const RESTORES: usize = 100;
+
+/// The number of random times to restore to. Each restore starts a node of its own.
+fn restores() -> usize {
+    if is_long_run() { 100 } else { 20 }
+}
 
 fn branches() -> impl Iterator<Item = PartitionId> {
     (0..BRANCHES).map(PartitionId)
@@ -95,7 +99,7 @@ async fn no_money_is_lost_or_made_at_any_restore_point_once_the_carriers_have_ru
 
     let mut random = Random::new(39);
     let mut on_their_way = 0;
-    for _ in 0..RESTORES {
+    for _ in 0..restores() {
         let (began, took) = rounds[random.bits() as usize % (rounds.len() - 1)];
         let restore_time =
             humantime::format_rfc3339_micros(began + random.between(Duration::ZERO, took));
@@ -115,7 +119,7 @@ async fn no_money_is_lost_or_made_at_any_restore_point_once_the_carriers_have_ru
         carried(&client, &purses, round(&client, &purses, 0)).await;
         assert_eq!(surplus(&purses), 0, "{restore_time}");
     }
-    assert!(on_their_way > RESTORES / 2, "money was on its way at {on_their_way} moments only");
+    assert!(on_their_way > restores() / 2, "money was on its way at {on_their_way} moments only");
 }
 
 /// A restore cuts all partitions at one time. That keeps each cause with its effect only if this holds.

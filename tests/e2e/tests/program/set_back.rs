@@ -9,7 +9,7 @@ use waltz_bench::cluster::LocalCluster;
 use waltz_client::{AppendRequest, Client, ClientConfig, NoDatabase, PartitionId};
 
 use super::load;
-use super::support::{json_lines, waltz};
+use super::support::{POLL_INTERVAL, json_lines, waltz};
 
 const P: PartitionId = PartitionId(0);
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -38,7 +38,7 @@ async fn catch_up(cluster: &LocalCluster) {
             return;
         }
         assert!(begun.elapsed() < TIMEOUT, "{status}");
-        tokio::task::yield_now().await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, WaitOptions};
 use serde_json::Value;
@@ -15,6 +16,15 @@ pub(crate) const WALTZ: &str = env!("CARGO_BIN_EXE_waltz-tested");
 /// A node that archives refuses appends when its file system is nearly full. With this variable, tests don't depend on
 /// how full the machine's disk is.
 const NO_DISK_RESERVE: (&str, &str) = ("WALTZ_STORAGE__KEEP_FREE", "0");
+
+/// The pause between two polls of a condition. Most polls start a process, so a loop without a pause would take a whole
+/// core from the nodes that it waits for, and from the other tests.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Whether `WALTZ_TEST_LONG` asks for all repetitions, as `.ci/release` does.
+pub(crate) fn is_long_run() -> bool {
+    std::env::var_os("WALTZ_TEST_LONG").is_some_and(|value| !value.is_empty() && value != "0")
+}
 
 /// A command prefix that starts an archiving node with these variables.
 pub(crate) fn archiving_prefix(variables: &[(String, String)]) -> Vec<String> {

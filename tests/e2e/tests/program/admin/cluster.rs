@@ -2,7 +2,7 @@
 
 use waltz_databases::{CoordinatorKind, CoordinatorServer};
 
-use super::super::support::{Node, assert_fails, json_lines, waltz};
+use super::super::support::{Node, POLL_INTERVAL, assert_fails, json_lines, waltz};
 use super::{TIMEOUT, admin, five, lines, sets, verified, wipe};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,7 +80,9 @@ fn a_cluster_is_made_where_no_node_was_told_to_make_one() {
     let create = |more| node.run(["admin", "cluster", "create", "--partitions=3", more]);
     assert_fails(&create("--replicas=0"), 2, "0 is not in 1..=7");
     // Until the node has registered there are too few storages.
-    while !create("--replicas=1").status.success() {}
+    while !create("--replicas=1").status.success() {
+        std::thread::sleep(POLL_INTERVAL);
+    }
     assert_fails(&create("--replicas=1"), 1, "a cluster with 3 partitions already exists");
     let append = node.run(["append", "--partition=2", "--data=made"]);
     assert!(append.status.success(), "{}", String::from_utf8_lossy(&append.stderr));

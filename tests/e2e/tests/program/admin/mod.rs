@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use waltz_bench::cluster::{ClusterPlan, LocalCluster};
 
 use super::load;
-use super::support::{Node, WALTZ, assert_fails, json_lines, stdout};
+use super::support::{Node, POLL_INTERVAL, WALTZ, assert_fails, json_lines, stdout};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -29,7 +29,9 @@ async fn five_told(directory: &Path, arguments: &[&str]) -> LocalCluster {
     for _ in 3..5 {
         cluster.add(&plan).await.unwrap();
     }
-    while lines(&cluster, "storage list").await.len() < 5 {}
+    while lines(&cluster, "storage list").await.len() < 5 {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
     cluster
 }
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use waltz_bench::cluster::LocalCluster;
 
 use super::super::load;
-use super::super::support::{assert_fails, json_lines, stdout, waltz};
+use super::super::support::{POLL_INTERVAL, assert_fails, json_lines, stdout, waltz};
 use super::{TIMEOUT, admin, five, five_told, lines, sets, verified, wipe};
 
 /// What a list says of a node.
@@ -61,7 +61,9 @@ async fn a_wiped_node_is_replaced_by_itself_and_a_dead_one_by_others_and_forgott
     assert_eq!(replaced.iter().filter(|line| line["done"] == true).count(), 4);
     verified(&cluster).await;
     wipe(&mut cluster, 2).await;
-    while of(lines(&cluster, "storage list").await, 3)["live"] == true {}
+    while of(lines(&cluster, "storage list").await, 3)["live"] == true {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
     assert_fails(&admin(&cluster, "storage remove 3 --yes").await, 1, "move that replica first");
     lines(&cluster, "storage replace 3 --yes --parallel=4").await;
     assert!(sets(&cluster).await.iter().all(|set| set.len() == 3 && !set.contains(&3)));
@@ -83,7 +85,9 @@ async fn servers_are_drained_and_preferred() {
     lines(&cluster, "server drain 1 --undo").await;
     lines(&cluster, "server prefer 4 --partition=0-3").await;
     let serves = async |cluster: &_| of(lines(cluster, "server list").await, 4);
-    while serves(&cluster).await["partitions"] != json!([0, 1, 2, 3]) {}
+    while serves(&cluster).await["partitions"] != json!([0, 1, 2, 3]) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
     lines(&cluster, "server unprefer 4 --partition=0-3").await;
     assert_eq!(serves(&cluster).await["preferred"], json!([]));
     let region = lines(&cluster, "partition region --partition=1,3 --to=eu").await;
@@ -128,7 +132,9 @@ async fn busy_partitions_are_spread_over_servers_once_they_are_measured() {
     let (measured, ()) = tokio::join!(measured, appended);
     let of_first = measured.iter().find(|line| line["node"] == 1).expect("each server is told of");
     assert!(of_first["transactions"].as_u64() > Some(0), "{measured:?}");
-    while serves(&cluster, 1).await.intersection(&busy).count() != 1 {}
+    while serves(&cluster, 1).await.intersection(&busy).count() != 1 {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
     assert_eq!(serves(&cluster, 1).await.len(), 2);
     verified(&cluster).await;
     lines(&cluster, "server balance --forget").await;
