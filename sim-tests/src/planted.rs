@@ -6,6 +6,7 @@ use waltz_client::planted::ClientBug;
 use waltz_core::planted::{PlantedBug, core_bugs};
 use waltz_kafka::planted::KafkaBug;
 use waltz_marks::planted::MarksBug;
+use waltz_workers::planted::WorkerBug;
 
 waltz_core::planted_bugs! {
     HarnessBug:
@@ -18,6 +19,7 @@ pub fn all_bugs() -> Vec<PlantedBug> {
     [
         &core_bugs(),
         ClientBug::ALL,
+        WorkerBug::ALL,
         ArchiveBug::ALL,
         KafkaBug::ALL,
         AdminBug::ALL,

@@ -252,7 +252,7 @@ mod tests {
 
     use super::*;
     use crate::Planted;
-    use crate::values::import_labels::is_exempt_from_jobs;
+    use waltz_workers::queue::format::is_exempt_from_jobs;
 
     /// Later runs recognize rows by these bytes, so a change would import them again.
     #[test]

@@ -6,15 +6,15 @@ use std::time::SystemTime;
 
 use futures_util::future::try_join_all;
 use waltz_protocol::id::PartitionId;
-use waltz_protocol::time::WallTime;
+use waltz_workers::schedules::format::{NEVER, Name, Phase};
+use waltz_workers::schedules::{Operation, Snapshot};
 
-use super::format::{NEVER, Name, Phase};
-use super::machine::Stored;
-use super::store::{Conflicts, Snapshot, Store};
+use super::options::invalid;
+use super::store::Store;
 use crate::connection::client::Client;
 use crate::reading::history::HistoryOptions;
+use crate::values::transaction::system_time_of;
 use crate::workers::WorkerError;
-use crate::workers::format::system_time_of;
 
 const READS_AT_ONCE: usize = 16;
 
@@ -78,20 +78,16 @@ fn unknown(name: &str) -> WorkerError {
 
 impl Store<'_> {
     /// Loads the schedule, unless the name belongs to an ordinary worker or to none.
-    async fn find(&self) -> Result<Option<(Stored, Snapshot)>, WorkerError> {
+    async fn find(&self) -> Result<Option<Snapshot>, WorkerError> {
         if self.newest_timer(HistoryOptions::new().without_archive()).await?.is_none() {
             return Ok(None);
         }
         let snapshot = self.load().await?;
-        Ok(snapshot
-            .stored
-            .clone()
-            .filter(|_| !snapshot.view.has_events)
-            .map(|stored| (stored, snapshot)))
+        Ok((snapshot.stored.is_some() && !snapshot.view.has_events).then_some(snapshot))
     }
 
     async fn status(self) -> Result<Option<ScheduleStatus>, WorkerError> {
-        let Some((stored, Snapshot { view, now, .. })) = self.find().await? else {
+        let Some(Snapshot { view, stored: Some(stored), now }) = self.find().await? else {
             return Ok(None);
         };
         let state = match stored.phase() {
@@ -112,43 +108,14 @@ impl Store<'_> {
         }))
     }
 
-    async fn perform(&self, action: ScheduleAction) -> Result<(), WorkerError> {
-        while let Some((stored, Snapshot { view, now, .. })) = self.find().await? {
-            let (record, conflicts) = match (action, stored.phase()) {
-                (_, Phase::Removed) => break,
-                (ScheduleAction::Pause, _) if stored.state.phase == Phase::Paused => break,
-                // A pause must also get through while many runs are being made up.
-                (ScheduleAction::Pause, _) => {
-                    let plan = stored.plan().stopped(Phase::Paused);
-                    (self.name.record(&plan.state, Some(plan.deadline)), Conflicts::Changes)
-                }
-                (ScheduleAction::Resume, Phase::Paused) => {
-                    let plan = stored
-                        .plan()
-                        .resumed(now, self.client.planted)
-                        .map_err(|problem| self.name.invalid(problem))?;
-                    (self.name.record(&plan.state, Some(plan.deadline)), Conflicts::ChangesAndRuns)
-                }
-                (ScheduleAction::Resume, _) => break,
-                (ScheduleAction::Trigger, _) => {
-                    // A handler may not expect the fraction of a second, which most schedules never have.
-                    let second = WallTime(now.0 - now.0 % 1_000_000);
-                    (self.name.extra_run(second, stored.state.time_format), Conflicts::Changes)
-                }
-            };
-            if self.change(record, view.mark, conflicts).await? {
+    /// Performs an operation, and computes it again after each conflict.
+    async fn perform(&self, operation: Operation) -> Result<(), WorkerError> {
+        while let Some(snapshot) = self.find().await? {
+            let change = operation.append(self.name, &snapshot, self.client.planted);
+            let Some(change) = change.map_err(|problem| invalid(self.name.0, problem))? else {
                 break;
-            }
-        }
-        Ok(())
-    }
-
-    async fn remove(&self) -> Result<(), WorkerError> {
-        while let Some((stored, snapshot)) = self.find().await?
-            && stored.phase() != Phase::Removed
-        {
-            let record = self.name.record(&stored.plan().stopped(Phase::Removed).state, None);
-            if self.change(record, snapshot.view.mark, Conflicts::ChangesAndRuns).await? {
+            };
+            if self.change(change).await? {
                 break;
             }
         }
@@ -202,10 +169,15 @@ impl Client {
         partition: Option<PartitionId>,
         action: ScheduleAction,
     ) -> Result<Vec<ScheduleStatus>, WorkerError> {
+        let operation = match action {
+            ScheduleAction::Pause => Operation::Pause,
+            ScheduleAction::Resume => Operation::Resume,
+            ScheduleAction::Trigger => Operation::Trigger,
+        };
         let mut changed = Vec::new();
         for store in self.schedule_stores(name).await? {
             if partition.is_none_or(|chosen| chosen == store.partition) {
-                store.perform(action).await?;
+                store.perform(operation).await?;
                 changed.extend(store.status().await?);
             }
         }
@@ -234,7 +206,7 @@ impl Client {
             }
         }
         for store in &stores {
-            store.remove().await?;
+            store.perform(Operation::Remove).await?;
         }
         self.remove_worker_holds(name).await
     }

@@ -15,25 +15,21 @@
 //! # }
 //! ```
 
-// `machine` and `challenge` decide, and do no I/O. `tasks`, `admin` and `store` reach the cluster and the clock only through
-// a client, so the simulator runs them unchanged.
+// The rules are in the crate `waltz-workers`. This module reaches the cluster and the clock only through a client, so the
+// simulator runs it unchanged.
 mod admin;
-mod calendar;
-mod challenge;
-mod format;
-mod machine;
 mod options;
-mod rule;
 mod store;
 mod tasks;
 
 use std::collections::BTreeMap;
 
 pub use admin::{ScheduleAction, ScheduleState, ScheduleStatus};
-pub use format::TimeFormat;
 pub use options::ScheduleOptions;
-use tasks::Reviewer;
+use tasks::Driver;
 use waltz_protocol::id::PartitionId;
+#[doc(hidden)]
+pub use waltz_workers::schedules::format::TimeFormat;
 
 use crate::connection::client::Client;
 use crate::workers::chains::{chain_options, mounts};
@@ -54,22 +50,22 @@ impl Client {
     /// When the options are invalid, the schedule's partition does not answer, or the schedule is new and this client does
     /// not mount its partition.
     pub async fn schedule(&self, options: ScheduleOptions) -> Result<Schedule, WorkerError> {
-        let reviewer = Reviewer::declare(self, options).await?;
-        let ScheduleOptions { name, partition, .. } = &reviewer.declaration.options;
+        let driver = Driver::declare(self, options).await?;
+        let ScheduleOptions { name, partition, .. } = &driver.options;
         if !mounts(self, *partition) {
             let text = "this client does not mount the schedule's partition, so another process has to run it";
             tracing::warn!(schedule = name, %partition, "{text}");
         }
         let worker = self.worker(chain_options(name)).await?;
-        worker.spawn(tasks::run_timers(self.clone(), reviewer.declaration.clone(), worker.clone()));
-        worker.spawn(reviewer.watch(worker.clone()));
+        worker.spawn(driver.clone().run_timers(worker.clone()));
+        worker.spawn(driver.watch(worker.clone()));
         Ok(Schedule(worker))
     }
 
     /// Like [`Self::schedule`], without running the schedule.
     #[doc(hidden)]
     pub async fn declare_schedule(&self, options: ScheduleOptions) -> Result<(), WorkerError> {
-        Reviewer::declare(self, options).await.map(drop)
+        Driver::declare(self, options).await.map(drop)
     }
 }
 

@@ -8,14 +8,19 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::BoxFuture;
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::time::WallTime;
+use waltz_workers::queue::format::{is_reserved, micros};
+use waltz_workers::schedules::Declaration;
+use waltz_workers::schedules::calendar::{Dialect, portable_expression, portable_zone};
+use waltz_workers::schedules::format::{TimeFormat, deadline_of};
+use waltz_workers::schedules::rule::{Definition, Rule};
 
-use super::calendar::{Dialect, portable_expression, portable_zone};
-use super::format::{Name, TimeFormat, deadline_of};
-use super::rule::{Definition, Rule};
-use crate::values::transaction::wall_time_of;
+use crate::values::transaction::{system_time_of, wall_time_of};
 use crate::workers::WorkerError;
 use crate::workers::chains::chain_options;
-use crate::workers::format::{LONGEST_DELAY, is_reserved, micros, system_time_of};
+
+pub(super) fn invalid(schedule: &str, problem: impl fmt::Display) -> WorkerError {
+    WorkerError::Invalid(format!("schedule '{schedule}': {problem}"))
+}
 
 type Answer = BoxFuture<'static, Result<SystemTime, String>>;
 
@@ -28,7 +33,7 @@ pub struct ScheduleOptions {
     pub(super) definition: Definition,
     pub(super) partition: PartitionId,
     pub(super) time_format: TimeFormat,
-    pub(super) first_after: Option<WallTime>,
+    first_after: Option<WallTime>,
     function: Option<Arc<dyn Fn(SystemTime) -> Answer + Send + Sync>>,
     has_unused_zone: bool,
 }
@@ -125,17 +130,19 @@ impl ScheduleOptions {
     /// # Errors
     /// [`WorkerError::Invalid`] if the options are invalid, or yield no later deadline.
     pub async fn next_after(&self, time: SystemTime) -> Result<SystemTime, WorkerError> {
-        let name = Name(&self.name);
+        let name = &self.name;
         chain_options(&self.name).check()?;
         if is_reserved(&self.name) {
-            return Err(name.invalid("its name can't begin with `waltz-`"));
+            return Err(invalid(name, "its name can't begin with `waltz-`"));
         } else if self.has_unused_zone {
-            return Err(name.invalid("only a cron expression can have a time zone"));
+            return Err(invalid(name, "only a cron expression can have a time zone"));
         }
-        self.next(wall_time_of(time))
+        let after = wall_time_of(time);
+        let next = self
+            .evaluate(after)
             .await
-            .map(system_time_of)
-            .map_err(|problem| name.invalid(problem))
+            .and_then(|next| self.declaration().check_deadline(after, next));
+        next.map(system_time_of).map_err(|problem| invalid(name, problem))
     }
 
     /// Returns the deadline of the timer with these labels and this commit time, and the data of its run.
@@ -149,19 +156,23 @@ impl ScheduleOptions {
         (system_time_of(deadline), self.time_format.show(deadline))
     }
 
-    pub(super) async fn next(&self, after: WallTime) -> Result<WallTime, String> {
-        let next = match &self.function {
-            Some(function) => wall_time_of(function(system_time_of(after)).await?),
-            None => self.definition.rule.next(after)?.expect("only a function is not computable"),
-        };
-        // A deadline that does not advance would fill the log with events.
-        if next <= after || next.0 - after.0 > LONGEST_DELAY {
-            let [after, next] = [after, next].map(|time| self.time_format.show(time));
-            return Err(format!(
-                "its deadline after {after} has to be later, by at most 1,000 years, but is {next}"
-            ));
+    pub(super) fn declaration(&self) -> Declaration {
+        Declaration {
+            name: self.name.clone(),
+            definition: self.definition.clone(),
+            time_format: self.time_format,
+            first_after: self.first_after,
         }
-        Ok(next)
+    }
+
+    /// Asks the function or the rule for the first deadline after a time. The result is not checked.
+    pub(super) async fn evaluate(&self, after: WallTime) -> Result<WallTime, String> {
+        match &self.function {
+            Some(function) => function(system_time_of(after)).await.map(wall_time_of),
+            None => {
+                Ok(self.definition.rule.next(after)?.expect("only a function is not computable"))
+            }
+        }
     }
 }
 

@@ -1,5 +1,5 @@
-//! The names in timers and messages that a client needs without running their worker. `workers/format.rs` has the whole
-//! format.
+//! The names in timers and messages that a client needs without running their worker. `queue/format.rs` in
+//! `waltz-workers` has the whole format.
 
 pub(crate) const TIMER: &str = "waltz-timer";
 

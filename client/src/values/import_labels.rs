@@ -23,14 +23,6 @@ pub(crate) fn import_id_of<'a>(record: &RecordView<'a>) -> Option<&'a str> {
     record.locks().any(|(_, own)| own == lock).then_some(id)
 }
 
-/// Whether a record belongs to an import that has not asked for jobs.
-#[cfg(feature = "workers")]
-pub(crate) fn is_exempt_from_jobs(record: &RecordView<'_>, planted: crate::Planted) -> bool {
-    import_id_of(record).is_some()
-        && record.labels().get(JOB_LABEL).is_none()
-        && !planted.has(crate::values::planted::ClientBug::ImportedEventIsJob)
-}
-
 impl Transaction {
     /// The id of the import that appended this transaction, or `None` if it was not imported.
     pub fn import_id(&self) -> Option<&str> {

@@ -4,6 +4,8 @@ waltz_protocol::planted_bugs! {
     ClientBug:
     /// A client returns a history as the server has matched it, by the ids of locks alone.
     IgnoreDigests,
+    /// A carrier delivers a transaction without the lock that makes rival carriers conflict.
+    CarryWithoutLock,
     /// A client does not search for an earlier attempt of a named request.
     SkipRequestSearch,
     /// An entity applies the changes of another key whose lock has the same hash.
@@ -16,20 +18,6 @@ waltz_protocol::planted_bugs! {
     EntityIgnoresLayout,
     /// An instance that could read a transaction keeps its changes after a repair has replaced them.
     EntityIgnoresRepair,
-    /// A worker commits results without checking that it has not been evicted.
-    CommitLostJob,
-    /// A job runs while an earlier job of its key waits for a retry.
-    JobsOutOfOrder,
-    /// A timer fires shortly before the partition's commit time reaches its deadline.
-    FireTimerEarly,
-    /// A timer's result is committed without the timer's lock.
-    CompleteCancelledTimer,
-    /// A worker's retention hold covers only its checkpoint.
-    TrimUnfinishedJobs,
-    /// A worker's checkpoint leaves out the pending timers.
-    CheckpointDropsTimers,
-    /// A worker delivers messages without checking what their destination has received.
-    DeliverMessageTwice,
     /// A key store is used without replaying the erasures that it lacks.
     SkipErasureReplay,
     /// A key store from before a restore is used although erasures that it lacks were trimmed.
@@ -44,40 +32,8 @@ waltz_protocol::planted_bugs! {
     SkipUnexpiredNames,
     /// A client refuses a request name because of holds that the coordinator has not confirmed.
     TrustStaleNameHolds,
-    /// A process with an earlier definition of a worker makes that definition current again.
-    RevertDefinition,
-    /// A partition that has missed a worker's creation applies the latest definition to its past events.
-    BackdateDefinition,
-    /// A message's job id is derived from its delivery, which a restore can repeat.
-    MessageIdFromDelivery,
-    /// A job starts although the application has not applied its transaction.
-    StartBeforeApply,
-    /// A worker does not check whether the database still has what it has applied.
-    TrustDatabase,
-    /// An attempt that ends with its process never counts as failed.
-    IgnoreCrashes,
-    /// A job whose result keeps conflicting never fails.
-    ConflictForEver,
-    /// A job is retried however many of its earlier attempts still hang.
-    RetryWhileStuck,
-    /// A worker that closes during an attempt leaves the attempt's claim behind, as a crash does.
-    CloseIsCrash,
-    /// A process keeps the jobs that it has taken while another job runs in isolation.
-    IsolationKeepsJobs,
-    /// All attempts of a job run in the process that owns its slot.
-    RetryInOneProcess,
-    /// A job is retried although its handler has called the failure final.
-    RetryFinalFailure,
-    /// The errors of failed jobs don't make a worker's checkpoints rarer.
-    CheckpointIgnoresItsSize,
-    /// All members of a large roster answer every join.
-    EveryJoinCallsRoll,
-    /// Processes with an earlier definition suspect each other because of jobs that none of them can run.
-    UnknownEventIsWork,
     /// A decision on an entity that shares a transaction with earlier ones loses what it has attached.
     EntityDropsAttachments,
-    /// A job's changes of an entity are committed although the entity has changed since they were decided.
-    JobChangesStaleEntity,
     /// A vault uses keys that it has read before it replayed the erasures of their persons.
     KeepKeysAfterReplay,
     /// A vault encrypts with the keys that it has generated, although a rival has stored other ones first.
@@ -90,8 +46,6 @@ waltz_protocol::planted_bugs! {
     ImportTrustsFilter,
     /// An import assumes that the trimmed part of a log has none of its rows.
     ImportIgnoresTrim,
-    /// A worker runs its handler for imported events.
-    ImportedEventIsJob,
     /// A client does not read the stored mark of a partition that has nothing to apply.
     TrustQuietPartition,
     /// A log's deletion waits for the archive without stopping appends first.
@@ -134,22 +88,4 @@ waltz_protocol::planted_bugs! {
     HoldMarkWithoutLog,
     /// A decision joins a trial whose snapshot is older than its submission.
     JoinOlderSnapshot,
-    /// A client with trials appends a job's result without trying it.
-    SkipResultTrial,
-    /// A tried result or a final decision is appended without checking that its attempt still has the job.
-    SubmitResultOfLostJob,
-    /// The locks of a tried result are checked against the trial's mark, and not the mark that its handler has read.
-    TriedResultIgnoresHandlerMark,
-    /// A closing worker waits only one lease for a final decision, or for the trial of a result.
-    CloseDropsTriedResult,
-    /// A schedule's new definition begins only after the next run of the old one.
-    ScheduleKeepsOldTimer,
-    /// A process with an earlier definition of a schedule makes it current when it restarts.
-    RestartRevertsSchedule,
-    /// A schedule computes its next deadline from the current time, although it should make up missed runs.
-    ScheduleSkipsMissedRuns,
-    /// A resumed schedule makes up the runs of its pause.
-    ResumeMakesUpPause,
-    /// A deadline that version 0.1.3 has computed is not compared with the schedule's definition.
-    TrustOldScheduler,
 }

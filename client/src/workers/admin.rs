@@ -2,8 +2,9 @@
 
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::query::Query;
+use waltz_workers::queue::format::Step;
 
-use super::format::Step;
+use super::convert::append_request;
 use super::status::Inspected;
 use super::store::Store;
 use super::{JobState, Timer, WorkerError, WorkerOptions};
@@ -56,7 +57,7 @@ impl Inspected<'_> {
                 self.refusal("has never started; start it, or remove it with all its messages")
             );
         }
-        Ok(self.store.name.progress(None, steps))
+        Ok(append_request(self.store.name.progress(None, steps)))
     }
 
     fn refusal(&self, reason: &str) -> WorkerError {

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use waltz_protocol::id::{PartitionId, TransactionId};
 use waltz_protocol::query::Query;
+use waltz_workers::queue::claims::{Note, Watch};
+use waltz_workers::queue::definitions::Definition;
+use waltz_workers::queue::format::{self, CHECKPOINT, Name, PROGRESS, Progress, Step};
+use waltz_workers::queue::roster::Priority;
 
 use super::WorkerError;
-use super::claims::{Note, Watch};
-use super::definitions::Definition;
-use super::format::{self, CHECKPOINT, Name, PROGRESS, Progress, Step};
-use super::roster::Priority;
 use crate::values::transaction::Transaction;
 
 /// The content of a `waltz-jobs` record. The results of the jobs that it finishes follow it in its atomic group.

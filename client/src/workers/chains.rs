@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use waltz_protocol::id::{Mark, PartitionId, TransactionId};
-use waltz_protocol::time::WallTime;
+use waltz_protocol::id::{Mark, PartitionId};
+use waltz_workers::schedules::ChainView;
 
 use super::companion::Companion;
 use super::engine::StopOnDrop;
-use super::format::KeyHash;
-use super::queue::Queue;
 use super::removal::expect_stopped;
 use super::store::Store;
 use super::{Worker, WorkerError, WorkerOptions};
@@ -20,60 +18,12 @@ pub(crate) fn chain_options(name: &str) -> WorkerOptions {
     WorkerOptions { restarts_after_removal: true, ..WorkerOptions::new(name).attempts(u32::MAX) }
 }
 
-/// A worker and one of its timers in one partition, at a mark.
-#[derive(Debug)]
-pub(crate) struct ChainView {
-    pub(crate) mark: Mark,
-    /// The commit time of the worker's newest progress record.
-    pub(crate) time: WallTime,
-    /// The timer's transaction, if it is pending or its job is unfinished.
-    pub(crate) timer: Option<TransactionId>,
-    /// The error of that job's last attempt.
-    pub(crate) error: Option<String>,
-    pub(crate) members: Vec<u64>,
-    pub(crate) has_started: bool,
-    pub(crate) has_events: bool,
-}
-
-impl ChainView {
-    fn new(queue: &Queue, key: &str, has_started: bool) -> Self {
-        let timer = queue.timer(KeyHash::of(key));
-        Self {
-            mark: queue.mark,
-            time: queue.time,
-            timer,
-            error: timer
-                .and_then(|id| queue.backlog.failures().get(&id))
-                .map(|failure| failure.error.to_string()),
-            members: queue.roster.members.keys().map(|member| member.0).collect(),
-            has_started,
-            has_events: !queue.definitions.current().selection.events.is_empty(),
-        }
-    }
-
-    /// Reads the view at the log's end.
-    pub(crate) async fn load(
-        client: &Client,
-        worker: &str,
-        partition: PartitionId,
-        key: &str,
-    ) -> Result<Self, WorkerError> {
-        let options = chain_options(worker);
-        let store = Store::new(client, &options, partition);
-        if let Some(queue) = store.load().await? {
-            return Ok(Self::new(&queue, key, true));
-        }
-        let queue = store.load_unstarted().await?.ok_or(WorkerError::StateTrimmed(partition))?;
-        Ok(Self::new(&queue, key, false))
-    }
-}
-
 impl Worker {
     /// Returns the view of this process, unless the partition is not loaded or the worker is closing.
-    pub(crate) fn chain_view(&self, partition: PartitionId, key: &str) -> Option<ChainView> {
+    pub(crate) fn chain_view(&self, partition: PartitionId) -> Option<ChainView> {
         let state = self.engine().state();
-        let loaded = state.partitions.get(&partition).filter(|_| !state.is_closing)?;
-        Some(ChainView::new(&loaded.member.queue, key, true))
+        let queue = state.machine().queue(partition).filter(|_| !state.machine().is_closing())?;
+        Some(ChainView::new(queue, true))
     }
 
     /// Runs a task until it ends or the worker is stopped.
@@ -125,6 +75,21 @@ impl<'a> Appender<'a> {
 }
 
 impl Client {
+    /// Reads the view of a chain at the log's end.
+    pub(crate) async fn load_chain(
+        &self,
+        worker: &str,
+        partition: PartitionId,
+    ) -> Result<ChainView, WorkerError> {
+        let options = chain_options(worker);
+        let store = Store::new(self, &options, partition);
+        if let Some(queue) = store.load().await? {
+            return Ok(ChainView::new(&queue, true));
+        }
+        let queue = store.load_unstarted().await?.ok_or(WorkerError::StateTrimmed(partition))?;
+        Ok(ChainView::new(&queue, false))
+    }
+
     /// Registers the retention hold of a chain's worker. An existing hold is not moved.
     pub(crate) async fn hold_chain(
         &self,

@@ -5,18 +5,21 @@
 //! the companion. The companion mounts the same partitions of the same logs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use waltz_core_client::{Obstacle, Partitions};
 use waltz_protocol::id::{ClientId, PartitionId};
+use waltz_workers::queue::roster::mix;
 
-use super::member::PAUSE;
 use super::registry::Registry;
-use super::roster::mix;
 use crate::connection::channel::call::Call;
 use crate::connection::client::Client;
 use crate::connection::driver::CompanionScope;
 use crate::connection::shared::Shared;
 use crate::connection::taps::locked;
+
+/// The time between two comparisons of the companion's partitions with its owner's.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Closes the companion when the last worker has dropped it.
 #[derive(Debug)]
@@ -81,7 +84,7 @@ async fn follow(companion: Client, owner: Arc<Shared>) {
                 chosen = wanted;
             }
         }
-        if companion.pause(PAUSE).await.is_err() {
+        if companion.pause(FOLLOW_INTERVAL).await.is_err() {
             return;
         }
     }

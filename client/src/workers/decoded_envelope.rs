@@ -5,9 +5,9 @@ use std::time::SystemTime;
 
 use waltz_protocol::id::{PartitionId, TransactionId};
 use waltz_protocol::query::Query;
+use waltz_workers::queue::format::{Control, DELIVERY, Name};
 
-use super::format::{Control, DELIVERY, Name, system_time_of};
-use crate::values::transaction::Transaction;
+use crate::values::transaction::{Transaction, system_time_of};
 
 /// A timer, cancellation, message or delivery, as its worker reads it.
 #[derive(Debug, Clone)]
@@ -47,7 +47,7 @@ impl DecodedEnvelope {
                 Control::Cancellation(_) => EnvelopePurpose::Cancellation,
                 Control::Message(to) => EnvelopePurpose::Message(to),
                 Control::Delivery(_, from) => {
-                    EnvelopePurpose::Delivery(from.partition, from.sent.0)
+                    EnvelopePurpose::Delivery(from.partition, from.sent.id)
                 }
                 Control::Progress(..) | Control::Malformed => return None,
             };

@@ -2,6 +2,7 @@
 
 use thiserror::Error;
 use waltz_protocol::id::{PartitionId, TransactionId};
+use waltz_workers::results::refusal_text;
 
 use super::registry::IsolatedJob;
 use crate::values::error::{
@@ -147,7 +148,7 @@ pub enum JobError {
     Stale(String),
     /// The result can't be appended, for example because it is too large, the database has refused it in a trial, or the
     /// final decision has failed. The attempt counts as failed.
-    #[error("the job's result was refused: {0}")]
+    #[error("{}", refusal_text(.0))]
     Refused(String),
     /// The worker lost contact with the log. The job runs again unless its result was committed.
     #[error("the job's result may have been committed; if not, the job will run again")]

@@ -5,8 +5,7 @@ use metrics::{
     gauge, histogram,
 };
 use waltz_protocol::id::PartitionId;
-
-use super::queue::Queue;
+use waltz_workers::queue::Queue;
 
 const GAUGES: [(&str, &str); 4] = [
     (

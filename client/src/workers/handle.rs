@@ -1,37 +1,30 @@
-//! Takes an assignment from its member to its handler, and its outcome back.
+//! Takes an attempt from the machine to its handler, and its outcome back.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::time::Time;
+use waltz_workers::results::{Discard, Outcome, Verdict};
+use waltz_workers::{Assignment, AttemptId, AttemptInput, Input, Record, Reply, Request, Start};
 
-use super::definitions::Definitions;
-use super::discards::Discard;
-use super::engine::{Engine, Handler, Loaded, State};
-use super::format::{CANCELLATION, Control, DELIVERY, KeyHash, erased_person};
-use super::member::{Assignment, Outcome, PAUSE, Ticket, Verdict, is_unfit};
-use super::queue::{MALFORMED, Queue};
+use super::convert::is_unfit;
+use super::engine::Engine;
 use super::registry::{IsolatedJob, Permit};
 use super::store::Store;
 use super::submission::SHORTEST_TIMEOUT;
 use super::{Completion, Job, JobError, WorkerError, relay};
-use crate::values::context::AppendRequest;
-use crate::values::envelope::{MESSAGE, TIMER};
 use crate::values::error::FeedError;
-use crate::values::import_labels::is_exempt_from_jobs;
-use crate::values::planted::ClientBug;
 use crate::values::transaction::Transaction;
 
-/// Holds an attempt's ticket, and returns it to the member when dropped.
+/// The wait after a job's transaction could not be fetched.
+const FETCH_RETRY_WAIT: Duration = Duration::from_millis(100);
+
+/// Holds an attempt, and ends it when dropped.
 pub(super) struct AttemptHandle {
     pub(super) engine: Arc<Engine>,
-    pub(super) partition: PartitionId,
+    attempt: AttemptId,
     job: TransactionId,
-    /// Tells the attempt's member from a later one of the same partition.
-    tap: u64,
-    ticket: Ticket,
     timeout: Duration,
     /// When the handler started.
     began: Option<Time>,
@@ -40,72 +33,61 @@ pub(super) struct AttemptHandle {
     pub(super) is_cancellable: bool,
 }
 
-/// Returns the job for a handler, or `None` if the attempt has ended without one.
-pub(super) async fn start(
-    engine: &Arc<Engine>,
-    (partition, tap, assignment): (PartitionId, u64, Assignment),
-    timeout: Duration,
-) -> Option<Job> {
-    let Assignment { ticket, job, attempt, cached, definitions, runs_alone, lacks_key, verdict } =
-        assignment;
-    let engine = engine.clone();
-    let began = None;
-    let has_ended = false;
-    let mut handle = AttemptHandle {
-        engine,
-        partition,
-        job,
-        tap,
-        ticket,
-        timeout,
-        began,
-        has_ended,
-        is_cancellable: false,
-    };
-    if let Some(outcome) = verdict {
-        drop(handle.finish(outcome));
-        return None;
-    }
-    let transaction = match cached {
-        Some(transaction) => transaction,
-        None => Box::pin(handle.fetch()).await?,
-    };
-    // A queue has such an event only if version 0.1.2 created the worker after the import had begun.
-    if is_exempt_from_jobs(&transaction.view(), handle.engine.client.planted) {
-        drop(handle.finish(Outcome::Done(Box::default())));
-        return None;
-    }
-    if !handle.is_for_handler(&transaction) {
-        Box::pin(handle.end_without_handler(transaction, &definitions)).await;
-        return None;
-    }
-    if handle.would_overtake_its_person(&transaction) {
-        let now = handle.engine.client.clock().now();
-        handle.end(|loaded, ticket| loaded.member.defer(ticket, now));
-        return None;
-    }
-    let mark = handle.begin(runs_alone).await?;
-    if lacks_key {
-        handle.warn_of_missing_key();
-    }
-    Some(Job { handle, transaction, definitions, attempt, mark, additions: Default::default() })
-}
-
 impl AttemptHandle {
-    fn loaded<'a>(&self, state: &'a mut State) -> Option<&'a mut Loaded> {
-        state.partitions.get_mut(&self.partition).filter(|it| it.tap.number == self.tap)
+    pub(super) fn new(
+        engine: Arc<Engine>,
+        attempt: AttemptId,
+        job: TransactionId,
+        timeout: Duration,
+    ) -> Self {
+        Self { engine, attempt, job, timeout, began: None, has_ended: false, is_cancellable: false }
     }
 
-    async fn fetch(&mut self) -> Option<Transaction> {
+    pub(super) fn partition(&self) -> PartitionId {
+        self.attempt.partition
+    }
+
+    fn step(&self, input: AttemptInput) -> Option<Reply> {
+        self.engine.step(Input::Attempt(self.attempt, input))
+    }
+
+    /// Returns the job for a handler, or `None` if the attempt has ended without one.
+    pub(super) async fn start(mut self, mut start: Start) -> Option<Job> {
+        // The rare cases are boxed, so that they don't enlarge the future of every job.
+        let Assignment { record, number, definitions, runs_alone, lacks_key } = loop {
+            match start {
+                Start::Run(assignment) => break assignment,
+                Start::Fetch => start = Box::pin(self.fetch()).await?,
+                Start::DeliverLate(message) => {
+                    Box::pin(self.deliver_late(message)).await;
+                    return None;
+                }
+            }
+        };
+        let mark = self.begin(runs_alone).await?;
+        if lacks_key {
+            self.warn_of_missing_key();
+        }
+        let transaction = Transaction::from_record(record);
+        let additions = Default::default();
+        Some(Job { handle: self, transaction, definitions, attempt: number, mark, additions })
+    }
+
+    async fn fetch(&mut self) -> Option<Start> {
         let engine = self.engine.clone();
-        match Store::new(&engine.log, &engine.options, self.partition).fetch(self.job).await {
-            Ok(transaction) => return Some(transaction),
+        match Store::new(&engine.log, &engine.options, self.partition()).fetch(self.job).await {
+            Ok(transaction) => {
+                let reply = self.step(AttemptInput::Fetched(transaction.into_record()));
+                if let Some(Reply::Taken { start, .. }) = reply {
+                    return Some(start);
+                }
+            }
             Err(error @ WorkerError::Read(FeedError::Trimmed { .. })) => {
                 drop(self.finish(Outcome::Failed(error.to_string())));
             }
             Err(error) => {
-                engine.report(self.partition, error);
-                if engine.client.pause(PAUSE).await.is_err() {
+                engine.report(self.partition(), error);
+                if engine.client.pause(FETCH_RETRY_WAIT).await.is_err() {
                     engine.begin_to_close();
                 }
             }
@@ -113,51 +95,13 @@ impl AttemptHandle {
         None
     }
 
-    fn control(&self, transaction: &Transaction) -> Option<Control> {
-        self.engine.name.control(&transaction.view()).ok().flatten()
-    }
-
-    fn is_for_handler(&self, transaction: &Transaction) -> bool {
-        match transaction.event().unwrap_or_default() {
-            TIMER | DELIVERY => !matches!(self.control(transaction), Some(Control::Malformed)),
-            event => self.engine.options.definition.selection.has_event(event),
-        }
-    }
-
-    /// An erasure from before the worker's upgrade does not have its person as its key, because processes of 0.1.2
-    /// would disagree on its slot. So the queue does not order it, and it has to wait here.
-    fn would_overtake_its_person(&self, transaction: &Transaction) -> bool {
-        erased_person(transaction).is_some_and(|person| {
-            let has_earlier =
-                |queue: &Queue| queue.backlog.has_job_before(KeyHash::of(&person).0, self.job);
-            self.engine.with_queue(self.partition, has_earlier) == Some(true)
-        })
-    }
-
-    async fn end_without_handler(&mut self, transaction: Transaction, definitions: &Definitions) {
-        let event = transaction.event().unwrap_or_default().to_owned();
-        let outcome = match (&*event, self.control(&transaction)) {
-            (MESSAGE, Some(Control::Message(_))) => {
-                match relay::deliver_late(&self.engine, transaction).await {
-                    Ok(()) => Outcome::Done(Box::default()),
-                    Err(error) if is_unfit(&error) => Outcome::Hopeless(format!(
-                        "the message can't be delivered; raise the limit and retry it, or discard it: {error}"
-                    )),
-                    Err(error) => {
-                        Outcome::Failed(format!("the message was not delivered: {error}"))
-                    }
-                }
-            }
-            (TIMER | DELIVERY | MESSAGE | CANCELLATION, _) | (_, Some(Control::Malformed)) => {
-                Outcome::Hopeless(MALFORMED.to_owned())
-            }
-            _ if *definitions.current() != self.engine.options.definition => {
-                self.end(|loaded, ticket| loaded.member.set_aside(ticket));
-                return;
-            }
-            _ => Outcome::Hopeless(format!(
-                "the worker no longer has the event {event:?}; add it again and retry this job, or discard it"
+    async fn deliver_late(&mut self, message: Record) {
+        let outcome = match relay::deliver_late(&self.engine, message).await {
+            Ok(()) => Outcome::Done(Box::default()),
+            Err(error) if is_unfit(&error) => Outcome::Hopeless(format!(
+                "the message can't be delivered; raise the limit and retry it, or discard it: {error}"
             )),
+            Err(error) => Outcome::Failed(format!("the message was not delivered: {error}")),
         };
         drop(self.finish(outcome));
     }
@@ -165,50 +109,39 @@ impl AttemptHandle {
     /// Waits until the handler may start, and returns the mark that the database has.
     async fn begin(&mut self, runs_alone: bool) -> Option<Mark> {
         let engine = self.engine.clone();
-        let mut permit = match engine.registry.try_admit().filter(|_| !runs_alone) {
-            Some(permit) => Some(permit),
-            None => {
-                Some(engine.unless_closing(Box::pin(self.wait_for_isolation(runs_alone))).await??)
-            }
-        };
+        let mut permit = Some(match engine.registry.try_admit().filter(|_| !runs_alone) {
+            Some(permit) => permit,
+            None => engine.unless_closing(Box::pin(self.wait_for_isolation(runs_alone))).await??,
+        });
         loop {
-            let prepared = {
-                let mut state = engine.state();
-                let now = engine.client.clock().now();
-                let loaded = self.loaded(&mut state)?;
-                loaded.member.observe(engine.client.shared.watches.place(self.partition), now);
-                if permit.take().is_none_or(|it| loaded.member.prepare(self.ticket, it, now)) {
-                    let mark = loaded.member.begin(self.ticket, now)?;
-                    let Self { partition, job, timeout, .. } = *self;
-                    state.handlers.insert(
-                        (self.tap, self.ticket),
-                        Handler { partition, job, deadline: now + timeout },
-                    );
-                    self.began = Some(now);
+            let proceed = {
+                let mut state = engine.stepper();
+                let begin = AttemptInput::Begin(engine.application(self.partition()));
+                let reply = state.step(Input::Attempt(self.attempt, begin))?;
+                if let Some(permit) = permit.take() {
+                    state.permits.insert(self.attempt, permit);
+                }
+                if let Reply::Begun(mark) = reply {
+                    self.began = Some(state.now);
                     return Some(mark);
                 }
-                let (waiter, prepared) = oneshot::channel();
-                loaded.waiters.insert(self.ticket, waiter);
-                loaded.tap.wake.notify_one();
-                prepared
+                state.wait_for_answer(self.attempt)
             };
-            engine.unless_closing(prepared).await?.ok()?.ok()?;
+            engine.unless_closing(proceed).await?.ok()?.ok()?;
         }
     }
 
-    /// Returns the permit of a job that runs alone. Any other job is put back, so that its slot can move to another
-    /// process, and the caller waits until the isolation has ended.
-    async fn wait_for_isolation(&mut self, runs_alone: bool) -> Option<Permit> {
-        let registry = self.engine.registry.clone();
-        let worker = self.engine.name.text.clone();
+    /// Returns the permit of a job that runs alone. For any other job, it waits until the isolation has ended, so that
+    /// the caller does not take and lose one job after another.
+    async fn wait_for_isolation(&self, runs_alone: bool) -> Option<Permit> {
+        let registry = &self.engine.registry;
         if runs_alone {
-            let job = IsolatedJob { worker, partition: self.partition, id: self.job };
+            let worker = self.engine.name.text.clone();
+            let job = IsolatedJob { worker, partition: self.partition(), id: self.job };
             tracing::warn!(worker = job.worker, "{}", WorkerError::from(job.clone()));
             return registry.admit_alone(job).await;
         }
-        if !self.engine.client.planted.has(ClientBug::IsolationKeepsJobs) {
-            self.end(|loaded, ticket| loaded.member.put_back(ticket));
-        }
+        self.step(AttemptInput::Excluded);
         registry.isolation_ended().await;
         None
     }
@@ -219,47 +152,24 @@ impl AttemptHandle {
             tracing::warn!(
                 worker = name.text,
                 "job {}/{} lacks the worker's key; all such jobs share one key, and run one at a time",
-                self.partition.0,
+                self.partition().0,
                 self.job
             );
         });
     }
 
-    fn end<T>(&mut self, end: impl FnOnce(&mut Loaded, Ticket) -> T) -> Option<T> {
-        if std::mem::replace(&mut self.has_ended, true) {
-            return None;
-        }
-        let mut state = self.engine.state();
-        state.handlers.remove(&(self.tap, self.ticket));
-        let loaded = self.loaded(&mut state)?;
-        loaded.tap.wake.notify_one();
-        Some(end(loaded, self.ticket))
-    }
-
     pub(super) fn finish(&mut self, outcome: Outcome) -> Completion {
-        let is_result =
-            self.began.is_some() && matches!(outcome, Outcome::Done(_) | Outcome::Stale(_));
-        let began = self.began;
-        let now = self.engine.client.clock().now();
-        let receiver = self.end(|loaded, ticket| {
-            if let Some(began) = began {
-                loaded.metrics.durations.record(now.since(began));
-            }
-            let (sender, receiver) =
-                loaded.member.finish(ticket, outcome, now).then(oneshot::channel)?;
-            loaded.waiters.insert(ticket, sender);
-            Some(receiver)
-        });
-        let receiver = receiver.flatten();
-        if is_result && receiver.is_none() {
-            self.report_discard(&Discard::Error(JobError::Lost));
+        self.has_ended = true;
+        let mut state = self.engine.stepper();
+        if let (Some(began), Some(loaded)) = (self.began, state.loaded.get(&self.partition())) {
+            loaded.metrics.durations.record(state.now.since(began));
         }
-        Completion(receiver.ok_or(JobError::Lost))
+        let answer = state.step_and_wait(self.attempt, AttemptInput::Finish(outcome));
+        Completion(answer.ok_or(JobError::Lost))
     }
 
-    pub(super) fn report_discard(&self, why: &Discard) {
-        self.engine.state().note_discard(why);
-        self.engine.report_discard(self.partition, self.job, why);
+    pub(super) fn report_discard(&self, why: Discard) {
+        self.engine.step(Input::Discarded { partition: self.partition(), job: self.job, why });
     }
 
     pub(super) fn submission_timeout(&self) -> Duration {
@@ -268,30 +178,23 @@ impl AttemptHandle {
 
     /// Lists an execution of the final decision among the handlers, so that it counts as stuck after the deadline.
     pub(super) fn count_as_handler(&self, deadline: Time) -> RunningDecision<'_> {
-        let Self { partition, job, tap, ticket, .. } = *self;
-        self.engine.state().handlers.insert((tap, ticket), Handler { partition, job, deadline });
+        self.step(AttemptInput::DecisionStarted { job: self.job, deadline });
         RunningDecision(self)
     }
 
     /// Returns the record that finishes the job and its mark, unless the attempt has lost the job or the log has forked.
-    pub(super) fn completion_record(&self) -> Option<(AppendRequest, Mark)> {
-        let log = self.engine.client.shared.watches.place(self.partition).log;
-        let mut state = self.engine.state();
-        let loaded = self.loaded(&mut state).filter(|it| it.log == log)?;
-        loaded.member.completion_record(self.ticket)
+    pub(super) fn completion_record(&self) -> Option<(Request, Mark)> {
+        let log = self.engine.client.shared.watches.place(self.partition()).log;
+        let state = self.engine.state();
+        state.loaded.get(&self.partition()).filter(|loaded| loaded.log == log)?;
+        state.machine().completion_record(self.attempt)
     }
 
-    /// Tells the member how the submission of the result has ended.
+    /// Tells the machine how the submission of the result has ended.
     pub(super) fn submitted(&self, verdict: Verdict) -> Completion {
-        let mut state = self.engine.state();
-        let receiver = self.loaded(&mut state).and_then(|loaded| {
-            let (sender, receiver) =
-                loaded.member.submitted(self.ticket, verdict).then(oneshot::channel)?;
-            loaded.waiters.insert(self.ticket, sender);
-            loaded.tap.wake.notify_one();
-            Some(receiver)
-        });
-        Completion(receiver.ok_or(JobError::InDoubt))
+        let answer =
+            self.engine.stepper().step_and_wait(self.attempt, AttemptInput::Submitted(verdict));
+        Completion(answer.ok_or(JobError::InDoubt))
     }
 }
 
@@ -300,16 +203,20 @@ pub(super) struct RunningDecision<'a>(&'a AttemptHandle);
 
 impl Drop for RunningDecision<'_> {
     fn drop(&mut self) {
-        self.0.engine.state().handlers.remove(&(self.0.tap, self.0.ticket));
+        self.0.step(AttemptInput::DecisionEnded);
     }
 }
 
 impl Drop for AttemptHandle {
     fn drop(&mut self) {
-        let is_cancelled = self.is_cancellable && !std::thread::panicking();
-        if self.began.is_some() && !self.has_ended && !is_cancelled {
-            drop(self.finish(Outcome::Failed("the handler ended without a result".to_owned())));
+        if self.has_ended {
+            return;
         }
-        self.end(|loaded, ticket| loaded.member.put_back(ticket));
+        let is_cancelled = self.is_cancellable && !std::thread::panicking();
+        if self.began.is_some() && !is_cancelled {
+            drop(self.finish(Outcome::Failed("the handler ended without a result".to_owned())));
+        } else {
+            self.step(AttemptInput::PutBack);
+        }
     }
 }

@@ -12,14 +12,15 @@ use tokio::sync::oneshot;
 use tracing::Span;
 use waltz_protocol::id::Mark;
 use waltz_protocol::query::Query;
+use waltz_workers::Request;
+use waltz_workers::queue::definitions::Definitions;
+use waltz_workers::results::{
+    AttemptError, Discard, Outcome, Output, ResultPart, check_result, job_id,
+};
 
-use super::definitions::Definitions;
-use super::discards::Discard;
-use super::format::{DELIVERY, Origin, Sent, check_result};
 use super::handle::AttemptHandle;
-use super::member::{Outcome, Output};
 use super::submission::{self, Decide, FinalDecision};
-use super::{FinalFailure, JobError};
+use super::{FinalFailure, JobError, convert};
 use crate::connection::channel::call::Call;
 use crate::connection::taps::locked;
 use crate::entities::format::json_of;
@@ -28,9 +29,7 @@ use crate::entities::{Entities, Entity};
 use crate::values::context::{
     AppendRequest, EmptyCondition, TransactionBuilder, TransactionContext,
 };
-use crate::values::envelope::TIMER;
 use crate::values::error::{self, CallbackError, SubmitError};
-use crate::values::planted::ClientBug;
 use crate::values::request_name::RequestName;
 use crate::values::stall::{StaleSnapshot, is_caused_by};
 use crate::values::transaction::Transaction;
@@ -82,21 +81,14 @@ impl Job {
     /// The idempotency key for calls to other systems. It is the same in every attempt and after a restore. It differs
     /// between workers, and between transactions that have the same id in different logs or forks.
     pub fn id(&self) -> String {
-        let transaction = &self.transaction;
         let engine = &self.handle.engine;
-        // A restore can deliver a message again, as another transaction.
-        let has_origin = transaction.event() == Some(DELIVERY)
-            && self.definitions.is_upgraded_at(transaction.id())
-            && !engine.client.planted.has(ClientBug::MessageIdFromDelivery);
-        let origin = transaction.label("from").filter(|_| has_origin).and_then(Origin::parse);
-        let (partition, id, salt) = match origin {
-            Some(Origin { partition, sent: Sent(id, time), .. }) => (partition, id, time.0),
-            None => {
-                let time = transaction.wall_time().unwrap_or_default();
-                (self.handle.partition, transaction.id(), transaction.req_id().client.0 ^ time.0)
-            }
-        };
-        format!("{}-{}-{}-{salt:016x}", engine.name.text, partition.0, id.0)
+        job_id(
+            &engine.name,
+            self.handle.partition(),
+            &self.transaction.view(),
+            &self.definitions,
+            engine.client.planted,
+        )
     }
 
     /// The event, timer or delivered message that caused the job.
@@ -111,7 +103,7 @@ impl Job {
 
     /// The key that orders the job, or `None` for an event of a worker without a key.
     pub fn key(&self) -> Option<Cow<'_, str>> {
-        self.definitions.key_of(&self.transaction)
+        self.definitions.key_of(&self.transaction.view())
     }
 
     /// One more than the number of recorded failures. An attempt that ends with its process counts only if it ran alone.
@@ -129,7 +121,7 @@ impl Job {
         tracing::debug_span!(
             "waltz.job",
             worker = self.handle.engine.name.text,
-            partition = %self.handle.partition,
+            partition = %self.handle.partition(),
             transaction = self.transaction.id().0,
             attempt = self.attempt
         )
@@ -168,7 +160,7 @@ impl Job {
         F: FnMut(TransactionBuilder) -> Fut + Send + 'static,
         Fut: Future<Output = Result<Decision<()>, CallbackError>> + Send,
     {
-        let (context, _) = Closure::<F, ()>::new(self.handle.partition, decide);
+        let (context, _) = Closure::<F, ()>::new(self.handle.partition(), decide);
         locked(&self.additions).decisions.push(Box::new(context));
     }
 
@@ -198,7 +190,8 @@ impl Job {
     /// Returns what holds the job's decisions on entities.
     #[doc(hidden)]
     pub fn staging(&self) -> Arc<Staging> {
-        let new = || Arc::new(Staging::new(self.handle.engine.client.id(), self.handle.partition));
+        let new =
+            || Arc::new(Staging::new(self.handle.engine.client.id(), self.handle.partition()));
         locked(&self.additions).staging.get_or_insert_with(new).clone()
     }
 
@@ -209,7 +202,7 @@ impl Job {
     pub fn complete(self, result: Option<AppendRequest>) -> Completion {
         let mut additions = std::mem::take(&mut *locked(&self.additions));
         if let Err(error) = additions.conditions.iter().try_for_each(EmptyCondition::check) {
-            self.handle.report_discard(&Discard::Error(JobError::Refused(error.to_string())));
+            self.handle.report_discard(Discard::Error(AttemptError::Refused(error.to_string())));
             return self.fail(error);
         }
         let staging = additions.staging.clone();
@@ -232,7 +225,9 @@ impl Job {
             );
         }
         let now = || self.handle.engine.client.clock().wall_time();
-        if let Err(reason) = check_result(output.request.as_ref(), now) {
+        if let Some(request) = &output.request
+            && let Err(reason) = check_result(&request.draft, now)
+        {
             return self.refuse(reason.to_owned());
         }
         if additions.names.is_empty() || output.request.is_none() {
@@ -256,27 +251,24 @@ impl Job {
     fn output(&self, result: Option<AppendRequest>, additions: &mut Additions) -> Output {
         let engine = &self.handle.engine;
         let staged = additions.staging.take().map(|it| it.close()).unwrap_or_default();
-        let own_mark =
-            result.as_ref().and_then(|it| it.at).map_or(self.mark, |at| at.min(self.mark));
-        let has_own_checks = !additions.conditions.is_empty()
-            || result.as_ref().is_some_and(|it| it.draft.checked_locks().next().is_some());
-        let read_at = match staged.at {
-            Some(_) if engine.client.planted.has(ClientBug::JobChangesStaleEntity) => {
-                engine.with_queue(self.handle.partition, |queue| queue.mark).unwrap_or(own_mark)
-            }
-            // The entities were read after the attempt began. Changes in between are no reason to run it again.
-            Some(at) if !has_own_checks => at,
-            at => at.map_or(own_mark, |at| at.min(own_mark)),
+        let returned = ResultPart {
+            at: result.as_ref().and_then(|it| it.at),
+            request: result.map(convert::request),
+            unless: additions.conditions.drain(..).reduce(Query::or),
         };
-        let timer =
-            self.transaction.label("key").filter(|_| self.transaction.event() == Some(TIMER));
-        Output {
-            request: staged.request.into_iter().chain(result).reduce(AppendRequest::followed_by),
-            unless: additions.conditions.drain(..).chain(staged.unless).reduce(Query::or),
-            read_at,
-            timer: timer.map(|key| engine.name.timer_lock(key).id()),
-            is_submitted: false,
-        }
+        let entities = ResultPart {
+            request: staged.request.map(convert::request),
+            unless: staged.unless,
+            at: staged.at,
+        };
+        Output::new(
+            &engine.name,
+            &self.transaction.view(),
+            self.mark,
+            returned,
+            entities,
+            engine.client.planted,
+        )
     }
 
     /// Finishes with the output, or without it if one of the request names is in the log.
@@ -286,16 +278,15 @@ impl Job {
         names: Vec<RequestName>,
     ) -> Result<(), JobError> {
         let client = self.handle.engine.client.clone();
-        let partition = self.handle.partition;
+        let partition = self.handle.partition();
         match client.earlier_attempt(partition, &names).await {
             Ok(None) => {
-                let named = |request| {
-                    names.iter().map(|name| name.lock).fold(request, AppendRequest::write_lock)
-                };
+                let named =
+                    |request| names.iter().map(|name| name.lock).fold(request, Request::write_lock);
                 output.request = output.request.map(named);
             }
             Ok(Some(_)) => {
-                self.handle.report_discard(&Discard::Repeated);
+                self.handle.report_discard(Discard::Repeated);
                 output.request = None;
                 output.unless = None;
             }
@@ -306,10 +297,7 @@ impl Job {
 
     fn commit(mut self, output: Output) -> Completion {
         let client = &self.handle.engine.client;
-        if output.request.is_some()
-            && client.has_trials()
-            && !client.planted.has(ClientBug::SkipResultTrial)
-        {
+        if client.has_trials() && output.needs_trial(client.planted) {
             return submission::start(self.handle, output, None, None);
         }
         self.handle.finish(Outcome::Done(Box::new(output)))
@@ -317,9 +305,9 @@ impl Job {
 
     /// Fails the attempt because of its result.
     fn refuse(mut self, reason: String) -> Completion {
-        let refused = JobError::Refused(reason);
+        let refused = JobError::Refused(reason.clone());
         tracing::warn!(job = self.id(), error = %refused, "a job has failed");
-        self.handle.report_discard(&Discard::Error(refused.clone()));
+        self.handle.report_discard(Discard::Error(AttemptError::Refused(reason)));
         drop(self.handle.finish(Outcome::Failed(refused.to_string())));
         Completion(Err(refused))
     }
@@ -335,10 +323,8 @@ impl Job {
     pub fn fail_with(mut self, error: CallbackError) -> Completion {
         if is_caused_by::<StaleSnapshot>(&error) {
             self.handle.finish(Outcome::Stale(error.to_string()))
-        } else if is_caused_by::<FinalFailure>(&error)
-            && !self.handle.engine.client.planted.has(ClientBug::RetryFinalFailure)
-        {
-            self.handle.finish(Outcome::Hopeless(error.to_string()))
+        } else if is_caused_by::<FinalFailure>(&error) {
+            self.handle.finish(Outcome::FinalFailure(error.to_string()))
         } else {
             self.fail(error)
         }

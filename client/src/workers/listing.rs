@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use waltz_protocol::id::PartitionId;
+use waltz_workers::queue::format::BACKLOG_CONSUMER;
 
 use super::WorkerError;
-use super::format::BACKLOG_CONSUMER;
-use super::member::PAUSE;
 use crate::connection::client::Client;
 use crate::values::envelope::STATE_CONSUMER;
 use crate::values::error::ClientError;
+
+/// The wait before the servers are asked again, while a partition has none.
+const FAILOVER_RETRY_WAIT: Duration = Duration::from_millis(100);
 
 type Registrations = BTreeSet<(PartitionId, String)>;
 
@@ -37,7 +39,7 @@ pub(super) async fn registered_workers(
                 if client.clock().now().since(began) < failover => {}
             workers => return workers,
         }
-        client.pause(PAUSE).await?;
+        client.pause(FAILOVER_RETRY_WAIT).await?;
     }
 }
 

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::StreamExt;
 use waltz_protocol::id::TransactionId;
+use waltz_workers::queue::format::MemberId;
+use waltz_workers::queue::roster::Roster;
 
 use super::WorkerError;
-use super::format::MemberId;
-use super::roster::Roster;
 use super::status::unless_trimmed;
 use super::store::Store;
 

@@ -16,52 +16,37 @@
 //! # }
 //! ```
 
-// The state machines, which do no I/O:
-// - `queue` is the replicated state of one partition, with its `backlog`, `claims`, `definitions` and `roster`. `format`
-//   and `checkpoint` have its records.
-// - `member` is one process's part, with its `database`, `detector` and `log_clock`.
-// The rest reaches the cluster and the clock only through a client, so the simulator runs it unchanged.
+// The rules are in the crate `waltz-workers`. This module has the public API and drives its machine: `engine` steps it,
+// `task` does a partition's I/O, and `handle` connects an attempt with its handler. They reach the cluster and the clock
+// only through a client, so the simulator runs them unchanged.
 mod admin;
-mod backlog;
 mod bookkeeping;
 mod budget;
-mod cache;
 pub(crate) mod chains;
-mod checkpoint;
-mod claims;
 mod closing;
 mod companion;
-mod database;
+pub(crate) mod convert;
 mod decoded_envelope;
-mod definitions;
-mod detector;
-mod discards;
 mod engine;
 mod error;
-pub(crate) mod format;
 mod gauges;
 mod handle;
 mod idle;
 mod job;
 mod listing;
 mod liveness;
-mod log_clock;
-mod member;
 mod old_workers;
 mod opening;
 pub(crate) mod options;
-mod queue;
 mod registry;
 mod relay;
 mod removal;
 mod requests;
-mod roster;
 mod status;
 mod store;
 mod submission;
+mod supervisor;
 mod task;
-#[cfg(test)]
-mod tests;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -72,14 +57,12 @@ pub use bookkeeping::{Bookkeeping, BookkeepingEntry};
 pub use budget::MemoryBudget;
 #[doc(hidden)]
 pub use decoded_envelope::{DecodedEnvelope, EnvelopePurpose};
-use definitions::Selection;
 use engine::{Engine, StopOnDrop};
 pub use error::{FinalFailure, JobError, WorkerError};
-use format::ERASURE;
 use futures_util::future::join_all;
+use handle::AttemptHandle;
 pub use idle::{FailedJob, JobFailures};
 pub use job::{Completion, Job};
-use member::Demand;
 pub(crate) use old_workers::OldWorkers;
 pub use options::{WorkerOptions, WorkerStart};
 pub use requests::{Envelope, Timer, message};
@@ -87,6 +70,9 @@ pub use status::{JobState, JobStatus, ParkedJob, WorkerStatus};
 use tracing::Instrument;
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::time::Time;
+use waltz_workers::queue::definitions::Selection;
+use waltz_workers::queue::format::ERASURE;
+use waltz_workers::{Input, Reply};
 
 use crate::connection::client::Client;
 use crate::values::context::AppendRequest;
@@ -130,7 +116,7 @@ impl Client {
             let text = "the worker has no key, so an erasure can overtake the person's earlier jobs; key it by the person's id";
             tracing::warn!(worker = options.name, "{text}");
         }
-        Ok(Worker(Arc::new(StopOnDrop(Engine::start(self.clone(), options)))))
+        Ok(Worker(Arc::new(StopOnDrop(supervisor::start(self.clone(), options)))))
     }
 }
 
@@ -149,12 +135,13 @@ impl Worker {
         };
         let opened = self.engine().wait_for(|state| {
             let is_refused = state.problems.values().any(|(error, _)| error.is_permanent());
-            if state.is_closing {
+            let machine = state.machine();
+            if machine.is_closing() {
                 Some(Err(ClientError::Closed.into()))
-            } else if state.tasks.is_empty() {
+            } else if machine.mounted_partitions().is_empty() {
                 let text = "a worker needs a client that mounts partitions";
                 Some(Err(WorkerError::Invalid(text.to_owned())))
-            } else if state.is_open() && !is_refused {
+            } else if machine.is_open() && !is_refused {
                 Some(Ok(()))
             } else {
                 state.problems.values().find(is_final).map(|(error, _)| Err(error.clone()))
@@ -166,7 +153,7 @@ impl Worker {
     /// How many partitions can hand out jobs.
     #[doc(hidden)]
     pub fn loaded_partitions(&self) -> usize {
-        self.engine().state().partitions.len()
+        self.engine().state().machine().loaded_partitions()
     }
 
     /// Waits for a job. Returns `None` once the worker or its client is closed. Any number of tasks may call this, and
@@ -183,18 +170,19 @@ impl Worker {
         let mut waiting = None;
         loop {
             let offered = engine.jobs.notified();
-            let taken = match &mut *engine.state() {
-                state if state.is_closing => return None,
-                state => state.take(policy, engine.client.clock().now()),
-            };
-            let Some(taken) = taken else {
+            let Some(Reply::Taken { attempt, job, start }) = engine.step(Input::Take(policy))
+            else {
+                if engine.state().machine().is_closing() {
+                    return None;
+                }
                 waiting.get_or_insert_with(|| Taker::new(engine));
                 offered.await;
                 continue;
             };
             // There may be a job for the next caller too.
             engine.jobs.notify_one();
-            if let Some(job) = handle::start(engine, taken, policy.timeout).await {
+            let handle = AttemptHandle::new(engine.clone(), attempt, job, policy.timeout);
+            if let Some(job) = handle.start(start).await {
                 return Some(job);
             }
         }
@@ -216,7 +204,7 @@ impl Worker {
                 let handled = handler(&job).instrument(job.span());
                 let ended = client.clock().timeout(self.timeout(), handled).await;
                 job.handle.is_cancellable = false;
-                // The member fails and logs an attempt that has timed out.
+                // The machine fails and logs an attempt that has timed out.
                 let Some(ended) = ended else { continue };
                 match ended {
                     Ok(result) => drop(job.complete(result)),
@@ -237,17 +225,18 @@ impl Worker {
 
     /// Returns how many attempts have timed out while their [`Job`] has not been ended or dropped.
     pub fn stuck(&self) -> usize {
-        self.engine().state().stuck(self.engine().client.clock().now()).count()
+        self.engine().state().machine().stuck(self.engine().client.clock().now()).count()
     }
 
     /// Waits until [`Self::stuck`] exceeds `count`, and returns it. Returns `None` once the worker is stopped.
     #[doc(hidden)]
     pub async fn more_stuck_than(&self, count: usize) -> Option<usize> {
         let clock = self.engine().client.clock();
-        let exceeded = self.engine().wait_for(|state| match state.stuck(clock.now()).count() {
-            _ if state.is_closing => Some(None),
-            stuck => (stuck > count).then_some(Some(stuck)),
-        });
+        let exceeded =
+            self.engine().wait_for(|state| match state.machine().stuck(clock.now()).count() {
+                _ if state.machine().is_closing() => Some(None),
+                stuck => (stuck > count).then_some(Some(stuck)),
+            });
         exceeded.await
     }
 
@@ -272,19 +261,13 @@ struct Taker<'a>(&'a Engine);
 
 impl<'a> Taker<'a> {
     fn new(engine: &'a Engine) -> Self {
-        let mut state = engine.state();
-        let now = engine.client.clock().now();
-        if state.demand(&engine.options, now) == Demand::Idle {
-            state.wake_tasks();
-        }
-        state.takers += 1;
-        state.active_at = Some(now);
+        engine.step(Input::CallerWaits);
         Self(engine)
     }
 }
 
 impl Drop for Taker<'_> {
     fn drop(&mut self) {
-        self.0.state().takers -= 1;
+        self.0.step(Input::CallerLeft);
     }
 }

@@ -64,14 +64,14 @@ impl OldWorkers {
 mod tests {
     use waltz_protocol::id::Mark;
 
-    use super::super::checkpoint::Checkpoint;
-    use super::super::definitions::Definitions;
-    use super::super::{Engine, StopOnDrop, Worker};
+    use super::super::{StopOnDrop, Worker, supervisor};
     use super::*;
     use crate::import::{ImportError, ImportOptions, ImportRow};
     use crate::testing::TestCluster;
     use crate::values::envelope::STATE_CONSUMER;
     use crate::{AppendRequest, NoDatabase};
+    use waltz_workers::queue::checkpoint::Checkpoint;
+    use waltz_workers::queue::definitions::Definitions;
 
     const P: PartitionId = PartitionId(0);
 
@@ -99,7 +99,7 @@ mod tests {
         let client = cluster.client(NoDatabase::newest()).await;
         let open = async |options| {
             let options = WorkerOptions { keeps_first_format: true, ..options };
-            let worker = Worker(StopOnDrop(Engine::start(client.clone(), options)).into());
+            let worker = Worker(StopOnDrop(supervisor::start(client.clone(), options)).into());
             let opened = worker.opened().await;
             worker.close().await;
             opened

@@ -5,24 +5,27 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::wire::Version;
+use waltz_workers::opening::{Opening, first_definitions, inherited_definitions};
+use waltz_workers::queue::checkpoint::Checkpoint;
+use waltz_workers::queue::definitions::{Definition, Definitions};
+use waltz_workers::queue::format::{BACKLOG_CONSUMER, PROGRESS};
+use waltz_workers::queue::{Queue, Scan};
+use waltz_workers::{Input, PartitionInput};
 
-use super::checkpoint::Checkpoint;
-use super::definitions::{Definition, Definitions, Relation};
 use super::engine::Engine;
-use super::format::{BACKLOG_CONSUMER, PROGRESS, system_time_of};
 use super::options::FORMAT_VARIABLE;
-use super::queue::{Queue, Scan};
 use super::store::Store;
 use super::{WorkerError, WorkerStart};
 use crate::connection::client::Client;
 use crate::reading::search::History;
 use crate::values::envelope::STATE_CONSUMER;
 use crate::values::error::FeedError;
-use crate::values::planted::ClientBug;
-use crate::values::transaction::{Transaction, wall_time_of};
+use crate::values::transaction::{Transaction, system_time_of, wall_time_of};
 
-/// A partition that is not loaded within this time is late.
-const DELAY: Duration = Duration::from_secs(1);
+/// The time between two probes of a partition that is not loaded.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// A partition that gets its worker more than this time after the others counts as having missed its creation.
+const CREATION_TOLERANCE: Duration = Duration::from_secs(1);
 /// A partition that does not answer within this time is unavailable.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many partitions are searched for an existing worker while partition 0 is unavailable.
@@ -40,13 +43,13 @@ async fn is_available(client: &Client, partition: PartitionId) -> bool {
 /// Reports a partition while it is unavailable, so that the worker can open without it. It never returns.
 pub(super) async fn watch_availability(engine: &Engine, partition: PartitionId) {
     loop {
-        engine.client.clock().sleep(DELAY).await;
-        if is_available(&engine.log, partition).await {
-            engine.state().unavailable.remove(&partition);
+        engine.client.clock().sleep(PROBE_INTERVAL).await;
+        let is_available = is_available(&engine.log, partition).await;
+        engine.step(Input::Partition(partition, PartitionInput::Probed { is_available }));
+        if is_available {
             continue;
         }
-        engine.state().unavailable.insert(partition);
-        let effect = match engine.state().has_unconfirmed_change() {
+        let effect = match engine.state().machine().has_unconfirmed_change() {
             true => "a worker whose definition has changed needs all partitions to start",
             false => "its jobs wait until it is back",
         };
@@ -70,19 +73,19 @@ impl Store<'_> {
                 self.create(engine).await?;
                 continue;
             };
-            match queue.definitions.relation_of(own) {
-                Relation::Outdated if self.client.planted.has(ClientBug::RevertDefinition) => {
-                    self.define(queue.mark, own.clone()).await?;
-                }
-                Relation::Current | Relation::Outdated => return Ok(queue),
-                Relation::Newer
-                    if self.options.keeps_first_format && !queue.definitions.is_upgraded() =>
-                {
+            match Opening::of(
+                own,
+                &queue.definitions,
+                self.options.keeps_first_format,
+                self.client.planted,
+            ) {
+                Opening::Ready => return Ok(queue),
+                Opening::NeedsUpgrade => {
                     return Err(WorkerError::Invalid(format!(
                         "worker {name:?} has the format of version 0.1.2, which {FORMAT_VARIABLE}=1 keeps; to set its version or change its events or key, run `waltz worker upgrade {name}` first, or unset that variable"
                     )));
                 }
-                Relation::Newer => {
+                Opening::Define => {
                     if engine.state().has_opened {
                         tracing::warn!(
                             worker = name,
@@ -93,7 +96,7 @@ impl Store<'_> {
                     }
                     self.define(queue.mark, own.clone()).await?;
                 }
-                Relation::Conflicting => {
+                Opening::Conflicting => {
                     let Definition { selection, version } = queue.definitions.current();
                     let key = selection
                         .key
@@ -130,9 +133,12 @@ impl Store<'_> {
         let (sibling, definitions, partitions) = match self.find_sibling(engine).await? {
             Some((sibling, state)) => {
                 let definitions = self.inherited_definitions(engine, sibling.partition, &state);
-                (Some(sibling), definitions, state.head.0.partitions)
+                (Some(sibling), definitions, state.head.partitions)
             }
-            None => (None, self.first_definitions(), client.partitions()),
+            None => {
+                let own = self.options.definition.clone();
+                (None, first_definitions(own, self.options.keeps_first_format), client.partitions())
+            }
         };
         let start = match self.options.start {
             WorkerStart::End if partition.0 >= partitions => WorkerStart::Beginning,
@@ -150,40 +156,27 @@ impl Store<'_> {
         self.hold(BACKLOG_CONSUMER, Mark::NONE).await
     }
 
-    /// The definitions of a new worker. Format 1 can't store a version, so [`Self::open`] then refuses a process with one.
-    fn first_definitions(&self) -> Definitions {
-        let own = self.options.definition.clone();
-        match self.options.keeps_first_format {
-            true => Definitions { original: Definition { version: 0, ..own }, changes: Vec::new() },
-            false => Definitions::new(own),
-        }
-    }
-
     /// The definitions that this partition takes over from the worker's `state` in another one.
-    ///
-    /// A partition that has missed the worker's creation gets the later changes from [`Self::open`], as the other
-    /// partitions did. If they applied from its beginning, its past events of an added kind would become jobs.
-    /// They do apply from the beginning in a partition that was added, or that separate processes start.
     fn inherited_definitions(
         &self,
         engine: &Engine,
         sibling: PartitionId,
         state: &Queue,
     ) -> Definitions {
-        let has_missed_creation =
-            self.partition.0 < state.head.0.partitions && engine.is_mounted(sibling);
-        if !has_missed_creation || self.client.planted.has(ClientBug::BackdateDefinition) {
-            return state.definitions.for_new_partition();
-        }
-        let first = state.definitions.without_changes();
-        if first.current() != state.definitions.current() {
+        let inherited = inherited_definitions(
+            self.partition,
+            state,
+            engine.is_mounted(sibling),
+            self.client.planted,
+        );
+        if inherited.current() != state.definitions.current() {
             tracing::warn!(
                 worker = self.name.text,
                 "partition {} has missed the worker's creation and a change of its definition; its existing transactions keep the first definition",
                 self.partition.0
             );
         }
-        first
+        inherited
     }
 
     /// Reads the worker's state in another partition, which this partition has to continue. That is partition 0 if it
@@ -227,16 +220,18 @@ impl Store<'_> {
             let oldest = sibling.history().limit(1);
             let found = self.client.retained_history(sibling.partition, &query, oldest).await?;
             let created = found.transactions.first().and_then(Transaction::wall_time);
-            let is_early =
-                |created| engine.state().has_opened || engine.started_at.since(created) > DELAY;
+            let is_early = |created| {
+                engine.state().has_opened || engine.started_at.since(created) > CREATION_TOLERANCE
+            };
             if let Some(created) = created.filter(|created| is_early(*created)) {
                 return Ok(WorkerStart::Time(system_time_of(created.min(engine.started_at))));
             }
         }
         let state = engine.state();
         let now = self.client.clock().wall_time();
-        let is_late =
-            state.has_opened || state.active_at.is_some() && now.since(engine.started_at) > DELAY;
+        let is_late = state.has_opened
+            || state.machine().has_had_caller()
+                && now.since(engine.started_at) > CREATION_TOLERANCE;
         Ok(if is_late {
             WorkerStart::Time(system_time_of(engine.started_at))
         } else {
@@ -255,10 +250,11 @@ impl Store<'_> {
                 && let Ok(page) =
                     self.event_page(Scan { after, limit: COUNTED_EVENTS as u64, ..scan }).await
             {
-                for job in page.transactions.iter().filter(|it| queue.is_unscanned_job(it)) {
-                    (count, oldest) = (count + 1, oldest.or(job.wall_time()));
+                for job in page.records.iter().filter(|it| queue.is_unscanned_job(&it.view())) {
+                    count += 1;
+                    oldest = oldest.or(job.time());
                 }
-                after = page.mark;
+                after = page.upto;
             }
         };
         self.client.clock().timeout(PROBE_TIMEOUT, search).await;

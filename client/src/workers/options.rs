@@ -3,14 +3,15 @@
 use std::time::{Duration, SystemTime};
 
 use waltz_protocol::query::Query;
+use waltz_workers::queue::definitions::{Definition, Selection};
+use waltz_workers::queue::format::is_reserved;
+use waltz_workers::{Config, Policy, YEAR};
 
 use super::WorkerError;
 use super::budget::MemoryBudget;
-use super::definitions::{Definition, Selection};
-use super::format::is_reserved;
+use crate::connection::client::Client;
 use crate::values::envelope::is_valid_name;
 
-pub(super) const YEAR: Duration = Duration::from_secs(365 * 86_400);
 /// The environment variable that keeps workers in format 1. It does not begin with `WALTZ_CLIENT_`, because older versions
 /// refuse unknown variables with that prefix.
 pub(super) const FORMAT_VARIABLE: &str = "WALTZ_WORKER_FORMAT";
@@ -37,23 +38,6 @@ pub enum WorkerStart {
     End,
     /// The first event that was committed at or after this time, which must not be in the future.
     Time(SystemTime),
-}
-
-/// How attempts are limited and retried.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Policy {
-    pub(super) attempts: u32,
-    backoff: Duration,
-    max_backoff: Duration,
-    pub(super) timeout: Duration,
-}
-
-impl Policy {
-    /// The wait after this attempt has failed, or `None` if it was the last one.
-    pub(super) fn backoff_after(&self, attempt: u32) -> Option<Duration> {
-        let doubled = self.backoff.saturating_mul(1 << (attempt - 1).min(31));
-        (attempt < self.attempts).then(|| doubled.min(self.max_backoff).max(self.backoff).min(YEAR))
-    }
 }
 
 /// The settings of a [`Worker`](super::Worker). The log records its definition: the events, the key and the
@@ -189,6 +173,18 @@ impl WorkerOptions {
     #[doc(hidden)]
     pub fn has_definition_of(&self, other: &Self) -> bool {
         self.name == other.name && self.definition == other.definition
+    }
+
+    /// The settings of the machine of a process with this client.
+    pub(super) fn config(&self, client: &Client) -> Config {
+        Config {
+            definition: self.definition.clone(),
+            lease: self.lease,
+            hold_interval: self.report_every,
+            has_remote_handlers: self.has_remote_handlers,
+            has_database: client.has_callbacks,
+            planted: client.planted,
+        }
     }
 
     /// Checks the options, as opening a worker does.

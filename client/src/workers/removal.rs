@@ -8,11 +8,12 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use waltz_core_client::Partitions;
 use waltz_protocol::id::PartitionId;
+use waltz_workers::queue::claims::Note;
+use waltz_workers::queue::format::{self, BACKLOG_CONSUMER, PROGRESS, Progress, Step};
 
 use super::admin::unknown;
-use super::claims::Note;
 use super::companion::Companion;
-use super::format::{self, BACKLOG_CONSUMER, PROGRESS, Progress, Step};
+use super::convert::append_request;
 use super::store::Store;
 use super::{WorkerError, WorkerOptions};
 use crate::connection::client::Client;
@@ -61,7 +62,7 @@ pub(super) async fn expect_stopped(store: Store<'_>) -> Result<(), WorkerError> 
     if client.retained_history(partition, &query, any).await?.transactions.is_empty() {
         return Ok(());
     }
-    let request = store.name.progress(None, vec![Step::RollCall]);
+    let request = append_request(store.name.progress(None, vec![Step::RollCall]));
     let request = request.retries(u32::MAX).timeout(client.connect_timeout);
     let call = match client.append(partition, request).await {
         Ok(call) => call,

@@ -4,10 +4,11 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use waltz_protocol::id::PartitionId;
+use waltz_workers::queue::envelope;
+use waltz_workers::queue::format::{LockText, TIMER, timer_lock_text};
 
-use super::format::{CANCELLATION, LockText, hashed, micros, timer_lock_text, worker_lock_text};
+use super::convert::append_request;
 use crate::values::context::AppendRequest;
-use crate::values::envelope::{MESSAGE, TIMER};
 use crate::values::transaction::wall_time_of;
 
 /// Names a job for a later time. A worker has at most one timer per key and partition, and scheduling it again replaces
@@ -52,11 +53,7 @@ impl Timer {
     /// Returns the event and the lock that find the transactions that have scheduled this timer.
     #[doc(hidden)]
     pub fn event_and_lock(&self) -> (&'static str, LockText) {
-        (TIMER, self.lock())
-    }
-
-    fn lock(&self) -> LockText {
-        timer_lock_text(&self.worker, &self.key)
+        (TIMER, timer_lock_text(&self.worker, &self.key))
     }
 }
 
@@ -84,45 +81,31 @@ pub struct Envelope {
 
 impl Envelope {
     pub fn timer_after(timer: &Timer, delay: Duration) -> Self {
-        Self::timer(timer, ("after", micros(delay).to_string()))
+        Self::of(envelope::Envelope::timer_after(&timer.worker, &timer.key, delay))
     }
 
     pub fn timer_at(timer: &Timer, time: SystemTime) -> Self {
-        Self::timer(timer, ("at", wall_time_of(time).0.to_string()))
+        Self::of(envelope::Envelope::timer_at(&timer.worker, &timer.key, wall_time_of(time)))
     }
 
     pub fn cancellation(timer: &Timer) -> Self {
-        Self {
-            event: CANCELLATION,
-            labels: vec![("key", timer.key.clone())],
-            write_locks: vec![timer.lock()],
-            append_locks: vec![worker_lock_text(&timer.worker)],
-        }
+        Self::of(envelope::Envelope::cancellation(&timer.worker, &timer.key))
     }
 
     pub fn message(worker: &str, to: PartitionId, key: String) -> Self {
-        Self {
-            event: MESSAGE,
-            labels: vec![("worker", worker.to_owned()), ("key", key), ("to", to.0.to_string())],
-            write_locks: Vec::new(),
-            append_locks: vec![worker_lock_text(worker)],
-        }
+        Self::of(envelope::Envelope::message(worker, to, key))
     }
 
-    fn timer(timer: &Timer, deadline: (&'static str, String)) -> Self {
-        Self {
-            event: TIMER,
-            labels: vec![("worker", timer.worker.clone()), ("key", timer.key.clone()), deadline],
-            write_locks: Vec::new(),
-            append_locks: vec![worker_lock_text(&timer.worker), timer.lock()],
-        }
+    fn of(
+        envelope::Envelope { event, labels, write_locks, append_locks }: envelope::Envelope,
+    ) -> Self {
+        Self { event, labels, write_locks, append_locks }
     }
 
     fn with_data(self, data: Bytes) -> AppendRequest {
-        let mut request = AppendRequest::new(data).event(self.event);
-        request = self.labels.into_iter().fold(request, |it, (name, text)| it.label(name, text));
-        request =
-            self.append_locks.into_iter().map(hashed).fold(request, AppendRequest::append_lock);
-        self.write_locks.into_iter().map(hashed).fold(request, AppendRequest::write_lock)
+        let Self { event, labels, write_locks, append_locks } = self;
+        append_request(
+            envelope::Envelope { event, labels, write_locks, append_locks }.with_data(data),
+        )
     }
 }

@@ -7,18 +7,18 @@ use std::time::SystemTime;
 use futures_util::StreamExt;
 use waltz_protocol::id::{PartitionId, TransactionId};
 use waltz_protocol::time::WallTime;
+use waltz_workers::queue::Queue;
+use waltz_workers::queue::backlog::Source;
+use waltz_workers::queue::definitions::{Definition, Definitions, Selection};
+use waltz_workers::queue::format::NEVER;
 
 use super::admin::unknown;
-use super::backlog::Source;
-use super::definitions::{Definition, Definitions, Selection};
-use super::format::{NEVER, system_time_of};
 use super::liveness::dead_members;
-use super::queue::Queue;
 use super::store::Store;
 use super::{WorkerError, WorkerOptions};
 use crate::connection::client::Client;
 use crate::values::error::FeedError;
-use crate::values::transaction::Transaction;
+use crate::values::transaction::{Transaction, system_time_of};
 
 /// A status lists at most so many parked jobs.
 const LISTED: usize = 1000;
@@ -69,7 +69,7 @@ impl WorkerStatus {
     pub fn key_of(&self, job: &Transaction) -> Option<String> {
         let selection = Selection { events: Vec::new(), key: self.key.clone() };
         Definitions::new(Definition { selection, version: self.version })
-            .key_of(job)
+            .key_of(&job.view())
             .map(String::from)
     }
 }
@@ -189,7 +189,7 @@ impl<'a> Inspected<'a> {
         };
         while let Some(scan) = queue.next_scan() {
             let page = store.event_page(scan).await?;
-            queue.scan(page.transactions, page.mark);
+            queue.scan(page.records, page.upto);
         }
         for member in dead_members(&store, &queue.roster).await? {
             queue.roster.members.remove(&member);
@@ -267,7 +267,7 @@ impl<'a> Inspected<'a> {
         for job in jobs {
             if let Some(transaction) = fetches.next().await.map_or(Ok(None), unless_trimmed)? {
                 job.event = transaction.event().map(str::to_owned);
-                job.key = self.queue.definitions.key_of(&transaction).map(String::from);
+                job.key = self.queue.definitions.key_of(&transaction.view()).map(String::from);
             }
         }
         Ok(())
@@ -276,7 +276,7 @@ impl<'a> Inspected<'a> {
     pub(super) async fn job(&self, id: TransactionId) -> Result<JobStatus, WorkerError> {
         let mut job = self.jobs().find(|job| job.id == id);
         if job.is_none() && self.queue.mark.includes(id) && !self.queue.scanned.includes(id) {
-            let is_job = self.queue.is_unscanned_job(&self.store.fetch(id).await?);
+            let is_job = self.queue.is_unscanned_job(&self.store.fetch(id).await?.view());
             job = is_job.then(|| self.status_of(id, JobState::Waiting));
         }
         let Store { name, partition, .. } = &self.store;

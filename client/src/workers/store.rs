@@ -1,18 +1,22 @@
 //! Reads a worker's state from one partition, and writes its checkpoints and retention holds.
 
+use std::time::Duration;
+
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_protocol::locks::PartitionLocalLock;
 use waltz_protocol::query::Query;
-use waltz_protocol::record::RecordView;
 use waltz_protocol::wire::OperatorRefusal;
+use waltz_workers::queue::checkpoint::Checkpoint;
+use waltz_workers::queue::claims::Note;
+use waltz_workers::queue::definitions::{Definition, Definitions};
+use waltz_workers::queue::format::{
+    self, BACKLOG_CONSUMER, CHECKPOINT, CheckpointHead, Name, Progress, Step,
+};
+use waltz_workers::queue::{Queue, Scan};
+use waltz_workers::{Append, Page};
 
-use super::checkpoint::Checkpoint;
-use super::claims::Note;
-use super::definitions::{Definition, Definitions};
-use super::format::{self, BACKLOG_CONSUMER, CHECKPOINT, CheckpointHead, Name, Progress, Step};
-use super::member::{PAUSE, is_unfit};
-use super::queue::{Queue, Scan};
+use super::convert::{self, append_request, is_unfit};
 use super::{WorkerError, WorkerOptions};
 use crate::connection::client::Client;
 use crate::reading::history::HistoryOptions;
@@ -21,9 +25,21 @@ use crate::values::context::AppendRequest;
 use crate::values::error::{AppendError, ClientError, FeedError, FetchError, OperateError};
 use crate::values::transaction::Transaction;
 
-/// The largest and smallest part of a checkpoint. The size is halved until the server accepts it.
-const PART_BYTES: (usize, usize) = (256 << 10, 512);
+/// The size of a checkpoint's parts is halved from the largest towards the smallest, until the server accepts it.
+const LARGEST_PART_BYTES: usize = 256 << 10;
+const SMALLEST_PART_BYTES: usize = 512;
+/// The wait before a hold is sent again to a server that was busy.
+const BUSY_RETRY_WAIT: Duration = Duration::from_millis(100);
 const FETCHES_AT_ONCE: usize = 32;
+
+/// Appends a machine's request, and sends it again whenever it is lost in a failover.
+pub(super) async fn append(
+    client: &Client,
+    partition: PartitionId,
+    Append { request, unless, at }: Append,
+) -> Result<TransactionId, AppendError> {
+    client.append_unless(partition, append_request(request).retries(u32::MAX), &unless, at).await
+}
 
 pub(super) struct Store<'a> {
     pub(super) client: &'a Client,
@@ -51,30 +67,19 @@ impl<'a> Store<'a> {
         move |reason| WorkerError::Unreadable { partition: self.partition, id, reason }
     }
 
-    pub(super) fn apply(
-        &self,
-        queue: &mut Queue,
-        record: &RecordView<'_>,
-    ) -> Result<(), WorkerError> {
-        queue.apply(record).map_err(self.unreadable(record.id()))
-    }
-
-    /// Reads a page of control records for [`Self::apply_page`].
-    pub(super) async fn control_page(&self, after: Mark, upto: Mark) -> Result<History, FeedError> {
+    /// Reads a page of control records for [`Queue::apply_page`].
+    pub(super) async fn control_page(&self, after: Mark, upto: Mark) -> Result<Page, FeedError> {
         let options = self.history().after(after).upto(upto).partial();
-        self.client.history_with(self.partition, &self.name.query(), options).await
-    }
-
-    pub(super) fn apply_page(&self, queue: &mut Queue, page: &History) -> Result<(), WorkerError> {
-        page.transactions.iter().try_for_each(|record| self.apply(queue, &record.view()))?;
-        queue.skip_to(page.mark);
-        Ok(())
+        self.client
+            .history_with(self.partition, &self.name.query(), options)
+            .await
+            .map(convert::page)
     }
 
     /// Reads a page of events for [`Queue::scan`].
-    pub(super) async fn event_page(&self, scan: Scan) -> Result<History, FeedError> {
+    pub(super) async fn event_page(&self, scan: Scan) -> Result<Page, FeedError> {
         let options = self.history().after(scan.after).upto(scan.upto).partial().limit(scan.limit);
-        self.client.history_with(self.partition, &scan.query, options).await
+        self.client.history_with(self.partition, &scan.query, options).await.map(convert::page)
     }
 
     /// Fetches a transaction from the log or its archive.
@@ -125,7 +130,9 @@ impl<'a> Store<'a> {
             Queue::new(self.name.clone(), checkpoint, self.options.window, self.client.planted);
         while queue.mark < end {
             let page = self.control_page(queue.mark, end).await?;
-            self.apply_page(&mut queue, &page)?;
+            queue
+                .apply_page(&page.records, page.upto)
+                .map_err(|record| convert::unreadable(self.partition, record))?;
         }
         Ok(queue)
     }
@@ -185,12 +192,9 @@ impl<'a> Store<'a> {
         lock: PartitionLocalLock,
         mark: Mark,
     ) -> Result<(), WorkerError> {
-        let request = self.name.progress(None, vec![step]).append_lock(lock).retries(u32::MAX);
-        match self
-            .client
-            .append_unless(self.partition, request, &Query::new().lock(lock), mark)
-            .await
-        {
+        let request = self.name.progress(None, vec![step]).append_lock(lock);
+        let unless = Query::new().lock(lock);
+        match append(self.client, self.partition, Append { request, unless, at: mark }).await {
             Ok(_) | Err(AppendError::Conflict { .. }) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -227,13 +231,13 @@ impl<'a> Store<'a> {
         let mut head = checkpoint.head(partitions, self.client.planted);
         let mark = checkpoint.base.mark;
         let mut rest = checkpoint.encode();
-        let mut size = PART_BYTES.0;
+        let mut size = LARGEST_PART_BYTES;
         drop(checkpoint);
         while !rest.is_empty() {
             size = size.min(rest.len());
             let part = AppendRequest::new(rest.slice(..size)).event(CHECKPOINT).retries(u32::MAX);
             match self.client.append(self.partition, part).await {
-                Err(error) if is_unfit(&error) && size > PART_BYTES.1 => size /= 2,
+                Err(error) if is_unfit(&error) && size > SMALLEST_PART_BYTES => size /= 2,
                 appended => {
                     head.parts.push(appended?);
                     rest = rest.slice(size..);
@@ -249,7 +253,7 @@ impl<'a> Store<'a> {
         loop {
             match self.client.advance(self.partition, consumer.clone(), mark, self.log).await {
                 Err(OperateError::Refused(OperatorRefusal::Busy)) => {
-                    self.client.pause(PAUSE).await.map_err(|_| OperateError::Closed)?;
+                    self.client.pause(BUSY_RETRY_WAIT).await.map_err(|_| OperateError::Closed)?;
                 }
                 result => return Ok(result?),
             }

@@ -1,5 +1,5 @@
 //! Commits a job's result as a decision of the application's client. That is how a result gets its trial, and how a
-//! handler's final decision is repeated after a conflict. The member appends all other outcomes itself.
+//! handler's final decision is repeated after a conflict. The machine appends all other outcomes itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,23 +10,26 @@ use tokio::sync::{Mutex, oneshot};
 use waltz_core_client::Conflict;
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::time::Time;
+use waltz_workers::AppendOutcome;
+use waltz_workers::results::{self, Output, Verdict, check_result};
 
-use super::format::check_result;
+use super::convert::append_request;
 use super::handle::AttemptHandle;
-use super::member::{self, Output, PAUSE, Verdict};
 use super::{Completion, FinalFailure, JobError};
 use crate::entities::staging::Staging;
 use crate::values::classify::{Classify, ErrorKind};
 use crate::values::context::{
     AppendRequest, SubmitOptions, TransactionBuilder, TransactionContext,
 };
-use crate::values::error::{AppendError, CallbackError, Outcome, SubmitError};
-use crate::values::planted::ClientBug;
+use crate::values::error::{CallbackError, Outcome, SubmitError};
 use crate::values::request_name::RequestName;
 use crate::values::stall::is_caused_by;
 
 /// A submission gets the job's timeout anew, but at least this time, so that it outlasts a failover.
 pub(super) const SHORTEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The wait before a result is submitted again, after the cluster was unavailable or busy.
+const RESUBMIT_WAIT: Duration = Duration::from_millis(100);
 
 /// [`TransactionContext::execute`] as a trait object.
 pub(super) trait Decide: Send {
@@ -69,7 +72,7 @@ struct ResultSubmission {
     deadline: Time,
 }
 
-/// Ends an attempt, and submits its result once the member allows that. `listener` gets the submission's outcome, unless
+/// Ends an attempt, and submits its result once the machine allows that. `listener` gets the submission's outcome, unless
 /// the worker itself has given the result up.
 pub(super) fn start(
     mut handle: AttemptHandle,
@@ -80,7 +83,7 @@ pub(super) fn start(
     let engine = handle.engine.clone();
     let output = Output { is_submitted: true, ..output };
     let deadline = engine.client.clock().now() + handle.submission_timeout();
-    let allowed = handle.finish(member::Outcome::Done(Box::new(output.clone())));
+    let allowed = handle.finish(results::Outcome::Done(Box::new(output.clone())));
     let submission = Arc::new(ResultSubmission { handle, output, decision, deadline });
     let commit = async move {
         allowed.await?;
@@ -109,22 +112,21 @@ impl ResultSubmission {
             let options = if fails_on_conflict { options.retries(0) } else { options };
             match client.submit_with(ResultContext(self.clone()), options).await {
                 Outcome::Failed(error)
-                    if is_transient(&error) && client.clock().now() + PAUSE < self.deadline => {}
+                    if is_transient(&error)
+                        && client.clock().now() + RESUBMIT_WAIT < self.deadline => {}
                 outcome => return outcome,
             }
-            client.clock().sleep(PAUSE).await;
+            client.clock().sleep(RESUBMIT_WAIT).await;
         }
     }
 
     /// Adds the checks of the handler's result to the builder, and returns its records.
     fn handler_result(&self, builder: &mut TransactionBuilder) -> Option<AppendRequest> {
         let Self { output, handle, .. } = self;
-        if output.is_conditional()
-            && !handle.engine.client.planted.has(ClientBug::TriedResultIgnoresHandlerMark)
-        {
-            builder.computed_at(output.read_at);
+        if let Some(mark) = output.declared_mark(handle.engine.client.planted) {
+            builder.computed_at(mark);
         }
-        output.request.clone().map(|request| AppendRequest { at: None, ..request })
+        output.request.clone().map(append_request)
     }
 
     async fn execute(&self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
@@ -146,8 +148,10 @@ impl ResultSubmission {
                 let own = appends?.then(|| AppendRequest { draft, ..AppendRequest::default() });
                 let requests = staged.request.into_iter().chain(own);
                 let result = requests.reduce(AppendRequest::followed_by);
-                check_result(result.as_ref(), || client.clock().wall_time())
-                    .map_err(Aborted::Invalid)?;
+                if let Some(result) = &result {
+                    check_result(&result.draft, || client.clock().wall_time())
+                        .map_err(Aborted::Invalid)?;
+                }
                 (result, staged.unless)
             }
         };
@@ -170,7 +174,7 @@ struct ResultContext(Arc<ResultSubmission>);
 
 impl TransactionContext for ResultContext {
     fn partition(&self, _: u32) -> PartitionId {
-        self.0.handle.partition
+        self.0.handle.partition()
     }
 
     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
@@ -194,14 +198,13 @@ fn aborted(outcome: &Outcome) -> Option<&Aborted> {
 
 fn verdict_of(outcome: &Outcome) -> Verdict {
     match outcome {
-        Outcome::Committed(id) => Verdict::Sent(Ok(*id)),
-        Outcome::InDoubt(attempt) => Verdict::Sent(Err(AppendError::InDoubt(*attempt))),
-        Outcome::Abandoned => Verdict::Sent(Err(AppendError::Abandoned)),
+        Outcome::Committed(id) => Verdict::Sent(AppendOutcome::Committed(*id)),
+        Outcome::InDoubt(_) | Outcome::Abandoned => Verdict::Sent(AppendOutcome::InDoubt),
         Outcome::Ignored => Verdict::Declined,
         _ if matches!(aborted(outcome), Some(Aborted::Lost)) => Verdict::Lost,
         Outcome::Failed(error) if error.repeated().is_some() => Verdict::Repeated,
-        &Outcome::Failed(SubmitError::Conflict(Conflict { id, lock, exact })) => {
-            Verdict::Sent(Err(AppendError::Conflict { id, lock, exact }))
+        Outcome::Failed(SubmitError::Conflict(Conflict { id, .. })) => {
+            Verdict::Sent(AppendOutcome::Conflict(*id))
         }
         Outcome::Failed(SubmitError::Closed | SubmitError::NotMounted(_)) => Verdict::Lost,
         Outcome::Failed(SubmitError::Context(cause)) if is_caused_by::<FinalFailure>(cause) => {

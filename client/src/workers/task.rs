@@ -1,7 +1,6 @@
-//! The task that drives a worker's [`Member`] in one partition. It supplies the committed transactions and the
-//! application's position, and performs appends, deliveries, checkpoints and retention holds. After a read error it loads the state again.
+//! The task that drives one partition of a worker's machine. It loads the partition's state, supplies the committed
+//! transactions, polls the machine, and performs the I/O that a poll asks for. After a read error it loads the state again.
 
-use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,53 +9,40 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Either, FutureExt, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::time::Time;
+use waltz_workers::queue::Queue;
+use waltz_workers::queue::format::BACKLOG_CONSUMER;
+use waltz_workers::queue::roster::mix;
+use waltz_workers::{Input, Io, IoOutcome, PartitionInput, Reply, Surroundings};
 
 use super::budget::Usage;
-use super::engine::{Engine, Loaded, State};
-use super::format::{BACKLOG_CONSUMER, micros};
+use super::engine::{Engine, Loaded, Stepper};
 use super::gauges::{AttemptMetrics, Gauges};
-use super::log_clock::Now;
-use super::member::{BATCH_JOBS, Demand, Member, PAUSE, Write};
 use super::opening::watch_availability;
-use super::queue::Queue;
-use super::relay::Relayed;
-use super::roster::mix;
-use super::store::Store;
-use super::{WorkerError, relay};
-use crate::connection::mark_checks::Checked;
+use super::store::{Store, append};
+use super::{WorkerError, convert, relay};
 use crate::connection::taps::Tap;
 use crate::connection::watches::FeedPlace;
 use crate::values::envelope::STATE_CONSUMER;
 use crate::values::error::{AppendError, FeedError};
-use crate::values::transaction::Transaction;
 
 /// The wait after an error.
-const RETRY: Duration = Duration::from_secs(1);
-/// A dormant member waits one [`PAUSE`] for every so many workers of its client, up to the longest wait.
-const WORKERS_PER_PAUSE: usize = 8;
-const LONGEST_DORMANT_WAIT: Duration = Duration::from_secs(1);
-
-enum Event {
-    Appended(u64, Result<TransactionId, AppendError>),
-    /// `None` if the delivery failed.
-    Relayed(PartitionId, Option<Relayed>),
-    Checked(Checked),
-    Checkpointed,
-    Confirmed,
-    /// The events up to a mark that this process lacks, unless the search failed.
-    FoundUnknown(Option<(Vec<TransactionId>, Mark)>),
-    /// The marks of the consumers, if they were stored.
-    Reported(Option<[Mark; 2]>),
-}
+const RETRY_WAIT: Duration = Duration::from_secs(1);
+/// A partition that the client has not mounted within this time is reported as a problem.
+const MOUNT_TIMEOUT: Duration = Duration::from_secs(30);
+/// A problem that has not been reported again within this time has ended.
+const PROBLEM_LIFETIME: Duration = Duration::from_secs(5);
+const GAUGE_INTERVAL: Duration = Duration::from_millis(500);
+/// The time that the queue gets to see a new checkpoint. Until it does, another checkpoint would seem to be due.
+const CHECKPOINT_FEED_WAIT: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(engine: &Engine, partition: PartitionId) {
     while let Some(Some((store, tap, queue))) =
         engine.unless_closing(Box::pin(keep_loading(engine, partition))).await
     {
-        let result = serve(engine, &store, tap, queue).await;
-        engine.unload(partition);
+        let result = Task::new(engine, &store, tap, queue).serve().await;
+        engine.change(|state| state.unload(partition));
         or_report(engine, partition, result).await;
     }
 }
@@ -68,7 +54,10 @@ async fn keep_loading(
 ) -> Option<(Store<'_>, Arc<Tap>, Queue)> {
     let attempts = async {
         let mut loaded = None;
-        while loaded.is_none() && !engine.state().is_closing && engine.is_mounted(partition) {
+        while loaded.is_none()
+            && !engine.state().machine().is_closing()
+            && engine.is_mounted(partition)
+        {
             loaded = or_report(engine, partition, load(engine, partition).await).await;
         }
         loaded
@@ -89,7 +78,7 @@ async fn or_report<T>(
         Ok(value) => return Some(value),
         Err(error) => engine.report(partition, error),
     }
-    engine.client.clock().sleep(RETRY).await;
+    engine.client.clock().sleep(RETRY_WAIT).await;
     None
 }
 
@@ -98,427 +87,241 @@ async fn load(
     partition: PartitionId,
 ) -> Result<(Store<'_>, Arc<Tap>, Queue), WorkerError> {
     let client = &engine.log;
-    let watches = &engine.log.shared.watches;
+    let own = &client.shared.watches;
+    let application = &engine.client.shared.watches;
+    // After a restore or fork, the two clients may follow different logs for a while.
     let mounted = async {
         loop {
-            let moved = watches.moved();
-            let also_moved = engine.client.shared.watches.moved();
-            match (watches.place(partition), engine.client.shared.watches.place(partition)) {
-                (FeedPlace { log: Some(log), applied: Some(_), .. }, other)
-                    if other.log == Some(log) =>
-                {
-                    return Some(log);
-                }
-                _ => _ = select(pin!(moved), pin!(also_moved)).await,
+            let own_moved = own.moved();
+            let application_moved = application.moved();
+            if let FeedPlace { log: Some(log), applied: Some(_), .. } = own.place(partition)
+                && application.place(partition).log == Some(log)
+            {
+                return log;
             }
+            select(pin!(own_moved), pin!(application_moved)).await;
         }
     };
-    let log = client.clock().timeout(30 * RETRY, mounted).await;
-    let log = log.ok_or_else(|| {
+    let log = client.clock().timeout(MOUNT_TIMEOUT, mounted).await.ok_or_else(|| {
         FeedError::TimedOut(format!("the client has not mounted partition {partition}"))
     })?;
     client.need_records();
+    // The tap is opened before the state is read, so that it has every transaction after that state.
     let tap = client.shared.taps.open(partition);
     if engine.client.has_callbacks {
         engine.client.shared.taps.wake_also(partition, &tap);
     }
-    let store = Store { log, ..Store::new(client, &engine.options, partition) };
+    let store = Store { log: Some(log), ..Store::new(client, &engine.options, partition) };
     let queue = store.open(engine).await?;
     Ok((store, tap, queue))
-}
-
-async fn serve(
-    engine: &Engine,
-    store: &Store<'_>,
-    tap: Arc<Tap>,
-    queue: Queue,
-) -> Result<(), WorkerError> {
-    let Store { client, partition, log, .. } = *store;
-    let seed = client.id().0 ^ mix(tap.number);
-    if partition.0 == 0 && !queue.definitions.is_upgraded() && !engine.options.keeps_first_format {
-        let text = "the worker has the format of version 0.1.2; run `waltz worker upgrade` once no process needs that";
-        tracing::warn!(worker = engine.name.text, "{text}");
-    }
-    let member = Member::new(queue, &engine.options, engine.client.has_callbacks, seed);
-    let metrics = AttemptMetrics::register(&engine.name.text);
-    engine.change(|state| {
-        state.unavailable.remove(&partition);
-        state.problems.remove(&partition);
-        let (waiters, committed) = Default::default();
-        let loaded = Loaded { member, log, tap: tap.clone(), metrics, waiters, committed };
-        state.partitions.insert(partition, loaded);
-    });
-    let now = client.clock().now();
-    let (io, relaying) = Default::default();
-    let mut task = Task {
-        engine,
-        store,
-        tap,
-        io,
-        relaying,
-        checkpointed_at: Some(now),
-        report_at: Some(now),
-        reported: None,
-        is_confirming: false,
-        is_searching: false,
-        gauges: Gauges::register(&engine.name.text, partition),
-        upkeep_at: now,
-        usage: engine.options.memory.clone().map(Usage::new),
-    };
-    task.serve().await
 }
 
 struct Task<'a> {
     engine: &'a Engine,
     store: &'a Store<'a>,
     tap: Arc<Tap>,
-    io: FuturesUnordered<BoxFuture<'a, Event>>,
-    relaying: BTreeSet<PartitionId>,
-    /// `None` while a checkpoint is being written.
-    checkpointed_at: Option<Time>,
-    /// `None` while the consumers are being advanced.
-    report_at: Option<Time>,
-    reported: Option<[Mark; 2]>,
-    is_confirming: bool,
-    is_searching: bool,
+    io: FuturesUnordered<BoxFuture<'a, IoOutcome>>,
     gauges: Gauges,
-    /// When the gauges and the definition are next looked at.
-    upkeep_at: Time,
+    gauges_due_at: Time,
     usage: Option<Usage>,
 }
 
-impl Task<'_> {
-    fn with_member<T>(&self, work: impl FnOnce(&mut Member) -> T) -> T {
-        let mut state = self.engine.state();
-        work(
-            &mut state
-                .partitions
-                .get_mut(&self.store.partition)
-                .expect("only this task unloads it")
-                .member,
-        )
+impl<'a> Task<'a> {
+    /// Loads the queue into the machine.
+    fn new(engine: &'a Engine, store: &'a Store<'a>, tap: Arc<Tap>, queue: Queue) -> Self {
+        let Store { client, partition, log, .. } = *store;
+        if partition.0 == 0
+            && !queue.definitions.is_upgraded()
+            && !engine.options.keeps_first_format
+        {
+            let text = "the worker has the format of version 0.1.2; run `waltz worker upgrade` once no process needs that";
+            tracing::warn!(worker = engine.name.text, "{text}");
+        }
+        let seed = client.id().0 ^ mix(tap.number);
+        let metrics = AttemptMetrics::register(&engine.name.text);
+        engine.change(|state| {
+            state.problems.remove(&partition);
+            state.loaded.insert(partition, Loaded { log, tap: tap.clone(), metrics });
+            let loaded = PartitionInput::Loaded { queue: Box::new(queue), seed };
+            state.step(Input::Partition(partition, loaded));
+        });
+        Self {
+            engine,
+            store,
+            tap,
+            io: FuturesUnordered::new(),
+            gauges: Gauges::register(&engine.name.text, partition),
+            gauges_due_at: Time::ZERO,
+            usage: engine.options.memory.clone().map(Usage::new),
+        }
     }
 
     /// Returns when the worker is closed, or the client stops following this log.
-    async fn serve(&mut self) -> Result<(), WorkerError> {
-        let client = self.store.client;
+    async fn serve(mut self) -> Result<(), WorkerError> {
+        let Store { client, partition, log, .. } = *self.store;
         let mut beginnings = None;
         loop {
             let tapped = self.tap.take();
-            let place = client.shared.watches.place(self.store.partition);
-            let of_application = self.engine.client.shared.watches.place(self.store.partition).log;
-            let is_same_log = [place.log, of_application] == [self.store.log; 2];
-            let Some(applied) = place.applied.filter(|_| is_same_log) else {
-                return Ok(());
-            };
+            let place = client.shared.watches.place(partition);
+            let application_log = self.engine.client.shared.watches.place(partition).log;
+            let is_same_log = place.log == log && application_log == log;
+            let Some(applied) = place.applied.filter(|_| is_same_log) else { return Ok(()) };
             for run in &tapped.runs {
                 self.catch_up(Mark::before(run.first)).await?;
-                self.with_member(|member| {
-                    run.records()
-                        .try_for_each(|record| self.store.apply(&mut member.queue, &record))
-                })?;
+                self.supply(PartitionInput::Fed(run.records()))?;
             }
             // A feed may skip transactions when it begins again.
             let has_begun = beginnings.replace(place.beginnings) != Some(place.beginnings);
             self.catch_up(if has_begun { applied } else { tapped.applied }).await?;
-            self.scan().await?;
-            let Some(wait) = self.poll_member() else { return Ok(()) };
+            if let Some(scan) = self.with_queue(Queue::next_scan) {
+                let page = self.store.event_page(scan).await?;
+                self.supply(PartitionInput::EventPage(page))?;
+            }
+            let Some(wait) = self.poll() else { return Ok(()) };
             self.wait(wait).await;
+        }
+    }
+
+    fn with_queue<T>(&self, read: impl FnOnce(&Queue) -> T) -> T {
+        self.engine.with_queue(self.store.partition, read).expect("only this task unloads it")
+    }
+
+    /// Gives records to the machine.
+    fn supply(&self, records: PartitionInput<'_>) -> Result<(), WorkerError> {
+        let partition = self.store.partition;
+        match self.engine.step(Input::Partition(partition, records)) {
+            Some(Reply::Unreadable(record)) => Err(convert::unreadable(partition, record)),
+            _ => Ok(()),
         }
     }
 
     /// Reads the control records that the tap has left out.
     async fn catch_up(&mut self, upto: Mark) -> Result<(), WorkerError> {
         while let Some(after) =
-            Some(self.with_member(|member| member.queue.mark)).filter(|mark| *mark < upto)
+            Some(self.with_queue(|queue| queue.mark)).filter(|mark| *mark < upto)
         {
             let page = self.store.control_page(after, upto).await?;
-            self.with_member(|member| self.store.apply_page(&mut member.queue, &page))?;
+            self.supply(PartitionInput::ControlPage(page))?;
         }
         Ok(())
     }
 
-    /// Reads one page of the events that are not in memory.
-    async fn scan(&mut self) -> Result<(), WorkerError> {
-        if let Some(scan) = self.with_member(|member| member.queue.next_scan()) {
-            let page = self.store.event_page(scan).await?;
-            self.with_member(|member| member.queue.scan(page.transactions, page.mark));
-            self.tap.wake.notify_one();
-        }
-        Ok(())
-    }
-
-    /// Starts all I/O that is due. Returns how long to wait, or `None` once the closing member has left.
-    fn poll_member(&mut self) -> Option<Duration> {
-        let engine = self.engine;
-        let Store { client, partition, .. } = self.store;
-        let now = Now { time: client.clock().now(), wall: client.clock().wall_time() };
-        let mut guard = engine.state();
-        let state = &mut *guard;
-        let demand = state.demand(&engine.options, now.time);
-        let destinations = state.partitions.get(partition)?.member.queue.outbox.keys().copied();
-        let reachable = destinations.filter(|to| state.partitions.contains_key(to)).collect();
-        if now.time >= self.upkeep_at {
-            let stuck = state.stuck(now.time).filter(|it| it.partition == *partition).count();
-            self.gauges.update(
-                &state.partitions.get(partition)?.member.queue,
-                client.partitions(),
-                stuck,
-            );
-            self.upkeep_at = now.time + RETRY / 2;
-            self.start_confirmation(state);
-            self.start_search_for_unknown(&state.partitions.get(partition)?.member);
-        }
-        let Loaded { member, waiters, committed, metrics, .. } =
-            state.partitions.get_mut(partition)?;
-        let place = engine.client.shared.watches.place(*partition);
-        member.observe(place, now.time);
-        member.reachable = reachable;
-        let mut writes = Vec::new();
-        let wait = member.poll(now, demand, &mut writes);
-        if member.failures > 0 {
-            metrics.failures.increment(std::mem::take(&mut member.failures));
-        }
-        if member.start_check(now.time) {
-            self.io.push(Box::pin(engine.client.check_database(*partition).map(Event::Checked)));
-        }
-        if let Some(usage) = &mut self.usage {
-            member.queue.backlog.is_short_of_memory = usage.set(member.queue.backlog.bytes());
-        }
-        for Write { flight, request, unless, at } in writes {
-            self.io.push(Box::pin(async move {
-                Event::Appended(
-                    flight,
-                    client.append_unless(*partition, request, &unless, at).await,
-                )
-            }));
-        }
-        // A caller need not wait for its outcome.
-        for ticket in member.prepared.drain(..) {
-            let _ = waiters.remove(&ticket).map(|waiter| waiter.send(Ok(())));
-        }
-        for (ticket, ending) in member.settled.drain(..) {
-            match waiters.remove(&ticket).filter(|waiter| !waiter.is_closed()) {
-                Some(waiter) if ending.is_ok() => committed.push_back((member.queue.mark, waiter)),
-                Some(waiter) => _ = waiter.send(ending),
-                None => {}
-            }
-        }
-        while let Some((_, waiter)) =
-            committed.pop_front_if(|(mark, _)| place.applied >= Some(*mark))
-        {
-            let _ = waiter.send(Ok(()));
-        }
-        if state.takers > 0 || member.is_running() {
-            state.active_at = Some(now.time);
-        }
-        if member.has_job() {
-            engine.jobs.notify_one();
-        }
-        if state.problems.get(partition).is_some_and(|(_, time)| now.time.since(*time) > 5 * RETRY)
-        {
-            state.problems.remove(partition);
-        }
-        self.start_relays(member);
-        self.start_checkpoint(member, now.time);
-        self.start_report(member, now.time);
-        let is_dormant = committed.is_empty() && member.is_dormant(now.time);
-        let has_ended =
-            demand == Demand::Closing && member.has_left() && member.are_results_applied();
-        let notices = std::mem::take(&mut member.notices);
-        let problem = member.problem(*partition);
-        let discarded = std::mem::take(&mut member.discarded);
-        discarded.iter().for_each(|(_, why)| state.note_discard(why));
-        drop(guard);
-        discarded.iter().for_each(|(job, why)| engine.report_discard(*partition, *job, why));
-        for (id, text) in notices {
-            tracing::warn!(worker = engine.name.text, "job {}/{id}: {text}", partition.0);
-        }
-        problem.into_iter().for_each(|problem| engine.report(*partition, problem));
-        (!has_ended).then(|| if is_dormant { self.dormant_wait(now.time).max(wait) } else { wait })
-    }
-
-    /// The time until a dormant member's next poll. It is longer in a client with many workers, whose polls would
-    /// otherwise keep the processor busy. A transaction or a close still wakes the task at once.
-    fn dormant_wait(&self, now: Time) -> Duration {
-        let workers = self.store.client.shared.taps.count_in(self.store.partition);
-        // Polls renew `State::active_at`, which expires after a lease.
-        let longest = LONGEST_DORMANT_WAIT.min(self.engine.options.lease / 3);
-        let wait = longest.min(PAUSE * (workers / WORKERS_PER_PAUSE) as u32);
-        self.report_at.map_or(wait, |due| wait.min(due.since(now)))
-    }
-
-    /// Repeats a changed definition once all partitions have it, so that later processes can open without some of them.
-    fn start_confirmation(&mut self, state: &State) {
-        let Self { engine, store, .. } = *self;
-        let queue = &state.partitions[&store.partition].member.queue;
-        let mark = queue.mark;
-        let current = queue.definitions.current();
-        if !self.is_confirming
-            && !queue.definitions.is_confirmed()
-            && state.partitions.len() == store.client.partitions() as usize
-            && state.partitions.values().all(|it| it.member.queue.definitions.current() == current)
-        {
-            let define = store.define(mark, current.clone());
-            self.is_confirming = true;
-            self.io.push(Box::pin(async move {
-                or_report(engine, store.partition, define.await).await;
-                Event::Confirmed
-            }));
-        }
-    }
-
-    fn start_search_for_unknown(&mut self, member: &Member) {
-        if !self.is_searching
-            && let Some(scan) = member.next_search_for_unknown()
-        {
-            self.is_searching = true;
-            // A failure only costs roll calls until a later search succeeds.
-            self.io.push(Box::pin(self.store.event_page(scan).map(|page| {
-                Event::FoundUnknown(
-                    page.ok()
-                        .map(|it| (it.transactions.iter().map(Transaction::id).collect(), it.mark)),
-                )
-            })));
-        }
-    }
-
-    fn start_relays(&mut self, member: &Member) {
-        let Self { engine, store, .. } = *self;
-        for (to, ids) in member.outgoing() {
-            let ids: Vec<_> =
-                ids.take(if self.relaying.contains(&to) { 0 } else { BATCH_JOBS }).collect();
-            if !ids.is_empty() {
-                self.relaying.insert(to);
-                self.io.push(Box::pin(async move {
-                    Event::Relayed(
-                        to,
-                        or_report(
-                            engine,
-                            store.partition,
-                            relay::deliver(engine, store, to, ids).await,
-                        )
-                        .await,
-                    )
-                }));
-            }
-        }
-    }
-
-    /// A checkpoint is due when the work since the last one outweighs its size, so its cost per job is constant. In a
-    /// quiet log less work suffices, so that retention can advance. Members of higher rank wait longer.
-    fn start_checkpoint(&mut self, member: &Member, now: Time) {
-        let engine = self.engine;
-        let store = self.store;
-        let queue = &member.queue;
-        let (head, published) = &queue.head;
-        let (Some(rank), Some(last)) = (member.rank(), self.checkpointed_at) else { return };
-        let window = engine.options.window as u64;
-        let least = if now.since(last) >= 6 * engine.options.report_every {
-            // Checkpoints take up to two records for each part, and may be only half of the work. Many idle workers
-            // would otherwise make each other's checkpoints due for ever.
-            window.min(128.max(4 * queue.checkpoint_parts))
-        } else {
-            window
+    /// Starts all I/O that is due. Returns how long to wait, or `None` once the closing worker has left the partition.
+    fn poll(&mut self) -> Option<Duration> {
+        let Store { client, partition, .. } = *self.store;
+        let workers = client.shared.taps.count_in(partition);
+        let mut state = self.engine.stepper();
+        let surroundings = Surroundings {
+            wall_time: client.clock().wall_time(),
+            application: self.engine.application(partition),
+            log_partitions: client.partitions(),
+            workers,
         };
-        let work = queue.mark.count() - published.count() + queue.finished;
-        // A checkpoint that has scanned less than its predecessor could refer to trimmed events.
-        if work >= (least + queue.checkpoint_cost()) * (1 + rank as u64)
-            && queue.scanned >= head.scanned
+        let reply = state.step(Input::Partition(partition, PartitionInput::Poll(surroundings)));
+        self.update_diagnostics(&mut state);
+        self.update_memory(&mut state);
+        let io = std::mem::take(&mut state.io);
+        drop(state);
+        for io in io {
+            self.io.push(perform(self.engine, self.store, io));
+        }
+        match reply {
+            Some(Reply::Sleep(wait)) => Some(wait),
+            Some(Reply::Left) => None,
+            other => unreachable!("a poll is not answered with {other:?}"),
+        }
+    }
+
+    fn update_diagnostics(&mut self, state: &mut Stepper<'_>) {
+        let Store { client, partition, .. } = *self.store;
+        let now = state.now;
+        if state
+            .problems
+            .get(&partition)
+            .is_some_and(|(_, time)| now.since(*time) > PROBLEM_LIFETIME)
         {
-            let write = store.write_checkpoint(queue.checkpoint(), head.partitions);
-            self.checkpointed_at = None;
-            self.io.push(Box::pin(async move {
-                or_report(engine, store.partition, write.await).await;
-                // The queue has to see the new head before the next check.
-                store.client.clock().sleep(PAUSE).await;
-                Event::Checkpointed
-            }));
+            state.problems.remove(&partition);
+        }
+        if now >= self.gauges_due_at
+            && let Some(queue) = state.machine().queue(partition)
+        {
+            let stuck = state.machine().stuck(now).filter(|it| it.partition == partition).count();
+            self.gauges.update(queue, client.partitions(), stuck);
+            self.gauges_due_at = now + GAUGE_INTERVAL;
         }
     }
 
-    fn start_report(&mut self, member: &Member, now: Time) {
-        let engine = self.engine;
-        let store = self.store;
-        let queue = &member.queue;
-        if member.rank().is_none() || self.report_at.take_if(|due| *due <= now).is_none() {
-            return;
+    fn update_memory(&mut self, state: &mut Stepper<'_>) {
+        let partition = self.store.partition;
+        if let Some(usage) = &mut self.usage
+            && let Some(queue) = state.machine().queue(partition)
+        {
+            let is_short = usage.set(queue.backlog.bytes());
+            state.step(Input::Partition(partition, PartitionInput::Memory { is_short }));
         }
-        let marks =
-            [queue.head.0.hold, queue.oldest().map_or(queue.mark, Mark::before).min(queue.scanned)];
-        let reported = self.reported;
-        self.io.push(Box::pin(async move {
-            let advance = async {
-                for (index, consumer) in [STATE_CONSUMER, BACKLOG_CONSUMER].into_iter().enumerate()
-                {
-                    if reported.is_none_or(|reported| reported[index] != marks[index]) {
-                        store.hold(consumer, marks[index]).await?;
-                    }
-                }
-                Ok(marks)
-            };
-            Event::Reported(or_report(engine, store.partition, advance.await).await)
-        }));
     }
 
+    /// Waits until the machine has something new to look at, or at most `longest`.
     async fn wait(&mut self, longest: Duration) {
-        let tap = self.tap.clone();
+        let Self { engine, store, tap, io, .. } = self;
         let mut woken = pin!(tap.wake.notified());
-        let mut timer = pin!(self.store.client.clock().sleep(longest));
+        let mut timer = pin!(store.client.clock().sleep(longest));
         poll_fn(|cx| {
             let mut has_changed = woken.as_mut().poll(cx).is_ready();
-            while let Poll::Ready(Some(event)) = self.io.poll_next_unpin(cx) {
-                self.handle(event);
+            while let Poll::Ready(Some(outcome)) = io.poll_next_unpin(cx) {
+                engine.step(Input::Partition(store.partition, PartitionInput::Done(outcome)));
                 has_changed = true;
             }
             if has_changed { Poll::Ready(()) } else { timer.as_mut().poll(cx) }
         })
         .await;
     }
+}
 
-    fn handle(&mut self, event: Event) {
-        let clock = self.store.client.clock();
-        match event {
-            Event::Appended(flight, outcome) => {
-                match &outcome {
-                    Ok(_) if self.with_member(|member| member.is_clock_stuck()) => {
-                        self.engine.report(
-                            self.store.partition,
-                            WorkerError::ClockStuck(self.store.partition),
-                        )
-                    }
-                    Ok(_) | Err(AppendError::Conflict { .. } | AppendError::Closed) => {}
-                    Err(error) => self.engine.report(self.store.partition, error.clone().into()),
-                }
-                self.with_member(|member| member.appended(flight, outcome));
+fn perform<'a>(engine: &'a Engine, store: &'a Store<'a>, io: Io) -> BoxFuture<'a, IoOutcome> {
+    let Store { client, partition, .. } = *store;
+    match io {
+        Io::Append(flight, conditional) => Box::pin(async move {
+            let appended = append(client, partition, *conditional).await;
+            let outcome = convert::append_outcome(&appended);
+            match appended {
+                Ok(_) | Err(AppendError::Conflict { .. } | AppendError::Closed) => {}
+                Err(error) => engine.report(partition, error.into()),
             }
-            Event::Relayed(to, relayed) => {
-                self.relaying.remove(&to);
-                if let Some(relayed) = relayed {
-                    self.with_member(|member| member.relayed(to, relayed));
-                }
-            }
-            Event::Checked(outcome) => {
-                self.with_member(|member| member.checked(outcome, clock.now()))
-            }
-            Event::Checkpointed => self.checkpointed_at = Some(clock.now()),
-            Event::Confirmed => self.is_confirming = false,
-            Event::FoundUnknown(found) => {
-                self.is_searching = false;
-                if let Some((events, upto)) = found {
-                    self.with_member(|member| member.found_unknown(&events, upto));
-                }
-            }
-            Event::Reported(marks) => {
-                let rank = self.with_member(|member| member.rank()).unwrap_or(0) as u32;
-                // All workers of a client report at the same moments, so that the node can batch their changes.
-                let now = clock.now();
-                let interval = self.engine.options.report_every;
-                let passed =
-                    Duration::from_micros(micros(now.since(Time::ZERO)) % micros(interval));
-                self.report_at = Some(now + (interval * (1 + rank)).saturating_sub(passed));
-                self.reported = marks;
-            }
+            IoOutcome::Appended(flight, outcome)
+        }),
+        Io::CheckDatabase => {
+            let checked = engine.client.check_database(partition);
+            Box::pin(checked.map(convert::database_check).map(IoOutcome::Checked))
         }
+        Io::Relay { to, messages } => Box::pin(async move {
+            let relayed = relay::deliver(engine, store, to, messages).await;
+            IoOutcome::Relayed { to, relayed: or_report(engine, partition, relayed).await }
+        }),
+        Io::WriteCheckpoint { checkpoint, partitions } => Box::pin(async move {
+            or_report(engine, partition, store.write_checkpoint(*checkpoint, partitions).await)
+                .await;
+            client.clock().sleep(CHECKPOINT_FEED_WAIT).await;
+            IoOutcome::Checkpointed
+        }),
+        Io::ConfirmDefinition { definition, at } => Box::pin(async move {
+            or_report(engine, partition, store.define(at, definition).await).await;
+            IoOutcome::Confirmed
+        }),
+        Io::Search(scan) => {
+            Box::pin(store.event_page(scan).map(|page| IoOutcome::Found(page.ok())))
+        }
+        Io::Hold { state, backlog } => Box::pin(async move {
+            let advance = async {
+                for (consumer, mark) in [(STATE_CONSUMER, state), (BACKLOG_CONSUMER, backlog)] {
+                    if let Some(mark) = mark {
+                        store.hold(consumer, mark).await?;
+                    }
+                }
+                Ok(())
+            };
+            let is_stored = or_report(engine, partition, advance.await).await.is_some();
+            IoOutcome::Held { is_stored }
+        }),
     }
 }

@@ -110,7 +110,7 @@ impl<R: Recipient> TransactionContext for Give<R> {
         }
         // Every delivery from this source writes this lock. Of two racing carriers, one gets a conflict, applies the
         // other's delivery, and then finds it in the check above.
-        if !self.planted.has(ClientBug::DeliverMessageTwice) {
+        if !self.planted.has(ClientBug::CarryWithoutLock) {
             builder.write_lock(origin.lock());
         }
         if last.is_none_or(|last| last.log != origin.log) {

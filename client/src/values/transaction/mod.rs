@@ -63,6 +63,19 @@ impl fmt::Debug for Transaction {
     }
 }
 
+#[cfg(feature = "workers")]
+impl Transaction {
+    /// Converts a transaction that has its data, for the machines of workers and schedules.
+    pub(crate) fn into_record(self) -> waltz_workers::Record {
+        waltz_workers::Record::from_parts(self.head, self.body)
+    }
+
+    pub(crate) fn from_record(record: waltz_workers::Record) -> Self {
+        let (head, body) = record.into_parts();
+        Self { head, body, loader: None, extras: None }
+    }
+}
+
 impl Transaction {
     /// Creates the transaction that a request would become, to test callbacks without a cluster. It has no commit time.
     /// Unless the request sets a mark, [`Self::computed_at`] is the mark just before `id`. Of a group, it takes the
@@ -381,6 +394,13 @@ impl Transaction {
 pub(crate) fn wall_time_of(time: SystemTime) -> WallTime {
     let since_1970 = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     WallTime(u64::try_from(since_1970.as_micros()).unwrap_or(u64::MAX))
+}
+
+/// Times after the year 9999 become its last second, which every language can show.
+#[cfg(feature = "workers")]
+pub(crate) fn system_time_of(time: WallTime) -> SystemTime {
+    let WallTime(micros) = time.min(waltz_workers::queue::format::LATEST_TIME);
+    SystemTime::UNIX_EPOCH + Duration::from_micros(micros)
 }
 
 /// Fetches the data of transactions that came without it. It does not keep the client open.

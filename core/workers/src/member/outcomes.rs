@@ -1,0 +1,236 @@
+//! The outcome of an attempt: it is queued for an append, and settled once it is committed or discarded.
+
+use std::time::Duration;
+
+use waltz_protocol::id::TransactionId;
+use waltz_protocol::time::Time;
+
+use super::Member;
+use super::attempts::{Attempt, Finished};
+use super::database::NO_CHECK;
+use crate::io::{Effect, Report, Ticket};
+use crate::planted::WorkerBug;
+use crate::queue::claims::Note;
+use crate::queue::format::Step;
+use crate::results::{AttemptError, Discard, Outcome, Output, refusal_text};
+
+/// The log stores at most so many bytes of an error.
+const LONGEST_ERROR: usize = 500;
+/// So many conflicts in a row count as one failed attempt.
+const MOST_CONFLICTS: u32 = 16;
+/// The wait between two conflicts doubles from 1 ms up to this time.
+const LONGEST_CONFLICT_WAIT: Duration = Duration::from_millis(200);
+
+/// Why a job runs again without a failed attempt.
+#[derive(Debug)]
+pub(super) enum Rerun {
+    Conflict(TransactionId),
+    Stale(String),
+}
+
+impl Member {
+    /// Takes an attempt's outcome. Returns `false` if the attempt has lost its job.
+    pub(crate) fn finish(
+        &mut self,
+        ticket: Ticket,
+        outcome: Outcome,
+        now: Time,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let Some(mut attempt) = self.attempts.running.remove(&ticket) else { return false };
+        if attempt.is_overdue(now) {
+            self.time_out(attempt, effects);
+            return false;
+        }
+        // What a handler has read counts only if the database still has everything afterwards.
+        let has_begun = attempt.has_begun();
+        let check = if has_begun { self.application.database.next_check() } else { NO_CHECK };
+        let check_deadline = now + attempt.policy.timeout;
+        let done = |attempt: Attempt, output| {
+            let step = Step::Done(attempt.job);
+            Finished { attempt, step, note: None, output, check, check_deadline }
+        };
+        let failure = match outcome {
+            Outcome::Done(output) => {
+                self.attempts.count_result(&output);
+                self.attempts.finished.push_back(done(attempt, *output));
+                return true;
+            }
+            Outcome::Stale(error) => {
+                self.run_again(done(attempt, Output::default()), Rerun::Stale(error), now, effects);
+                return true;
+            }
+            Outcome::Failed(error) => {
+                // A handler logs its own failure.
+                if !has_begun {
+                    self.notice(attempt.job, error.clone(), effects);
+                }
+                self.failure(attempt, error, effects)
+            }
+            Outcome::FinalFailure(error) if self.has_bug(WorkerBug::RetryFinalFailure) => {
+                self.failure(attempt, error, effects)
+            }
+            Outcome::FinalFailure(error) | Outcome::Hopeless(error) => {
+                attempt.make_last();
+                self.failure(attempt, error, effects)
+            }
+        };
+        self.attempts.finished.push_back(Finished { check, check_deadline, ..failure });
+        true
+    }
+
+    /// Uses a new attempt to record the failure of the previous one, whose process has died while it ran alone.
+    pub(crate) fn fail_for_crash(&mut self, ticket: Ticket, effects: &mut Vec<Effect>) {
+        let attempt = self.attempts.running.remove(&ticket).expect("it was just taken");
+        let error = "the process ended while this job was the only one that it ran";
+        self.notice(attempt.job, error, effects);
+        let note = Some(Note::Suspected(attempt.job));
+        let failure = self.failure(attempt, error.to_owned(), effects);
+        self.attempts.finished.push_back(Finished { note, ..failure });
+    }
+
+    fn failure(
+        &mut self,
+        attempt: Attempt,
+        mut error: String,
+        effects: &mut Vec<Effect>,
+    ) -> Finished {
+        error.truncate(error.floor_char_boundary(LONGEST_ERROR));
+        let number = self.queue.backlog.attempts(attempt.job).saturating_add(1);
+        let backoff = attempt.policy.backoff_after(number);
+        self.report(Report::AttemptFailed, effects);
+        if backoff.is_some() {
+            self.lending.failed(attempt.job, number);
+        }
+        // The jitter spreads the retries of jobs that failed together.
+        let retry_after = backoff.map(|wait| self.random.between(wait, wait + wait / 4));
+        Finished {
+            step: Step::Failed { job: attempt.job, retry_after, error },
+            attempt,
+            note: None,
+            output: Output::default(),
+            check: NO_CHECK,
+            check_deadline: Time::ZERO,
+        }
+    }
+
+    /// Fails an attempt for a reason that its handler does not know, and logs that reason.
+    fn fail(&mut self, attempt: Attempt, error: String, effects: &mut Vec<Effect>) {
+        self.notice(attempt.job, error.clone(), effects);
+        let failure = self.failure(attempt, error, effects);
+        self.attempts.finished.push_back(failure);
+    }
+
+    pub(super) fn time_out(&mut self, attempt: Attempt, effects: &mut Vec<Effect>) {
+        let error = format!("the handler did not finish within {:?}", attempt.policy.timeout);
+        self.fail(attempt, error, effects);
+    }
+
+    /// Runs a job again after a short wait, or fails the attempt if that has happened too often in a row.
+    pub(super) fn run_again(
+        &mut self,
+        result: Finished,
+        cause: Rerun,
+        now: Time,
+        effects: &mut Vec<Effect>,
+    ) {
+        let error = match &cause {
+            Rerun::Conflict(rival) => AttemptError::Conflict(*rival),
+            Rerun::Stale(error) => AttemptError::Stale(error.clone()),
+        };
+        let job = result.attempt.job;
+        self.attempts.conflicts.retain(|job, _| self.queue.backlog.contains(*job));
+        if !self.queue.backlog.contains(job) {
+            self.notice_cancelled(job, effects);
+            return self.settle(result, Err(error), effects);
+        }
+        let count = self.attempts.conflicts.remove(&job).unwrap_or(0) + 1;
+        if count >= MOST_CONFLICTS && !self.has_bug(WorkerBug::ConflictForEver) {
+            let stored = match cause {
+                Rerun::Conflict(rival) => format!(
+                    "its result had {count} conflicts in a row, the last with transaction {rival}"
+                ),
+                Rerun::Stale(error) => {
+                    format!("its snapshot was still stale after {count} runs: {error}")
+                }
+            };
+            return self.fail_result(result, error, stored, effects);
+        }
+        self.attempts.conflicts.insert(job, count);
+        // A single conflict is common, and needs no wait. After that, random waits keep two jobs from colliding again.
+        if count > 1 {
+            let doubled = Duration::from_millis(1 << (count - 2).min(16));
+            let longest = doubled.min(LONGEST_CONFLICT_WAIT);
+            self.queue.backlog.postpone(job, now + self.random.between(longest / 2, longest));
+        }
+        self.settle(result, Err(error), effects);
+    }
+
+    pub(super) fn notice_cancelled(&self, job: TransactionId, effects: &mut Vec<Effect>) {
+        let text =
+            "its timer was cancelled or replaced, or it was discarded, while its handler ran";
+        self.notice(job, text, effects);
+    }
+
+    /// Fails an attempt because its result was refused.
+    pub(super) fn refuse(&mut self, result: Finished, reason: String, effects: &mut Vec<Effect>) {
+        // Databases quote the refused row after the first line, and an error can't be erased from the log.
+        let stored = refusal_text(reason.lines().next().unwrap_or_default());
+        self.fail_result(result, AttemptError::Refused(reason), stored, effects);
+    }
+
+    /// Replaces a result with a failure. The attempt's caller gets `error` at once, and the log gets `stored`.
+    fn fail_result(
+        &mut self,
+        result: Finished,
+        error: AttemptError,
+        stored: String,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.discard_result(&result, error, effects);
+        self.fail(result.attempt, stored, effects);
+    }
+
+    /// Every outcome that is not committed passes through this call, so no result is discarded without a report.
+    fn discard_result(
+        &mut self,
+        result: &Finished,
+        error: AttemptError,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.attempts.uncount_result(&result.output);
+        if let Step::Done(job) = result.step
+            && result.attempt.has_begun()
+        {
+            self.report(Report::Discarded { job, why: Discard::Error(error.clone()) }, effects);
+        }
+        effects.push(Effect::Answer(self.attempt_id(result.attempt.ticket), Err(error)));
+    }
+
+    /// Ends an attempt whose outcome is committed, or will never be sent again.
+    pub(super) fn settle(
+        &mut self,
+        result: Finished,
+        ending: Result<(), AttemptError>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Attempt { ticket, job, .. } = result.attempt;
+        self.attempts.active.remove(&job);
+        effects.push(Effect::Released(self.attempt_id(ticket)));
+        if let Err(error) = ending {
+            self.discard_result(&result, error, effects);
+            return self.queue.backlog.release(job);
+        }
+        self.attempts.uncount_result(&result.output);
+        let is_result = matches!(result.step, Step::Done(_));
+        self.application.on_committed(ticket, is_result, self.queue.mark);
+        match result.step {
+            Step::Done(_) => {}
+            Step::Failed { retry_after: None, error, .. } if self.queue.backlog.is_parked(job) => {
+                self.notice(job, format!("it is parked: {error}"), effects);
+            }
+            // Its backoff may be over already, or an operator may have retried it.
+            _ => self.queue.backlog.release(job),
+        }
+    }
+}

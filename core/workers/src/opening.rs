@@ -1,0 +1,67 @@
+//! The rules for creating a worker in a partition, and for changing its definition. The driver applies them before it
+//! loads the partition into the machine.
+
+use waltz_protocol::id::PartitionId;
+use waltz_protocol::planted::Planted;
+
+use crate::planted::WorkerBug;
+use crate::queue::Queue;
+use crate::queue::definitions::{Definition, Definitions, Relation};
+
+/// What a process has to do about the definitions that it finds in a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Opening {
+    /// Load the partition. A process with an earlier definition changes nothing, so that a restart is no rollback.
+    Ready,
+    /// Append its own definition, and read the state again.
+    Define,
+    /// Fail: its definition is newer, but recording it would upgrade a worker that has to stay in format 1.
+    NeedsUpgrade,
+    /// Fail: it removes events or changes the key without a higher version.
+    Conflicting,
+}
+
+impl Opening {
+    pub fn of(
+        own: &Definition,
+        stored: &Definitions,
+        keeps_first_format: bool,
+        planted: Planted,
+    ) -> Self {
+        match stored.relation_of(own) {
+            Relation::Outdated if planted.has(WorkerBug::RevertDefinition) => Self::Define,
+            Relation::Current | Relation::Outdated => Self::Ready,
+            Relation::Newer if keeps_first_format && !stored.is_upgraded() => Self::NeedsUpgrade,
+            Relation::Newer => Self::Define,
+            Relation::Conflicting => Self::Conflicting,
+        }
+    }
+}
+
+/// The definitions of a new worker. Format 1 can't store a version, so a process that has one then gets
+/// [`Opening::NeedsUpgrade`].
+pub fn first_definitions(own: Definition, keeps_first_format: bool) -> Definitions {
+    match keeps_first_format {
+        true => Definitions { original: Definition { version: 0, ..own }, changes: Vec::new() },
+        false => Definitions::new(own),
+    }
+}
+
+/// The definitions that `partition` takes over from the worker's state in another partition, its `sibling`.
+///
+/// A partition that was unavailable when the worker was created begins with the first definition, and gets the later
+/// changes through [`Opening::Define`], as the other partitions did. If the changes applied from its beginning, its past
+/// events of an added kind would become jobs. They do apply from the beginning in a partition that was added to the log
+/// later, or that is run by other processes than the sibling.
+pub fn inherited_definitions(
+    partition: PartitionId,
+    sibling: &Queue,
+    mounts_sibling: bool,
+    planted: Planted,
+) -> Definitions {
+    let has_missed_creation = partition.0 < sibling.head.partitions && mounts_sibling;
+    match has_missed_creation && !planted.has(WorkerBug::BackdateDefinition) {
+        true => sibling.definitions.without_changes(),
+        false => sibling.definitions.for_new_partition(),
+    }
+}

@@ -1,0 +1,78 @@
+//! The stored form of a [`Queue`](super::Queue).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::planted::Planted;
+use waltz_protocol::time::WallTime;
+
+use super::backlog::{Entry, Failure};
+use super::claims::Claims;
+use super::definitions::{Definition, Definitions, Selection};
+use super::format::{self, CheckpointHead, KeyHash, MemberId, Sent};
+use super::roster::{Priority, Roster};
+use crate::planted::WorkerBug;
+
+#[derive(Debug, PartialEq, Eq, Default)]
+pub struct Checkpoint {
+    pub base: Base,
+    pub extension: Extension,
+}
+
+/// The part that version 0.1.2 reads and writes.
+#[derive(Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Base {
+    pub original: Selection,
+    pub mark: Mark,
+    pub scanned: Mark,
+    pub roster: Roster,
+    pub jobs: Vec<(TransactionId, Entry)>,
+    pub failures: BTreeMap<TransactionId, Failure>,
+    pub finished_ahead: BTreeSet<TransactionId>,
+    pub pending: Vec<((WallTime, TransactionId), KeyHash)>,
+    pub outbox: BTreeMap<PartitionId, BTreeSet<TransactionId>>,
+    pub inbox: BTreeMap<PartitionId, Sent>,
+}
+
+/// The part that version 0.1.2 ignores, and drops when it writes a checkpoint. In format 1 it therefore has only claims,
+/// which are advisory.
+#[derive(Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Extension {
+    pub claims: Claims,
+    pub original_version: u32,
+    pub changes: Vec<(Mark, Definition)>,
+    pub priorities: BTreeMap<MemberId, Priority>,
+    pub late_inbox: BTreeMap<(PartitionId, KeyHash), Sent>,
+}
+
+impl Checkpoint {
+    /// The state of a new worker. Its jobs are the events after `scanned`, and the timers and messages after `mark`.
+    pub fn empty(definitions: Definitions, mark: Mark, scanned: Mark) -> Self {
+        let Definitions { original: Definition { selection, version }, changes } = definitions;
+        Self {
+            base: Base { original: selection, mark, scanned, ..Base::default() },
+            extension: Extension { original_version: version, changes, ..Extension::default() },
+        }
+    }
+
+    pub fn encode(&self) -> Bytes {
+        format::encode(!self.extension.changes.is_empty(), &self.base, &self.extension)
+    }
+
+    pub fn decode(data: &[u8]) -> Result<Self, String> {
+        format::decode(data).map(|(base, extension)| Self { base, extension })
+    }
+
+    /// Returns the checkpoint's head, still without parts.
+    pub fn head(&self, partitions: u32, planted: Planted) -> CheckpointHead {
+        let Base { jobs, pending, outbox, mark, scanned, .. } = &self.base;
+        let ids = jobs.iter().map(|(id, _)| id).chain(pending.iter().map(|((_, id), _)| id));
+        let oldest = ids.chain(outbox.values().filter_map(BTreeSet::first)).min();
+        let oldest = oldest.filter(|_| !planted.has(WorkerBug::TrimUnfinishedJobs));
+        // Retention has to keep each job that the checkpoint refers to, and all events that it has not scanned.
+        let hold = oldest.map_or(*mark, |id| Mark::before(*id)).min(*scanned);
+        CheckpointHead { parts: Vec::new(), scanned: *scanned, hold, partitions }
+    }
+}
