@@ -1,0 +1,286 @@
+//! What must hold for jobs. The oracle knows each job from its creation, and sees every commit and every start of a
+//! handler. It does not use the machine's fold of the log. A broken rule panics.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::time::WallTime;
+use waltz_workers::Record;
+use waltz_workers::queue::Queue;
+use waltz_workers::queue::format::{DELIVERY, KeyHash, MemberId, Progress, Step};
+
+use crate::log::Log;
+
+/// The event of a job's result. Its data is the job's number, as in the job's own transaction.
+pub(crate) const RESULT: &str = "result";
+/// The event that only release 2 of the worker has. Release 1 has `order`.
+pub(crate) const NEW_EVENT: &str = "refund";
+/// A result with this label has changed the one entity, which had so many changes when the handler read it.
+pub(crate) const CHANGES_SEEN: &str = "changes-seen";
+/// A result with this label was computed from a database that had lost the job's transaction.
+pub(crate) const FROM_STALE_DATABASE: &str = "stale-database";
+/// The database refuses a result with this label in its trial.
+pub(crate) const INVALID: &str = "invalid";
+/// The error of a handler that calls its failure final.
+pub(crate) const FINAL_ERROR: &str = "final";
+
+/// Two deaths isolate a job, and each of its attempts costs one more.
+const MOST_DEATHS: u32 = 8;
+/// A checkpoint may have this many bytes, plus so many for each record and finished job since the previous one.
+const CHECKPOINT_BASE_BYTES: usize = 400;
+const CHECKPOINT_BYTES_PER_RECORD: usize = 64;
+/// From this many joins into a large roster on, it is no accident if nearly all of them call the roll.
+const SIGNIFICANT_JOINS: usize = 12;
+
+/// What a job's handler does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Behaviour {
+    Succeeds,
+    /// Its first attempt fails.
+    Flaky,
+    /// Its first run reads a stale snapshot.
+    Stale,
+    /// It changes the entity by a decision, which has a condition.
+    ChangesEntity,
+    /// It changes the entity under a write lock of its own.
+    LocksEntity,
+    Fails,
+    FailsFinally,
+    /// It ignores its timeout.
+    Hangs,
+    KillsProcess,
+    /// Its result has a conflict every time.
+    Conflicts,
+    Invalid,
+    Oversized,
+}
+
+impl Behaviour {
+    fn can_succeed(self) -> bool {
+        matches!(
+            self,
+            Self::Succeeds | Self::Flaky | Self::Stale | Self::ChangesEntity | Self::LocksEntity
+        )
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Event,
+    Timer { deadline: WallTime },
+    Message { to: PartitionId },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum State {
+    Unfinished,
+    Done(TransactionId),
+    Parked,
+    Cancelled,
+    /// An imported event, or one that the worker did not have when it was appended.
+    NoJob,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Job {
+    pub(crate) kind: Kind,
+    /// The place of the event, timer or message.
+    pub(crate) partition: PartitionId,
+    pub(crate) id: TransactionId,
+    pub(crate) key: String,
+    pub(crate) behaviour: Behaviour,
+    pub(crate) duration: Duration,
+    pub(crate) state: State,
+    pub(crate) runs: u32,
+    pub(crate) is_delivered: bool,
+}
+
+/// The number of the job that an event, timer, message, delivery or result belongs to.
+pub(crate) fn number_of(record: &Record) -> usize {
+    str::from_utf8(record.view().data()).unwrap().parse().unwrap()
+}
+
+#[derive(Debug, Clone, Default)]
+struct Partition {
+    has_new_event: bool,
+    members: BTreeSet<MemberId>,
+    entity_changes: usize,
+    /// The records and finished jobs since the last checkpoint.
+    work: usize,
+    large_joins: usize,
+    joins_with_roll_call: usize,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Oracle {
+    pub(crate) jobs: Vec<Job>,
+    partitions: Vec<Partition>,
+    /// Whether any process has been killed or paused, or has lost contact with the log.
+    pub(crate) has_had_fault: bool,
+}
+
+impl Oracle {
+    pub(crate) fn new(partitions: usize) -> Self {
+        Self {
+            jobs: Vec::new(),
+            partitions: vec![Partition::default(); partitions],
+            has_had_fault: false,
+        }
+    }
+
+    pub(crate) fn has_new_event(&self, partition: PartitionId) -> bool {
+        self.partitions[partition.0 as usize].has_new_event
+    }
+
+    pub(crate) fn first_unfinished(&self) -> Option<usize> {
+        self.jobs.iter().position(|job| job.state == State::Unfinished)
+    }
+
+    /// A handler starts, in a process whose application has applied `applied`.
+    pub(crate) fn on_start(&mut self, record: &Record, applied: Mark, now: WallTime) {
+        let number = number_of(record);
+        self.jobs[number].runs += 1;
+        let job = &self.jobs[number];
+        assert_ne!(job.state, State::NoJob, "event {number} runs although it is no job");
+        assert!(applied.includes(record.id()), "job {number} starts before it is applied");
+        if let Kind::Timer { deadline } = job.kind {
+            assert!(deadline <= now, "timer {number} fires before its deadline");
+        }
+        let is_predecessor =
+            |it: &&Job| it.kind == job.kind && it.partition == job.partition && it.key == job.key;
+        for earlier in self.jobs[..number].iter().filter(is_predecessor) {
+            match earlier.state {
+                State::Done(result) => assert!(
+                    applied.includes(result),
+                    "job {number} starts before the result of its predecessor is applied"
+                ),
+                State::NoJob | State::Cancelled => {}
+                State::Unfinished | State::Parked => {
+                    panic!("job {number} overtakes an earlier job")
+                }
+            }
+        }
+        let is_poison = job.behaviour == Behaviour::KillsProcess;
+        assert!(!is_poison || job.runs <= MOST_DEATHS, "job {number} keeps killing processes");
+    }
+
+    /// `progress` is the content of a progress record.
+    pub(crate) fn on_commit(&mut self, record: &Record, progress: Option<&Progress>, log: &Log) {
+        self.partitions[record.partition().0 as usize].work += 1;
+        match (record.event(), progress) {
+            (_, Some(progress)) => self.on_progress(record.partition(), progress, log),
+            (Some(RESULT), _) => self.on_result(record),
+            (Some(DELIVERY), _) => {
+                let number = number_of(record);
+                let was_delivered = std::mem::replace(&mut self.jobs[number].is_delivered, true);
+                assert!(!was_delivered, "message {number} is delivered twice");
+            }
+            _ => {}
+        }
+    }
+
+    fn on_result(&mut self, result: &Record) {
+        let number = number_of(result);
+        let state = std::mem::replace(&mut self.jobs[number].state, State::Done(result.id()));
+        assert!(!matches!(state, State::Done(_)), "job {number} has two results");
+        assert_ne!(state, State::Cancelled, "timer {number} has a result although it is cancelled");
+        assert!(result.label(INVALID).is_none(), "the database refuses the result of job {number}");
+        assert!(
+            result.label(FROM_STALE_DATABASE).is_none(),
+            "the result of job {number} comes from a database that had gone back"
+        );
+        if let Some(seen) = result.label(CHANGES_SEEN) {
+            let changes = &mut self.partitions[result.partition().0 as usize].entity_changes;
+            assert_eq!(seen, changes.to_string(), "job {number} overwrites a change of the entity");
+            *changes += 1;
+        }
+    }
+
+    fn on_progress(&mut self, partition: PartitionId, progress: &Progress, log: &Log) {
+        let state = &mut self.partitions[partition.0 as usize];
+        for step in &progress.steps {
+            match step {
+                Step::Done(_) => state.work += 1,
+                Step::Failed { job, retry_after, error } => {
+                    let number = number_of(log.get(*job));
+                    let is_final = error == FINAL_ERROR;
+                    assert!(
+                        !is_final || retry_after.is_none(),
+                        "the final failure of job {number} is retried"
+                    );
+                    let job = &mut self.jobs[number];
+                    if retry_after.is_none() && job.state == State::Unfinished {
+                        assert!(
+                            !job.behaviour.can_succeed(),
+                            "job {number} is parked although it can succeed: {error}"
+                        );
+                        job.state = State::Parked;
+                    }
+                }
+                Step::Join => state.on_join(progress),
+                Step::Leave => _ = progress.member.map(|member| state.members.remove(&member)),
+                Step::Evict { member, .. } => {
+                    assert!(self.has_had_fault, "a process is evicted although none has failed");
+                    state.members.remove(member);
+                }
+                Step::Define(definition) => {
+                    let has_new_event = definition.selection.has_event(NEW_EVENT);
+                    assert!(
+                        has_new_event || !state.has_new_event,
+                        "an older release reverts the definition"
+                    );
+                    state.has_new_event = has_new_event;
+                }
+                Step::Checkpoint(head) => {
+                    let bytes: usize =
+                        head.parts.iter().map(|part| log.get(*part).data().len()).sum();
+                    let work = std::mem::take(&mut state.work);
+                    assert!(
+                        bytes <= CHECKPOINT_BASE_BYTES + CHECKPOINT_BYTES_PER_RECORD * work,
+                        "a checkpoint of {bytes} bytes outweighs the {work} records and jobs before it"
+                    );
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn unfinished_in(&self, partition: PartitionId) -> impl Iterator<Item = (usize, &Job)> {
+        self.jobs.iter().enumerate().filter(move |(_, job)| {
+            let has_moved_on = matches!(job.kind, Kind::Message { .. }) && job.is_delivered;
+            job.partition == partition && job.state == State::Unfinished && !has_moved_on
+        })
+    }
+
+    /// The worker allows retention to trim up to `mark`.
+    pub(crate) fn on_hold(&self, partition: PartitionId, mark: Mark) {
+        for (number, job) in self.unfinished_in(partition) {
+            assert!(!mark.includes(job.id), "retention may trim the unfinished job {number}");
+        }
+    }
+
+    /// A process has read the state at the log's end.
+    pub(crate) fn on_load(&self, partition: PartitionId, queue: &Queue) {
+        for (number, job) in self.unfinished_in(partition) {
+            let is_known = queue.timer(KeyHash::of(&job.key)) == Some(job.id);
+            let is_timer = matches!(job.kind, Kind::Timer { .. });
+            assert!(is_known || !is_timer, "the loaded state lacks timer {number}");
+        }
+    }
+}
+
+impl Partition {
+    fn on_join(&mut self, progress: &Progress) {
+        if self.members.len() > 3 {
+            self.large_joins += 1;
+            self.joins_with_roll_call += usize::from(progress.steps.contains(&Step::RollCall));
+        }
+        self.members.extend(progress.member);
+        assert!(
+            self.large_joins < SIGNIFICANT_JOINS
+                || 4 * self.joins_with_roll_call <= 3 * self.large_joins,
+            "a large roster answers nearly every join"
+        );
+    }
+}
