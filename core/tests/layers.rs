@@ -28,7 +28,7 @@ const CLIENT_LAYERS: [&[&str]; 8] = [
 #[test]
 fn top_level_modules_form_no_cycle() {
     let sources = product_libraries_in(&repository());
-    for deep in ["bindings/java/native/src", "server/tools/bank/src"] {
+    for deep in ["bindings/java/native/src", "core/workers/src", "server/tools/bank/src"] {
         assert!(sources.contains(&repository().join(deep)), "{deep} is not among {sources:?}");
     }
     for folder in sources {

@@ -249,10 +249,10 @@ mod tests {
     use std::time::Duration;
 
     use waltz_protocol::id::TransactionId;
+    use waltz_workers::queue::format::is_exempt_from_jobs;
 
     use super::*;
     use crate::Planted;
-    use waltz_workers::queue::format::is_exempt_from_jobs;
 
     /// Later runs recognize rows by these bytes, so a change would import them again.
     #[test]

@@ -55,7 +55,8 @@ impl OldWorkers {
                 by_event.extend(events.iter().map(|event| (event.clone(), worker.1.clone())));
             }
         }
-        (self.by_event, self.read_at) = (by_event, Some(client.clock().now()));
+        self.by_event = by_event;
+        self.read_at = Some(client.clock().now());
         Ok(())
     }
 }

@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 
 use waltz_protocol::cluster::ENTITY_HOLD;
+use waltz_workers::queue::format::PROGRESS;
 
 use crate::entities::format::{LAYOUT, Layout};
 use crate::erasure::{self, ERASED_EVENT};
 use crate::values::envelope::{MESSAGE, STATE_CONSUMER, TIMER, is_valid_name};
 use crate::{Client, FeedError, HistoryOptions, LogId, PartitionId, Query};
-use waltz_workers::queue::format::PROGRESS;
 
 /// Returns the partition and the consumer name of each hold that a log needs in its `partitions`.
 ///

@@ -195,7 +195,6 @@ impl Member {
         if let Some(problem) = self.problem() {
             self.report(Report::Problem(problem), effects);
         }
-        self.assert_invariants_after_poll();
         if process.demand == Demand::Closing && self.has_left() && self.are_results_applied() {
             Reply::Left
         } else if self.is_dormant(now) {
@@ -259,6 +258,7 @@ impl Member {
         if has_content || needs_heartbeat || timer_wait.is_none() {
             self.send(steps, notes, batch, effects);
         }
+        self.assert_attempts_match_slots();
         backoff_wait.min(timer_wait.unwrap_or(Duration::MAX))
     }
 
@@ -329,8 +329,9 @@ impl Member {
         );
     }
 
-    /// The invariants that visit each attempt, as a poll does anyway.
-    fn assert_invariants_after_poll(&self) {
+    /// The invariants that visit each attempt. They are checked for each batch, and not in the many polls while a batch
+    /// is in flight, so that their cost per job is constant.
+    fn assert_attempts_match_slots(&self) {
         let mut attempts = 0;
         let mut slots = 0_u64;
         for attempt in self.all_attempts() {
