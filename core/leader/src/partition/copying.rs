@@ -139,7 +139,8 @@ impl Serving {
         let refused = |reason: &str| Err(OperatorRefusal::Refused { reason: reason.to_owned() });
         // While batches are uncommitted, only their direct successor is accepted. Any other batch must be retried once
         // they are committed.
-        let follows = (after, previous) == (end, last)
+        let follows = after == end
+            && previous == last
             && self.copying.waiting.len() < MOST_WAITING
             && self.sequencer.has_room();
         if self.copying.refusal().is_none() || !(self.copying.waiting.is_empty() || follows) {

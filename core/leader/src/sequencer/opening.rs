@@ -79,7 +79,7 @@ impl Sequencer {
             // An empty log that merely begins at `self.begin` proves no commit. Other replicas may have joined an empty
             // log since.
             let has_only_begun =
-                |log: &LogSummary| (log.start, log.last) == (self.begin, self.begin);
+                |log: &LogSummary| log.start == self.begin && log.last == self.begin;
             for vote in votes.values_mut().filter(|vote| has_only_begun(&vote.log)) {
                 vote.low_water = Mark::NONE;
             }

@@ -6,7 +6,7 @@ use waltz_protocol::id::PartitionId;
 use waltz_protocol::wire::{ConsumerStatus, FetchRefusal, Message, ServerReply, attachment};
 
 use super::Body;
-use super::operators::{Asked, ELECTION_TIMEOUT, Question};
+use super::operators::{Asked, Question, READ_TIMEOUT};
 
 impl Body {
     /// Answers from the node's copy of the metadata. If the request's attachment names a partition, the coordinator
@@ -21,7 +21,7 @@ impl Body {
             return self.list_consumers(cx, asked);
         };
         let partition = self.links.scope(asked.0).id(partition);
-        let deadline = cx.now + ELECTION_TIMEOUT;
+        let deadline = cx.now + READ_TIMEOUT;
         if self.partitions.contains_key(&partition)
             && let Ok(read) = self.agent.read(Name::Consumers(partition), partition.log(), deadline)
         {

@@ -9,7 +9,7 @@ use waltz_protocol::net::ConnectionId;
 use waltz_protocol::wire::{FetchRefusal, Message, ServerReply};
 
 use super::Body;
-use super::operators::{Asked, ELECTION_TIMEOUT, Question};
+use super::operators::{Asked, Question, READ_TIMEOUT};
 use crate::planted::NodeBug;
 
 impl Body {
@@ -28,7 +28,7 @@ impl Body {
         // Reads of topics that the client does not see share the places of one log in the agent's queue.
         let topics = self.kafka_view(asked.0, question).topics;
         let log = topics.first().map_or(LogId::LAST, |topic| topic.log);
-        match self.agent.read(Name::Group(key), log, cx.now + ELECTION_TIMEOUT) {
+        match self.agent.read(Name::Group(key), log, cx.now + READ_TIMEOUT) {
             Ok(read) => {
                 _ = self.operators.questions.insert(read, (asked, Question::Kafka(question)))
             }

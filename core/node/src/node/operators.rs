@@ -20,8 +20,10 @@ use crate::planted::NodeBug;
 /// How long the coordinator may take to record what an operator wants, or the next part of it.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The same while no coordinator is at hand: one is elected sooner, if one can be.
-pub(super) const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+/// Replaces [`RECORD_TIMEOUT`] while there is no coordinator. If an election can succeed, it takes less than this.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a linearizable read of the cluster metadata may take. That leaves time for an election.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How many parts of one request are on their way at once.
 const AT_ONCE: usize = 64;
@@ -133,7 +135,7 @@ impl Body {
         mut pending: PendingRequest,
         (name, log): (String, LogId),
     ) {
-        match self.agent.read(Name::Logs, log, cx.now + ELECTION_TIMEOUT) {
+        match self.agent.read(Name::Logs, log, cx.now + READ_TIMEOUT) {
             Ok(read) => {
                 pending.waiting.insert(read);
                 pending.name_in_doubt = Some((name, log));

@@ -154,20 +154,22 @@ impl LogSummary {
         let starts = starts && second.is_none_or(|second| !self.start.includes(second));
         starts
             && self.sessions.is_empty() == (self.last == Mark::NONE)
-            && self.sessions.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 < pair[1].1)
+            && self.sessions.is_sorted_by(|(session, first), (next_session, next_first)| {
+                session < next_session && first < next_first
+            })
             && self.sessions.last().is_none_or(|(_, first)| self.last.includes(*first))
     }
 
     fn sets_are_valid(&self) -> bool {
-        let follows = |pair: &[SetChange]| {
-            pair[1].version.follows(pair[0].version)
-                && pair[0].at <= pair[1].at
-                && pair[0].session <= pair[1].session
+        let follows = |earlier: &SetChange, later: &SetChange| {
+            later.version.follows(earlier.version)
+                && earlier.at <= later.at
+                && earlier.session <= later.session
         };
         self.sets.first().is_some_and(|set| set.at <= self.start)
             && self.sets.get(1).is_none_or(|set| set.at >= self.start)
             && self.sets.last().is_some_and(|set| set.at <= self.last)
-            && self.sets.windows(2).all(follows)
+            && self.sets.is_sorted_by(follows)
             && self.sets.iter().all(|set| set.replicas.is_sound())
     }
 

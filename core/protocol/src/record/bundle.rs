@@ -154,7 +154,7 @@ fn write(before: &RecordHead, head: &RecordHead, body: Body<'_>, out: &mut Bytes
     if head.labels_bytes > 0 {
         told |= LABELS;
     }
-    let body_bytes = body.map(<[u8]>::len).iter().sum::<usize>();
+    let body_bytes = body.bytes();
     varint::write(&mut left, body_bytes as u64);
     let length = LONGEST_HEAD - left.len();
     fixed[0] = told;
@@ -164,7 +164,12 @@ fn write(before: &RecordHead, head: &RecordHead, body: Body<'_>, out: &mut Bytes
         3 => out.put_slice(&fixed[..3]),
         _ => out.put_slice(&fixed[..length]),
     }
-    body.into_iter().filter(|part| !part.is_empty()).for_each(|part| out.put_slice(part));
+    if !body.locks_and_labels.is_empty() {
+        out.put_slice(body.locks_and_labels);
+    }
+    if !body.data.is_empty() {
+        out.put_slice(body.data);
+    }
 }
 
 /// The next attempt of the same client.

@@ -177,8 +177,18 @@ impl RecordHead {
     }
 }
 
-/// Locks and labels, and data.
-type Body<'a> = [&'a [u8]; 2];
+/// The body of a record that is being written.
+#[derive(Clone, Copy)]
+struct Body<'a> {
+    locks_and_labels: &'a [u8],
+    data: &'a [u8],
+}
+
+impl Body<'_> {
+    fn bytes(self) -> usize {
+        self.locks_and_labels.len() + self.data.len()
+    }
+}
 
 /// A verified record: its head, and its body within a larger buffer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -338,7 +348,8 @@ impl<'a> RecordView<'a> {
     }
 
     fn split(&self) -> Body<'a> {
-        self.body.split_at(self.data_offset()).into()
+        let (locks_and_labels, data) = self.body.split_at(self.data_offset());
+        Body { locks_and_labels, data }
     }
 
     fn without_data(&self) -> Self {
@@ -380,7 +391,11 @@ pub fn without_digests_and_groups(records: Bytes) -> (Bytes, usize) {
         before_data.extend_from_slice(&record.body[..record.lock_count() * 8]);
         labels.encode(&[], &mut before_data);
         let head = RecordHead { labels_bytes: labels.text_bytes() as u32, ..record.head };
-        plain::write(&head, [&before_data, record.data()], &mut bytes);
+        plain::write(
+            &head,
+            Body { locks_and_labels: &before_data, data: record.data() },
+            &mut bytes,
+        );
     }
     let removed = former_bytes - bytes.len();
     (bytes.freeze(), removed)

@@ -149,7 +149,7 @@ impl NewRecord<'_> {
         let head = self.head(limits)?;
         let mut before_data = BytesMut::new();
         self.encode_before_data(&mut before_data);
-        write(&head, [&before_data, self.data], out);
+        write(&head, Body { locks_and_labels: &before_data, data: self.data }, out);
         Ok(())
     }
 
@@ -206,9 +206,10 @@ pub fn append_with_id(
 /// Appends a record.
 pub(super) fn write(head: &RecordHead, body: Body<'_>, out: &mut BytesMut) {
     let start = out.len();
-    out.reserve(head.plain_bytes(body.map(<[u8]>::len).iter().sum()));
+    out.reserve(head.plain_bytes(body.bytes()));
     write_fixed(head, out);
-    body.into_iter().for_each(|part| out.put_slice(part));
+    out.put_slice(body.locks_and_labels);
+    out.put_slice(body.data);
     finish(&mut out[start..]);
 }
 

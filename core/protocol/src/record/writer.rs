@@ -98,12 +98,12 @@ impl RunWriter {
     pub fn push_new(&mut self, record: &NewRecord<'_>, limits: &Limits) -> Result<(), RecordError> {
         let head = RecordHead { id: TransactionId(self.count.into()), ..record.head(limits)? };
         if record.locks.is_empty() && record.labels.is_empty() {
-            self.write(&head, [&[], record.data]);
+            self.write(&head, Body { locks_and_labels: &[], data: record.data });
             return Ok(());
         }
         let mut before_data = std::mem::take(&mut self.before_data);
         record.encode_before_data(&mut before_data);
-        self.write(&head, [&before_data, record.data]);
+        self.write(&head, Body { locks_and_labels: &before_data, data: record.data });
         before_data.clear();
         self.before_data = before_data;
         Ok(())
@@ -111,12 +111,12 @@ impl RunWriter {
 
     #[inline(always)]
     fn write(&mut self, head: &RecordHead, body: Body<'_>) {
-        let body_bytes = body.map(<[u8]>::len).iter().sum();
+        let body_bytes = body.bytes();
         let plain_bytes = head.plain_bytes(body_bytes);
         self.next = head.id.next();
         self.count += 1;
         self.plain_bytes += plain_bytes;
-        self.unfinished = RecordView::new(*head, body[0]).position().unfinished();
+        self.unfinished = RecordView::new(*head, body.locks_and_labels).position().unfinished();
         let is_bundled = self.encoding == Encoding::Bundled && body_bytes <= LONGEST_BODY;
         if is_bundled
             && let Some(bundle) = &mut self.bundle

@@ -15,13 +15,15 @@ const OVERHEAD: u64 = 256;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct BlockKey {
     pub(super) table: TableName,
-    /// The file, the offset and the checksum. A root has zeros.
-    pub(super) at: [u32; 3],
+    /// Where the block is, and its checksum. All three are zero for a root.
+    pub(super) file: u32,
+    pub(super) offset: u32,
+    pub(super) checksum: u32,
 }
 
 impl Hash for BlockKey {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write_u64(self.table.origin ^ self.table.upto.count() ^ u64::from(self.at[2]));
+        state.write_u64(self.table.origin ^ self.table.upto.count() ^ u64::from(self.checksum));
     }
 }
 

@@ -23,7 +23,7 @@ impl<'a, S: TableStore> Table<'a, S> {
     /// # Errors
     /// When the root is damaged, or the store fails.
     pub async fn open(store: &'a mut S, name: TableName) -> Result<Self, TableError> {
-        let key = BlockKey { table: name, at: [0; 3] };
+        let key = BlockKey { table: name, file: 0, offset: 0, checksum: 0 };
         if let Some(root) = store.with_cache(|cache| cache.get(&key)) {
             return Ok(Self { store, name, root: Pointers(root) });
         }
@@ -105,7 +105,8 @@ impl<'a, S: TableStore> Table<'a, S> {
     }
 
     fn key(&self, pointer: &Pointer) -> BlockKey {
-        BlockKey { table: self.name, at: [pointer.file, pointer.offset, pointer.checksum] }
+        let Pointer { file, offset, checksum, .. } = *pointer;
+        BlockKey { table: self.name, file, offset, checksum }
     }
 
     async fn load(&mut self, pointer: Pointer) -> Result<Bytes, TableError> {

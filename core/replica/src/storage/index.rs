@@ -131,7 +131,7 @@ impl RunIndex {
         let is_whole = |stored: &StoredRun| {
             let written = TransactionId(stored.first.0 + u64::from(stored.count));
             let end = next.unwrap_or(written);
-            (stored.first, run.first) == (wanted.first, wanted.first) && wanted.last.next() == end
+            stored.first == wanted.first && run.first == wanted.first && wanted.last.next() == end
         };
         match stored.filter(is_whole) {
             Some(_) => {
@@ -302,9 +302,7 @@ impl RunIndex {
 
     /// Whether every run reaches up to the next one.
     pub(super) fn is_gapless(&self) -> bool {
-        self.runs().windows(2).all(|pair| {
-            let (first, count) = pair[0];
-            let (next, _) = pair[1];
+        self.runs().is_sorted_by(|&(first, count), &(next, _)| {
             first < next && next.0 - first.0 <= u64::from(count)
         })
     }

@@ -31,7 +31,8 @@ impl<V: Copy + PartialEq> RangeMap<V> {
         self.remove(range);
         let IdRange { mut first, mut last } = range;
         if let Some((&before, &(end, other))) = self.ranges.range(..first).next_back()
-            && (Mark::at(end).next(), other) == (first, value)
+            && Mark::at(end).next() == first
+            && other == value
         {
             first = before;
         }

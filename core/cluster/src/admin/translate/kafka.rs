@@ -22,18 +22,26 @@ pub(crate) fn change(
         GroupAction::Set(offsets) => &offsets[..],
         GroupAction::TakeOver(_) => &[],
     };
-    let [marks, logs] = move_hold(directory, log, &change.group, offsets)?;
+    let HoldSteps { marks, logs } = move_hold(directory, log, &change.group, offsets)?;
     let room = if stored.is_none() { evictions(directory, &change.topic) } else { Vec::new() };
     Ok(vec![room, vec![Edit::Group { log, change }], marks, logs])
 }
 
-/// Validates new offsets, and returns the two steps that move the group's retention hold to them, if it has one.
+/// The two steps that move a group's retention hold.
+struct HoldSteps {
+    /// Sets the hold's mark in each partition.
+    marks: Vec<Edit>,
+    /// Then records which log each of those marks belongs to.
+    logs: Vec<Edit>,
+}
+
+/// Validates new offsets, and returns the steps that move the group's retention hold to them, if it has one.
 fn move_hold(
     directory: &Directory,
     log: LogId,
     group: &str,
     offsets: &[(u32, Option<CommittedOffset>)],
-) -> Result<[Vec<Edit>; 2], OperatorRefusal> {
+) -> Result<HoldSteps, OperatorRefusal> {
     if !(1..=MAX_GROUP_NAME).contains(&group.len()) {
         return Err(OperatorRefusal::ConsumerName { most: MAX_GROUP_NAME as u32 });
     }
@@ -55,7 +63,7 @@ fn move_hold(
             logs.push(Edit::ConsumerLog { partition, consumer: hold.clone(), log });
         }
     }
-    Ok([marks, logs])
+    Ok(HoldSteps { marks, logs })
 }
 
 /// Returns the steps of an admin's request that sets or removes a group's offset under the name that listings show.
@@ -104,7 +112,7 @@ pub(crate) fn reset(
         mark.map(|mark| CommittedOffset { mark, log: lineage.log(), metadata: String::new() });
     let log = partition.log();
     let offsets = vec![(partition.within_log().0, offset)];
-    let [marks, logs] = move_hold(directory, log, group, &offsets)?;
+    let HoldSteps { marks, logs } = move_hold(directory, log, group, &offsets)?;
     let group = group.to_owned();
     let topic = topic.to_owned();
     let token = FencingToken::default();

@@ -85,8 +85,10 @@ pub(super) struct Scheduler {
     virtual_time: Duration,
     pages_in_flight: usize,
     cost_in_flight: Duration,
-    /// The last two logs with foreground work and when they had it, the newest first.
-    foreground: [Option<(LogId, Time)>; 2],
+    /// The log that has last had foreground work, and when.
+    latest_foreground: Option<(LogId, Time)>,
+    /// The same for the log before it. A log's own work must not hide that another log is busy too.
+    previous_foreground: Option<(LogId, Time)>,
     /// When the next pause ends.
     deadline: Option<Time>,
 }
@@ -199,10 +201,10 @@ impl Scheduler {
         if self.is_over_share(log, now) {
             return;
         }
-        if self.foreground[0].is_some_and(|(newest, _)| newest != log) {
-            self.foreground[1] = self.foreground[0];
+        if self.latest_foreground.is_some_and(|(newest, _)| newest != log) {
+            self.previous_foreground = self.latest_foreground;
         }
-        self.foreground[0] = Some((log, now));
+        self.latest_foreground = Some((log, now));
     }
 
     /// The time until which indexing work of this cost must be delayed, or `None` if it may run now.
@@ -240,7 +242,7 @@ impl Scheduler {
 
     /// When a log other than this one last had foreground work.
     fn foreground_beside(&self, log: LogId, now: Time) -> Option<Time> {
-        let mut recent = self.foreground.into_iter().flatten();
+        let mut recent = self.latest_foreground.into_iter().chain(self.previous_foreground);
         let (_, at) =
             recent.find(|(other, _)| *other != log && !self.is_over_share(*other, now))?;
         Some(at)
