@@ -140,7 +140,8 @@ impl ClientRecorder {
     fn describe(&self, name: &KeyName, kind: &'static str, help: SharedString) {
         let mut families = locked(&self.0);
         let family = families.entry(name.as_str().to_owned()).or_default();
-        (family.kind, family.help) = (kind, help.into_owned());
+        family.kind = kind;
+        family.help = help.into_owned();
     }
 
     /// Returns the instrument of a key, which is `new` unless the key was registered before.

@@ -179,7 +179,9 @@ impl<'a> BackwardSearch<'a> {
                     return Ok((Mark::NONE, Vec::new()));
                 }
                 Err(FeedError::Trimmed { start, .. }) if start > after => {
-                    (after, reached, feed) = (start, Mark::NONE, self.read(start, last));
+                    after = start;
+                    reached = Mark::NONE;
+                    feed = self.read(start, last);
                     found.clear();
                 }
                 Err(error) => return Err(error),

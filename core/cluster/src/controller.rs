@@ -271,7 +271,8 @@ impl Controller {
         let mut free = BTreeSet::new();
         for (name, (at, left)) in self.freed_at.iter_mut().filter(|(_, (at, _))| *at <= now) {
             if !left.is_zero() {
-                (*at, *left) = (now + NAME_STEP, left.saturating_sub(NAME_STEP));
+                *at = now + NAME_STEP;
+                *left = left.saturating_sub(NAME_STEP);
                 continue;
             }
             free.insert(name.clone());

@@ -182,7 +182,8 @@ fn stalled_services(health: &ClusterHealth, logs: &[(LogId, Log)]) -> Vec<Stalle
     let within_log = |mut stall: StalledService| {
         let partition = PartitionId(stall.partition);
         let (_, log) = logs.iter().find(|(id, _)| *id == partition.log())?;
-        (stall.log, stall.partition) = (Some(log.name.clone()), partition.within_log().0);
+        stall.log = Some(log.name.clone());
+        stall.partition = partition.within_log().0;
         Some(stall)
     };
     health.stalled_services.iter().cloned().filter_map(within_log).collect()

@@ -61,7 +61,9 @@ impl Scenario {
 /// Makes a plan one of these runs.
 pub(crate) fn prepare(plan: &mut Plan, scenario: Scenario) {
     use FaultKind::{ArchiveOutage, Grow, Trim};
-    (plan.databases, plan.archive, plan.services) = (true, false, plan.services.max(2));
+    plan.databases = true;
+    plan.archive = false;
+    plan.services = plan.services.max(2);
     plan.shape.partitions = PARTITIONS;
     plan.retention = RetentionConfig::default();
     plan.faults.retain(|fault, _| ![ArchiveOutage, Grow, Trim].contains(fault));

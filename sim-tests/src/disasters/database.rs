@@ -81,7 +81,8 @@ impl Database {
         }
         let mut hasher = DefaultHasher::new();
         (self.digest, data).hash(&mut hasher);
-        (self.mark, self.digest) = (Mark::at(self.mark.next()), hasher.finish());
+        self.mark = Mark::at(self.mark.next());
+        self.digest = hasher.finish();
         Ok(decision)
     }
 }

@@ -77,7 +77,8 @@ pub(crate) fn prepare(plan: &mut Plan) {
     plan.entities = true;
     plan.archive = false;
     plan.old = false;
-    (plan.shape.partitions, plan.services) = (PARTITIONS, plan.services.clamp(2, 4));
+    plan.shape.partitions = PARTITIONS;
+    plan.services = plan.services.clamp(2, 4);
     plan.retention = RetentionConfig { bytes: Some(1), ..RetentionConfig::default() };
     plan.faults.retain(|fault, _| ![ArchiveOutage, Grow, Roll, Trim].contains(fault));
 }

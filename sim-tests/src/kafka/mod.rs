@@ -30,7 +30,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(crate) fn prepare(plan: &mut Plan) {
     plan.kafka = true;
     plan.old = false;
-    (plan.shape.partitions, plan.services) = (PARTITIONS, plan.shape.nodes);
+    plan.shape.partitions = PARTITIONS;
+    plan.services = plan.shape.nodes;
     // Older versions have no groups, and drained nodes take no new log.
     plan.faults.retain(|fault, _| ![FaultKind::Roll, FaultKind::Operate].contains(fault));
 }

@@ -22,12 +22,12 @@ pub(super) async fn strike(scene: &Scene, site: &Site) {
         }
         3 => world.store().change_quality(|store| store.is_away = true),
         4 => world.store().change_quality(|store| {
-            (store.failing, store.tardy) =
-                (Chance::percent(20), Some(Latency::micros(1_000, 2_000_000)));
+            store.failing = Chance::percent(20);
+            store.tardy = Some(Latency::micros(1_000, 2_000_000));
         }),
         5 => world.store().change_quality(|store| {
-            (store.slow, store.slow_latency) =
-                (Chance::percent(10), Latency::micros(500_000, 4_000_000));
+            store.slow = Chance::percent(10);
+            store.slow_latency = Latency::micros(500_000, 4_000_000);
         }),
         _ => return,
     }

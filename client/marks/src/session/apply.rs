@@ -210,7 +210,8 @@ impl<E> Session<E> {
                 Some(skipped) => Loaded { bytes: 0, group_continues: skipped.group_continues },
                 None => ahead.pop_front().expect("at least one transaction was loaded"),
             };
-            (length, bytes) = (length + 1, bytes.saturating_add(one.bytes));
+            length += 1;
+            bytes = bytes.saturating_add(one.bytes);
             if !one.group_continues || planted.has(MarksBug::ApplyPartOfGroup) {
                 boundaries.push(length);
                 if length >= most || bytes >= max_bytes {

@@ -297,7 +297,8 @@ impl<E> Session<E> {
         failure: Failure,
         cause: E,
     ) -> Setback<E> {
-        (self.was_denied, self.was_answered) = (failure.is_denial(), failure.is_answer());
+        self.was_denied = failure.is_denial();
+        self.was_answered = failure.is_answer();
         // MySQL's JDBC driver gives a lock timeout the same SQLSTATE.
         self.was_overtaken = self.options().dialect == Dialect::Postgres
             && failure.sqlstate.as_deref() == Some("40001");

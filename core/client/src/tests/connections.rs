@@ -229,7 +229,8 @@ fn one_process(shards: u32) -> ClusterView {
     let mut view = view(1, NodeId(1).of_shard(shards - 1).0);
     view.nodes = vec![view.nodes[0].clone(); shards as usize];
     for (shard, node) in (0..).zip(&mut view.nodes) {
-        (node.node, node.address) = (node.node.of_shard(shard), node.address.of_shard(shard));
+        node.node = node.node.of_shard(shard);
+        node.address = node.address.of_shard(shard);
     }
     view
 }

@@ -111,7 +111,8 @@ impl Rig {
         match &mut reply {
             ServerReply::Conflict { sequence, .. } => *sequence = self.sequence(*sequence),
             ServerReply::AppendRefused { first, last, .. } => {
-                (*first, *last) = (self.sequence(*first), self.sequence(*last));
+                *first = self.sequence(*first);
+                *last = self.sequence(*last);
             }
             _ => {}
         }

@@ -189,7 +189,8 @@ impl Serving {
                 return Err(refused(split_group(next)));
             }
             records.push(record);
-            (rest, next) = (left, next.next());
+            rest = left;
+            next = next.next();
         }
         if records.last().is_some_and(RecordView::group_continues) {
             return Err(refused(split_group(next)));

@@ -182,7 +182,8 @@ fn whole_bundles_are_cut_off_without_a_copy() {
         assert_eq!(part.bytes.as_ptr(), run.bytes[at..].as_ptr());
         let (length, count) = super::said_extent(&run.bytes[at..]).expect("it is sound");
         bundles += u32::from(bundle::begins(&run.bytes[at..]));
-        (at, first) = (at + length, TransactionId(first.0 + u64::from(count)));
+        at += length;
+        first = TransactionId(first.0 + u64::from(count));
     }
     assert!(bundles > 2, "a full bundle is followed by another one");
 }

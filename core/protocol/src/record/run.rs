@@ -192,8 +192,9 @@ fn measure<'a>(records: impl Iterator<Item = RecordView<'a>>) -> (u32, usize, u3
     let mut plain_bytes = 0;
     let mut labels = LabelsView::default();
     for record in records {
-        (count, plain_bytes, labels) =
-            (count + 1, plain_bytes + record.plain_bytes(), record.labels());
+        count += 1;
+        plain_bytes += record.plain_bytes();
+        labels = record.labels();
     }
     (count, plain_bytes, labels.position().unfinished())
 }

@@ -104,7 +104,8 @@ fn intact_stretches(session: SessionId, run: StoredRun, body: &Bytes) -> Vec<Str
             Some(stretch) if stretch.end == start => stretch.end = end,
             _ => stretches.push(Stretch { first, start, end }),
         }
-        (start, held) = (end, held.saturating_add(count));
+        start = end;
+        held = held.saturating_add(count);
     }
     let led_to_the_end = start == body.len() && held == run.count;
     if !led_to_the_end {

@@ -329,7 +329,8 @@ impl Index {
                 if (id.0, partition) != (expected, self.log.partition) || id > block.ids.last {
                     return Err(format!("record {id} of {partition} is where {expected} belongs"));
                 }
-                (expected, plain_bytes) = (expected + 1, plain_bytes + record.plain_bytes());
+                expected += 1;
+                plain_bytes += record.plain_bytes();
             }
             if count == 0 {
                 return Err("a bundle has no records".to_owned());

@@ -232,7 +232,8 @@ impl ObjectWriter {
     /// When it is another one.
     pub fn push(&mut self, record: &RecordView<'_>) {
         assert_eq!(record.id(), self.next, "an archive object has consecutive ids");
-        (self.next, self.is_inside_group) = (self.next.next(), record.group_continues());
+        self.next = self.next.next();
+        self.is_inside_group = record.group_continues();
         match &mut self.out {
             Out::Plain(records, bytes) => {
                 records.push(&record.to_plain()).expect(IN_MEMORY);
@@ -251,7 +252,8 @@ impl ObjectWriter {
         match &mut self.out {
             Out::Compressed(blocks) if fits => {
                 assert_eq!(run.first, self.next, "an archive object has consecutive ids");
-                (self.next, self.is_inside_group) = (run.last().next(), run.ends_inside_group());
+                self.next = run.last().next();
+                self.is_inside_group = run.ends_inside_group();
                 blocks.push_run(run);
             }
             _ => {

@@ -57,8 +57,8 @@ pub async fn run_indexer(
         let Ok(status) = client.status(Some(config.node)).await else { continue };
         let mut before = std::mem::take(&mut indexed);
         if statistics.unindexed_searches() > missed && clock.now() >= recheck_at {
-            (missed, recheck_at) =
-                (statistics.unindexed_searches(), clock.now() + RETRY_PAUSES * pause);
+            missed = statistics.unindexed_searches();
+            recheck_at = clock.now() + RETRY_PAUSES * pause;
             before.clear();
         }
         for PartitionStatus { partition, session, start, consumers, open, .. } in status.partitions
@@ -204,7 +204,8 @@ pub(crate) async fn index_log<S: IndexSource>(
             open.terms.of(&record, |key| open.entries.push((key, record.id().0)));
         }
         next = link.last.mark();
-        (open.name.upto, open.bytes) = (next, open.bytes + object.unpacked_bytes());
+        open.name.upto = next;
+        open.bytes += object.unpacked_bytes();
     }
     builder.finish_table().await?;
     builder.remove_superseded(files).await;

@@ -89,7 +89,8 @@ impl<A: IndexSource> ArchiveReader<A> {
             .await
             .map_err(failed)?
             .ok_or(ArchiveFailure::Lacks)?;
-        (search.after, search.upto) = (search.after.max(after), search.upto.min(upto));
+        search.after = search.after.max(after);
+        search.upto = search.upto.min(upto);
         let mut candidates = self.candidates(log, &search, false).await;
         if let Err(TableError::Damaged(table, _)) = candidates {
             // It may only have been merged or rebuilt since it was listed.

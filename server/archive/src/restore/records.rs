@@ -271,7 +271,8 @@ fn plain_records(object: &VerifiedObject, first: TransactionId, to: Mark) -> (By
     let mut rest = &run[..];
     let mut next = first;
     while let Some((length, count)) = said_extent(rest) {
-        (rest, next) = (&rest[length..], TransactionId(next.0 + u64::from(count)));
+        rest = &rest[length..];
+        next = TransactionId(next.0 + u64::from(count));
     }
     (known_to(Version::LABELS, &run), Mark::before(next))
 }

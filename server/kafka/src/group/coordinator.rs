@@ -154,7 +154,8 @@ impl Group {
             return;
         };
         if logs.get(..known.partitions).map(hash) == Some(known.logs) {
-            (known.partitions, known.logs) = (logs.len(), hash(logs));
+            known.partitions = logs.len();
+            known.logs = hash(logs);
         } else if !step.planted.has(KafkaBug::KeepMembersOfReplacedLog) {
             tracing::warn!(
                 "expelled the members of a Kafka group, because {topic} was forked, restored or replaced"

@@ -113,7 +113,8 @@ pub(crate) fn decode(frame: &[u8]) -> Decoded<(Header, Request)> {
         _ => return Err(Malformed::Unsupported { key, version }),
     };
     let client = r.nullable_string()?.unwrap_or_default();
-    (r.version, r.is_flexible) = (version, api.is_flexible(version));
+    r.version = version;
+    r.is_flexible = api.is_flexible(version);
     r.tags()?;
     Ok((Header { api, version, correlation }, body(r, api, client)?))
 }

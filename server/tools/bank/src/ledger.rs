@@ -156,7 +156,8 @@ impl<'a> Table<'a> {
         // Spreadsheets may name the separator above the table.
         let separator = text.split('\n').next().and_then(|line| line.trim().strip_prefix("sep="));
         if separator.is_some() {
-            (above, rest) = (1, text.split_once('\n').map_or("", |(_, rest)| rest));
+            above = 1;
+            rest = text.split_once('\n').map_or("", |(_, rest)| rest);
         }
         let header = rest.lines().find(|line| !line.trim().is_empty()).ok_or(LedgerError::Empty)?;
         let count = |separator: &u8| header.bytes().filter(|byte| byte == separator).count();

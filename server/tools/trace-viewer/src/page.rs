@@ -183,7 +183,8 @@ impl<'a> Run<'a> {
         }
         run.bands = bands::of(timeline).into_iter().map(Band::new).collect();
         run.gauges = states.all().map(|(key, series)| Column::new(*key, series)).collect();
-        (run.sessions, run.locks) = (said(sessions::of(timeline)), said(locks::of(timeline)));
+        run.sessions = said(sessions::of(timeline));
+        run.locks = said(locks::of(timeline));
         run
     }
 

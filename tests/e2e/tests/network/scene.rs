@@ -176,7 +176,8 @@ impl Scene {
                 }
                 Fault::Slow { from, delay, loss } => {
                     let slow = |link: &mut super::links::Link| {
-                        (link.delay, link.loss) = (link.delay.max(*delay), link.loss.max(*loss));
+                        link.delay = link.delay.max(*delay);
+                        link.loss = link.loss.max(*loss);
                     };
                     self.links.change(from, &all, slow);
                 }

@@ -37,7 +37,8 @@ pub(crate) async fn check<B: Book>(
                 note == Some((id, expected)),
                 "the note of {partition} {id} is to be {expected}, and is {note:?}"
             );
-            (applied, end) = (applied + 1, Mark::at(id));
+            applied += 1;
+            end = Mark::at(id);
             Ok(())
         };
         ledger.read(&client, partition, compare).await?;

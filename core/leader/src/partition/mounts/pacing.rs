@@ -80,8 +80,8 @@ impl Pacing {
 
     fn refill(&mut self, now: Time, lagging: usize) {
         let earned = now.since(self.refilled_at).min(BUSY_FOR).as_nanos() as u64 / NANOS_PER_BYTE;
-        (self.refilled_at, self.budget) =
-            (now, self.budget.max((self.budget + earned as i64).min(0)));
+        self.refilled_at = now;
+        self.budget = self.budget.max((self.budget + earned as i64).min(0));
         match std::mem::take(&mut self.new_bytes) {
             0 if now >= self.busy_until => self.budget = 0,
             0 => {}

@@ -66,7 +66,9 @@ impl Part {
         let mut high = guess;
         let mut step = 8;
         while low > 0 && !is_before(postings[low - 1]) {
-            (high, low, step) = (low, low.saturating_sub(step), step * 4);
+            high = low;
+            low = low.saturating_sub(step);
+            step *= 4;
         }
         while postings.get(high).is_some_and(|one| is_before(*one)) {
             low = high;
@@ -159,7 +161,8 @@ impl Postings {
 
     /// Drops the postings after `keep`, because the log was truncated there.
     pub(super) fn cut(&mut self, keep: Mark) {
-        (self.floor, self.covered) = (self.floor.min(keep), self.covered.min(keep));
+        self.floor = self.floor.min(keep);
+        self.covered = self.covered.min(keep);
         self.terms = Terms::default();
         self.parts.retain(|part| part.first < keep.count());
         if let Some(part) = self.parts.back_mut().filter(|part| part.end > keep.count()) {

@@ -54,7 +54,8 @@ impl Written {
             if first + u64::from(count) > id {
                 break length;
             }
-            (offset, first) = (offset + length, first + u64::from(count));
+            offset += length;
+            first += u64::from(count);
         };
         let mut body = BytesMut::from(&self.body[..]);
         body[offset + bit / 8 % length] ^= 1 << (bit % 8);

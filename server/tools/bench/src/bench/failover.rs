@@ -234,7 +234,8 @@ async fn wait_until_at_rest(cluster: &LocalCluster, node: usize) -> anyhow::Resu
         let owners = owners(&status);
         let whole = is_whole(&status, cluster.len());
         if !whole || seen.as_ref() != Some(&owners) {
-            (seen, since) = (Some(owners), Instant::now());
+            seen = Some(owners);
+            since = Instant::now();
         } else if since.elapsed() >= AT_REST {
             client.close().await;
             let ours = |line: &&PartitionLine| line.owner == Some(node as u32 + 1);
