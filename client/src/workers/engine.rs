@@ -26,6 +26,9 @@ use crate::connection::client::Client;
 use crate::connection::taps::{Tap, locked};
 use crate::connection::telemetry::Count;
 
+/// The buffer for effects is reused, but gives back what a rare large step has added beyond this.
+const KEPT_EFFECTS: usize = 1024;
+
 pub(super) type Answer = Result<(), JobError>;
 
 pub(super) struct Engine {
@@ -139,6 +142,7 @@ impl Stepper<'_> {
                 Effect::Report(partition, report) => self.reports.pending.push((partition, report)),
             }
         }
+        effects.shrink_to(KEPT_EFFECTS);
         state.effects = effects;
         reply
     }

@@ -23,12 +23,14 @@ pub(super) struct Identity {
     pub(super) has_joined: bool,
     /// The process has answered the operators' roll calls up to this mark, or has started after them.
     answered: Mark,
+    /// The slots that the log has taken from this member since its last poll.
+    pub(super) lost_slots: u64,
 }
 
 impl Identity {
     pub(super) fn new(random: &mut Random, mark: Mark) -> Self {
         let id = MemberId::random(random);
-        Self { id, former_id: id, has_joined: false, answered: mark }
+        Self { id, former_id: id, has_joined: false, answered: mark, lost_slots: 0 }
     }
 }
 
@@ -39,6 +41,13 @@ impl Member {
 
     pub(super) fn owned_slots(&self) -> u64 {
         self.membership().map_or(0, |it| it.owned)
+    }
+
+    /// Whether a slot with an attempt was handed over since the last call. A member never does that itself, but anybody
+    /// can append a record in its name, for example by copying its old records.
+    pub(super) fn has_lost_a_busy_slot(&mut self) -> bool {
+        let lost = std::mem::take(&mut self.identity.lost_slots) & !self.owned_slots();
+        lost != 0 && self.all_attempts().any(|attempt| lost & 1 << attempt.slot != 0)
     }
 
     /// This member's index in the roster.

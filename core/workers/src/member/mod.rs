@@ -143,14 +143,24 @@ impl Member {
     }
 
     pub(crate) fn on_records(&mut self, mut records: Records<'_>) -> Result<(), Unreadable> {
-        records.try_for_each(|record| {
-            assert!(record.id() <= self.queue.mark.next(), "a gap could hide a control record");
-            self.queue.apply(&record)
+        self.update_queue(|queue| {
+            records.try_for_each(|record| {
+                assert!(record.id() <= queue.mark.next(), "a gap could hide a control record");
+                queue.apply(&record)
+            })
         })
     }
 
     pub(crate) fn on_control_page(&mut self, page: &Page) -> Result<(), Unreadable> {
-        self.queue.apply_page(&page.records, page.upto)
+        self.update_queue(|queue| queue.apply_page(&page.records, page.upto))
+    }
+
+    /// Applies records to the queue, and notes the slots that they take from this member.
+    fn update_queue<T>(&mut self, apply: impl FnOnce(&mut Queue) -> T) -> T {
+        let owned = self.owned_slots();
+        let outcome = apply(&mut self.queue);
+        self.identity.lost_slots |= owned & !self.owned_slots();
+        outcome
     }
 
     pub(crate) fn on_event_page(&mut self, page: Page) {
@@ -208,7 +218,8 @@ impl Member {
     fn advance(&mut self, now: Now, process: &Process, effects: &mut Vec<Effect>) -> Duration {
         self.identity.has_joined |= self.membership().is_some();
         self.land_flights(now.time, effects);
-        if self.identity.has_joined && self.membership().is_none() {
+        let is_removed = self.identity.has_joined && self.membership().is_none();
+        if self.has_lost_a_busy_slot() || is_removed {
             self.renew_identity(effects);
         }
         self.advance_attempts(now.time, effects);

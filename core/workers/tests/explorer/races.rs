@@ -8,7 +8,7 @@ use waltz_protocol::record::Records;
 use waltz_protocol::time::{Time, WallTime};
 use waltz_workers::queue::checkpoint::Checkpoint;
 use waltz_workers::queue::definitions::{Definition, Definitions, Selection};
-use waltz_workers::queue::format::{Name, Step};
+use waltz_workers::queue::format::{MemberId, Name, Step};
 use waltz_workers::results::Outcome;
 use waltz_workers::{
     AttemptInput, Config, Effect, FeedPosition, Input, Io, PartitionInput, Policy, Reply, Request,
@@ -43,8 +43,9 @@ fn poll(machine: &mut WorkerMachine) -> Vec<Effect> {
     step(machine, Input::Partition(PARTITION, PartitionInput::Poll(surroundings)))
 }
 
-#[test]
-fn a_member_that_joins_and_is_evicted_between_two_polls_loses_its_job() {
+/// Lets a member join and take a job, and commits the records that `records_for` makes from its id and the log's end.
+/// Then checks that the member no longer accepts the job's result.
+fn assert_job_is_lost_after(records_for: impl FnOnce(&Name, MemberId, Mark) -> Vec<Request>) {
     let name = Name::new(WORKER);
     let definition = Definition {
         selection: Selection { events: vec!["order".to_owned()], key: None },
@@ -75,11 +76,32 @@ fn a_member_that_joins_and_is_evicted_between_two_polls_loses_its_job() {
         panic!("no job")
     };
     let member = *machine.queue(PARTITION).unwrap().roster.members.keys().next().unwrap();
-    let eviction = name.progress(None, vec![Step::Evict { member, call: log.end() }]);
-    commit(&mut machine, &mut log, &eviction);
+    for record in records_for(&name, member, log.end()) {
+        commit(&mut machine, &mut log, &record);
+    }
     poll(&mut machine);
 
     let finish = AttemptInput::Finish(Outcome::Done(Box::default()));
     let effects = step(&mut machine, Input::Attempt(attempt, finish));
     assert!(!effects.iter().any(|it| matches!(it, Effect::Reply(Reply::Accepted))), "{effects:?}");
+}
+
+#[test]
+fn a_member_that_joins_and_is_evicted_between_two_polls_loses_its_job() {
+    assert_job_is_lost_after(|name, member, call| {
+        vec![name.progress(None, vec![Step::Evict { member, call }])]
+    });
+}
+
+/// A tool that appends a member's old records again can cause this.
+#[test]
+fn a_member_whose_slots_are_handed_over_in_its_name_loses_its_job() {
+    assert_job_is_lost_after(|name, member, _| {
+        let mut records = Vec::new();
+        for other in 1..16 {
+            records.push(name.progress(Some(MemberId(other)), vec![Step::Join]));
+        }
+        records.push(name.progress(Some(member), vec![Step::HandOver(u64::MAX)]));
+        records
+    });
 }
