@@ -217,7 +217,7 @@ pub use values::serializer::Json;
 #[cfg(feature = "postcard")]
 pub use values::serializer::Postcard;
 pub use values::serializer::{RawBytes, Serializer, Utf8};
-pub use values::settings::{FromSettings, read_settings};
+pub use values::settings::{FromSettings, read_settings, read_token};
 pub use values::trace::TraceContext;
 pub use values::transaction::Transaction;
 #[doc(hidden)]

@@ -192,6 +192,11 @@ impl Shared {
         let machine = machine.filter(|machine| !machine.is_closed()).ok_or(ClientEnd::Closed)?;
         Ok(read(&machine))
     }
+
+    /// Why a partition can't be used, if that is a denial of access. Errors of timeouts name it.
+    pub(crate) fn denial(&self, partition: PartitionId) -> Option<String> {
+        self.inspect(|machine| machine.denial(partition)).ok()?
+    }
 }
 
 #[cfg(test)]

@@ -33,7 +33,7 @@ use super::model::{Change, Model, Proposal, try_out};
 use super::{EntityError, format};
 use crate::connection::watches::FeedPlace;
 use crate::values::batch::Batch;
-use crate::values::error::AppendError;
+use crate::values::error::{AppendError, FeedError};
 use crate::values::planted::ClientBug;
 
 /// A transaction takes no further decision once its changes would be longer than this.
@@ -283,7 +283,10 @@ impl<M: Model> Round<'_, M> {
             if !is_far(before) {
                 match self.feed_moves(before, TIMEOUT).await? {
                     true => continue,
-                    false => return Err(EntityError::NotFed(partition)),
+                    false => {
+                        let denial = client.shared.denial(partition).map(FeedError::TimedOut);
+                        return Err(denial.map_or(EntityError::NotFed(partition), Into::into));
+                    }
                 }
             }
             for (known, key) in self.known.iter_mut().zip(self.keys) {

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use thiserror::Error;
-use waltz_core_client::{ClientConfig, Partitions};
+use waltz_core_client::{ClientConfig, Partitions, Token};
 use waltz_protocol::id::{ClusterKey, PartitionId};
 use waltz_protocol::net::Address;
 use waltz_protocol::net::tls::TlsFiles;
@@ -109,16 +109,7 @@ const KEYS: [(&str, Set); 13] = [
         Ok(())
     }),
     ("token_file", |settings, text| {
-        let token = read(Path::new(text)).map_err(|error| format!("{}: {error}", redact(text)))?;
-        match token.trim() {
-            "" => return Err(format!("{text} is empty; `waltz token` creates a token")),
-            token if token.contains('\n') => {
-                return Err(format!(
-                    "{text} has more than one line; it must contain only the token"
-                ));
-            }
-            token => settings.config = std::mem::take(&mut settings.config).token(token),
-        }
+        settings.config.token = Some(read_token(text).map_err(|error| error.to_string())?);
         Ok(())
     }),
     ("connect_timeout", |settings, text| {
@@ -231,6 +222,43 @@ impl Settings {
             }
             _ => Err(SettingsError::new("tls_cert, tls_key", "one is of no use without the other")),
         }
+    }
+}
+
+/// Reads the token in a file, as the setting `token_file` does.
+///
+/// A client with this token reads the file again whenever a node denies it access, so the token can be rotated without a
+/// restart. A pipe is read only once.
+///
+/// ```no_run
+/// use waltz_client::{ClientConfig, read_token};
+///
+/// let token = Some(read_token("/run/secrets/waltz-token")?);
+/// let config = ClientConfig { token, ..ClientConfig::new(["127.0.0.1:7400"]) };
+/// # Ok::<(), waltz_client::SettingsError>(())
+/// ```
+///
+/// # Errors
+/// When the file can't be read, is empty or has several lines.
+pub fn read_token(path: impl AsRef<Path>) -> Result<Token, SettingsError> {
+    let path = path.as_ref();
+    // Somebody may have passed the token instead of its file.
+    token_in(path).map_err(|problem| SettingsError::new(redact(&path.to_string_lossy()), problem))
+}
+
+fn token_in(path: &Path) -> Result<Token, String> {
+    match read(path)?.trim() {
+        "" => Err("the file is empty; `waltz token` creates a token".to_owned()),
+        token if token.contains('\n') => {
+            Err("the file has more than one line; it must contain only the token".to_owned())
+        }
+        token if path.is_file() => {
+            // The working directory may change. Symbolic links stay unresolved, because Kubernetes rotates secrets by
+            // changing them.
+            let file = std::path::absolute(path).map_err(|error| error.to_string())?;
+            Ok(Token::from_file(token, file))
+        }
+        token => Ok(token.into()),
     }
 }
 

@@ -1,6 +1,7 @@
 //! `ClientConfig`: bootstrap addresses, credentials, the partitions to mount, limits and timeouts.
 
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use waltz_protocol::id::{ClusterKey, PartitionId};
@@ -47,7 +48,29 @@ impl FromIterator<PartitionId> for Partitions {
 
 /// A secret token that authenticates a client. Debug output hides it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Token(pub(super) Secret);
+pub struct Token {
+    pub(super) secret: Secret,
+    file: Option<PathBuf>,
+}
+
+impl Token {
+    /// A token that was read from `file`. Applications call `waltz_client::read_token`.
+    #[doc(hidden)]
+    pub fn from_file(token: impl Into<String>, file: PathBuf) -> Self {
+        Self { secret: Secret::new(token.into()), file: Some(file) }
+    }
+
+    /// The file that the client reads again when a node denies this token.
+    pub fn file(&self) -> Option<&Path> {
+        self.file.as_deref()
+    }
+}
+
+impl From<&str> for Token {
+    fn from(token: &str) -> Self {
+        Self { secret: token.into(), file: None }
+    }
+}
 
 /// The configuration of a client. Every field has a default that suits most services.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -166,7 +189,7 @@ impl ClientConfig {
     /// Authenticates with a token. Without TLS, the token is sent in clear text.
     #[must_use]
     pub fn token(self, token: impl Into<String>) -> Self {
-        Self { token: Some(Token(Secret::new(token.into()))), ..self }
+        Self { token: Some(Token { secret: Secret::new(token.into()), file: None }), ..self }
     }
 
     /// Selects a named log. Each log numbers its partitions from 0.

@@ -13,7 +13,8 @@ use waltz_protocol::net::{Address, ConnectionId};
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{
-    ClientRequest, Frame, Hello, Message, Refusal, ServerReply, Version, Welcome, Who,
+    AppendRefusal, ClientRequest, Frame, Hello, Message, Refusal, ServerReply, Version, Welcome,
+    Who,
 };
 
 use super::base::Base;
@@ -48,6 +49,10 @@ pub(super) struct Links {
     pauses: BTreeMap<Address, Pause>,
     /// The nodes that deny this client access, with the time of the first denial and the latest reason.
     denials: BTreeMap<NodeId, (Time, AccessRefusal)>,
+    /// The latest denial of access, unless a node has accepted this client since. Errors of other addresses don't hide it.
+    latest_denial: Option<(Address, AccessRefusal)>,
+    /// The addresses that have denied a token from a file since that file was last read, each with the token.
+    denied_tokens: BTreeMap<Address, Token>,
     /// The last connection error, for error messages.
     problem: Option<String>,
     /// Since when no connection is open, and whether that was reported.
@@ -65,6 +70,8 @@ struct Link {
     version: Version,
     /// Whether the node was asked for the client's log by name alone, and has not answered yet.
     is_resolving: bool,
+    /// The token that was sent on this connection.
+    token: Option<Token>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -129,11 +136,13 @@ impl Links {
 
     /// The last connection error, for error messages.
     pub(super) fn problem(&self) -> String {
-        self.problem.clone().unwrap_or_else(|| "no node has answered yet".to_owned())
+        let problem = self.latest_denial().or_else(|| self.problem.clone());
+        problem.unwrap_or_else(|| "no node has answered yet".to_owned())
     }
 
     /// Sets the cause that calls report when they time out.
     pub(super) fn set_problem(&mut self, problem: String) {
+        self.latest_denial = None;
         self.problem = Some(problem);
     }
 
@@ -182,8 +191,9 @@ impl Links {
 
     /// Logs a warning when no node has been reachable for a while, and a message when a node is reachable again.
     fn watch(&mut self, base: &mut Base) {
-        let is_open = |link: &Link| matches!(link.state, LinkState::Open(_));
-        if self.links.values().any(is_open) {
+        // A node denies a token only after the handshake, so each retry opens a connection for a moment.
+        let is_usable = |link: &Link| matches!(link.state, LinkState::Open(node) if !self.denials.contains_key(&node));
+        if self.links.values().any(is_usable) {
             if let Some((_, true)) = self.alone.take() {
                 base.report(Level::Info, None, "a node is reachable again".to_owned());
             }
@@ -269,7 +279,8 @@ impl Links {
         let version = Version::OLDEST;
         let pinged = false;
         let is_resolving = false;
-        let link = Link { address, expected, state, heard, pinged, version, is_resolving };
+        let link =
+            Link { address, expected, state, heard, pinged, version, is_resolving, token: None };
         self.links.insert(conn, link);
         base.wake_by(base.now + SILENCE);
         conn
@@ -316,15 +327,22 @@ impl Links {
             }
             (LinkState::Greeting, Message::Refused(refusal)) => {
                 self.on_refused(base, conn, refusal);
-                self.fail(base, conn, refusal.to_string());
                 // A temporary refusal is not passed on. The client retries, also at other nodes, and reports the
                 // problem if it lasts too long.
                 Incoming::Lost((!refusal.passes()).then_some(refusal))
             }
             (LinkState::Open(node), Message::Server(reply)) => {
-                if let ServerReply::Cluster(_) = reply {
+                match reply {
                     // A node sends its view only to clients that have a role, so access is no longer denied.
-                    self.denials.remove(&node);
+                    ServerReply::Cluster(_) => {
+                        self.denials.remove(&node);
+                        self.latest_denial = None;
+                    }
+                    ServerReply::Denied { .. }
+                    | ServerReply::AppendRefused { reason: AppendRefusal::Access(_), .. } => {
+                        self.note_denied_token(conn);
+                    }
+                    _ => {}
                 }
                 Incoming::Reply(reply, payload)
             }
@@ -335,16 +353,17 @@ impl Links {
             }
             (LinkState::Open(_), Message::Refused(refusal)) => {
                 self.on_refused(base, conn, refusal);
-                self.fail(base, conn, refusal.to_string());
                 Incoming::Lost(Some(refusal))
             }
             _ => self.fail(base, conn, "received an unexpected message".to_owned()),
         }
     }
 
-    /// Records that a node denies this client access. The node is dialled again only after the longest backoff.
-    fn on_refused(&mut self, base: &Base, conn: ConnectionId, refusal: Refusal) {
+    /// Closes a refused connection. A node that denies access is dialled again only after the longest backoff.
+    fn on_refused(&mut self, base: &mut Base, conn: ConnectionId, refusal: Refusal) {
+        let why = refusal.to_string();
         let (Refusal::Access(refusal), Some(link)) = (refusal, self.links.get(&conn)) else {
+            self.fail(base, conn, why);
             return;
         };
         let node = match link.state {
@@ -355,7 +374,43 @@ impl Links {
             self.denials.entry(node).or_insert((base.now, refusal)).1 = refusal;
         }
         let pause = Pause { failures: MANY_FAILURES, until: base.now };
-        self.pauses.insert(link.address.clone(), pause);
+        let address = link.address.clone();
+        self.pauses.insert(address.clone(), pause);
+        self.note_denied_token(conn);
+        self.fail(base, conn, why);
+        self.latest_denial = Some((address, refusal));
+    }
+
+    fn note_denied_token(&mut self, conn: ConnectionId) {
+        if let Some(Link { address, token: Some(token), .. }) = self.links.get(&conn)
+            && token.file().is_some()
+        {
+            self.denied_tokens.insert(address.clone(), token.clone());
+        }
+    }
+
+    /// Whether a node has denied a token whose file was not read again since.
+    pub(super) fn has_denied_token(&self) -> bool {
+        !self.denied_tokens.is_empty()
+    }
+
+    /// Presents the configured token to the nodes that have denied a different one. Returns whether there were any.
+    pub(super) fn replace_denied_tokens(&mut self, base: &mut Base) -> bool {
+        let mut outdated = std::mem::take(&mut self.denied_tokens);
+        outdated.retain(|_, denied| base.config.token.as_ref() != Some(denied));
+        self.pauses.retain(|address, _| !outdated.contains_key(address));
+        for (conn, link) in &mut self.links {
+            if matches!(link.state, LinkState::Open(_)) && outdated.contains_key(&link.address) {
+                link.authenticate(base, *conn);
+            }
+        }
+        !outdated.is_empty()
+    }
+
+    /// The latest denial of access in words, unless a node has accepted this client since.
+    pub(super) fn latest_denial(&self) -> Option<String> {
+        let (address, refusal) = self.latest_denial.as_ref()?;
+        Some(format!("{address}: {}", Refusal::Access(*refusal)))
     }
 
     /// If the node denies this client access, returns since when and why.
@@ -394,9 +449,7 @@ impl Links {
         let address = link.address.clone();
         self.pauses.remove(&address);
         base.cluster = Some(welcome.cluster);
-        if let Some(Token(token)) = base.config.token.clone() {
-            base.ask(conn, ClientRequest::Authenticate { token });
-        }
+        link.authenticate(base, conn);
         if let Some(mut name) = base.config.log.clone() {
             if name == ALL_LOGS_OF_COPY && welcome.version < Version::HOLDS {
                 ALL_LOGS.clone_into(&mut name);
@@ -476,12 +529,20 @@ impl Links {
         let until = base.now + base.pause_after(failures, FIRST_PAUSE, LONGEST_PAUSE);
         let pause = Pause { failures: failures + 1, until };
         self.pauses.insert(link.address.clone(), pause);
+        self.latest_denial.take_if(|(address, _)| *address == link.address);
         self.problem = Some(format!("{}: {why}", link.address));
         base.wake_by(until);
     }
 }
 
 impl Link {
+    fn authenticate(&mut self, base: &mut Base, conn: ConnectionId) {
+        self.token.clone_from(&base.config.token);
+        if let Some(token) = &self.token {
+            base.ask(conn, ClientRequest::Authenticate { token: token.secret.clone() });
+        }
+    }
+
     /// Whether this connection may become the home: it was not dialled for a specific node, and is not open yet.
     fn seeks_home(&self) -> bool {
         self.expected.is_none() && !matches!(self.state, LinkState::Open(_))

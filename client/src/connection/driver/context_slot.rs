@@ -40,6 +40,8 @@ pub(crate) struct ContextSlot {
     /// The high-water mark of its latest execution.
     executed_at: Mark,
     stale: Option<StaleExecutions>,
+    /// The denial of access that was in force when its deadline passed.
+    denial: Option<String>,
     /// When its caller stops waiting for a committed transaction to be applied.
     pub(super) apply_deadline: Option<Time>,
     /// Whether it may have caused the log to refuse a trial.
@@ -73,6 +75,7 @@ impl ContextSlot {
             limits,
             executed_at: Mark::NONE,
             stale: None,
+            denial: None,
             apply_deadline,
             is_tried_alone: false,
             waiter,
@@ -98,7 +101,7 @@ impl ContextSlot {
 
     /// Reports the outcome to the context's callbacks and to its caller.
     fn end(self, ending: Ending) {
-        let Self { partition, context, error, stale, mut waiter, span, .. } = self;
+        let Self { partition, context, error, stale, denial, mut waiter, span, .. } = self;
         let _entered = span.enter();
         let mut context = context;
         let outcome = match ending {
@@ -115,7 +118,7 @@ impl ContextSlot {
             Ending::Failed(failure) => {
                 let error = match (failure, error) {
                     (Failure::Context, Some(error)) => SubmitError::Context(error),
-                    (Failure::Deadline, _) => deadline_error(stale),
+                    (Failure::Deadline, _) => deadline_error(partition, denial, stale),
                     (failure, _) => SubmitError::new(partition, failure),
                 };
                 tracing::debug!(%error, "failed");
@@ -132,10 +135,16 @@ impl ContextSlot {
     }
 }
 
-fn deadline_error(stale: Option<StaleExecutions>) -> SubmitError {
-    match stale {
-        Some(stale) => SubmitError::Context(StaleUntilDeadline(stale.last_error).into()),
-        None => SubmitError::Deadline,
+/// [`SubmitError::Deadline`] has no field for a cause, so a known cause takes another variant of the same kind.
+fn deadline_error(
+    partition: PartitionId,
+    denial: Option<String>,
+    stale: Option<StaleExecutions>,
+) -> SubmitError {
+    match (denial, stale) {
+        (Some(reason), _) => SubmitError::MountTimeout { partition, reason },
+        (None, Some(stale)) => SubmitError::Context(StaleUntilDeadline(stale.last_error).into()),
+        (None, None) => SubmitError::Deadline,
     }
 }
 
@@ -321,6 +330,7 @@ impl<R: Runtime> Driver<R> {
         {
             let partition = slot.partition;
             slot.span.in_scope(|| tracing::warn!(%partition, reason, "a submission was given up"));
+            slot.denial = self.shared.denial(partition);
         }
         if slot.context.is_none() {
             slot.context = self.trial_queue(slot.partition).and_then(|queue| queue.withdraw(call));
@@ -332,7 +342,8 @@ impl<R: Runtime> Driver<R> {
                 && self.overdue < self.config.max_pending
             {
                 self.overdue += 1;
-                let outcome = Outcome::Failed(deadline_error(slot.stale.take()));
+                let error = deadline_error(slot.partition, slot.denial.clone(), slot.stale.take());
+                let outcome = Outcome::Failed(error);
                 slot.waiter.end(End::Context(Box::new(outcome)));
             }
             slot.next = Some(Next::End(ending));

@@ -16,6 +16,7 @@ mod seeker;
 mod slots;
 mod stale;
 mod stall_reports;
+mod token_file;
 mod trials;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +38,7 @@ use tokio::sync::oneshot;
 use trials::{Appending, Trials};
 use waltz_core_client::{
     Answer, Attachment, CallId, ClientConfig, ClientEffect, ClientInput, ClientMachine, Ending,
-    Failure, FeedStart, InDoubt, NotApplied, Partitions, ResolvedLog, Unanswered,
+    Failure, FeedStart, InDoubt, NotApplied, Partitions, ResolvedLog, Token, Unanswered,
 };
 use waltz_protocol::cluster::{ALL_LOGS, DEFAULT_LOG};
 use waltz_protocol::id::{ClientId, Mark, PartitionId, TransactionId};
@@ -94,6 +95,7 @@ pub(crate) fn start<R: Runtime>(
     let driver = Driver {
         config,
         resolved_log: None,
+        is_reading_token: false,
         net: runtime.net(),
         timer: runtime.timer(),
         wake: None,
@@ -138,6 +140,7 @@ pub(crate) enum Event {
     ExecuteAgain { call: CallId, at: Mark },
     Back { call: CallId, context: Box<dyn AnyContext> },
     CallbacksPanicked { partition: PartitionId },
+    TokenRead(Token),
 }
 
 /// A call that has not ended.
@@ -153,6 +156,7 @@ struct Driver<R: Runtime> {
     config: ClientConfig,
     /// The log that the machines of feeds and companions inherit, because its name may have changed.
     resolved_log: Option<ResolvedLog>,
+    is_reading_token: bool,
     net: R::Net,
     timer: R::Timer,
     wake: Option<Time>,
@@ -338,6 +342,7 @@ impl<R: Runtime> Driver<R> {
                 }
                 Event::ExecuteAgain { call, at } => self.execute(call, at),
                 Event::Back { call, context } => self.back(call, context),
+                Event::TokenRead(token) => self.on_token_read(machine, now, token, effects),
                 Event::CallbacksPanicked { partition } => {
                     tracing::error!(%partition, "the callbacks panicked; closing the client");
                     self.panicked.get_or_insert(partition);
@@ -365,6 +370,7 @@ impl<R: Runtime> Driver<R> {
         }
         machine.step(now, ClientInput::EndOfTurn, effects);
         self.pass_on_verdicts(machine);
+        self.read_token_if_denied(machine);
         if let Some(cluster) = machine.cluster_key() {
             // The cluster key never changes, so only the first `set` matters.
             let _ = self.shared.cluster.set(cluster);
@@ -605,10 +611,13 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// If a call has timed out while its partition is stalled, returns a message with the reason for the stall.
+    /// If a call has timed out while its partition is stalled or denies access, returns a message with that reason.
     fn overdue_by(&self, partition: PartitionId, failure: &Failure) -> Option<String> {
+        if *failure != Failure::Deadline {
+            return None;
+        }
         let why =
-            (*failure == Failure::Deadline).then(|| self.shared.standstills.of(partition))??;
+            self.shared.denial(partition).or_else(|| self.shared.standstills.of(partition))?;
         Some(format!("its deadline passed: {why}"))
     }
 

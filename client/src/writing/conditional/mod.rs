@@ -333,7 +333,10 @@ impl<'a> ConditionalAppend<'a> {
         let client = self.lookup.client;
         within(client, deadline.since(client.clock().now()), search).await?.unwrap_or_else(|| {
             let reason = "the append's timeout passed while the log was searched";
-            Err(FeedError::TimedOut(reason.to_owned()))
+            Err(FeedError::TimedOut(match client.shared.denial(self.lookup.partition) {
+                Some(denial) => format!("{reason}: {denial}"),
+                None => reason.to_owned(),
+            }))
         })
     }
 }

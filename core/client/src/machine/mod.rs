@@ -1,6 +1,7 @@
 //! `ClientMachine`, the top level of the client's state machine. It dispatches inputs, and updates connections, mounts
 //! and pending requests when the cluster changes.
 
+mod access;
 mod database;
 mod log;
 mod replies;
@@ -14,7 +15,7 @@ use waltz_protocol::net::ConnectionId;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::stalls::{REPORT_CALL, StallReport};
-use waltz_protocol::wire::{ClusterView, OperatorRequest, Version};
+use waltz_protocol::wire::{ClusterView, OperatorRequest, Refusal, Version};
 
 use crate::base::Base;
 use crate::call::{Answer, CallId, CallLimits, Draft, Ending, Failure, InDoubt, Unanswered};
@@ -63,6 +64,8 @@ pub struct ClientMachine {
     missed_since: Option<Time>,
     /// Whether the client's log was deleted or renamed, or a node has denied the client access.
     spent: bool,
+    /// A refusal that fails `describes` and `early` unless the token's file has changed.
+    deferred_refusal: Option<Refusal>,
     closed: bool,
 }
 
@@ -104,6 +107,7 @@ impl ClientMachine {
             scouted: Time::ZERO,
             missed_since: None,
             spent: false,
+            deferred_refusal: None,
             closed: false,
         }
     }

@@ -7,7 +7,7 @@ use waltz_protocol::search::Page;
 use waltz_protocol::wire::{Frame, Refusal, ServerReply};
 
 use super::ClientMachine;
-use crate::call::{Answer, Conflict, SearchPage, Unanswered};
+use crate::call::{Answer, Conflict, SearchPage};
 use crate::links::Incoming;
 use crate::partition::Violation;
 
@@ -43,18 +43,6 @@ impl ClientMachine {
         }
         self.requests.lost(conn);
         self.stirred = true;
-    }
-
-    /// Handles a refused connection. While the cluster is still unknown, the refusal fails the calls that wait for it.
-    fn on_turned_away(&mut self, refusal: Refusal) {
-        if !self.cluster.is_known() {
-            for describe in std::mem::take(&mut self.describes) {
-                self.base.answer(describe.call, Err(Unanswered::Hello(refusal)));
-            }
-            for early in std::mem::take(&mut self.early) {
-                self.base.answer(early.call, Err(Unanswered::Hello(refusal)));
-            }
-        }
     }
 
     fn on_reply(

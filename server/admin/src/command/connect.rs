@@ -8,13 +8,11 @@ use anyhow::bail;
 use clap::Args;
 use waltz_client::tools::survey::describe;
 use waltz_client::{
-    Client, ClientCallbacks, ClientConfig, ConnectError, PartitionId, Partitions, TlsFiles,
+    Client, ClientCallbacks, ClientConfig, ConnectError, PartitionId, Partitions, TlsFiles, Token,
 };
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::io::address::Address;
-use waltz_core::text;
 use waltz_core::text::duration::parse_duration;
-use waltz_core::text::secret::Secret;
 
 use crate::node::cluster_key;
 use crate::values::address::parse_node_address;
@@ -145,7 +143,7 @@ pub struct CredentialArgs {
     /// A file with the token to present to nodes
     #[arg(long = "token-file", value_name = "FILE", env = "WALTZ_TOKEN_FILE",
         hide_env_values = true, value_parser = read_token)]
-    token: Option<Secret>,
+    token: Option<Token>,
 }
 
 impl CredentialArgs {
@@ -158,24 +156,13 @@ impl CredentialArgs {
             (Some(authorities), ..) => config.tls(TlsFiles::new(authorities)),
             _ => config,
         };
-        match &self.token {
-            Some(token) => config.token(token.expose()),
-            None => config,
-        }
+        ClientConfig { token: self.token.clone().or(config.token), ..config }
     }
 }
 
-/// Reads the token in a file.
-fn read_token(path: &str) -> Result<Secret, String> {
-    let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
-    let text = text::decode(&bytes).map_err(|error| error.to_string())?;
-    match text.trim() {
-        "" => Err("the file is empty; `waltz token` creates a token".to_owned()),
-        token if token.contains('\n') => {
-            Err("the file has more than one line; it must contain only the token".to_owned())
-        }
-        token => Ok(token.into()),
-    }
+/// Clap adds the file's name to the error.
+fn read_token(path: &str) -> Result<Token, String> {
+    waltz_client::read_token(path).map_err(|error| error.problem)
 }
 
 /// Connects.
@@ -223,11 +210,11 @@ mod tests {
         let path = directory.path().join("token");
         let read = |bytes: &[u8]| {
             std::fs::write(&path, bytes).unwrap();
-            read_token(path.to_str().unwrap()).map(|token| token.expose().clone())
+            read_token(path.to_str().unwrap())
         };
         let utf16: Vec<u8> = "\u{feff}0af3\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [&b"0af3"[..], b"\xef\xbb\xbf0af3\r\n", b"\n 0af3 \n\n", &utf16] {
-            assert_eq!(read(bytes).as_deref(), Ok("0af3"));
+            assert_eq!(read(bytes), Ok(Token::from_file("0af3", path.clone())));
         }
         assert!(read(b"\xef\xbb\xbf\r\n").unwrap_err().contains("the file is empty"));
         assert!(read(b"0af3\nwriter 17\n").unwrap_err().contains("more than one line"));

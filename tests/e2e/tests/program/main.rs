@@ -84,6 +84,7 @@ mod shards;
 #[path = "../shared/small_disk.rs"]
 mod small_disk;
 mod support;
+mod token_rotation;
 mod units;
 mod upgrade;
 mod versions;
