@@ -260,6 +260,14 @@ impl JournalPort for SimJournal {
         }
     }
 
+    fn check_files(&mut self) {
+        if !self.has_failed()
+            && let Err(error) = self.journal.check_files()
+        {
+            self.fail(&error);
+        }
+    }
+
     fn flush(&mut self) {
         self.staged.append(&mut self.queued);
         if self.sync_ends.is_none() {

@@ -14,6 +14,7 @@ mod uncached;
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, IoSlice};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -161,6 +162,21 @@ impl Disk for FileDisk {
         entries.settle()?;
         entries.assert_settled(name);
         Ok(file)
+    }
+
+    fn check_in_place(&mut self, name: &str, open: Option<&File>) -> io::Result<()> {
+        let check = || {
+            let named = fs::metadata(self.directory.entries.at(name))?;
+            match open.map(File::metadata).transpose()? {
+                Some(open) if (open.dev(), open.ino()) != (named.dev(), named.ino()) => {
+                    Err(io::Error::new(ErrorKind::NotFound, "another file has its name"))
+                }
+                _ => Ok(()),
+            }
+        };
+        check().map_err(|error| {
+            io::Error::new(error.kind(), format!("in {}: {error}", self.path().display()))
+        })
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {

@@ -38,6 +38,13 @@ pub trait Disk: ReadDisk {
     fn is_nearly_full(&self) -> bool {
         false
     }
+    /// Checks that a restarted process would find a file under this name and, if `open` is given, that it is the same
+    /// file. An open file stays usable after it was removed, so writes and syncs do not show this.
+    ///
+    /// The default is for disks whose files nobody else can touch.
+    fn check_in_place(&mut self, _name: &str, _open: Option<&Self::File>) -> io::Result<()> {
+        Ok(())
+    }
     /// Renames a file, durably.
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a file, durably.

@@ -46,6 +46,10 @@ const CLOCK_EVERY: Duration = Duration::from_secs(10);
 /// A thread that was held up for longer between its two clocks looks at them again in its next turn.
 const CLOCKS_APART: Duration = Duration::from_micros(50);
 
+/// How often the journal checks that its files are in place. This needs no timer: the renewals of its lease wake even an
+/// idle node.
+const CHECK_FILES_EVERY: Duration = Duration::from_millis(500);
+
 /// How many inputs are taken before effects are carried out: bounds a turn.
 const TURN_INPUTS: usize = 4096;
 
@@ -82,6 +86,7 @@ pub async fn run_recorded_node<N: Net, J: JournalPort, T: Timer>(
     let mut archive_events = Vec::new();
     let mut deadline: Option<Time> = Some(Time::ZERO);
     let mut clock_at = Time::ZERO;
+    let mut check_files_at = Time::ZERO;
     loop {
         poll_fn(|cx| {
             node.poll_asked(cx);
@@ -130,6 +135,10 @@ pub async fn run_recorded_node<N: Net, J: JournalPort, T: Timer>(
             if let Some(time) = shown {
                 node.step(now, Input::Clock { time }, &mut effects);
             }
+        }
+        if now >= check_files_at {
+            check_files_at = now + CHECK_FILES_EVERY;
+            world.journal.check_files();
         }
         for input in inputs.drain(..) {
             node.step(now, input, &mut effects);

@@ -420,6 +420,10 @@ impl<J: JournalPort> JournalPort for Watched<J> {
         self.journal.index(job);
     }
 
+    fn check_files(&mut self) {
+        self.journal.check_files();
+    }
+
     fn flush(&mut self) {
         self.journal.flush();
     }

@@ -56,4 +56,8 @@ waltz_protocol::planted_bugs! {
     DeposeWhileSick,
     /// A sick node that wins an election soon after its resignation hosts the coordinator for half a minute.
     ResignRarely,
+    /// A node takes a connection for working although only small packets have crossed it.
+    ProbeWithSmallPackets,
+    /// A node keeps acknowledging writes to a journal whose files were removed or replaced.
+    IgnoreRemovedJournal,
 }

@@ -225,6 +225,23 @@ impl SimDisks {
         disk.files.clear();
     }
 
+    /// Removes a file behind the back of the host's process, which can go on using it if it has it open.
+    pub fn remove_name(&self, host: &Address, name: &str) {
+        self.lock().hosts.entry(host.clone()).or_default().names.remove(name);
+    }
+
+    /// Gives the name of each of a host's files to a copy. A process that has files open goes on using the originals.
+    pub fn replace_with_copies(&self, host: &Address) {
+        let mut state = self.lock();
+        let HostDisk { names, files, created, .. } = state.hosts.entry(host.clone()).or_default();
+        for inode in names.values_mut() {
+            let copy = files[inode].clone();
+            *created += 1;
+            *inode = Inode(*created);
+            files.insert(*inode, copy);
+        }
+    }
+
     /// What is on a host's disk now.
     pub fn copy(&self, host: &Address) -> DiskCopy {
         let mut state = self.lock();
@@ -333,6 +350,13 @@ impl Disk for SimDisk {
             disk.names.insert(name.to_owned(), inode);
             disk.files.insert(inode, SimulatedFile::zeroed(length));
             Ok(SimFile(inode))
+        })
+    }
+
+    fn check_in_place(&mut self, name: &str, open: Option<&SimFile>) -> io::Result<()> {
+        self.with(|disk, _| match disk.names.get(name) {
+            Some(inode) if open.is_none_or(|open| open.0 == *inode) => Ok(()),
+            _ => Err(not_found("the file was removed or replaced")),
         })
     }
 

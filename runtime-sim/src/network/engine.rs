@@ -184,6 +184,11 @@ impl Engine {
         }
         let way = connection.way_from(packet.from);
         let quality = self.links.quality(way);
+        if let Content::Data(segment) = &packet.content
+            && segment.bytes.len() > quality.largest_packet_bytes
+        {
+            return self.send_again(packet);
+        }
         if matches!(packet.content, Content::Data(_)) && quality.reset.strikes(&mut self.random) {
             self.break_connection(packet.connection);
         }

@@ -20,6 +20,8 @@ pub struct Quality {
     /// A packet makes something on the way forget its connection: both ends are reset, each at
     /// its own time.
     pub reset: Chance,
+    /// Packets with more data are always lost, as in a path MTU black hole.
+    pub largest_packet_bytes: usize,
 }
 
 impl Default for Quality {
@@ -29,6 +31,7 @@ impl Default for Quality {
             loss: Chance::NEVER,
             duplication: Chance::NEVER,
             reset: Chance::NEVER,
+            largest_packet_bytes: usize::MAX,
         }
     }
 }

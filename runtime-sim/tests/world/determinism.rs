@@ -64,6 +64,7 @@ async fn scenario(world: SimWorld) -> u64 {
         loss: Chance::percent(3),
         duplication: Chance::percent(3),
         reset: Chance::percent(1),
+        ..Quality::default()
     });
     for host in HOSTS {
         drop(world.start(&address(host), babble));

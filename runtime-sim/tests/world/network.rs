@@ -108,7 +108,7 @@ fn frames_arrive_once_and_in_order_however_packets_do() {
                 latency: Latency::micros(10, 50_000),
                 loss: Chance::percent(20),
                 duplication: Chance::percent(20),
-                reset: Chance::NEVER,
+                ..Quality::default()
             });
             let texts: Vec<_> = (0..30).map(|length| "x".repeat(length * 7)).collect();
             for said in &texts {

@@ -48,6 +48,7 @@ enum Work {
     Append(Ticket, Entry),
     Release(u32),
     ReplayFrom(u32),
+    CheckFiles,
 }
 
 /// What the reading thread is asked for.
@@ -176,6 +177,13 @@ impl JournalPort for JournalThread {
         }
     }
 
+    fn check_files(&mut self) {
+        // Checks must not pile up behind a disk that hangs.
+        if !matches!(self.work.back(), Some(Work::CheckFiles)) {
+            self.work.push_back(Work::CheckFiles);
+        }
+    }
+
     fn flush(&mut self) {
         // A thread that is gone has said why, or `poll` will.
         if !self.work.is_empty() {
@@ -233,12 +241,17 @@ impl<D: Disk + Clone> Writer<D> {
     fn turn(&mut self, work: impl Iterator<Item = Work>) -> Result<Option<Synced>, JournalError> {
         let mut batch = Vec::with_capacity(work.size_hint().0);
         let mut release = None;
+        let mut is_check_due = false;
         for work in work {
             match work {
                 Work::Append(ticket, entry) => batch.push((ticket, entry)),
                 Work::Release(below) => release = release.max(Some(below)),
                 Work::ReplayFrom(segment) => self.journal.replay_from(segment),
+                Work::CheckFiles => is_check_due = true,
             }
+        }
+        if is_check_due {
+            self.journal.check_files()?;
         }
         let released = match release {
             Some(below) => self.journal.release(below)?,

@@ -11,6 +11,7 @@ mod ahead;
 mod chain;
 mod error;
 mod examination;
+mod presence;
 mod reader;
 mod recovery;
 mod release;
@@ -110,6 +111,8 @@ pub struct Journal<D: Disk> {
     tail: Option<Tail<D::File>>,
     /// All segments that have files.
     segments: BTreeSet<u32>,
+    /// The segment at which the next [`Self::check_files`] begins.
+    next_checked: u32,
     spares: Spares,
     /// Where a later recovery may begin, as the next segment's header says.
     replay_from: Option<u32>,
@@ -134,6 +137,7 @@ impl<D: Disk> Journal<D> {
             layout,
             tail: None,
             segments: BTreeSet::new(),
+            next_checked: 0,
             spares: Spares::default(),
             replay_from: None,
             release_due: None,
@@ -332,7 +336,10 @@ impl<D: Disk> Journal<D> {
         let due = self.release_due.take().map_or(first_segment, |below| below.min(segment));
         let first_segment = due.max(first_segment);
         let header = tail.next_header(layout, first_segment, self.replay_from)?;
-        *tail = Tail::begin(&mut self.disk, &mut self.spares, header)?;
+        let next = Tail::begin(&mut self.disk, &mut self.spares, header)?;
+        let finished = std::mem::replace(tail, next);
+        // Later checks could not tell this segment from a copy that lacks its last writes.
+        presence::check_tail(&mut self.disk, &finished, self.planted)?;
         self.segments.insert(header.segment);
         let kept = self.segments.split_off(&first_segment);
         let released = std::mem::replace(&mut self.segments, kept);

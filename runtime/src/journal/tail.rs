@@ -40,6 +40,10 @@ impl<F> Tail<F> {
         self.writer.end().offset > self.header.layout.segment_bytes() / 2
     }
 
+    pub(super) fn file(&self) -> &F {
+        &self.file
+    }
+
     pub(super) fn header(&self) -> &SegmentHeader {
         &self.header
     }

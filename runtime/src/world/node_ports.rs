@@ -60,6 +60,9 @@ pub trait JournalPort: Send + 'static {
     fn read(&mut self, ticket: Ticket, places: Vec<Place>);
     /// Queues a job on the stored index. By default all jobs are ignored, and the node keeps its index in memory.
     fn index(&mut self, _job: IndexJob) {}
+    /// Queues a [check of the journal's files](crate::journal::Journal::check_files), which answers only if it fails.
+    /// It goes out with `flush`. By default nothing is checked.
+    fn check_files(&mut self) {}
     /// Hands what was queued to the journal as one batch.
     fn flush(&mut self);
     /// Ready as soon as at least one event was pushed to `events`.

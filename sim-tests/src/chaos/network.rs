@@ -30,6 +30,7 @@ fn weather(plan: &Plan) -> Quality {
         },
         duplication: chance(FaultKind::Duplication),
         reset: chance(FaultKind::Forgetting),
+        ..calm
     }
 }
 

@@ -67,8 +67,8 @@ impl SharedWork {
     }
 }
 
-/// Works in all partitions until the process is killed.
-pub(super) async fn work(run: Run, host: SimHost) {
+/// Works in all partitions until the process is killed. Each round's record is padded to `record_bytes`.
+pub(super) async fn work(run: Run, host: SimHost, record_bytes: usize) {
     let client = connect(&run, &host).await;
     let worker = client.worker(WorkerOptions::new(WORKER)).await.expect("no fault has struck yet");
     let fire = async {
@@ -85,7 +85,7 @@ pub(super) async fn work(run: Run, host: SimHost) {
         let run = &run;
         let client = &client;
         async move {
-            if let Err(error) = make_rounds(run, client, partition).await {
+            if let Err(error) = make_rounds(run, client, partition, record_bytes).await {
                 run.work.lock().errors.push(format!("{partition}: {error:#}"));
             }
         }
@@ -124,14 +124,23 @@ async fn append(
     }
 }
 
-async fn make_rounds(run: &Run, client: &Client, partition: PartitionId) -> anyhow::Result<()> {
+async fn make_rounds(
+    run: &Run,
+    client: &Client,
+    partition: PartitionId,
+    record_bytes: usize,
+) -> anyhow::Result<()> {
     let mut previous = client.append(partition, AppendRequest::new("0").event("first")).await?;
     for number in 1.. {
         let began = run.world.now();
         run.work.lock().rounds.insert((partition, number), Span { began, ended: None });
         let data = client.fetch(partition, previous).await?.bytes().await?;
-        ensure!(data == (number - 1).to_string(), "round {number} reads {data:?}");
-        previous = append(client, partition, || AppendRequest::new(number.to_string())).await?;
+        ensure!(
+            data.trim_ascii() == (number - 1).to_string().as_bytes(),
+            "round {number} reads {data:?}"
+        );
+        let record = || AppendRequest::new(format!("{number:record_bytes$}"));
+        previous = append(client, partition, record).await?;
         if number % FULL_ROUND == 1 {
             let found = client.history(partition, &Query::new().event("first")).await?.transactions;
             ensure!(found.len() == 1, "a search finds {} transactions", found.len());

@@ -6,11 +6,17 @@ use std::time::Duration;
 use clap::ValueEnum;
 use madsim::time::sleep;
 use waltz_core::io::Address;
+use waltz_core::journal::{parse_segment_name, segment_name};
 use waltz_core::time::{Random, Time};
-use waltz_runtime_sim::{Crash, Event, Latency, Quality};
+use waltz_runtime_sim::{Crash, Event, Latency, Quality, SimDisks};
 
 use super::{Run, SECOND, clients};
 use crate::cluster::address;
+
+/// The most data in a packet that [`Fault::LargePackets`] lets through.
+pub(super) const LARGEST_PACKET_BYTES: usize = 1400;
+/// A node must have stopped this long after it has lost its journal.
+const STOPS_WITHIN: Duration = Duration::from_secs(1);
 
 /// A lasting fault of one node. `--set sickness=NAME` chooses one, and `--list` prints these comments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -41,6 +47,10 @@ pub(crate) enum Fault {
     Relapsing,
     /// Only one client can't connect to it.
     OneClient,
+    /// Its network drops the large packets that it sends, those that it receives, or both.
+    LargePackets,
+    /// While it runs, its journal is removed, loses its newest segment, or is replaced by a copy.
+    RemovedJournal,
 }
 
 impl Fault {
@@ -58,6 +68,8 @@ impl Fault {
         Self::Dead,
         Self::Relapsing,
         Self::OneClient,
+        Self::LargePackets,
+        Self::RemovedJournal,
     ];
 
     /// The faults that also strike all nodes at once.
@@ -66,6 +78,11 @@ impl Fault {
 
     pub(super) fn is_of_disk(self) -> bool {
         matches!(self, Self::HungDisk | Self::HungWrites | Self::HungReads | Self::SlowDisk)
+    }
+
+    /// Whether the node's process ends.
+    pub(super) fn is_fatal(self) -> bool {
+        matches!(self, Self::Dead | Self::RemovedJournal)
     }
 
     /// Whether the node is unfit to serve at all times.
@@ -91,6 +108,27 @@ impl Fault {
                 let latency = Latency::micros(60_000, 70_000 + random.bits() % 60_000);
                 let slow = Quality { latency, ..Quality::default() };
                 ways().for_each(|(from, to)| network.set_quality(from, to, slow));
+            }
+            Self::LargePackets => {
+                let narrow =
+                    Quality { largest_packet_bytes: LARGEST_PACKET_BYTES, ..Quality::default() };
+                let spared = [None, Some(true), Some(false)][random.bits() as usize % 3];
+                for (from, to) in ways() {
+                    let is_outbound = *from == host;
+                    if spared != Some(is_outbound) {
+                        network.set_quality(from, to, narrow);
+                    }
+                }
+            }
+            Self::RemovedJournal => {
+                run.cluster.may_stop(index);
+                remove_journal(world.disks(), &host, &mut random);
+                sleep(STOPS_WITHIN).await;
+                if !run.cluster.has_stopped(index) {
+                    run.work.lock().errors.push(format!("{host} goes on without its journal"));
+                }
+                sleep(until.since(world.now())).await;
+                run.cluster.replace_disk(index);
             }
             Self::SlowDisk => world.disks().change_quality(&host, |quality| {
                 quality.sync = Latency::micros(1_000_000, 2_000_000);
@@ -137,6 +175,19 @@ impl Fault {
                     sleep(SECOND / 4).await;
                 }
             }
+        }
+    }
+}
+
+fn remove_journal(disks: &SimDisks, host: &Address, random: &mut Random) {
+    let names: Vec<_> = disks.files(host).into_iter().map(|(name, _)| name).collect();
+    match random.bits() % 3 {
+        0 => names.iter().for_each(|name| disks.remove_name(host, name)),
+        1 => disks.replace_with_copies(host),
+        _ => {
+            // The file of an older segment may be one that the journal has released.
+            let newest = names.iter().filter_map(|name| parse_segment_name(name)).max();
+            disks.remove_name(host, &segment_name(newest.expect("a journal has a segment")));
         }
     }
 }

@@ -15,6 +15,7 @@ use std::time::Duration;
 use anyhow::{bail, ensure};
 use clients::SharedWork;
 pub(crate) use faults::Fault;
+use faults::LARGEST_PACKET_BYTES;
 use madsim::task::JoinHandle;
 use madsim::time::sleep;
 use waltz_core::cluster::LEASE_TTL;
@@ -35,6 +36,8 @@ const OBSERVATION: Duration = Duration::from_secs(14);
 /// The same for a node that relapses, which may get partitions back [`MOST_RELAPSES`] times.
 const LONG_OBSERVATION: Duration = Duration::from_secs(45);
 const MOST_RELAPSES: usize = 3;
+/// Longer than any fault, so that only the replicas of a lost journal are replaced.
+const HEAL_AFTER: Duration = Duration::from_secs(60);
 /// How long one round or one timer may wait while the cluster counts as working.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
@@ -55,7 +58,7 @@ pub(crate) fn prepare(plan: &mut Plan, scenario: Scenario) {
     plan.shape = Shape { nodes, storages: nodes, servers: nodes, replicas, partitions };
     plan.faults.clear();
     plan.calm = None;
-    plan.heal_after = None;
+    plan.heal_after = Some(HEAL_AFTER);
     plan.lease = LEASE_TTL;
     (plan.old, plan.archive, plan.tight, plan.retention) = Default::default();
 }
@@ -116,7 +119,11 @@ impl Run {
         random: &mut Random,
     ) -> anyhow::Result<()> {
         self.await_balance().await?;
-        drop(self.world.start(&clients::host(), |host| clients::work(self.clone(), host)));
+        // The network cuts a write into three packets at most, so one of them is too large.
+        let drops_packets = faults.values().any(|fault| *fault == Fault::LargePackets);
+        let record_bytes = if drops_packets { 3 * LARGEST_PACKET_BYTES } else { 0 };
+        let work = |host| clients::work(self.clone(), host, record_bytes);
+        drop(self.world.start(&clients::host(), work));
         if faults.values().any(|fault| *fault == Fault::OneClient) {
             let unlucky = clients::unlucky_host();
             drop(self.world.start(&unlucky, |host| clients::insist(self.clone(), host)));
@@ -205,8 +212,7 @@ impl Run {
             || healthy().any(|(_, measured)| measured.controls);
         ensure!(is_led, "no healthy node hosts the coordinator");
         for (index, fault) in faults.iter().filter(|_| self.cluster.outside().is_none()) {
-            let has_resigned =
-                !fault.is_constant() || *fault == Fault::Dead || !all[index].controls;
+            let has_resigned = !fault.is_constant() || fault.is_fatal() || !all[index].controls;
             ensure!(has_resigned, "{} still takes itself for the coordinator", node(*index));
         }
         Ok(())

@@ -11,6 +11,7 @@ mod access;
 mod clocks;
 mod dialing;
 mod greeting;
+mod probes;
 mod round_trips;
 mod scopes;
 mod trouble;
@@ -136,12 +137,22 @@ struct Link {
     /// The partitions that it sees, if it is a client.
     scope: Scope,
     heard: Time,
+    /// When the other end last sent something other than a ping. It also pings if nothing reaches it.
+    answered: Time,
     sent: Time,
 }
 
 impl Link {
     fn new(state: State, version: Version, rights: Rights, now: Time) -> Self {
-        Self { state, version, rights, scope: Scope::default(), heard: now, sent: now }
+        Self {
+            state,
+            version,
+            rights,
+            scope: Scope::default(),
+            heard: now,
+            answered: now,
+            sent: now,
+        }
     }
 
     /// One on which no hello was answered yet.
@@ -407,16 +418,20 @@ impl Links {
             return self.close(cx, conn, "it has no certificate with the role node", events);
         }
         *link = Link { rights, ..Link::strange(State::Greeting(peer), cx.now) };
-        if let Peer::Node(node) = peer {
-            self.clocks.greeted(cx.now, node);
-        }
-        let hello = Hello {
+        let hello = Message::Hello(Hello {
             oldest: self.oldest,
             newest: self.newest,
             cluster: Some(self.cluster),
             who: Who::Node(self.node),
-        };
-        self.send(cx, conn, &Message::Hello(hello));
+        });
+        match peer {
+            Peer::Node(node) => {
+                self.clocks.greeted(cx.now, node);
+                self.send_probe(cx, conn, &hello);
+            }
+            // Without a probe, a node that loses large packets can still register and report its sickness.
+            Peer::Coordinator | Peer::DuplicateId | Peer::Seed(_) => self.send(cx, conn, &hello),
+        }
     }
 
     pub(super) fn on_received(
@@ -442,12 +457,16 @@ impl Links {
             return;
         };
         let silence = cx.now.since(std::mem::replace(&mut link.heard, cx.now));
+        let opened = link.open(frame);
+        if !matches!(opened, Ok((Message::Ping, _))) {
+            link.answered = cx.now;
+        }
         let state = link.state;
         let link = *link;
         if let State::Ours(peer) = state {
             self.hear(cx.now, peer, silence);
         }
-        let (message, payload) = match link.open(frame) {
+        let (message, payload) = match opened {
             Ok(opened) => opened,
             Err(error) => return self.refuse(cx, conn, &error.to_string(), events),
         };
@@ -518,7 +537,12 @@ impl Links {
             let silent: Vec<_> =
                 self.links.iter().filter(|(_, link)| silent(link)).map(|(conn, _)| *conn).collect();
             for conn in silent {
-                let reason = "it has been silent too long";
+                let reason = match self.links[&conn].state {
+                    State::Greeting(Peer::Node(_)) => {
+                        "it does not answer; it hangs, or the network drops large packets (check the MTU)"
+                    }
+                    _ => "it has been silent too long",
+                };
                 self.tell_failure(cx, conn, reason);
                 self.close(cx, conn, reason, events);
             }

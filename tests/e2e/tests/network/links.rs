@@ -15,6 +15,8 @@ pub(crate) struct Link {
     pub(crate) delay: Duration,
     /// Of a hundred packets, so many vanish.
     pub(crate) loss: u64,
+    /// Longer packets vanish, and the sender is not told.
+    pub(crate) largest_packet_bytes: Option<usize>,
 }
 
 /// All links between so many machines.

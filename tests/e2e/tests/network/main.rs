@@ -16,10 +16,14 @@
 //!
 //! Count how often partitions move while links lose packets, and while the machine is overloaded:
 //! `cargo test -p waltz-e2e-tests --test network -- --steady 30s`
+//!
+//! `cargo test` also has one node's network drop large packets for a short time. Judge the rate over five minutes:
+//! `cargo test -p waltz-e2e-tests --test network -- --large-packets 5m`
 
 mod cuts;
 mod faults;
 mod instruments;
+mod large_packets;
 mod links;
 mod machines;
 mod proxy;
@@ -74,6 +78,12 @@ struct Arguments {
     /// Count instead how often partitions move while everything is bad for so long.
     #[arg(long, value_name = "TIME", value_parser = parse_duration, group = "measurement")]
     steady: Option<Duration>,
+    /// Judge instead a partition's rate while its server's network drops large packets for so long.
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, group = "measurement")]
+    large_packets: Option<Duration>,
+    /// The program of the nodes whose network stays healthy, to test a cluster of mixed versions.
+    #[arg(long, value_name = "FILE", requires = "large_packets")]
+    healthy_program: Option<PathBuf>,
     /// What the faults and the transfers follow from; a random one without it.
     #[arg(long)]
     seed: Option<u64>,
@@ -83,7 +93,7 @@ struct Arguments {
     /// Use proxies although namespaces can be made.
     #[arg(long)]
     proxies: bool,
-    /// Only if this test's name contains this text, as with other tests.
+    /// Runs `network::storms` and `network::large_packets` only if the name contains this text, as with other tests.
     filter: Option<String>,
 }
 
@@ -98,15 +108,28 @@ enum Coordinator {
 fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse();
     waltz_admin::command::logging::start("warn");
-    if arguments.filter.as_deref().is_some_and(|filter| !"network".contains(filter)) {
-        return Ok(ExitCode::SUCCESS);
-    }
     if let Some(cuts) = arguments.cuts {
         return cuts::measure(cuts, &arguments.program);
     }
     if let Some(duration) = arguments.steady {
         return steady::measure(duration, &arguments.program);
     }
+    let healthy_program = arguments.healthy_program.as_ref().unwrap_or(&arguments.program);
+    if let Some(duration) = arguments.large_packets {
+        large_packets::run(Some(duration), &arguments.program, healthy_program)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let is_selected = |name: &str| arguments.filter.as_ref().is_none_or(|it| name.contains(it));
+    if is_selected("network::storms") {
+        run_storms(&arguments)?;
+    }
+    if is_selected("network::large_packets") && !arguments.proxies {
+        large_packets::run(None, &arguments.program, healthy_program)?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn run_storms(arguments: &Arguments) -> anyhow::Result<()> {
     let mut coordinators = arguments.coordinator.clone();
     // Nothing can be installed once this process is in a network of its own.
     coordinators.retain(|coordinator| match coordinator {
@@ -117,13 +140,13 @@ fn main() -> anyhow::Result<ExitCode> {
     for coordinator in coordinators {
         let seed = arguments.seed.unwrap_or_else(waltz_runtime_tokio::runtime::random);
         say(format_args!("{coordinator:?}, seed {seed}, {:?}", arguments.duration));
-        let has_passed = run(coordinator, seed, &arguments)
+        let has_passed = run(coordinator, seed, arguments)
             .with_context(|| format!("{coordinator:?}, seed {seed}"))?;
         if !has_passed {
             bail!("{coordinator:?}, seed {seed}: what must hold does not");
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Makes the machines and runs everything from that of the services.

@@ -64,7 +64,8 @@ fn pass_on(
         let packet = &buffer[..length];
         let Some(to) = destination(packet).filter(|to| *to < devices.len()) else { continue };
         let link = links.between(from, to);
-        if link.is_cut || random.bits() % 100 < link.loss {
+        let is_too_large = link.largest_packet_bytes.is_some_and(|largest| length > largest);
+        if link.is_cut || is_too_large || random.bits() % 100 < link.loss {
             continue;
         }
         if link.delay.is_zero() {

@@ -67,6 +67,7 @@ mod recover;
 mod recover_survivors;
 mod released_paths;
 mod released_types;
+mod removed_journal;
 mod replicas;
 mod rereading;
 mod restore;

@@ -22,6 +22,7 @@ pub(super) struct RoundTrips {
     /// When the unanswered pings of the current connection were sent. Answers come in order.
     unanswered: VecDeque<Time>,
     pub(super) pinged_at: Time,
+    probed_at: Time,
     is_last_late: bool,
     /// When the last answer came that was not late.
     prompt_at: Time,
@@ -31,6 +32,7 @@ pub(super) struct RoundTrips {
 impl RoundTrips {
     pub(super) fn on_connected(&mut self, now: Time) {
         self.pinged_at = now;
+        self.probed_at = now;
         self.unanswered.clear();
     }
 
@@ -51,9 +53,14 @@ impl RoundTrips {
 
 impl Links {
     pub(super) fn ping(&mut self, cx: &mut Context<'_>, conn: ConnectionId) {
+        let probe_interval = self.probe_interval();
         if let Some(trips) = self.round_trips(conn) {
             trips.unanswered.push_back(cx.now);
             trips.pinged_at = cx.now;
+            if cx.now.since(trips.probed_at) >= probe_interval {
+                trips.probed_at = cx.now;
+                return self.send_probe(cx, conn, &Message::Ping);
+            }
         }
         self.send(cx, conn, &Message::Ping);
     }
@@ -77,7 +84,8 @@ impl Links {
             let Peer::Node(node) = *peer else { return None };
             let link = wanted.up.and(wanted.link).and_then(|conn| self.links.get(&conn));
             // A peer that was not asked, as during a pause of this node, is not silent.
-            let silence = link.map(|link| now.since(link.heard).min(wanted.round_trips.wait(now)));
+            let silence =
+                link.map(|link| now.since(link.answered).min(wanted.round_trips.wait(now)));
             let is_heard = silence.is_some_and(|silence| silence < self.config.ping_after);
             let response = match is_heard {
                 false => Response::Silent,
