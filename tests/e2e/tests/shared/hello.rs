@@ -12,7 +12,9 @@ use waltz_core::wire::{Hello, Message, PREFACE_BYTES, Who, may_be_preface, split
 pub(crate) async fn read_hello(dialler: &mut TcpStream) -> io::Result<(Vec<u8>, bool)> {
     let mut received = Vec::new();
     let hello = loop {
-        received.push(dialler.read_u8().await?);
+        if dialler.read_buf(&mut received).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
         let start = if may_be_preface(received[0]) { PREFACE_BYTES } else { 0 };
         let mut bytes = BytesMut::from(received.get(start..).unwrap_or_default());
         if let Some(frame) = split_frame(&mut bytes, &Limits::default()).unwrap() {
