@@ -129,6 +129,10 @@ impl<D: Disk, I: Interceptor<D>> Disk for InterceptedDisk<D, I> {
         self.disk.is_nearly_full()
     }
 
+    fn check_in_place(&mut self, name: &str, open: Option<&D::File>) -> io::Result<()> {
+        self.disk.check_in_place(name, open)
+    }
+
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
         self.interceptor.before(Operation::Rename)?;
         self.disk.rename(from, to)
