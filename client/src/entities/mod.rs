@@ -85,7 +85,8 @@ pub trait Entity: Default + Clone + Send + Sync + 'static {
 ///
 /// ```
 /// use serde::{Deserialize, Serialize};
-/// use waltz_client::{Client, DecideError, Entity};
+/// use waltz_client::errors::DecideError;
+/// use waltz_client::{Client, Entity};
 ///
 /// #[derive(Default, Clone)]
 /// struct Concert {

@@ -3,7 +3,8 @@
 //!
 //! ```
 //! use waltz_client::workers::{WorkerError, WorkerOptions};
-//! use waltz_client::{AppendRequest, CallbackError, Client};
+//! use waltz_client::errors::CallbackError;
+//! use waltz_client::{AppendRequest, Client};
 //!
 //! # async fn charge(order: &[u8], idempotency_key: &str) -> Result<String, CallbackError> { Ok(String::new()) }
 //! # async fn example(client: Client) -> Result<(), WorkerError> {
