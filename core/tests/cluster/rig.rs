@@ -19,7 +19,7 @@ use waltz_core::wire::*;
 const CLUSTER: ClusterKey = ClusterKey(7);
 const CLIENT: ClientId = ClientId(99);
 /// So few that a recorder soon drops its oldest inputs.
-const GENERATION_BYTES: usize = 128 << 10;
+const GENERATION_BYTES: usize = 16 << 10;
 
 /// One node with a journal that is durable as soon as its thread would be.
 struct Host {

@@ -28,6 +28,7 @@ pub use replay::{Played, Replay, Step, Verdict};
 use serde::{Deserialize, Serialize};
 use waltz_io::{Effect, Input};
 use waltz_protocol::time::Time;
+use waltz_protocol::wire::Message;
 
 use crate::node::Node;
 
@@ -68,7 +69,7 @@ impl Recorder {
             let next = self.older.take().unwrap_or_default().restart(self.newer.end(), node);
             self.older = Some(std::mem::replace(&mut self.newer, next));
         }
-        let input = without_token(input);
+        let input = without_token(without_padding(input));
         self.newer.push(now, &input);
         let before = effects.len();
         node.step(now, input, effects);
@@ -78,6 +79,17 @@ impl Recorder {
     fn generations(&self) -> impl Iterator<Item = &Generation> {
         self.older.iter().chain([&self.newer])
     }
+}
+
+/// Removes the padding of a probe for large packets. Nodes ignore it, and on an idle node it would fill the recording.
+fn without_padding(mut input: Input) -> Input {
+    if let Input::Received { frame, .. } = &mut input
+        && !frame.payload.is_empty()
+        && matches!(Message::decode(&frame.head), Ok(Message::Hello(_) | Message::Ping))
+    {
+        frame.payload.clear();
+    }
+    input
 }
 
 /// Replaces a client's token with its hash.

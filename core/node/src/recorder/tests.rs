@@ -267,3 +267,14 @@ fn tokens_are_not_recorded_and_the_node_behaves_as_without_a_recorder() {
         assert_eq!(host.node.measure(host.now).connections.clients, 1, "one token was valid");
     }
 }
+
+#[test]
+fn the_padding_of_a_probe_is_not_recorded() {
+    let mut host = Host::new(DEFAULT_GENERATION_BYTES);
+    let padding = b"padding!".repeat(1000);
+    let frame = Message::Ping.with(padding.into());
+    let input = Input::Received { conn: ConnectionId::accepted(0), frame };
+    host.recorder.step(&mut host.node, host.now, input, &mut Vec::new());
+    let bytes = host.recorder.encode(Some(&host.node));
+    assert!(!bytes.windows(8).any(|window| window == b"padding!"));
+}
