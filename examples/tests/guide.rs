@@ -9,6 +9,7 @@ use waltz_server::cli::args::Cli;
 const GUIDE: &str = concat!(
     include_str!("../../docs/guide.md"),
     include_str!("../../docs/guide-entities.md"),
+    include_str!("../../docs/guide-read-models.md"),
     include_str!("../../docs/guide-applying.md"),
     include_str!("../../docs/guide-advanced.md"),
     include_str!("../../docs/guarantees.md"),

@@ -20,13 +20,18 @@ pub(crate) struct Callbacks {
     asking: Asking,
     /// The marks table, if the callbacks are a database integration.
     table: Option<Arc<Table>>,
+    read_model_kinds: Vec<String>,
     /// False once the language has answered that its callbacks have no stored mark. It is not asked again.
     has_stored_mark: AtomicBool,
 }
 
 impl Callbacks {
-    pub(crate) fn new(asking: Asking, table: Option<Arc<Table>>) -> Self {
-        Self { asking, table, has_stored_mark: true.into() }
+    pub(crate) fn new(
+        asking: Asking,
+        table: Option<Arc<Table>>,
+        read_model_kinds: Vec<String>,
+    ) -> Self {
+        Self { asking, table, read_model_kinds, has_stored_mark: true.into() }
     }
 
     /// The language passes the request to its marks table, and the result back, without looking into either. Values
@@ -141,6 +146,10 @@ impl ClientCallbacks for Callbacks {
             }
         }
         (applied, Ok(()))
+    }
+
+    fn read_model_kinds(&self) -> Vec<String> {
+        self.read_model_kinds.clone()
     }
 
     fn is_observing(&self, partition: PartitionId) -> bool {

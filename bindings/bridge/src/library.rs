@@ -33,6 +33,7 @@ impl Target for Library {
             "open" => Connection::open(arguments, None)?,
             "test_cluster" => Cluster::start(arguments)?,
             "entity_changes" => crate::entities::changes(arguments)?,
+            "read_model_changes" => crate::entities::read_model_changes(arguments)?,
             "marks" => crate::marks::open(arguments)?,
             "checks" => crate::checks::open(arguments)?,
             "check_marks_table" => {

@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
 
 use waltz_client::trial::TrialSettings;
+use waltz_client::untyped_entities::repairs_of_resolved;
 use waltz_client::{CreationId, DatabaseFact, LogFork, SkipRule, StoredFact, TransactionId};
 use waltz_core::time::Time;
 use waltz_marks::check::Observer;
@@ -156,7 +157,8 @@ impl Table {
             let group_continues = continuing_groups(&continuing, &skipped);
             result.get_or_init(|| Selected { positions, group_continues });
             let imported = imports.iter().take_while(|import| import.is_some()).count();
-            Selection::without(skipped).beginning_with_imported(imported)
+            let repairs = repairs_of_resolved(events.iter().map(Option::as_deref));
+            Selection::without(skipped).beginning_with_imported(imported).with_repairs(repairs)
         };
         let marks = self.marks();
         let operation = marks.select_and_apply(partition, first, count, ids, select);

@@ -16,6 +16,11 @@ class Account(waltz.Entity):
     def __init__(self):
         self.balance, self.applied = 0, 0
 
+    def __eq__(self, other):
+        return self.balance == other.balance
+
+    __hash__ = object.__hash__
+
     def apply(self, change):
         self.balance += change["amount"]
         self.applied += 1
@@ -131,6 +136,46 @@ def test_closing_leaves_a_sent_decision_in_doubt(cluster, client, until):
         assert isinstance(sent.exception(), waltz.InDoubt)
     with pytest.raises(waltz.Closed):
         accounts.read("a")
+
+
+def test_calls_end_at_their_timeout_and_say_whether_they_may_commit(cluster, client):
+    accounts = client.entities(Account, 1)
+    accounts.decide("a", book(1), timeout=60)
+    client.set_partitions([])
+    for call in [
+        lambda: accounts.decide("a", book(10), timeout=0.05),
+        lambda: accounts.decide_together(["a", "b"], transfer, timeout=0.05),
+        lambda: accounts.decide_with("a", lambda account, _: book(10)(account), timeout=0.05),
+        lambda: accounts.read("a", timeout=0.05),
+        lambda: accounts.repair("a", 0, [], reason="", timeout=0.05),
+    ]:
+        with pytest.raises(waltz.TimedOut, match="nothing was appended"):
+            call()
+    client.set_partitions(None)
+    assert accounts.read("a").balance == 1
+    cluster.suspend_feeds()
+    with pytest.raises(waltz.InDoubt):
+        accounts.decide("a", book(100), timeout=1)
+    cluster.resume_feeds()
+    assert accounts.read("a").balance == 101
+
+
+def test_a_decision_that_outlasts_its_timeout_is_not_appended(cluster):
+    may_return = threading.Event()
+
+    async def main():
+        async with await waltz.connect_async(cluster) as client:
+            accounts = client.entities(Account, 1)
+            await accounts.decide("a", book(1))
+            slow = accounts.decide("a", lambda _: ([{"amount": 10}], may_return.wait()), timeout=0.5)
+            slow = asyncio.create_task(slow)
+            patient = asyncio.create_task(accounts.decide("a", book(100)))
+            with pytest.raises(waltz.TimedOut):
+                await slow
+            may_return.set()
+            assert await patient == 101
+
+    asyncio.run(main())
 
 
 def test_tasks_decide_in_call_order_and_can_be_cancelled(cluster):

@@ -54,6 +54,7 @@ from ._native import Pending, Transaction, __version__
 from ._sql.comparison import Comparison, Difference
 from ._sql.database import Database
 from ._sql.keys import SqlKeyStore
+from ._sql.read_model import ReadModel
 from ._sql.statements import Statements
 from ._support.process import PerProcess
 from ._values import END, NOTHING, History, Lock, Match, Position, Record, batch, partition_of, records
@@ -106,6 +107,7 @@ __all__ = [
     "Pending",
     "PerProcess",
     "Position",
+    "ReadModel",
     "Rebuild",
     "RebuildProgress",
     "Record",

@@ -64,4 +64,6 @@ waltz_protocol::planted_bugs! {
     CompareRewrittenTable,
     /// A database with rows skips every import that its settings name, even if it is an older backup.
     SkipImportWithoutEvidence,
+    /// A read model goes on after the repair of a change that it has already applied.
+    PassLateRepair,
 }

@@ -5,6 +5,8 @@
 
 use std::ops::Range;
 
+use waltz_protocol::id::TransactionId;
+
 /// A transaction that [`Marks::apply_except`](crate::Marks::apply_except) neither loads nor passes to the application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Skipped {
@@ -38,6 +40,7 @@ pub fn continuing_groups(group_continues: &[bool], skipped: &[Skipped]) -> Vec<b
 pub struct Selection {
     skipped: Vec<Skipped>,
     pub(crate) imported_rows: usize,
+    pub(crate) repairs: Vec<(usize, TransactionId)>,
 }
 
 impl Selection {
@@ -47,7 +50,7 @@ impl Selection {
     /// When their offsets do not ascend.
     pub fn without(skipped: Vec<Skipped>) -> Self {
         assert!(skipped.is_sorted_by(|a, b| a.offset < b.offset), "the offsets have to ascend");
-        Self { skipped, imported_rows: 0 }
+        Self { skipped, imported_rows: 0, repairs: Vec::new() }
     }
 
     /// Declares that the batch begins with so many imported rows. An import only groups its rows for speed, so such a
@@ -55,6 +58,14 @@ impl Selection {
     #[must_use]
     pub fn beginning_with_imported(self, imported_rows: usize) -> Self {
         Self { imported_rows, ..self }
+    }
+
+    /// Declares the repairs of entities that a read model's batch involves, each with the offset of a transaction. If
+    /// that transaction is the repair itself, the batch stops there unless the repair is recorded. Otherwise it has the
+    /// repair's changes, and the repair is recorded with them.
+    #[must_use]
+    pub fn with_repairs(self, repairs: Vec<(usize, TransactionId)>) -> Self {
+        Self { repairs, ..self }
     }
 
     pub(crate) fn skipped(&self, offset: usize) -> Option<Skipped> {

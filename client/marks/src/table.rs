@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
-/// The rows of imports have the partition numbers from here up to, but without, `i32::MAX`.
+/// The rows of imports and of repairs have the partition numbers from here up to, but without, `i32::MAX`.
 pub(crate) const FIRST_IMPORT_ROW: u32 = 1 << 30;
 
 /// The longest identifier that all three databases take.

@@ -51,6 +51,11 @@ pub trait SqlApply<DB: SqlDatabase>: Send + Sync + 'static {
         true
     }
 
+    /// Returns the kinds of entities of a `ReadModel`. An implementation that wraps one has to forward this.
+    fn read_model_kinds(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Called when a transaction has failed to apply. The transaction will be retried. The default logs the error.
     fn uncaught_exception(&self, transaction: &Transaction, error: &CallbackError) {
         tracing::error!(

@@ -10,6 +10,8 @@ use sqlx::Pool;
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::timeout;
 use waltz_client::trial::{Trial, TrialSettings};
+#[cfg(feature = "entities")]
+use waltz_client::untyped_entities::repairs_of_resolved;
 use waltz_client::{
     CallbackError, ClientCallbacks, CreationId, DatabaseFact, FeedStart, ImportStep, LogFork, Mark,
     PartitionId, SkipRule, StoredFact, Transaction,
@@ -235,6 +237,9 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
             let first = rest[0].id();
             let imported = rest.iter().take_while(|one| one.import_id().is_some()).count();
             let selection = Selection::without(skipped).beginning_with_imported(imported);
+            #[cfg(feature = "entities")]
+            let selection =
+                selection.with_repairs(repairs_of_resolved(rest.iter().map(Transaction::event)));
             let operation = self.shared.marks.apply_selected(partition, first, left, selection);
             let Applied { count, error } =
                 Driver::new(&self.shared, operation, &selected).run().await;
@@ -254,6 +259,10 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
 
     async fn run_trial(&self, trial: Trial) -> Result<(), CallbackError> {
         Driver::new(&self.shared, TrialMachine::new(&self.shared, trial), &[]).run().await
+    }
+
+    fn read_model_kinds(&self) -> Vec<String> {
+        self.shared.application.read_model_kinds()
     }
 
     fn is_observing(&self, partition: PartitionId) -> bool {

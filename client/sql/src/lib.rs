@@ -25,6 +25,8 @@
 //! the database lacks transactions that the client has applied, as after a failover to a lagging replica, the client
 //! restarts its feed at the database's mark.
 //!
+//! A service that decides on entities passes a `ReadModel` instead of its own [`SqlApply`].
+//!
 //! With [`SqlOptions::trials`], a decision is applied before it is appended, so a value that a table refuses fails one
 //! call instead of stalling the partition. Without trials, each batch is serializable.
 //!
@@ -181,6 +183,8 @@ mod options;
 mod pooler;
 mod pools;
 mod query;
+#[cfg(feature = "entities")]
+mod read_model;
 mod reader;
 mod shared;
 mod snapshot;
@@ -201,6 +205,8 @@ pub use error::StatementError;
 pub use keys::SqlKeyStore;
 pub use options::SqlOptions;
 pub use query::ReadQuery;
+#[cfg(feature = "entities")]
+pub use read_model::{ApplyChange, ReadModel};
 pub use reader::Reader;
 pub use sqlx;
 pub use waltz_marks::rows::{Cause, Comparison, Difference, RehearsalError, RowsError, Scope};

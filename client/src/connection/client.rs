@@ -238,6 +238,14 @@ impl Client {
     /// When a partition does not exist, the cluster has no partitions in time, or the client is closed. The mounted
     /// partitions are then unchanged.
     pub async fn set_partitions(&self, partitions: Partitions) -> Result<(), ClientError> {
+        self.choose(partitions.clone()).await?;
+        match self.shared.entity_client.follow(&partitions) {
+            Some(companion) => companion.choose(partitions).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn choose(&self, partitions: Partitions) -> Result<(), ClientError> {
         // A client that mounted nothing may have connected before the cluster had partitions.
         if self.partitions() == 0 && partitions != Partitions::none() {
             self.formed_cluster().await?;

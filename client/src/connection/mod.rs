@@ -8,6 +8,7 @@ pub(crate) mod client;
 mod cluster;
 pub(crate) mod driver;
 pub(crate) mod dynamic;
+pub(crate) mod entity_client;
 pub(crate) mod extensions;
 pub(crate) mod health;
 pub(crate) mod interrupt;

@@ -10,6 +10,7 @@ use waltz_core_client::ClientMachine;
 use waltz_protocol::id::{ClusterKey, LogId, Mark, PartitionId, TransactionId};
 
 use crate::connection::channel::permits::{CallPermits, Taken};
+use crate::connection::entity_client::EntityClient;
 use crate::connection::lock_names::LockNames;
 use crate::connection::mark_checks::MarkChecks;
 use crate::connection::telemetry::Telemetry;
@@ -30,6 +31,9 @@ pub(crate) struct Shared {
     /// Whether the client's log was deleted or renamed, or a node has denied it access. It is never reset.
     pub(crate) spent: AtomicBool,
     pub(crate) has_trials: AtomicBool,
+    /// The kinds of entities of which the callbacks are a read model. It is set before the driver starts.
+    pub(crate) read_model_kinds: OnceLock<Vec<String>>,
+    pub(crate) entity_client: EntityClient,
     /// The applied mark of each mounted partition.
     pub(crate) marks: HighWaterMarks,
     /// The stalled partitions, with the reason for each.
@@ -67,6 +71,8 @@ impl Shared {
             log: OnceLock::new(),
             spent: AtomicBool::new(false),
             has_trials: AtomicBool::new(false),
+            read_model_kinds: OnceLock::new(),
+            entity_client: EntityClient::default(),
             marks: HighWaterMarks::default(),
             standstills: Stalls::default(),
             trial_delays: TrialDelays::default(),
@@ -84,6 +90,10 @@ impl Shared {
             permits: CallPermits::new(most, telemetry.pending.clone()),
             telemetry,
         })
+    }
+
+    pub(crate) fn read_model_kinds(&self) -> &[String] {
+        self.read_model_kinds.get().map_or(&[], Vec::as_slice)
     }
 }
 

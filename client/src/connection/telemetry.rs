@@ -36,9 +36,10 @@ pub(crate) enum Count {
     Trials,
     TrialRollbacks,
     DiscardedResults,
+    RefusedSnapshots,
 }
 
-const COUNTS: usize = Count::DiscardedResults as usize + 1;
+const COUNTS: usize = Count::RefusedSnapshots as usize + 1;
 
 struct Described {
     name: &'static str,
@@ -138,6 +139,13 @@ const COUNTERS: [(Count, Described); COUNTS] = [
         counts(
             "waltz_client_discarded_results_total",
             "Results of job handlers that were not committed, or that ended in doubt",
+        ),
+    ),
+    (
+        Count::RefusedSnapshots,
+        counts(
+            "waltz_client_refused_snapshots_total",
+            "Snapshots of entities that were not written, because they would not restore the same state; a warning names the field",
         ),
     ),
 ];
@@ -245,6 +253,15 @@ impl Telemetry {
             aloud: false,
             is_silent: true,
         }
+    }
+
+    /// Returns instruments for a companion that appends for this client. What it is fed does not count as applied.
+    pub(crate) fn for_appends(&self) -> Self {
+        let mut counters = self.counters.clone();
+        for count in [Count::AppliedTransactions, Count::AppliedBytes] {
+            counters[count as usize] = Counter::noop();
+        }
+        Self { counters, appends: self.appends.clone(), aloud: self.aloud, ..Self::silent() }
     }
 
     /// Registers the instruments of a partition that is mounted.

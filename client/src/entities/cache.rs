@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{OwnedMutexGuard, oneshot};
 
 use super::EntityError;
+use super::deadline::Deadline;
 use super::known::Known;
 use super::model::Model;
 use super::staging::Staging;
@@ -19,6 +20,8 @@ pub(super) struct Job<M: Model> {
     pub(super) decision: Option<M::Decision>,
     /// Takes the decision's transactions instead of the log, if a worker's job has made it.
     pub(super) staging: Option<Arc<Staging>>,
+    /// Set if the call has a timeout.
+    pub(super) deadline: Option<Arc<Deadline>>,
     pub(super) caller: oneshot::Sender<Result<(), EntityError>>,
 }
 
@@ -58,6 +61,16 @@ impl<M: Model> Cache<M> {
 
     fn state(&self) -> MutexGuard<'_, State<M>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the keys of the cached entities.
+    pub(super) fn keys(&self) -> Vec<String> {
+        self.state().order.iter().cloned().collect()
+    }
+
+    /// Waits for exclusive access to an entity.
+    pub(super) async fn take_slot(&self, key: &str) -> Taken<M> {
+        self.slot(key).lock_owned().await
     }
 
     /// Returns an entity's slot. Creating a slot in a full cache evicts another.
@@ -120,7 +133,7 @@ impl<M: Model> Queue<M> {
         places.sort_unstable_by_key(|place| &self.keys[*place]);
         let mut taken = Vec::with_capacity(places.len());
         for place in places {
-            taken.push((place, self.cache.slot(&self.keys[place]).lock_owned().await));
+            taken.push((place, self.cache.take_slot(&self.keys[place]).await));
         }
         taken.sort_unstable_by_key(|(place, _)| *place);
         taken.into_iter().map(|(_, slot)| slot).collect()

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use waltz_protocol::id::{CreationId, Mark, TransactionId};
 use waltz_protocol::planted::Planted;
 
-use super::format::{Entry, Name};
+use super::format::{self, Entry, Name};
 use crate::connection::watches::FeedPlace;
+use crate::reading::history::HistoryOptions;
 use crate::values::planted::ClientBug;
 use crate::values::transaction::Transaction;
 
@@ -49,6 +50,11 @@ pub(super) struct Advance {
 }
 
 impl Cursor {
+    /// Options for searches in the log that was read so far.
+    pub(super) fn history_options(&self) -> HistoryOptions {
+        self.log.into_iter().fold(HistoryOptions::new(), HistoryOptions::log)
+    }
+
     /// Whether the history has to be read before the feed can keep the entity current.
     pub(super) fn lacks_history(&self, feed: FeedPlace) -> bool {
         self.fed_since != Some(feed.beginnings) || self.log != feed.log
@@ -69,11 +75,13 @@ impl Cursor {
         self.fed_since.is_some()
     }
 
-    /// Moves over the next transactions that changed the entity's lock.
+    /// Moves over the next transactions that changed the entity's lock. A read model can't get a change that does not name
+    /// its key, so with one such a change blocks the entity too.
     pub(super) fn advance(
         &mut self,
         name: Name<'_>,
         transactions: &[Transaction],
+        has_read_model: bool,
         planted: Planted,
     ) -> Advance {
         let mut advance = Advance::default();
@@ -84,8 +92,16 @@ impl Cursor {
             }
             let entry = name.entry(transaction, planted);
             let is_claim = entry == Ok(Entry::Claim);
+            let is_unnamed = || !format::named_keys(name.kind, transaction).contains(&name.key);
             match (self.repairs.get(&id), entry) {
                 (Some(changes), _) => advance.changes.extend_from_slice(changes),
+                (_, Ok(Entry::Changes(own)))
+                    if has_read_model && !own.is_empty() && is_unnamed() =>
+                {
+                    advance.obstacle =
+                        Some((id, format!("{}, which the read model needs", format::NO_KEY)));
+                    break;
+                }
                 (_, Ok(Entry::Changes(own))) => {
                     advance.changes.extend(own.into_iter().map(|(_, data)| data))
                 }

@@ -3,6 +3,7 @@
 use thiserror::Error;
 use waltz_protocol::id::{PartitionId, TransactionId};
 
+use crate::connection::applied::WaitError;
 use crate::values::error::{AppendError, FeedError, OperateError};
 
 /// Why a decision on an entity did not succeed.
@@ -108,6 +109,34 @@ pub enum EntityError {
         /// The job's partition.
         job: PartitionId,
     },
+    /// The call's [timeout](super::Entities::with_timeout) passed before its changes were sent.
+    #[error(
+        "the timeout passed while the call waited for partition {0} or for earlier decisions; nothing was appended"
+    )]
+    TimedOut(PartitionId),
+    /// The call's timeout passed while its changes were being appended.
+    #[error(
+        "the timeout passed while the changes were being appended to partition {0}; they may still be committed"
+    )]
+    InDoubt(PartitionId),
+    /// The read model has not applied an entity's changes in time. They are in the log nevertheless.
+    #[error("the read model lacks the entity's changes: {0}")]
+    NotApplied(WaitError),
+    /// A call has tried to wait for a read model of this kind, and its client has none.
+    #[error(
+        "this client has no read model of the entities {0:?}; connect it with a database that has one"
+    )]
+    NoReadModel(String),
+    /// The [check](super::Entities::check) has found a mistake in the entity type.
+    #[error("the check of the {kind} entity {key:?} has failed: {finding}")]
+    Mistake {
+        /// The entity type.
+        kind: String,
+        /// The entity that shows the mistake.
+        key: String,
+        /// What is wrong, and what to do.
+        finding: String,
+    },
 }
 
 impl EntityError {
@@ -115,6 +144,6 @@ impl EntityError {
     /// idempotent, for example one that looks for its request id in the entity's state.
     pub fn is_in_doubt(&self) -> bool {
         use AppendError::{Abandoned, InDoubt};
-        matches!(self, Self::Abandoned | Self::Append(InDoubt(_) | Abandoned))
+        matches!(self, Self::Abandoned | Self::InDoubt(_) | Self::Append(InDoubt(_) | Abandoned))
     }
 }

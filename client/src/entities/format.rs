@@ -5,10 +5,11 @@
 //! | `KIND` | writes `KIND=key` of each entity | `key.0`, `key.1`, … | a batch of changes as JSON |
 //! | `waltz-claim` | appends to the same | | an empty batch |
 //! | `waltz-repair` | appends to `KIND=key` | `key.0`, `replaces` | a batch: a note, then the new changes with header 1 |
-//! | `waltz-snapshot` | appends to `waltz-snapshot=KIND/version/key` | `of`, `next` | the state as JSON |
+//! | `waltz-snapshot` | appends to `waltz-snapshot=KIND/version/key` | `of`, `next`, `fields` | the state as JSON |
 //! | `waltz-layout` | appends to `waltz-layout=KIND` in partition 0 | `kind`, `partitions`, `key`, `home` | an empty batch |
 //!
 //! A snapshot's `of` is the key of its lock, and `next` is the first transaction that its state does not include.
+//! `fields` is a hash of the state's fields, which version 0.1.4 neither writes nor reads; see `snapshots.rs`.
 //! A repair's note is not JSON, so versions that don't know repairs stop there instead of applying it.
 //!
 //! # Which changes belong to an entity
@@ -40,12 +41,15 @@ use crate::values::planted::ClientBug;
 use crate::values::transaction::Transaction;
 
 const CLAIM: &str = "waltz-claim";
-const REPAIR: &str = "waltz-repair";
+pub(super) const REPAIR: &str = "waltz-repair";
 const SNAPSHOT: &str = "waltz-snapshot";
 pub(crate) const LAYOUT: &str = "waltz-layout";
 
 /// The label that names the only kind of entities that a transaction changes.
 pub(crate) const CHANGES: &str = "waltz-changes";
+
+/// Why a read model can't use a change.
+pub(super) const NO_KEY: &str = "no label key.0 says which entity it changes";
 
 /// The header of the changes in a repair.
 const REPLACEMENT: u32 = 1;
@@ -216,6 +220,27 @@ pub(super) fn changed_keys<'a>(kind: &str, transaction: &'a Transaction) -> Vec<
     changed
 }
 
+/// Like [`changed_keys`], but also finds keys in the transaction's tags.
+pub(super) fn named_keys<'a>(kind: &str, transaction: &'a Transaction) -> Vec<&'a str> {
+    let mut named = changed_keys(kind, transaction);
+    if may_change(kind, transaction.label(CHANGES)) {
+        let tagged = transaction.tags().filter_map(|tag| tag.strip_prefix(kind)?.strip_prefix('='));
+        named.extend(
+            tagged.filter(|key| transaction.matches(&Query::new().lock(lock_of(kind, key)))),
+        );
+        named.sort_unstable();
+        named.dedup();
+    }
+    named
+}
+
+/// Whether a transaction has the event of this kind's changes, but no label with a key.
+pub(super) fn lacks_keys(kind: &str, transaction: &Transaction) -> bool {
+    transaction.event() == Some(kind)
+        && may_change(kind, transaction.label(CHANGES))
+        && keys(transaction).next().is_none()
+}
+
 /// Returns the changes of one entity type in a transaction, in order, each with its entity's key.
 ///
 /// # Errors
@@ -224,10 +249,8 @@ pub async fn keyed_changes(
     kind: &str,
     transaction: &Transaction,
 ) -> Result<Vec<(String, Bytes)>, EntityError> {
-    let is_change =
-        transaction.event() == Some(kind) && may_change(kind, transaction.label(CHANGES));
-    if is_change && keys(transaction).next().is_none() {
-        return Err(unreadable(transaction, "no label key.0 says which entity it changes"));
+    if lacks_keys(kind, transaction) {
+        return Err(unreadable(transaction, NO_KEY));
     }
     let changed = changed_keys(kind, transaction);
     if changed.is_empty() {
@@ -281,10 +304,10 @@ pub(super) fn unreadable(transaction: &Transaction, reason: impl ToString) -> En
     EntityError::Unreadable { partition, id, reason: reason.to_string() }
 }
 
-/// The snapshots of one entity in one version.
-pub(super) struct Snapshots(String);
+/// Identifies the snapshots of one entity in one version.
+pub(super) struct SnapshotName(String);
 
-impl Snapshots {
+impl SnapshotName {
     pub(super) fn new(Name { kind, key }: Name<'_>, version: u32) -> Self {
         Self(format!("{kind}/{version}/{key}"))
     }
@@ -294,10 +317,15 @@ impl Snapshots {
     }
 
     /// The transaction for the state at a mark.
-    pub(super) fn request(&self, state: Bytes, mark: Mark) -> AppendRequest {
+    pub(super) fn request(&self, state: Bytes, mark: Mark, fields: String) -> AppendRequest {
         let request =
             AppendRequest::new(state).event(SNAPSHOT).append_lock(lock_of(SNAPSHOT, &self.0));
-        request.label("of", &self.0).label("next", mark.count().to_string())
+        request.label("of", &self.0).label("next", mark.count().to_string()).label("fields", fields)
+    }
+
+    /// The hash of the fields that a snapshot was written for. `None` if version 0.1.4 or earlier wrote it.
+    pub(super) fn fields(snapshot: &Transaction) -> Option<&str> {
+        snapshot.label("fields")
     }
 
     /// Whether a snapshot belongs to this entity. `None` if an older version wrote it, which did not record that.
@@ -359,7 +387,11 @@ mod tests {
             changing("account", &keys, batch),
             claiming("account", &keys),
             name.repairing(TransactionId(3), &["7".into()], "typo"),
-            Snapshots::new(name, 2).request("{}".into(), TransactionId(3).mark()),
+            SnapshotName::new(name, 2).request(
+                "{}".into(),
+                TransactionId(3).mark(),
+                "a1-b2".to_owned(),
+            ),
             Layout { partitions: 4, example: Some(("a", "bank")) }.request("account"),
             tagged,
         ];

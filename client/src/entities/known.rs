@@ -3,14 +3,14 @@
 //! The entity's lock is watched before its history is read, so no change falls in between. If the watch reports a
 //! missed change, the history is read again from the entity's mark.
 
-use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::query::Query;
 
 use super::EntityError;
 use super::cursor::{Advance, Cursor};
 use super::engine::Engine;
-use super::format::{self, Snapshots};
 use super::model::{Model, Rejected};
+use super::snapshots::Restored;
 use crate::connection::watches::{Changed, FeedPlace, Watch};
 use crate::reading::history::HistoryOptions;
 use crate::values::error::FeedError;
@@ -23,6 +23,8 @@ pub(super) struct Known<M: Model> {
     pub(super) state: Option<M::State>,
     pub(super) cursor: Cursor,
     pub(super) watch: Watch,
+    /// Whether loading has ignored a snapshot that has not been replaced yet.
+    has_ignored_snapshot: bool,
 }
 
 impl<M: Model> Known<M> {
@@ -31,16 +33,18 @@ impl<M: Model> Known<M> {
         let client = &engine.client;
         let lock = engine.name(key).lock();
         let watch = Watch::new(client, (partition, lock));
-        Self { partition, state: None, cursor: Cursor::default(), watch }
+        Self {
+            partition,
+            state: None,
+            cursor: Cursor::default(),
+            watch,
+            has_ignored_snapshot: false,
+        }
     }
 
     /// The state of an entity that has caught up.
     pub(super) fn current(&self) -> &M::State {
         self.state.as_ref().expect("the history was read")
-    }
-
-    fn options(&self) -> HistoryOptions {
-        self.cursor.log.into_iter().fold(HistoryOptions::new(), HistoryOptions::log)
     }
 
     /// Reads what the entity lacks of the log that the feed follows. Returns the log's end.
@@ -56,17 +60,22 @@ impl<M: Model> Known<M> {
         self.cursor.log = feed.log;
         let query = Query::new().lock(engine.name(key).lock());
         let mut end = None;
+        let mut unchecked = None;
         loop {
             if self.state.is_none() {
-                self.state = Some(match self.read_snapshot(engine, key).await? {
-                    Some(state) => state,
-                    None => engine.model.initial().await?,
-                });
+                unchecked = self.start(engine, key).await?;
                 end = None;
             }
-            let page = self.options().partial().after(self.cursor.mark);
+            let page = self.cursor.history_options().partial().after(self.cursor.mark);
             let page = end.into_iter().fold(page, HistoryOptions::upto);
-            let history = engine.client.history_with(self.partition, &query, page).await?;
+            let history = engine.client.history_with(self.partition, &query, page).await;
+            if matches!(history, Err(FeedError::Trimmed { .. }))
+                && self.fall_back(engine, key, unchecked.take()).await?
+            {
+                end = None;
+                continue;
+            }
+            let history = history?;
             self.apply(engine, key, &history.transactions).await?;
             if self.state.is_some() {
                 self.cursor.mark = history.mark;
@@ -79,55 +88,44 @@ impl<M: Model> Known<M> {
         }
     }
 
-    /// Moves to the newest snapshot and returns its state. An unusable snapshot is ignored, as the history has it all.
-    async fn read_snapshot(
+    /// Starts from the newest usable snapshot, or else from the initial state. Returns a newer, unchecked snapshot.
+    async fn start(
         &mut self,
         engine: &Engine<M>,
         key: &str,
-    ) -> Result<Option<M::State>, FeedError> {
-        let Some(snapshots) = engine.snapshots_of(key) else { return Ok(None) };
-        let newest = self.options().newest_first().limit(1);
-        let newest = engine.client.history_with(self.partition, &snapshots.query(), newest).await?;
-        let Some(snapshot) = newest.transactions.first() else { return Ok(None) };
-        let Some(last) = Snapshots::last_change(snapshot) else { return Ok(None) };
-        let is_own = match snapshots.owns(snapshot) {
-            Some(is_own) => is_own,
-            None => self.was_changed_by(engine, key, last).await?,
-        };
-        if !is_own || !self.cursor.accepts_snapshot(last.mark()) {
-            return Ok(None);
+    ) -> Result<Option<Transaction>, EntityError> {
+        let mut unchecked = None;
+        if let Some(snapshots) = &engine.snapshots {
+            let search = snapshots.search(engine, self.partition, key, &self.cursor).await?;
+            self.has_ignored_snapshot = search.has_ignored_one;
+            unchecked = search.unchecked;
+            search.restored.into_iter().for_each(|restored| self.adopt(restored));
         }
-        match engine.model.restore(snapshot.data_at_hand()).await {
-            Ok(state) => {
-                self.cursor.changed(last.mark(), 0);
-                self.cursor.snapshot_bytes = snapshot.fed_bytes();
-                Ok(Some(state))
-            }
-            Err(error) => {
-                let kind = engine.model.kind();
-                tracing::warn!(kind, %error, "a snapshot can't be read; increase the snapshot version");
-                Ok(None)
-            }
+        if self.state.is_none() {
+            self.state = Some(engine.model.initial().await?);
         }
+        Ok(unchecked)
     }
 
-    /// Whether a transaction names this entity. That identifies a snapshot without a key, because a snapshot's last
-    /// change is always a decision on its entity. If the transaction is trimmed, the snapshot's lock has to do.
-    async fn was_changed_by(
-        &self,
+    /// Skips a trimmed part of the history with an unchecked snapshot. Returns `false` if there is no usable one.
+    async fn fall_back(
+        &mut self,
         engine: &Engine<M>,
         key: &str,
-        id: TransactionId,
-    ) -> Result<bool, FeedError> {
-        let query = Query::new().lock(engine.name(key).lock());
-        let only = self.options().after(Mark::before(id)).upto(id.mark());
-        match engine.client.history_with(self.partition, &query, only).await {
-            Ok(found) => {
-                Ok(found.transactions.iter().flat_map(format::keys).any(|(_, its)| its == key))
-            }
-            Err(FeedError::Trimmed { .. }) => Ok(true),
-            Err(error) => Err(error),
-        }
+        unchecked: Option<Transaction>,
+    ) -> Result<bool, EntityError> {
+        let (Some(snapshots), Some(snapshot)) = (&engine.snapshots, unchecked) else {
+            return Ok(false);
+        };
+        let options = self.cursor.history_options();
+        let restored = snapshots.restore_unchecked(engine, key, &snapshot, options).await?;
+        Ok(restored.map(|restored| self.adopt(restored)).is_some())
+    }
+
+    fn adopt(&mut self, Restored { state, mark, snapshot_bytes }: Restored<M>) {
+        self.state = Some(state);
+        self.cursor.changed(mark, 0);
+        self.cursor.snapshot_bytes = snapshot_bytes;
     }
 
     /// Applies what the entity's watch has seen.
@@ -153,7 +151,7 @@ impl<M: Model> Known<M> {
     ) -> Result<(), EntityError> {
         let name = engine.name(key);
         let Advance { changes, origins, mut obstacle } =
-            self.cursor.advance(name, transactions, engine.planted);
+            self.cursor.advance(name, transactions, engine.has_read_model, engine.planted);
         if !changes.is_empty()
             && let Some(Rejected { index, reason }) =
                 engine.model.apply(self.state.as_mut(), &changes).await?
@@ -162,8 +160,10 @@ impl<M: Model> Known<M> {
         }
         let Some((id, reason)) = obstacle else { return Ok(()) };
         self.state = None;
-        let repairs =
-            engine.client.history_with(self.partition, &name.repairs(), self.options()).await?;
+        let repairs = engine
+            .client
+            .history_with(self.partition, &name.repairs(), self.cursor.history_options())
+            .await?;
         match self.cursor.restart(name, &repairs.transactions) {
             true => Ok(()),
             false => Err(EntityError::Unreadable { partition: self.partition, id, reason }),
@@ -172,19 +172,24 @@ impl<M: Model> Known<M> {
 
     /// Appends a snapshot if one is due. Nobody waits for the append, and nothing depends on it.
     pub(super) async fn save(&mut self, engine: &Engine<M>, key: &str) {
-        if !self.cursor.take_snapshot_turn() {
-            return;
+        if let Some(snapshots) = &engine.snapshots
+            && self.cursor.take_snapshot_turn()
+        {
+            let writing = snapshots.write(
+                engine,
+                self.partition,
+                key,
+                self.current(),
+                self.cursor.changed_at,
+            );
+            self.cursor.snapshot_bytes = writing.await;
         }
-        let Some(snapshots) = engine.snapshots_of(key) else { return };
-        match engine.model.save(self.current()).await {
-            Ok(state) => {
-                self.cursor.snapshot_bytes = state.len();
-                let request = snapshots.request(state, self.cursor.changed_at);
-                engine.client.append(self.partition, request).detach();
-            }
-            Err(error) => {
-                tracing::warn!(kind = engine.model.kind(), key, %error, "no snapshot can be written")
-            }
+    }
+
+    /// Replaces a snapshot that loading has ignored, so that an entity which is only read does not stay slow to load.
+    pub(super) async fn replace_ignored_snapshot(&mut self, engine: &Engine<M>, key: &str) {
+        if std::mem::take(&mut self.has_ignored_snapshot) {
+            self.save(engine, key).await;
         }
     }
 }

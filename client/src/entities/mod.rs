@@ -7,7 +7,7 @@
 //!                 cache of entities ─┴─ history once, then the client's feed
 //! ```
 //!
-//! This file and `typed.rs` are the Rust API. The rest knows no state type, and reaches the application only through
+//! This file, `typed.rs` and `outline.rs` are the Rust API. The rest knows no state type, and reaches the application only through
 //! `model.rs` and the cluster only through the client, so the bindings and the simulator run it unchanged:
 //!
 //! | file | contents |
@@ -16,24 +16,34 @@
 //! | `cursor.rs` | an entity's position in the log, its repairs, and when a snapshot is due |
 //! | `engine.rs`, `cache.rs` | the calls, their queues, and the entities in memory |
 //! | `known.rs`, `round.rs` | loading an entity; deciding and appending |
+//! | `snapshots.rs` | which snapshots are written and used |
+//! | `deadline.rs` | timeouts of calls |
 //! | `attachments.rs`, `staging.rs` | what a decision carries besides changes; decisions that a job appends |
 //! | `registration.rs` | the layout record and the retention hold |
+//! | `read_model/` | the changes that a SQL read model gets |
+//! | `checks.rs` | the check for an application's tests |
 
 mod attachments;
 mod cache;
+mod checks;
 mod cursor;
+mod deadline;
 mod engine;
 mod error;
 pub(crate) mod format;
 mod known;
 mod model;
+mod outline;
+mod read_model;
 mod registration;
 mod round;
+mod snapshots;
 pub(crate) mod staging;
 mod typed;
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use attachments::Subject;
 use engine::Engine;
@@ -50,12 +60,13 @@ use crate::values::context::TransactionBuilder;
 use crate::values::partitioning::partition_of;
 use crate::values::transaction::Transaction;
 
-/// Entities whose states are not Rust types, for the Python and Java clients.
+/// Entities whose states are not Rust types, for the Python and Java clients and for database integrations.
 pub mod untyped_entities {
     pub use super::attachments::Subject;
     pub use super::engine::Engine;
     pub use super::format::{json_of, keyed_changes};
-    pub use super::model::{Called, Change, Model, Proposal, Rejected};
+    pub use super::model::{Called, Change, Difference, Model, Proposal, Rejected};
+    pub use super::read_model::{ChangeRun, changes_of_resolved, repairs_of_resolved};
     pub use super::staging::Staging;
 }
 
@@ -145,15 +156,35 @@ impl<E: Entity> Entities<E> {
     }
 
     /// Enables snapshots: an entity's state is appended to the log whenever its history has grown long, and loading
-    /// starts from the newest snapshot. Increase `version` when the state's fields or [`Entity::apply`] change;
-    /// snapshots of other versions are ignored.
+    /// starts from the newest snapshot. Increase `version` when [`Entity::apply`] changes; snapshots of other versions
+    /// are ignored, and so are those that were written for other fields.
+    ///
+    /// A snapshot is appended only if it restores to the same state; otherwise a warning names the field. That
+    /// comparison can't see fields with `#[serde(skip)]`, unless you also call [`Self::with_equality`].
     #[must_use]
     pub fn snapshots(mut self, version: u32) -> Self
     where
         E: Serialize + DeserializeOwned,
     {
-        self.engine.model = Typed::with_snapshots();
+        self.engine.model.add_snapshots();
         Self { engine: self.engine.snapshots(version), ..self }
+    }
+
+    /// Has snapshots and [`Self::check`] compare states with `==`, instead of by what they serialize.
+    #[must_use]
+    pub fn with_equality(mut self) -> Self
+    where
+        E: PartialEq,
+    {
+        self.engine.model.add_equality();
+        self
+    }
+
+    /// Returns a handle to the same entities whose decisions, reads and repairs each give up after `timeout`. Such a
+    /// call has appended nothing, unless its error [is in doubt](EntityError::is_in_doubt).
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { engine: self.engine.with_timeout(timeout), staging: self.staging.clone() }
     }
 
     /// Leaves out the layout record and the retention hold, for a benchmark whose entities nobody reads later.
@@ -299,6 +330,35 @@ impl<E: Entity> Entities<E> {
     ) -> Result<(), EntityError> {
         let changes = changes.into_iter().map(typed::encode).collect::<Result<Vec<_>, _>>()?;
         self.engine.repair((key, E::home(key)), id, &changes, reason).await
+    }
+
+    /// Waits until the client's read model has all changes of an entity that were committed before the call. Decisions
+    /// don't wait for the read model, so call this before a query that has to show one.
+    ///
+    /// # Errors
+    /// [`EntityError::NotApplied`] or [`EntityError::Read`] when the timeout passes, and
+    /// [`EntityError::NoReadModel`] unless the client's callbacks are a read model of this type.
+    pub async fn wait_until_applied(
+        &self,
+        key: &str,
+        timeout: Duration,
+    ) -> Result<(), EntityError> {
+        self.engine.wait_until_applied((key, E::home(key)), timeout).await
+    }
+
+    /// Checks the entity type at the end of a test, and returns how many entities it has checked. It replays each
+    /// entity's history, to find an `apply` that is not deterministic, clones that share something mutable, and
+    /// snapshots that lose something. It appends nothing.
+    ///
+    /// # Errors
+    /// [`EntityError::Mistake`] for the first finding, or another error if the log can't be read.
+    pub async fn check(&self) -> Result<usize, EntityError>
+    where
+        E: Serialize,
+    {
+        let mut engine = self.engine.clone();
+        engine.model.add_outline();
+        engine.check().await
     }
 
     /// Decodes the changes that entities of this type take from a transaction, each with its entity's key. The keys

@@ -1,5 +1,7 @@
 //! `Model`, the application's part of an entity type. It is all that differs between Rust, Python and Java.
 
+use std::fmt;
+
 use bytes::Bytes;
 
 use super::EntityError;
@@ -25,6 +27,36 @@ pub struct Rejected {
     pub index: usize,
     /// The application's error.
     pub reason: String,
+}
+
+/// The first difference between two states. It names fields and types but no values, which may be personal data.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Difference {
+    /// The names of the fields that lead to it, joined by dots. It is empty for the state as a whole.
+    pub path: String,
+    /// The rest of a sentence about that field, such as "has another value".
+    pub detail: String,
+    /// `false` if the states may still behave alike, for example because a part can't be compared. That is enough to
+    /// refuse a snapshot, but not to fail a test.
+    pub is_certain: bool,
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", Place(&self.path), self.detail)
+    }
+}
+
+/// Names a [`Difference::path`] in a sentence.
+pub(super) struct Place<'a>(pub(super) &'a str);
+
+impl fmt::Display for Place<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            "" => f.write_str("the state"),
+            path => write!(f, "the field `{path}`"),
+        }
+    }
 }
 
 /// The result of calling the application. An error fails all decisions of the current round.
@@ -67,11 +99,21 @@ pub trait Model: Clone + Send + Sync + 'static {
         subject: &Subject,
     ) -> impl Called<Proposal>;
 
-    /// Encodes a state for a snapshot. An error is only logged.
+    /// Encodes a state for a snapshot.
     fn save(&self, state: &Self::State) -> impl Called<Bytes>;
 
-    /// Decodes a snapshot. An error is only logged.
+    /// Decodes a snapshot.
     fn restore(&self, snapshot: Bytes) -> impl Called<Self::State>;
+
+    /// Finds what `other` has differently from `state`. A type's own equality decides, if it has one.
+    fn compare(&self, state: &Self::State, other: &Self::State) -> impl Called<Option<Difference>>;
+
+    /// Describes the fields of the state's type and of each type inside the state, with one text for each type. The
+    /// order and repetitions don't matter.
+    fn fields(&self, state: &Self::State) -> impl Called<Vec<String>>;
+
+    /// Returns each field of the state with a text that changes whenever anything inside that field is modified.
+    fn contents(&self, state: &Self::State) -> impl Called<Vec<(String, String)>>;
 }
 
 /// Like [`Model::apply`], for changes that are about to be appended. Returns why they must not be, if so.

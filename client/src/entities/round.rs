@@ -27,12 +27,13 @@ use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 
 use super::attachments::{Attachments, Subject};
 use super::cache::{Jobs, Queue};
-use super::engine::{BACKOFF, Engine, is_busy};
+use super::engine::{BACKOFF, Engine, end_of, is_busy};
 use super::known::Known;
 use super::model::{Change, Model, Proposal, try_out};
 use super::{EntityError, format};
 use crate::connection::watches::FeedPlace;
 use crate::values::batch::Batch;
+use crate::values::context::AppendRequest;
 use crate::values::error::{AppendError, FeedError};
 use crate::values::planted::ClientBug;
 
@@ -113,7 +114,13 @@ impl<M: Model> Round<'_, M> {
             if let Some(registration) = registration {
                 registration.before_read(self.engine, place).await?;
             }
-            jobs.retain(|job| !job.caller.is_closed());
+            for (known, key) in self.known.iter_mut().zip(self.keys) {
+                known.replace_ignored_snapshot(self.engine, key).await;
+            }
+            self.drop_unwanted(jobs);
+            if jobs.is_empty() {
+                return Ok(());
+            }
             let kind = self.engine.model.kind();
             let subject =
                 Subject { partition, at, kind: kind.to_owned(), keys: queue.keys.clone() };
@@ -139,16 +146,24 @@ impl<M: Model> Round<'_, M> {
             if let Some(staging) = staging {
                 // The cache learns of these changes from the log, like those of another instance.
                 self.save().await;
+                if !self.reserve(jobs) {
+                    continue;
+                }
                 return staging.add(&subject, Some(request), bytes > 0, unless);
             }
+            if !self.reserve(jobs) {
+                continue;
+            }
             let followers = request.draft.labels.preceding.len() as u64;
-            match client.append(partition, request.at(at).retries(u32::MAX)).await {
+            let request = self.with_latest_deadline(request.at(at).retries(u32::MAX), jobs);
+            match client.append(partition, request).await {
                 Ok(_) if bytes == 0 => return Ok(()),
                 Ok(TransactionId(last)) => {
                     self.commit(TransactionId(last - followers).mark(), bytes, states).await;
                     return Ok(());
                 }
                 Err(AppendError::Conflict { id, .. }) => {
+                    self.release(jobs);
                     needed = id.mark();
                     conflicts += 1;
                     if conflicts.is_multiple_of(CONFLICTS) {
@@ -159,10 +174,49 @@ impl<M: Model> Round<'_, M> {
                     }
                 }
                 Err(error) if is_busy(&error) => {
+                    self.release(jobs);
                     client.pause(BACKOFF).await.map_err(|_| EntityError::Closed)?
                 }
                 Err(error) => return Err(error.into()),
             }
+        }
+    }
+
+    /// Removes the decisions that were cancelled, and fails those whose timeout has passed.
+    fn drop_unwanted(&self, jobs: &mut Jobs<M>) {
+        for job in std::mem::take(jobs) {
+            let is_late =
+                job.deadline.as_ref().is_some_and(|it| it.at <= self.engine.client.clock.now());
+            if is_late {
+                job.end(Err(EntityError::TimedOut(self.partition)));
+            } else if !job.caller.is_closed() {
+                jobs.push_back(job);
+            }
+        }
+    }
+
+    /// Keeps the callers from withdrawing their decisions. Returns `false` if one has done so already. The others may
+    /// depend on its changes, and have to run again.
+    fn reserve(&self, jobs: &mut Jobs<M>) -> bool {
+        let is_reserved = jobs.iter().flat_map(|job| &job.deadline).all(|it| it.reserve());
+        if !is_reserved {
+            self.release(jobs);
+        }
+        is_reserved
+    }
+
+    /// Notes that the decisions are not in the log.
+    fn release(&self, jobs: &mut Jobs<M>) {
+        jobs.iter().flat_map(|job| &job.deadline).for_each(|it| it.release());
+        self.drop_unwanted(jobs);
+    }
+
+    fn with_latest_deadline(&self, request: AppendRequest, jobs: &Jobs<M>) -> AppendRequest {
+        let deadlines: Option<Vec<_>> =
+            jobs.iter().map(|job| Some(job.deadline.as_ref()?.at)).collect();
+        match deadlines.into_iter().flatten().max() {
+            Some(latest) => request.timeout(latest.since(self.engine.client.clock.now())),
+            None => request,
         }
     }
 
@@ -354,7 +408,7 @@ impl<M: Model> Round<'_, M> {
         if let Some(end) = self.end {
             return Ok(end);
         }
-        let end = self.engine.end_of(self.partition).await?;
+        let end = end_of(&self.engine.client, self.partition).await?;
         Ok(*self.end.insert(end))
     }
 }

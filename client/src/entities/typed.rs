@@ -8,14 +8,18 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::attachments::Subject;
-use super::model::{Change, Model, Proposal, Rejected};
+use super::model::{Change, Difference, Model, Proposal, Rejected};
+use super::outline::Outline;
 use super::{DecideError, Entity, EntityError};
 use crate::connection::dynamic::said_by;
 use crate::values::context::TransactionBuilder;
 
+/// Holds the operations that need more bounds than [`Entity`] has. The methods with those bounds add them.
 #[derive(Clone)]
 pub(super) struct Typed<E> {
     snapshots: Option<Codec<E>>,
+    outline: Option<fn(&E) -> serde_json::Result<Outline>>,
+    equals: Option<fn(&E, &E) -> bool>,
 }
 
 #[derive(Clone)]
@@ -26,16 +30,35 @@ struct Codec<E> {
 
 impl<E> Typed<E> {
     pub(super) fn new() -> Self {
-        Self { snapshots: None }
+        Self { snapshots: None, outline: None, equals: None }
     }
 
-    pub(super) fn with_snapshots() -> Self
+    pub(super) fn add_snapshots(&mut self)
     where
         E: Serialize + DeserializeOwned,
     {
-        let codec =
-            Codec { encode: serde_json::to_vec, decode: |data| serde_json::from_slice(data) };
-        Self { snapshots: Some(codec) }
+        self.snapshots =
+            Some(Codec { encode: serde_json::to_vec, decode: |data| serde_json::from_slice(data) });
+        self.add_outline();
+    }
+
+    pub(super) fn add_outline(&mut self)
+    where
+        E: Serialize,
+    {
+        self.outline = Some(Outline::of);
+    }
+
+    pub(super) fn add_equality(&mut self)
+    where
+        E: PartialEq,
+    {
+        self.equals = Some(E::eq);
+    }
+
+    fn outline_of(&self, state: &E) -> Result<Outline, EntityError> {
+        let outline = self.outline.expect("snapshots and the check add the outline");
+        outline(state).map_err(|error| EntityError::Application(error.to_string()))
     }
 
     fn codec(&self) -> &Codec<E> {
@@ -95,6 +118,27 @@ impl<E: Entity> Model for Typed<E> {
     async fn restore(&self, snapshot: Bytes) -> Result<E, EntityError> {
         (self.codec().decode)(&snapshot)
             .map_err(|error| EntityError::Application(error.to_string()))
+    }
+
+    async fn compare(&self, state: &E, other: &E) -> Result<Option<Difference>, EntityError> {
+        let is_equal = self.equals.map(|equals| equals(state, other));
+        if is_equal == Some(true) {
+            return Ok(None);
+        }
+        let hidden = is_equal.map(|_| Difference {
+            path: String::new(),
+            detail: "is not equal by `PartialEq`, perhaps in a field that serde skips".to_owned(),
+            is_certain: true,
+        });
+        Ok(self.outline_of(state)?.difference(&self.outline_of(other)?).or(hidden))
+    }
+
+    async fn fields(&self, state: &E) -> Result<Vec<String>, EntityError> {
+        Ok(self.outline_of(state)?.fields())
+    }
+
+    async fn contents(&self, state: &E) -> Result<Vec<(String, String)>, EntityError> {
+        Ok(self.outline_of(state)?.contents())
     }
 }
 

@@ -181,6 +181,13 @@ pub trait ClientCallbacks: Send + Sync + 'static {
         async { Ok(true) }
     }
 
+    /// Returns the kinds of entities of which the database is a read model. The client then rewrites each transaction
+    /// for it, and runs entities on a connection that does not wait for the database. Database integrations implement
+    /// this, and callbacks that wrap one have to forward it.
+    fn read_model_kinds(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns whether another instance has applied the partition's latest batch to a shared database. While nothing
     /// waits for the partition, the client then collects transactions for up to a second before the next batch.
     fn is_observing(&self, partition: PartitionId) -> bool {

@@ -18,6 +18,10 @@ waltz_protocol::planted_bugs! {
     EntityIgnoresLayout,
     /// An instance that could read a transaction keeps its changes after a repair has replaced them.
     EntityIgnoresRepair,
+    /// A decision on an entity reports that nothing was appended, although its timeout has passed during its append.
+    EntityTimeoutHidesAppend,
+    /// A read model does not look ahead for the repairs of the changes that it applies.
+    ReadModelIgnoresRepairs,
     /// A key store is used without replaying the erasures that it lacks.
     SkipErasureReplay,
     /// A key store from before a restore is used although erasures that it lacks were trimmed.

@@ -35,7 +35,7 @@ pub fn take_decisions(client: &Client) -> Vec<KeptDecision> {
     client.shared.kept_decisions.stop()
 }
 
-/// Waits until the client has applied the log, and reads all of it.
+/// Waits until the client has applied the log, and reads all of it in the form in which the callbacks get it.
 ///
 /// # Errors
 /// When a partition is stalled, or the log is unavailable.
@@ -46,6 +46,15 @@ pub async fn read_log(client: &Client) -> Result<Vec<Transaction>, String> {
         let mut log = Vec::new();
         while let Some(transaction) = feed.next().await {
             log.push(transaction?.load().await?);
+        }
+        #[cfg(feature = "json")]
+        if !client.shared.read_model_kinds().is_empty() {
+            log.sort_by_key(Transaction::partition);
+            for partition in
+                std::mem::take(&mut log).chunk_by(|a, b| a.partition() == b.partition())
+            {
+                log.extend(client.resolve_for_read_model(partition).await?);
+            }
         }
         Ok::<_, CallbackError>(log)
     };

@@ -202,7 +202,13 @@ async fn keys_with_the_same_hash_have_their_own_histories() {
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_is_used_only_by_its_own_entity() {
     let (_cluster, client) = start().await;
-    let next = add_as_released(&client, 1, "a", "1").await.mark().count();
+    // Such old snapshots are used only if the history is trimmed.
+    let trimmed = add_as_released(&client, 1, "a", "1").await.mark();
+    let next = add_as_released(&client, 1, "a", "6").await.mark().count();
+    client
+        .operate(OperatorRequest::Trim { partition: P, start: trimmed })
+        .await
+        .expect("it is trimmed");
     // Keys whose snapshot locks collide find the same transaction. 0.1.1 wrote no label `of`.
     let old = AppendRequest::new("[7]").event("waltz-snapshot").label("next", next.to_string());
     let old = old.append_lock(LockId::keyed("waltz-snapshot", b"account/1/a"));
@@ -210,7 +216,8 @@ async fn a_snapshot_is_used_only_by_its_own_entity() {
     for snapshot in [old.clone(), old.label("of", "account/1/a")] {
         client.append(P, snapshot).await.expect("it is committed");
         let lists: Lists = client.entities(1).snapshots(1);
-        assert_eq!((read(&lists, "a").await, read(&lists, "b").await), (Ok(vec![7]), Ok(vec![])));
+        assert_eq!(read(&lists, "a").await, Ok(vec![7]));
+        assert_fails(read(&lists, "b").await, "trimmed");
     }
 }
 

@@ -13,6 +13,8 @@ mod cron_syntax;
 mod deadlines;
 mod entities;
 mod entity_faults;
+mod entity_snapshots;
+mod entity_timeouts;
 mod erasure_jobs;
 mod feed;
 mod feed_all;

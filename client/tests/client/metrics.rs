@@ -278,3 +278,15 @@ fn what_is_applied_is_counted_once_and_feeds_are_not() {
         assert_eq!(recorder.durations("submission"), [2.0], "executed, then applied");
     });
 }
+
+#[test]
+fn refused_snapshots_are_counted() {
+    use crate::entity_snapshots::{Seats, book_until_snapshot, with_snapshots};
+    recorded(async |recorder| {
+        let cluster = TestCluster::start();
+        let accounts = with_snapshots::<Seats>(&cluster.client(NoDatabase::newest()).await);
+        book_until_snapshot(&accounts, 1).await;
+        book_until_snapshot(&accounts, 1).await;
+        assert_eq!(recorder.count("refused_snapshots"), 2);
+    });
+}

@@ -12,10 +12,12 @@
 //! has to take one more decision and apply it, through one [`Stall`]. Then the database fails over once more, and
 //! an instance has to notice that although the partitions are quiet.
 //!
-//! `trials/` runs another application on the same database and driver, and `rebuilds.rs` adds a second database.
+//! `trials/` and `read_models.rs` run other applications on the same database and driver, and `rebuilds.rs` adds a
+//! second database.
 
 mod database;
 mod imports;
+mod read_models;
 mod rebuilds;
 mod service;
 mod trials;
@@ -50,6 +52,7 @@ pub(crate) enum Scenario {
     Waiting,
     Rebuilds,
     Rules,
+    ReadModels,
 }
 
 impl Scenario {
@@ -72,6 +75,8 @@ pub(crate) fn prepare(plan: &mut Plan, scenario: Scenario) {
         trials::prepare(plan);
     } else if plan.database_scenario == Scenario::Rebuilds {
         rebuilds::prepare(plan);
+    } else if plan.database_scenario == Scenario::ReadModels {
+        read_models::prepare(plan);
     }
 }
 
@@ -82,6 +87,9 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     }
     if stage.plan.database_scenario == Scenario::Rebuilds {
         return Box::pin(rebuilds::perform(stage)).await;
+    }
+    if stage.plan.database_scenario == Scenario::ReadModels {
+        return Box::pin(read_models::perform(stage)).await;
     }
     let mut random = stage.world.random();
     let database = Database::new(Random::new(random.bits()));

@@ -9,19 +9,21 @@ use futures_util::future::{BoxFuture, Either, select};
 use madsim::time::{Instant, sleep};
 use waltz_client::errors::{NotYetKnown, StaleSnapshot};
 use waltz_client::trial::{Trial, TrialRequest, TrialSettings};
+use waltz_client::untyped_entities::repairs_of_resolved;
 use waltz_client::{
-    CallbackError, ClientCallbacks, CreationId, DatabaseWentBack, FeedStart, ImportStep, LockKind,
-    LogFork, Mark, PartitionId, Planted, SkipRecords, SkipRule, Transaction, TransactionBuilder,
-    TransactionContext, TransactionId,
+    CallbackError, ClientCallbacks, CreationId, DatabaseWentBack, Entity, FeedStart, ImportStep,
+    LockKind, LogFork, Mark, PartitionId, Planted, SkipRecords, SkipRule, Transaction,
+    TransactionBuilder, TransactionContext, TransactionId,
 };
 use waltz_core::time::Time;
 use waltz_marks::rows::{Comparison, ReadStep, Scope};
 use waltz_marks::{
     Applied, Backend, Error, Failure, FailureKind, Guard, Loaded, Marks, Next, Operation, Options,
-    Position, Reply, Skipped, Step, TrialStep, WATCH_AFTER,
+    Position, Reply, Selection, Skipped, Step, TrialStep, WATCH_AFTER,
 };
 
 use super::database::{Connection, Database};
+use super::read_models::{self, Numbers};
 use super::rows_lock;
 use super::trials::{Posting, UNKNOWN_EVENT};
 
@@ -32,6 +34,8 @@ pub(super) enum Application {
     Rows,
     /// Applies [postings](Posting) to accounts, and skips the records of workers.
     Accounts(Trials),
+    /// Like `Rows`, and also keeps the changes of [entities](Numbers).
+    ReadModel,
 }
 
 /// Whether an instance has trials, and how those of different partitions run.
@@ -93,7 +97,7 @@ impl Service {
 
     fn skip_rule(&self) -> SkipRule {
         let records = match self.application {
-            Application::Rows => SkipRecords::Nothing,
+            Application::Rows | Application::ReadModel => SkipRecords::Nothing,
             Application::Accounts(_) => SkipRecords::Workers,
         };
         SkipRule { records, ..SkipRule::default() }
@@ -168,6 +172,10 @@ impl Service {
                 let transaction = record(index);
                 let applied = match self.application {
                     Application::Rows => self.apply(open, guard, backend, &transaction).await,
+                    Application::ReadModel => match read_models::apply(&transaction, open).await {
+                        Ok(()) => self.apply(open, guard, backend, &transaction).await,
+                        failed => failed,
+                    },
                     Application::Accounts(_) => {
                         let applying = Posting::apply(&transaction, open, guard);
                         // Like a driver, this ends a statement but not the application's own code.
@@ -376,6 +384,12 @@ impl ClientCallbacks for Service {
         self.drive(operation, &[]).await.0.map_err(callback_error)
     }
 
+    fn read_model_kinds(&self) -> Vec<String> {
+        Vec::from_iter(
+            (self.application == Application::ReadModel).then(|| Numbers::KIND.to_owned()),
+        )
+    }
+
     fn is_observing(&self, partition: PartitionId) -> bool {
         self.marks.is_observing(partition)
     }
@@ -436,7 +450,9 @@ impl ClientCallbacks for Service {
                     false => selected.push(one.clone()),
                 }
             }
-            let operation = self.marks.apply_except(partition, first, left, skipped);
+            let repairs = repairs_of_resolved(rest.iter().map(Transaction::event));
+            let selection = Selection::without(skipped).with_repairs(repairs);
+            let operation = self.marks.apply_selected(partition, first, left, selection);
             let (Applied { count, error }, _) = self.drive(operation, &selected).await;
             let is_missing = |id: &TransactionId| !self.database.has_applied(partition, *id);
             let missing = rest[..count].iter().map(Transaction::id).find(is_missing);

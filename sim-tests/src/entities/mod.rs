@@ -3,7 +3,7 @@
 //! Besides the cluster's faults, instances are killed, start with rival layouts, and have small caches, slow feeds or
 //! feeds without data. Two keys have the same hash, and servers trim all that they may. Half of the instances can't
 //! read one kind of change, and repair the entities that it blocks. Some decisions attach a receipt and a request name,
-//! and are made twice. `oracle.rs` checks every result.
+//! and are made twice. Others have short timeouts. `oracle.rs` checks every result.
 
 mod oracle;
 
@@ -197,7 +197,14 @@ impl<N: Note> Instance<N> {
                     )
                     .await
                 }
-                20..50 => _ = self.call(pair, Some(0)).await,
+                20..35 => _ = self.call(pair, Some(0)).await,
+                // These may share a transaction although their deadlines differ.
+                35..50 => {
+                    let timeouts = [(); 2].map(|()| random.between(Duration::ZERO, PAUSE / 10));
+                    let handles = timeouts.map(|timeout| self.accounts.with_timeout(timeout));
+                    join_all(handles.iter().map(|accounts| self.call_on(accounts, pair, Some(0))))
+                        .await;
+                }
                 // These decisions share a round.
                 50..80 => {
                     _ = join_all([Some(0), None, Some(0)].map(|it| self.call([pair[0]], it))).await
@@ -212,6 +219,15 @@ impl<N: Note> Instance<N> {
 
     /// Adds a step with so much padding to each entity, or only reads them. Returns whether that succeeded.
     async fn call<const K: usize>(&self, keys: [&'static str; K], padding: Option<usize>) -> bool {
+        self.call_on(&self.accounts, keys, padding).await
+    }
+
+    async fn call_on<const K: usize>(
+        &self,
+        accounts: &Entities<Account<N>>,
+        keys: [&'static str; K],
+        padding: Option<usize>,
+    ) -> bool {
         let call = self.oracle.begin(&keys);
         let decide = move |accounts: [&Account<N>; K]| {
             let mut after = accounts.map(Clone::clone);
@@ -223,7 +239,7 @@ impl<N: Note> Instance<N> {
             });
             Ok::<_, Infallible>((changes, after))
         };
-        match self.accounts.decide_together(keys, decide).await {
+        match accounts.decide_together(keys, decide).await {
             Ok(after) => {
                 for (key, Account { steps, notes }) in keys.into_iter().zip(after) {
                     self.oracle.saw(call, key, steps, notes.into_iter().map(Into::into));

@@ -262,6 +262,7 @@ impl Overrides {
             (Scenario::TrialWaiting, databases::Scenario::Waiting),
             (Scenario::TrialRules, databases::Scenario::Rules),
             (Scenario::Rebuilds, databases::Scenario::Rebuilds),
+            (Scenario::ReadModels, databases::Scenario::ReadModels),
         ]);
         if let Some(scenario) = databases {
             databases::prepare(plan, scenario);

@@ -102,6 +102,8 @@ scenarios! {
     TrialRules "trial-rules" databases = 6;
     /// A second database is rebuilt from the log, and compared with the serving database.
     Rebuilds "rebuilds" databases = 5;
+    /// Instances decide on entities and share a SQL read model of them, through faulty changes, repairs and kills.
+    ReadModels "read-models" databases;
     /// Instances decide on entities, with rival layouts, colliding keys, repairs and retention.
     Entities "entities" entities = 1;
     /// Processes that are killed and paused share jobs, timers and messages. Also combines with `restores`.

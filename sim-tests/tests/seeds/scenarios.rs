@@ -166,6 +166,13 @@ fn entities_are_linearizable_and_stay_readable() {
 }
 
 #[test]
+fn a_read_model_equals_its_entities_or_stops_at_a_late_repair() {
+    let runs = assert_passes("read-models", 1, 0..25);
+    runs.assert_commit_more_than(1_000);
+    runs.assert_first_is_repeatable();
+}
+
+#[test]
 fn kafka_groups_rebalance_and_never_resume_before_a_commit() {
     let runs = assert_passes("kafka-groups", 1, 0..25);
     runs.assert_commit_more_than(1_500);

@@ -21,6 +21,7 @@ use crate::engine::{Engine, Signal};
 use crate::entities::Entities;
 use crate::feed::Wanted;
 use crate::logging::Lines;
+use crate::marks::Table;
 use crate::rebuild::{Reports, Source};
 use crate::recorder::ClientRecorder;
 use crate::running_jobs::RunningJobs;
@@ -33,6 +34,8 @@ pub(crate) struct Connection {
     config: ClientConfig,
     cluster: Option<Arc<Cluster>>,
     has_callbacks: bool,
+    /// The kinds of entities of which the callbacks are a read model.
+    read_model_kinds: Vec<String>,
     service: Option<String>,
     client: OnceLock<Client>,
     closing: Signal,
@@ -45,8 +48,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// The arguments are the settings, whether the application has callbacks, and whether data is fetched lazily. A
-    /// client of a test cluster ignores environment variables.
+    /// The arguments are the settings, whether the application has callbacks, whether data is fetched lazily, and the
+    /// kinds of a read model. A client of a test cluster ignores environment variables.
     pub(crate) fn open(
         mut arguments: Arguments,
         cluster: Option<Arc<Cluster>>,
@@ -66,6 +69,8 @@ impl Connection {
         if arguments.flag("lazy")? {
             config = config.feed(FeedMode::Headers);
         }
+        let read_model_kinds =
+            arguments.each("kinds", |it| it.text("the kind of an entity type"))?;
         let closing = Signal::new();
         let (sender, tasks) = mpsc::unbounded_channel();
         let telling = sender.downgrade();
@@ -78,6 +83,7 @@ impl Connection {
             config,
             cluster,
             has_callbacks,
+            read_model_kinds,
             service,
             client,
             closing,
@@ -99,11 +105,15 @@ impl Connection {
         Ok(Asking { tasks, closing: self.closing.listener() })
     }
 
+    fn callbacks(&self, table: Option<Arc<Table>>) -> Result<Callbacks, Fault> {
+        Ok(Callbacks::new(self.asking()?, table, self.read_model_kinds.clone()))
+    }
+
     /// Takes the marks table of the callbacks, if they have one.
     async fn connect(self: Arc<Self>, mut given: Arguments) -> Result<(), Fault> {
         let table = given.optional(|it| it.object("a marks table"))?;
         let client = match self.has_callbacks {
-            true => self.connect_with(Callbacks::new(self.asking()?, table)).await?,
+            true => self.connect_with(self.callbacks(table)?).await?,
             false => self.connect_with(NoDatabase::newest()).await?,
         };
         self.connected(client)
@@ -113,7 +123,7 @@ impl Connection {
     async fn rebuild(self: Arc<Self>, mut given: Arguments) -> Result<Value, Fault> {
         let options = RebuildOptions::new(given.text("a name")?).adopt(given.flag("adopt")?);
         let config = self.config.clone();
-        let callbacks = Callbacks::new(self.asking()?, None);
+        let callbacks = self.callbacks(None)?;
         let rebuild = match self.cluster.as_deref() {
             Some(Cluster { cluster, .. }) => cluster.rebuild(config, callbacks, options).await?,
             None => Rebuild::connect(config, callbacks, options).await?,
@@ -223,7 +233,7 @@ impl Connection {
             "schedule" => crate::schedules::start(client, given)?,
             "import" => crate::import::open(client, None, given).await?,
             "rehearse_import" => {
-                let copy = Callbacks::new(self.asking()?, None);
+                let copy = self.callbacks(None)?;
                 crate::import::open(client, Some(copy), given).await?
             }
             "wait_for_jobs" => {
@@ -322,7 +332,14 @@ impl Target for Connection {
             }
             "submit" => self.submit(client, arguments)?,
             "entities" => {
-                Entities::open(client, self.closing.listener(), self.jobs.clone(), arguments)?
+                let timeout = self.config.request_timeout;
+                Entities::open(
+                    client,
+                    self.closing.listener(),
+                    self.jobs.clone(),
+                    timeout,
+                    arguments,
+                )?
             }
             "vault" => crate::vault::begin(client, arguments),
             "catch_up" => {

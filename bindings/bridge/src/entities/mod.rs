@@ -6,10 +6,13 @@
 mod remote;
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use remote::{Attached, Remote, Reply, Task};
 use tokio::sync::{mpsc, oneshot};
-use waltz_client::untyped_entities::{Engine, Rejected, keyed_changes};
+use waltz_client::untyped_entities::{
+    ChangeRun, Engine, Rejected, changes_of_resolved, keyed_changes,
+};
 use waltz_client::{
     AppendRequest, Client, EntityError, LockId, LockKind, Transaction, TransactionId,
 };
@@ -31,6 +34,8 @@ pub(crate) struct Entities {
     /// What that task has attached so far.
     attached: Mutex<Attached>,
     jobs: RunningJobs,
+    /// How long a wait for the read model takes, unless the call has a timeout.
+    request_timeout: Duration,
 }
 
 impl Entities {
@@ -39,6 +44,7 @@ impl Entities {
         client: &Client,
         client_closing: Listener,
         jobs: RunningJobs,
+        request_timeout: Duration,
         mut arguments: Arguments,
     ) -> Result<Call, Fault> {
         let kind = arguments.text("the kind")?;
@@ -64,6 +70,7 @@ impl Entities {
             asked: Mutex::default(),
             attached: Mutex::default(),
             jobs,
+            request_timeout,
         })))
     }
 
@@ -72,6 +79,12 @@ impl Entities {
         let (task, asked) = self.remote.unless_closed(self.tasks.lock().await.recv()).await??;
         *locked(&self.asked) = asked;
         Some(task)
+    }
+
+    /// Takes the timeout of a call, and returns an engine that applies it. Without a timeout, no engine is cloned.
+    fn take_timeout(&self, arguments: &mut Arguments) -> Result<Option<Engine<Remote>>, Fault> {
+        let timeout = arguments.optional(|it| it.duration("a timeout"))?;
+        Ok(timeout.map(|timeout| self.engine.with_timeout(timeout)))
     }
 
     fn reply(&self, reply: Result<Arguments, Rejected>) -> Call {
@@ -119,10 +132,12 @@ impl Target for Entities {
                     return Err(Fault::invalid("a decision needs at least one key"));
                 }
                 let staging = arguments.optional(|it| self.jobs.find(it.number("a job")?))?;
+                let limited = self.take_timeout(&mut arguments)?;
                 Call::polled(async move {
                     let entities: Vec<_> =
                         entities.iter().map(|(key, home)| (&**key, &**home)).collect();
-                    match self.engine.decide(&entities, decision, staging).await {
+                    let engine = limited.as_ref().unwrap_or(&self.engine);
+                    match engine.decide(&entities, decision, staging).await {
                         Err(EntityError::Repeated(id)) => Ok(id.into()),
                         decided => Ok(decided?.into()),
                     }
@@ -134,10 +149,31 @@ impl Target for Entities {
                 let id = TransactionId(arguments.number("an id")?);
                 let changes = arguments.each("changes", |it| it.bytes("a change"))?;
                 let reason = arguments.text("the reason")?;
+                let limited = self.take_timeout(&mut arguments)?;
                 Call::polled(async move {
-                    Ok(self.engine.repair((&key, &home), id, &changes, &reason).await?.into())
+                    let engine = limited.as_ref().unwrap_or(&self.engine);
+                    Ok(engine.repair((&key, &home), id, &changes, &reason).await?.into())
                 })
             }
+            "wait_until_applied" => {
+                let key = arguments.text("a key")?;
+                let home = arguments.text("a home")?;
+                let timeout = arguments.optional(|it| it.duration("a timeout"))?;
+                let timeout = timeout.unwrap_or(self.request_timeout);
+                Call::polled(async move {
+                    Ok(self.engine.wait_until_applied((&key, &home), timeout).await?.into())
+                })
+            }
+            // Returns why the check has failed, or nothing.
+            "check" => Call::polled(async move {
+                Ok(match self.engine.check().await {
+                    Ok(_) => Value::Nothing,
+                    Err(mistake @ EntityError::Mistake { .. }) => mistake.to_string().into(),
+                    Err(error) => {
+                        format!("Waltz's check of entities could not run: {error}").into()
+                    }
+                })
+            }),
             _ => return Err(Fault::unknown(name)),
         })
     }
@@ -164,4 +200,22 @@ pub(crate) fn changes(mut arguments: Arguments) -> Result<Call, Fault> {
         let changes = keyed_changes(&kind, &transaction).await?;
         Ok(changes.into_iter().map(|(key, data)| list![key, data]).collect())
     }))
+}
+
+/// Takes a list with the partition, event and data of each transaction that a read model has got. Lists each
+/// [`ChangeRun`] as its kind's index, its partition, its number of partitions, and the pairs of key and change.
+pub(crate) fn read_model_changes(mut arguments: Arguments) -> Result<Call, Fault> {
+    let transactions = arguments.each("transactions", |it| {
+        let mut fields = it.list("a transaction")?;
+        Ok((fields.partition()?, fields.optional(|it| it.text("an event"))?, fields.bytes("data")?))
+    })?;
+    let transactions = transactions
+        .iter()
+        .map(|(partition, event, data)| (*partition, event.as_deref(), data.clone()));
+    let runs = changes_of_resolved(transactions).map_err(Fault::failed)?;
+    let runs = runs.into_iter().map(|ChangeRun { kind, partition, partitions, changes }| {
+        let changes: Value = changes.into_iter().map(|(key, change)| list![key, change]).collect();
+        list![kind as u64, partition, partitions, changes]
+    });
+    Ok(Call::answer(runs.collect::<Value>()))
 }

@@ -9,6 +9,9 @@
 //! | `apply`, state or nothing, changes | on failure, how many changes succeeded |
 //! | `decide`, decision, states | a list of changes for each state, or nothing; `once` and `attach` may precede it |
 //! | `save`, state | a snapshot |
+//! | `compare`, state, other state | nothing, or a list of the path, the detail and whether the difference is certain |
+//! | `fields`, state | a list of texts |
+//! | `contents`, state | a list of pairs of a field and a text |
 //! | `drop`, state | |
 
 use std::sync::Arc;
@@ -16,7 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
-use waltz_client::untyped_entities::{Model, Proposal, Rejected, Subject};
+use waltz_client::untyped_entities::{Difference, Model, Proposal, Rejected, Subject};
 use waltz_client::{EntityError, Mark, RequestName, TransactionBuilder};
 
 use crate::draft::Draft;
@@ -188,4 +191,31 @@ impl Model for Remote {
     async fn restore(&self, snapshot: Bytes) -> Result<RemoteState, EntityError> {
         self.create(|new| list!["restore", new, snapshot]).await
     }
+
+    async fn compare(
+        &self,
+        state: &RemoteState,
+        other: &RemoteState,
+    ) -> Result<Option<Difference>, EntityError> {
+        self.ask(list!["compare", state.number, other.number], |it| it.optional(take_difference))
+            .await
+    }
+
+    async fn fields(&self, state: &RemoteState) -> Result<Vec<String>, EntityError> {
+        self.ask(list!["fields", state.number], |it| it.each("fields", |it| it.text("fields")))
+            .await
+    }
+
+    async fn contents(&self, state: &RemoteState) -> Result<Vec<(String, String)>, EntityError> {
+        self.ask(list!["contents", state.number], |it| it.pairs("a field and its content")).await
+    }
+}
+
+fn take_difference(arguments: &mut Arguments) -> Result<Difference, Fault> {
+    let mut fields = arguments.list("a difference")?;
+    Ok(Difference {
+        path: fields.text("a path")?,
+        detail: fields.text("a detail")?,
+        is_certain: fields.flag("whether it is certain")?,
+    })
 }

@@ -176,10 +176,13 @@ impl From<EntityError> for Fault {
             | EntityError::Apart(..)
             | EntityError::Twice(_)
             | EntityError::Invalid(_)
+            | EntityError::NoReadModel(_)
             | EntityError::OutsideJob { .. } => Kind::Invalid,
             EntityError::Layout { .. } | EntityError::NotBlocked(..) => Kind::Refused,
             EntityError::Closed => Kind::Closed,
-            EntityError::Abandoned => Kind::InDoubt(None),
+            EntityError::TimedOut(_) => Kind::TimedOut,
+            EntityError::NotApplied(cause) => cause.kind(),
+            EntityError::Abandoned | EntityError::InDoubt(_) => Kind::InDoubt(None),
             _ => Kind::Failed,
         };
         Self::new(kind, error)

@@ -129,7 +129,11 @@ def test_the_checks_do_not_replace_the_failure_of_a_test(cluster: TestCluster, d
         raise OverflowError
 
 
-def test_the_checks_need_a_database_but_no_transaction(cluster: TestCluster, database: waltz.Database) -> None:
+def test_the_checks_need_a_database_or_entities_but_no_transaction(
+    cluster: TestCluster, database: waltz.Database
+) -> None:
     with pytest.raises(TypeError, match="`Database`"):
-        waltz.connect(cluster, checks=True)
+        waltz.connect(cluster, callbacks=waltz.Callbacks(), checks=True)
+    with pytest.raises(AssertionError, match="no entities"):
+        waltz.connect(cluster, checks=True).close()
     waltz.connect(cluster, callbacks=database, checks=True).close()

@@ -364,9 +364,12 @@ class AsyncClient(Connection):
             await self._close_now()
 
     async def _run_checks(self) -> None:
-        if (run_checks := self._take_checks()) and not in_callback.get():
+        if (recording := self._take_checks()) and not in_callback.get():
             self._calls.check_loop()
-            await self._checked_database._drive(run_checks)
+            if self._entity_checks or self._checked_database is None:
+                await asyncio.to_thread(self._check_entities)
+            if self._checked_database is not None:
+                await self._checked_database._drive(partial(self._check_database, recording))
 
     async def _close_now(self) -> None:
         self._recording = None

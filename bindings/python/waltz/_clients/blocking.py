@@ -62,8 +62,8 @@ def connect(
     is fetched only when a callback accesses it. Closing waits at most `close_timeout` seconds for running jobs and for
     appends started by `append_nowait`.
 
-    In a test, `checks` makes closing the client run the replay and lock checks on its database. They raise
-    `AssertionError`, and are skipped if an exception ends the client's `with` block.
+    In a test, `checks` makes closing the client check its entities, and run the replay and lock checks on its
+    database. They raise `AssertionError`, and are skipped if an exception ends the client's `with` block.
 
     A client belongs to the process that connected it. In a forked child its calls raise `Closed`.
     """
@@ -384,7 +384,7 @@ class Client(Connection):
 
         They are spread over the log's first `partitions` partitions. The log records that number, and calls with
         another one raise `Refused`. `capacity` entities are cached, 100,000 by default. `snapshots` enables snapshots
-        and is their version: increase it when the state or `apply` changes.
+        and is their version: increase it when `apply` changes.
         """
         return Entities(self, type, partitions, capacity, snapshots)
 
@@ -452,9 +452,10 @@ class Client(Connection):
             self._recording = None
         timeout = self._closer.timeout if timeout is None else timeout
         try:
-            if run_checks := self._take_checks():
+            if recording := self._take_checks():
                 self._closer.close_workers(Deadline(timeout))
-                run_checks()
+                self._check_entities()
+                self._check_database(recording)
         finally:
             self._closer.close(timeout)
             self._threads.join()

@@ -52,16 +52,24 @@ class Connection:
             check_callbacks(callbacks, can_await=loop is not None)
         self._marks = callbacks._native_marks() if isinstance(callbacks, DatabaseCallbacks) else None
         self._recording: Recording | None = None
+        self._checked_database = callbacks if checks and isinstance(callbacks, DatabaseCallbacks) else None
+        self._entity_checks: list[Callable[[], None]] | None = None
+        """The check of each handle to entities, if that check is on. It keeps the handle open."""
         if checks:
-            if not (isinstance(server, InProcessCluster) and isinstance(callbacks, DatabaseCallbacks) and self._marks):
-                raise TypeError("`checks` needs a `TestCluster` as the server, and a `Database` as the callbacks")
+            if not isinstance(server, InProcessCluster) or (callbacks is not None and self._marks is None):
+                raise TypeError("`checks` needs a `TestCluster` as the server, and a `Database` or no callbacks")
             self._recording = server._recording_for(checks, self._marks)
-            self._checked_database = callbacks
-            self._recording.attach(self._marks)
+            self._entity_checks = [] if self._recording.options.entities else None
+            if self._marks is None:
+                # The lock check must not see the decisions of a client without the database.
+                self._recording = Recording(self._recording.options)
+            else:
+                self._recording.attach(self._marks)
         opener = server._native if isinstance(server, InProcessCluster) else library
         given = {**settings, "server": None if isinstance(server, InProcessCluster) else server}
         pairs = [(key, _setting(key, value)) for key, value in given.items() if value is not None]
-        self._native: Object = opener.ask("open", pairs, callbacks is not None, bool(lazy))
+        kinds = callbacks._read_model_kinds if isinstance(callbacks, DatabaseCallbacks) else ()
+        self._native: Object = opener.ask("open", pairs, callbacks is not None, bool(lazy), kinds)
         calls = None
         turns = Turns(partial(_pending, self._native))
         if loop is not None:
@@ -108,13 +116,25 @@ class Connection:
         mark: int | None = self._native.ask("applied", partition)
         return mark
 
-    def _take_checks(self) -> Callable[[], None] | None:
-        """Returns the function that runs the checks before the client closes, at most once."""
+    def _take_checks(self) -> Recording | None:
+        """Returns the recording if the checks have to run before the client closes. That happens at most once."""
         recording = self._recording
         self._recording = None
         if recording is None or recording.is_run_by_framework or self._native.inherited:
             return None
-        return partial(recording.run, self._native, self._checked_database)
+        return recording
+
+    def _check_entities(self) -> None:
+        """Raises `AssertionError` if the check fails, or if neither it nor any other has something to check."""
+        if self._checked_database is None and not self._entity_checks:
+            raise AssertionError("Waltz's checks could not run: the client has no `Database`, and no entities to check")
+        for check in self._entity_checks or ():
+            check()
+
+    def _check_database(self, recording: Recording) -> None:
+        checks_only_entities = self._entity_checks and not (recording.options.replay or recording.options.locks)
+        if self._checked_database is not None and not checks_only_entities:
+            recording.run(self._native, self._checked_database)
 
     def _wait_applied_arguments(self, partition: int, id: int | None, timeout: float | None) -> tuple[object, ...]:
         mark = -1 if id is None else checked_mark(id)

@@ -1,24 +1,29 @@
 """The base class of entities, and the thread that runs an entity type's code for the native client."""
 
 import contextvars
-import json
 from collections.abc import Callable, Hashable
-from copy import deepcopy
-from typing import Any, ClassVar, NoReturn
+from typing import Any, ClassVar
 
 from .._errors import Closed, failure_of
 from .._execution.attachments import Attachments
 from .._gevent import let_others_run, thread_or_greenlet
 from .._native import Object
+from .._support import reflection
+from .._support.entity_format import decode, encode, encode_changes
 from .._support.functions import finished
 from .._support.tracing import deciding
+from .entity_states import States
 
 
 class Entity:
     """An event-sourced aggregate, such as an account. Its state is a new instance with all of its changes applied.
 
-    A subclass sets `kind`, implements `apply`, and can be created without arguments. Each decision gets its own
-    `copy.deepcopy` of the state, so a large entity should implement `__deepcopy__`.
+    A subclass sets `kind`, implements `apply`, and can be created without arguments. It may also be a dataclass, an
+    attrs class or a pydantic model. Each decision gets its own `copy.deepcopy` of the state, so a large entity should
+    implement `__deepcopy__`.
+
+    A mutable value in the body of the class, such as `items: list[str] = []`, is a default of which each entity gets
+    its own copy. A constant is not copied: name it in upper case, or annotate it with `ClassVar` or `Final`.
     """
 
     kind: ClassVar[str]
@@ -38,27 +43,12 @@ class Entity:
         raise NotImplementedError
 
     def restore(self, snapshot: Any) -> None:
-        """Sets a new instance to a `snapshot`, as `json.loads` returns it: the keys of its dictionaries are strings."""
+        """Sets a new instance to a `snapshot`, as `json.loads` returns it: the keys of its dictionaries are strings.
+
+        A snapshot is written only if this leads to the same state again. The class's own `__eq__` decides that, if it
+        has one.
+        """
         raise NotImplementedError
-
-
-def encode(value: object) -> bytes:
-    return json.dumps(value, allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode()
-
-
-def encode_changes(changes: object) -> list[bytes]:
-    # Iterating over a single change would append its keys or its characters.
-    if not isinstance(changes, list):
-        raise TypeError(f"the changes of an entity have to be a list, not {type(changes).__name__}")
-    return [encode(change) for change in changes]
-
-
-def decode(data: bytes) -> Any:
-    return json.loads(data.decode(), parse_constant=_refuse_constant)
-
-
-def _refuse_constant(name: str) -> NoReturn:
-    raise ValueError(f"{name} is not JSON")
 
 
 class Call:
@@ -115,6 +105,7 @@ class Worker:
         self._native = native
         self._type = type
         self._states: dict[int, Entity] = {}
+        self._factory = States(type)
         self._applied = 0
         self.calls: dict[int, Call] = {}
 
@@ -142,29 +133,35 @@ class Worker:
             case ["decide", call, numbers]:
                 # A cancelled call is no longer in the table.
                 if call := self.calls.get(call):
-                    return call.run([deepcopy(states[number]) for number in numbers], self._native)
+                    return call.run([self._factory.copy(states[number]) for number in numbers], self._native)
             case ["apply", number, changes]:
                 for index, data in enumerate(changes):
                     self._applied = index
                     change = decode(data)
                     if number is not None:
-                        _change_in_place(states[number], "apply", change)
+                        self._change_in_place(states[number], "apply", change)
             case ["copy", new, number]:
-                states[new] = deepcopy(states[number])
+                states[new] = self._factory.copy(states[number])
             case ["drop", number]:
                 del states[number]
             case ["initial", new]:
-                states[new] = self._type()
+                states[new] = self._factory.new()
             case ["restore", new, snapshot]:
-                _change_in_place(state := self._type(), "restore", decode(snapshot))
+                self._change_in_place(state := self._factory.new(), "restore", decode(snapshot))
                 states[new] = state
             case ["save", number]:
-                return encode(states[number].snapshot())
+                return encode(self._factory.for_snapshot(states[number]).snapshot())
+            case ["compare", number, other]:
+                return reflection.difference(states[number], states[other])
+            case ["fields", number]:
+                return reflection.fields(states[number])
+            case ["contents", number]:
+                return reflection.contents(states[number])
             case ["home", key]:
                 return self._type.home(key)
         return None
 
-
-def _change_in_place(state: Entity, method: str, argument: object) -> None:
-    if finished(getattr(state, method)(argument), method) is not None:
-        raise TypeError(f"`{method}` has to change the entity itself, and return `None`")
+    def _change_in_place(self, state: Entity, method: str, argument: object) -> None:
+        if finished(getattr(state, method)(argument), method) is not None:
+            raise TypeError(f"`{method}` has to change the entity itself, and return `None`")
+        self._factory.complete(state)

@@ -15,7 +15,7 @@ from .recorded import RecordedDecision, name_of
 
 @dataclass(frozen=True, eq=False, kw_only=True)
 class Checks:
-    """The options of the replay and lock checks. `checks=True` stands for `checks=Checks()`.
+    """The options of the replay, lock and entity checks. `checks=True` stands for `checks=Checks()`.
 
     Clients of one `TestCluster` that get the same `Checks` object count as instances that share a database.
     """
@@ -28,6 +28,8 @@ class Checks:
     """Each "table" or "table.column" that is not compared."""
     allow: Sequence[tuple[str, str]] = ()
     """The intended races, each as the event that a decision appends and the event of the other transaction."""
+    entities: bool = True
+    """Replays each entity, to find an `apply` that is not deterministic, shared state and incomplete snapshots."""
 
 
 class Recording:
@@ -35,6 +37,7 @@ class Recording:
 
     def __init__(self, checks: Checks) -> None:
         self._native: Object = library.ask("checks", checks.replay, checks.locks, checks.ignore, checks.allow)
+        self.options = checks
         self._machines: list[Object] = []
         self._decisions: dict[int, RecordedDecision] = {}
         self.is_run_by_framework = False

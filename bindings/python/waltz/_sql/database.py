@@ -23,6 +23,7 @@ from .lease import Applied, Lease, Mode, execute_on
 from .marks import Marks, MarksCallbacks, SkipRecords, dispatching
 from .pool import Limits, Pool, Pooled
 from .psycopg import discard_reply, end_snapshot, execute_directly
+from .read_model import batch_handler, read_model_kinds
 from .statements import Statements
 from .watchdog import bounded, connecting
 
@@ -139,6 +140,8 @@ class Database(MarksCallbacks[_Lease]):
     inside the serializable database transaction that advances the mark. It may be retried, so it must have no other
     side effects, and it can't be a coroutine. The constructor creates the marks table and the application's `tables`.
 
+    A service that decides on entities passes a `ReadModel` as `apply`.
+
     `apply_together` gets a list of two or more consecutive transactions in place of `apply`, to save round trips. It
     must have the same effect as `apply` for each. If it raises, they are applied one by one.
 
@@ -177,6 +180,8 @@ class Database(MarksCallbacks[_Lease]):
         pool_lifetime: float = 1800,
         pool_idle: float = 300,
     ) -> None:
+        self._read_model_kinds = read_model_kinds(apply)
+        apply_together = batch_handler(apply, apply_together)
         require_synchronous(apply, "apply")
         require_synchronous(apply_together or apply, "apply_together")
         library.ask("check_marks_table", marks)

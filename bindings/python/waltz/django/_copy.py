@@ -2,12 +2,13 @@
 
 import contextlib
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 
 from .._clients.blocking import connect
+from .._sql.read_model import ReadModel
 from .._support.functions import require_synchronous
 from .._support.process import PerProcess
 from . import _service
@@ -21,8 +22,6 @@ from ._settings import (
     keys_alias,
     marks_table,
 )
-
-T = TypeVar("T")
 
 # The other keys of `WALTZ` describe the serving copy's tables, such as the imports that they already contain.
 _INHERITED = ("PATIENCE", "POOL_SIZE", "SKIP")
@@ -92,15 +91,17 @@ def _location(alias: str) -> list[Any]:
     return [connections[alias].settings_dict[key] for key in _LOCATION]
 
 
-def _in_copy(apply: Callable[[T], object], alias: str, serving: str) -> Callable[[T], object]:
+def _in_copy(apply: Callable[..., object], alias: str, serving: str) -> Callable[..., object]:
     """Sends queries for the serving alias to the copy, so that the same models work. Drops `on_commit` hooks."""
+    if isinstance(apply, ReadModel):
+        return apply._wrapped(lambda function: _in_copy(function, alias, serving))
 
-    def apply_to_copy(argument: T) -> object:
+    def apply_to_copy(*arguments: object) -> object:
         copy = connections[alias]
         former = connections[serving]
         connections[serving] = copy
         try:
-            return apply(argument)
+            return apply(*arguments)
         finally:
             connections[serving] = former
             # The serving copy has run them.

@@ -15,6 +15,7 @@ from .._execution.decision import Decision
 from .._native import Transaction
 from .._sql.marks import Marks, MarksCallbacks, SkipRecords, dispatching
 from .._sql.pool import Limits, Pool
+from .._sql.read_model import batch_handler, read_model_kinds
 from .._support.functions import require_synchronous
 from .._support.process import PerProcess
 from ._lease import OrmLease, open_connection
@@ -60,6 +61,8 @@ class Database(MarksCallbacks[OrmLease]):
         skip_imports: Iterable[str] = (),
         pool_size: int = 10,
     ) -> None:
+        self._read_model_kinds = read_model_kinds(apply)
+        apply_together = batch_handler(apply, apply_together)
         require_synchronous(apply, "apply")
         require_synchronous(apply_together or apply, "apply_together")
         if (vendor := connections[using].vendor) not in _VENDORS:

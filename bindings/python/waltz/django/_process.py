@@ -1,9 +1,11 @@
 """The client, callbacks and key store of one process, made from the setting `WALTZ` on first use."""
 
 import threading
+from collections.abc import Hashable
 from typing import Any
 
 from .._clients.blocking import Client, connect
+from .._clients.entities import Entities
 from .._clients.vault import KeyStore
 from .._native import Transaction
 from .._sql.checks import Checks
@@ -46,6 +48,8 @@ class Process:
             lambda: connect(callbacks=self.database.get(), checks=checks, **self.arguments())
         )
         self.keys = PerProcess(self.open_keys)
+        self.entities: PerProcess[dict[Hashable, Entities[Any]]] = PerProcess(dict)
+        """The client's handles to entities, by their arguments."""
 
     def arguments(self) -> dict[str, Any]:
         return client_arguments()
@@ -61,6 +65,7 @@ class Process:
                 client.close()
         finally:
             self.client.take()
+            self.entities.take()
             for opened in self.database_of_handlers.take(), self.database.take(), self.keys.take():
                 if isinstance(opened, Database | PooledKeyStore):
                     opened.close()

@@ -11,6 +11,7 @@ from django.utils.module_loading import autodiscover_modules
 
 from .._clients.blocking import Client
 from .._clients.declarations import Declarations, H
+from .._clients.entities import E, Entities
 from .._clients.recurring import Every, Zone
 from .._clients.vault import Vault
 from .._clients.workers import Handler, Worker, WorkerOptions
@@ -39,6 +40,21 @@ def client() -> Client:
     if not allows_client_in_test_case():
         _refuse_test_transaction('. To use the client of the settings anyway, set WALTZ["CLIENT_IN_TESTCASE"] = True')
     return process.client.get()
+
+
+def entities(
+    type: type[E], partitions: int, *, capacity: int | None = None, snapshots: int | None = None
+) -> Entities[E]:
+    """Returns this process's handle to the entities of one type. `Client.entities` describes the arguments.
+
+    Call it wherever you need the handle, and don't keep it: a forked process and each test have their own.
+    """
+    _refuse_test_transaction()
+    handles = process.entities.get()
+    arguments = type, partitions, capacity, snapshots
+    if arguments not in handles:
+        handles.setdefault(arguments, client().entities(type, partitions, capacity=capacity, snapshots=snapshots))
+    return handles[arguments]
 
 
 def vault() -> Vault:

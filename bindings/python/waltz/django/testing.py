@@ -50,7 +50,9 @@ class TestLog:
 
     def _run_checks(self) -> None:
         if self._recording is not None:
-            self._recording.run(_service.client()._native, _service.process.database.get())
+            client = _service.client()
+            client._check_entities()
+            client._check_database(self._recording)
 
 
 @contextlib.contextmanager
@@ -58,7 +60,7 @@ def empty_log(partitions: int = 4, *, checks: Checks | bool = False) -> Iterator
     """Points `waltz.django` at a new `TestCluster` and a key store in memory. The end closes all of its connections.
 
     The test has to commit its database changes and flush the tables afterwards, as a `TransactionTestCase` does.
-    With `checks`, the replay and lock checks run at the end of the block, unless it has raised an exception.
+    With `checks`, the replay, lock and entity checks run at the end of the block, unless it has raised an exception.
     """
     with _new_log(partitions, checks) as log:
         yield log
@@ -99,7 +101,7 @@ class WaltzTestCase(TransactionTestCase):
 
     partitions = 4
     checks: Checks | bool = False
-    """Runs the replay and lock checks after each test method that has passed, before `tearDown`."""
+    """Runs the replay, lock and entity checks after each test method that has passed, before `tearDown`."""
     log: TestLog
 
     def _callSetUp(self) -> None:

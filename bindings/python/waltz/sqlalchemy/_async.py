@@ -19,6 +19,7 @@ from .._execution.decision import Decision
 from .._native import Object, Transaction
 from .._sql.lease import Applied
 from .._sql.marks import SkipRecords, dispatching
+from .._sql.read_model import ReadModel, batch_handler, read_model_kinds
 from .._sql.snapshot import RunValidation
 from .._support.functions import awaited
 from .._support.loop import Calls
@@ -37,7 +38,7 @@ class AsyncDatabase(DatabaseCallbacks):
     def __init__(
         self,
         engine: AsyncEngine,
-        apply: Callable[[Transaction, AsyncSession], Awaitable[object]],
+        apply: Callable[[Transaction, AsyncSession], Awaitable[object]] | ReadModel,
         *,
         apply_together: Callable[[list[Transaction], AsyncSession], Awaitable[object]] | None = None,
         trials: str | None = None,
@@ -50,6 +51,10 @@ class AsyncDatabase(DatabaseCallbacks):
     ) -> None:
         if not isinstance(engine, AsyncEngine):
             raise TypeError(f"`AsyncDatabase` needs an `AsyncEngine`, not {engine!r}; otherwise use `Database`")
+        self._read_model_kinds = read_model_kinds(apply)
+        apply_together = batch_handler(apply, apply_together)
+        if isinstance(apply, ReadModel):
+            apply = apply_together = apply._call_async
         self._engine, self._apply, self._sessions = engine, dispatching(apply, apply_together), sessions or AsyncSession
         self._pools = pools_for(engine.sync_engine)
         self._marks = new_marks(

@@ -11,6 +11,7 @@ from .._execution.decision import Decision
 from .._native import Transaction
 from .._sql.lease import Applied
 from .._sql.marks import MarksCallbacks, SkipRecords, dispatching
+from .._sql.read_model import batch_handler, read_model_kinds
 from .._sql.runtime import Runtime
 from .._support.functions import finished, require_synchronous
 from ._lease import SESSION_OPTIONS, SessionLease, new_marks
@@ -58,6 +59,8 @@ class Database(MarksCallbacks[SessionLease]):
     ) -> None:
         if not isinstance(engine, Engine) or engine.dialect.is_async:
             raise TypeError(f"`Database` needs a synchronous `Engine`, not {engine!r}; for asyncio use `AsyncDatabase`")
+        self._read_model_kinds = read_model_kinds(apply)
+        apply_together = batch_handler(apply, apply_together)
         require_synchronous(apply, "apply")
         require_synchronous(apply_together or apply, "apply_together")
         self._engine, self._apply, self._sessions = engine, dispatching(apply, apply_together), sessions or Session

@@ -310,10 +310,18 @@ impl<E> Session<E> {
         let length = end - batch.offsets.start;
         let last = bigint(partition, TransactionId(batch.first.0 + (length as u64 - 1)))?;
         // After a failed statement, only a separate check can tell an aborted transaction from one that has ended.
-        if (self.guard.has_failed() || !self.check_with_finish())
+        // Repairs need it too, because they must only be recorded in the transaction that has made the claim.
+        let has_repairs = !batch.selection.repairs.is_empty();
+        if (self.guard.has_failed() || has_repairs || !self.check_with_finish())
             && let Some(failed) = self.check_transaction(layout, false).await?
         {
             return Ok(failed);
+        }
+        let applied = batch.offsets.start..end;
+        if let Some((offset, error)) =
+            self.settle_repairs(layout, partition, batch.first, applied, batch.selection).await?
+        {
+            return Ok(Attempt::Rejected(offset, error));
         }
         let finish = Purpose::Finish { partition, from: claim, to: layout.encode(last + 1) };
         let mut finish = Statement::new(self.options(), layout, finish);

@@ -10,6 +10,7 @@ pub(crate) mod migrate;
 mod migrations;
 pub(crate) mod observe;
 pub(crate) mod position;
+mod repairs;
 mod rows;
 mod sequences;
 pub(crate) mod snapshot;

@@ -15,6 +15,7 @@ mod overload;
 mod parallel;
 mod pgbouncer;
 mod proxy;
+mod read_model;
 mod rolling;
 mod scripted;
 mod suite;

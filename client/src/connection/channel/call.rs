@@ -42,7 +42,7 @@ pub(crate) enum Call {
     NeedRecords,
     /// A call waits until this mark is applied.
     Hurry(PartitionId, Mark),
-    /// Starts another client with the same configuration, no partitions and no callbacks.
+    /// Starts another client with the same configuration and no callbacks.
     Companion(
         waltz_protocol::id::ClientId,
         crate::connection::driver::CompanionScope,

@@ -27,7 +27,7 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use applier::{Applier, Committed, Owned, Work};
+use applier::{Applier, Committed, Owned, Searcher, Work};
 use context_slot::ContextSlot;
 use execution::{Due, Executed};
 use order::SubmitOrder;
@@ -87,6 +87,7 @@ pub(crate) fn start<R: Runtime>(
         FeedMode::Headers => Some(Loader::new(handles.weak.clone())),
     };
     let (sender, events) = mpsc::unbounded_channel();
+    handles.shared.read_model_kinds.get_or_init(|| callbacks.read_model_kinds());
     let settings = callbacks.trials();
     handles.shared.has_trials.store(settings.is_some(), Ordering::Release);
     let machine = machine.with_trial_lock(settings.as_ref().map(|settings| settings.lock().id()));
@@ -223,6 +224,27 @@ impl<R: Runtime> Driver<R> {
         let calls = self.weak.upgrade()?;
         let shared = self.shared.clone();
         Some(Client::of_parts(ClientId(0), calls, shared, &self.runtime, &self.config, false))
+    }
+
+    /// Returns what gives an applier such a handle for each batch, if the callbacks are a read model.
+    fn searcher(&self) -> Option<Searcher> {
+        if self.shared.read_model_kinds().is_empty() {
+            return None;
+        }
+        let weak = self.weak.clone();
+        let shared = self.shared.clone();
+        let runtime = self.runtime.clone();
+        let config = self.config.clone();
+        Some(Arc::new(move || {
+            Some(Client::of_parts(
+                ClientId(0),
+                weak.upgrade()?,
+                shared.clone(),
+                &runtime,
+                &config,
+                false,
+            ))
+        }))
     }
 
     /// Whether the callbacks are an application's, and not those of a feed or of a client that only appends.
@@ -491,6 +513,7 @@ impl<R: Runtime> Driver<R> {
         for call in calls.close() {
             self.take_call(machine, now, call, effects);
         }
+        self.shared.entity_client.close();
         machine.step(now, ClientInput::Close, effects);
     }
 
@@ -704,6 +727,7 @@ impl<R: Runtime> Driver<R> {
         let trials = self.trial_queue(partition);
         let Some(events) = &self.sender else { return };
         let has_application = self.has_application();
+        let searcher = if self.appliers.contains_key(&partition) { None } else { self.searcher() };
         let applier = self.appliers.entry(partition).or_insert_with(|| {
             let (sender, receiver) = mpsc::unbounded_channel();
             let applier = Applier::new(
@@ -715,7 +739,8 @@ impl<R: Runtime> Driver<R> {
                 self.runtime.timer(),
                 has_application,
             );
-            self.runtime.spawn(applier.with_trials(trials).run(receiver, self.interrupt.clone()));
+            let applier = applier.with_trials(trials).with_searcher(searcher);
+            self.runtime.spawn(applier.run(receiver, self.interrupt.clone()));
             sender
         });
         // Sending fails only after the applier has reported a panic, so the client is about to close.

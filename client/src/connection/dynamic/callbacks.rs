@@ -34,8 +34,8 @@ pub(crate) trait AnyCallbacks: Send + Sync {
     fn feed_start(&self, partition: PartitionId) -> Boxed<'_, Result<FeedStart, CallbackError>>;
     fn follow(&self, partition: PartitionId, log: CreationId) -> Boxed<'_, Done>;
     fn follow_fork<'a>(&'a self, partition: PartitionId, fork: &'a LogFork) -> Boxed<'a, Done>;
-    /// Applies the records. `batch` is an empty buffer for their decoded transactions. An implementation may leave it
-    /// empty, unless it returns an error.
+    /// Applies the records. `batch` is a buffer for their decoded transactions, which an implementation may leave
+    /// empty unless it returns an error. A read model gets its transactions in `batch`, and no records.
     fn apply<'a>(
         &'a self,
         fed: Fed<'a>,
@@ -55,6 +55,10 @@ pub(crate) trait AnyCallbacks: Send + Sync {
         _: ImportStep,
     ) -> Boxed<'a, Result<bool, CallbackError>> {
         unreachable!("these callbacks skip no import")
+    }
+
+    fn read_model_kinds(&self) -> Vec<String> {
+        Vec::new()
     }
 
     fn is_observing(&self, _: PartitionId) -> bool {
@@ -119,6 +123,10 @@ impl<C: ClientCallbacks> AnyCallbacks for C {
         step: ImportStep,
     ) -> Boxed<'a, Result<bool, CallbackError>> {
         Box::pin(ClientCallbacks::settle_import(self, id, step))
+    }
+
+    fn read_model_kinds(&self) -> Vec<String> {
+        ClientCallbacks::read_model_kinds(self)
     }
 
     fn is_observing(&self, partition: PartitionId) -> bool {

@@ -124,6 +124,28 @@ impl Transaction {
         Self { loader: self.loader.clone(), ..committed }.hiding(self.hidden_members())
     }
 
+    /// Returns the same transaction with another event name and other data.
+    #[cfg(feature = "json")]
+    pub(crate) fn with_content(&self, event: String, data: &[u8]) -> Result<Self, RecordError> {
+        let view = self.raw();
+        let mut labels = Labels::from(view.labels());
+        labels.set_event(event);
+        if view.group().is_some() {
+            labels = labels.in_group(view.position());
+        }
+        let record = NewRecord {
+            req_id: view.req_id(),
+            header: view.header(),
+            computed_at: view.computed_at(),
+            locks: &self.locks(),
+            labels: &labels,
+            data,
+        };
+        let mut encoded = BytesMut::new();
+        record.encode(&Limits::WIDEST, &mut encoded)?;
+        Ok(Self::committed_as(&RecordView::parse(&encoded)?.0, view.id(), view.time()))
+    }
+
     /// Gives a record its id and time, as a server does.
     fn committed_as(record: &RecordView<'_>, id: TransactionId, time: Option<WallTime>) -> Self {
         let mut encoded = BytesMut::new();

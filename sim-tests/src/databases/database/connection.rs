@@ -8,7 +8,10 @@ use waltz_client::{PartitionId, Transaction};
 use waltz_marks::{Cell, Dialect, Failure, Mode, Purpose, Rows, Statement};
 
 use super::locks::TableLock;
-use super::{Database, Partition, ROUND_TRIP, Session, Stall, State, TAKEOVER, error, lost};
+use super::{
+    Database, FIRST_IMPORT_ROW, Partition, ROUND_TRIP, Session, Stall, State, TAKEOVER, error, lost,
+};
+use crate::databases::read_models;
 
 /// A connection. Dropping it rolls its transaction back.
 pub(crate) struct Connection {
@@ -152,6 +155,9 @@ impl Connection {
             self.database.lock().session(self.number)?.is_aborted = false;
         }
         self.round_trip().await?;
+        if let Some(rows) = self.access_repair(purpose)? {
+            return Ok(rows);
+        }
         let is_postgres = self.database.dialect() == Dialect::Postgres;
         let changed = match *purpose {
             Purpose::Define(ref sql) => return self.execute_text(sql).await,
@@ -220,6 +226,24 @@ impl Connection {
         Ok(Rows { count: changed.into(), first: Vec::new() })
     }
 
+    /// Executes a statement if it is about the row of a repair, which only a batch reads or inserts.
+    fn access_repair(&self, purpose: &Purpose) -> Result<Option<Rows>, Failure> {
+        let mut state = self.database.lock();
+        let Some((_, locked)) = &mut state.session(self.number)?.locked else { return Ok(None) };
+        Ok(match *purpose {
+            Purpose::Read { partition } if partition.0 >= FIRST_IMPORT_ROW => {
+                let first =
+                    Vec::from_iter(locked.repairs.get(&partition).copied().map(Cell::Number));
+                Some(Rows { count: first.len() as u64, first })
+            }
+            Purpose::Insert { partition, mark } if partition.0 >= FIRST_IMPORT_ROW => {
+                locked.repairs.entry(partition).or_insert(mark);
+                Some(Rows { count: 1, first: Vec::new() })
+            }
+            _ => None,
+        })
+    }
+
     async fn lock_mark(&self, partition: PartitionId) -> Result<(), Failure> {
         let before = self.read(partition)?.next_id;
         self.await_mark(partition).await?;
@@ -261,6 +285,15 @@ impl Connection {
             stored.group_continues = transaction.group_continues();
         })
         .await
+    }
+
+    pub(in crate::databases) async fn insert_changes(
+        &self,
+        partition: PartitionId,
+        rows: Vec<read_models::Row>,
+    ) -> Result<(), Failure> {
+        self.round_trip().await?;
+        self.change(partition, |stored| stored.changes.extend(rows)).await
     }
 
     pub(crate) async fn count_rows(&self, partition: PartitionId) -> Result<usize, Failure> {

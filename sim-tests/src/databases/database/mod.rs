@@ -31,6 +31,8 @@ use waltz_client::{CreationId, PartitionId, ReqId, TransactionId};
 use waltz_core::time::Random;
 use waltz_marks::{Dialect, Failure, FailureKind, Mode};
 
+use super::read_models;
+
 const ROUND_TRIP: Duration = Duration::from_millis(1);
 /// The rows of the marks table from here on belong to no partition.
 const FIRST_IMPORT_ROW: u32 = 1 << 30;
@@ -46,6 +48,10 @@ struct Partition {
     /// Whether the last row is followed by another member of its atomic group.
     group_continues: bool,
     accounts: Accounts,
+    /// The rows of a read model of entities.
+    changes: Vec<read_models::Row>,
+    /// The rows of the marks table that record this partition's repairs. They commit together with its mark.
+    repairs: BTreeMap<PartitionId, i64>,
 }
 
 type Tables = BTreeMap<PartitionId, Partition>;
@@ -309,6 +315,10 @@ impl Database {
 
     pub(crate) fn requests(&self, partition: PartitionId) -> Vec<ReqId> {
         self.lock().tables.get(&partition).map(|stored| stored.requests.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn changes(&self, partition: PartitionId) -> Vec<read_models::Row> {
+        self.lock().tables.get(&partition).map(|stored| stored.changes.clone()).unwrap_or_default()
     }
 
     pub(super) fn applied(&self) -> u64 {

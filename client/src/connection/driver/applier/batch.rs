@@ -1,7 +1,6 @@
 //! Passes a batch to the callbacks, and publishes the result to callers, watches and metrics.
 
 use std::future::poll_fn;
-use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -11,8 +10,8 @@ use waltz_protocol::record::Run;
 use waltz_protocol::time::Time;
 use waltz_runtime::Timer;
 
-use super::Applier;
 use super::committed::{Committed, poll_deadlines, report_overdue};
+use super::{Applier, read_model};
 use crate::connection::driver::Event;
 use crate::connection::dynamic::Fed;
 use crate::connection::mark_checks::Access;
@@ -42,7 +41,12 @@ impl<T: Timer> Applier<T> {
             (0, Ok(()))
         } else {
             self.trials.iter().for_each(|queue| queue.caught_up());
-            let mut applying = pin!(self.callbacks.apply(fed, &mut self.batch));
+            let mut applying = match &self.searcher {
+                Some(searcher) => {
+                    Box::pin(read_model::apply(searcher, &*self.callbacks, fed, &mut self.batch))
+                }
+                None => self.callbacks.apply(fed, &mut self.batch),
+            };
             poll_fn(|cx| {
                 let applied = applying.as_mut().poll(cx);
                 while applied.is_pending()

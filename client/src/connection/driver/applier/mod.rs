@@ -7,6 +7,7 @@
 mod batch;
 mod committed;
 mod position;
+mod read_model;
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 pub(crate) use committed::{Committed, Owned};
+pub(crate) use read_model::Searcher;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use waltz_core_client::{Attachment, LogFork};
 use waltz_protocol::id::{CreationId, Mark, PartitionId};
@@ -94,6 +96,8 @@ pub(crate) struct Applier<T: Timer> {
     /// False for a stream, whose batches wait for its reader.
     logs_slow_batches: bool,
     trials: Option<Arc<Queue>>,
+    /// Set if the callbacks are a read model.
+    searcher: Option<Searcher>,
     timer: T,
 }
 
@@ -124,12 +128,18 @@ impl<T: Timer> Applier<T> {
             last_check: None,
             logs_slow_batches,
             trials: None,
+            searcher: None,
             timer,
         }
     }
 
     pub(super) fn with_trials(mut self, trials: Option<Arc<Queue>>) -> Self {
         self.trials = trials;
+        self
+    }
+
+    pub(super) fn with_searcher(mut self, searcher: Option<Searcher>) -> Self {
+        self.searcher = searcher;
         self
     }
 

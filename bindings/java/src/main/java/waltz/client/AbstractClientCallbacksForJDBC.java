@@ -85,6 +85,11 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
         return false;
     }
 
+    /** Returns the {@linkplain ReadModel#kinds kinds} of the read model that gets all transactions, if any. */
+    protected List<String> readModelKinds() {
+        return List.of();
+    }
+
     /** Called for each failed attempt to read a mark. The attempt is repeated. */
     protected void onErrorGettingClientHighWaterMark(int attempts, SQLException exception) {
     }

@@ -1,5 +1,6 @@
 package waltz.client;
 
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -25,10 +26,13 @@ public final class Entities<S, C> {
     private final EntityWorker<S, C> worker;
     /** The native library's number of the job that the decisions belong to, or null. */
     private final Long job;
+    /** Null if calls have no timeout. */
+    private final Duration timeout;
 
     Entities(Handle client, Threads threads, Deadlocks deadlocks, EntityType<S, C> type, int partitions) {
         numbers = new AtomicLong();
         job = null;
+        timeout = null;
         this.type = type;
         this.partitions = partitions;
         this.deadlocks = deadlocks;
@@ -39,7 +43,7 @@ public final class Entities<S, C> {
         threads.beside("waltz-entities", worker);
     }
 
-    private Entities(Entities<S, C> shared, long job) {
+    private Entities(Entities<S, C> shared, Long job, Duration timeout) {
         numbers = shared.numbers;
         type = shared.type;
         partitions = shared.partitions;
@@ -47,6 +51,7 @@ public final class Entities<S, C> {
         entities = shared.entities;
         worker = shared.worker;
         this.job = job;
+        this.timeout = timeout;
     }
 
     /**
@@ -55,7 +60,17 @@ public final class Entities<S, C> {
      * entities must be in the job's partition, and a job cannot use an entity again after it has changed it.
      */
     public Entities<S, C> within(Job running) {
-        return new Entities<>(this, RunningJobs.handleOf(running).askNumber("number"));
+        return new Entities<>(this, RunningJobs.handleOf(running).askNumber("number"), timeout);
+    }
+
+    /**
+     * Returns a handle to the same entities whose decisions, reads and repairs each give up after a timeout. Such a
+     * call throws {@link ClientTimeoutException} if it has appended nothing, and otherwise {@link InDoubtException}.
+     *
+     * @param limit null sets no timeout
+     */
+    public Entities<S, C> withTimeout(Duration limit) {
+        return new Entities<>(this, job, limit);
     }
 
     /** Returns the partition that stores an entity's history. */
@@ -100,7 +115,7 @@ public final class Entities<S, C> {
         worker.calls.put(number, call::run);
         try {
             List<?> homes = keys.stream().map(key -> List.of(key, type.home(key))).toList();
-            if (await(keys, Request.of("decide", number, homes, job)) instanceof Long earlier) {
+            if (await(keys, Request.of("decide", number, homes, job, timeout)) instanceof Long earlier) {
                 throw new RepeatedException(earlier);
             }
         } finally {
@@ -123,7 +138,27 @@ public final class Entities<S, C> {
      */
     public void repair(String key, long transactionId, List<C> changes, String reason) {
         deadlocks.checkOutsideTrial();
-        await(List.of(key), Request.of("repair", key, type.home(key), transactionId, encode(changes), reason));
+        await(List.of(key), Request.of("repair", key, type.home(key), transactionId, encode(changes), reason, timeout));
+    }
+
+    /**
+     * Waits until the client's {@link ReadModel} has all changes of an entity that were committed before the call.
+     * Decisions do not wait for the read model, so call this before a query that has to show one.
+     *
+     * @param limit null stands for this handle's timeout, or else for the setting {@code client.request_timeout}
+     * @throws ClientTimeoutException if the changes are not applied in time
+     * @throws IllegalArgumentException if the client has no read model of this type
+     */
+    public void awaitApplied(String key, Duration limit) {
+        checkMayWait(List.of(key));
+        entities.ask("wait_until_applied", key, type.home(key), limit == null ? timeout : limit);
+    }
+
+    /** Runs the entity check of {@link TestChecks}. */
+    void check() {
+        if (entities.ask("check") instanceof String failure) {
+            throw new AssertionError(failure);
+        }
     }
 
     /** Returns the changes that entities of this type take from a transaction, each with its entity's key. */
@@ -139,7 +174,7 @@ public final class Entities<S, C> {
         return changes.stream().map(type.changes()::serialize).map(Objects::requireNonNull).toList();
     }
 
-    private Object await(List<String> keys, Request request) {
+    private void checkMayWait(List<String> keys) {
         if (Threads.currentDuty() instanceof EntityWorker) {
             throw new IllegalStateException(
                 "an entity's code cannot wait for entities; read them first, or use decideTogether");
@@ -153,6 +188,10 @@ public final class Entities<S, C> {
                 throw Deadlocks.inCallback(partition(key), ". Nothing was appended");
             }
         }
+    }
+
+    private Object await(List<String> keys, Request request) {
+        checkMayWait(keys);
         try {
             return entities.ask(request);
         } catch (WaltzClientRuntimeException error) {

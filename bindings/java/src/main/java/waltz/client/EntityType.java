@@ -34,7 +34,11 @@ public interface EntityType<S, C> {
         return key;
     }
 
-    /** Enables snapshots: a state is appended to the log whenever its history has grown long. */
+    /**
+     * Enables snapshots: a state is appended to the log whenever its history has grown long. A snapshot is written only
+     * if it restores to the same state; otherwise a warning names the field. A class's own {@code equals} decides that,
+     * if it has one. Snapshots that were written for other fields are ignored.
+     */
     default Optional<Snapshots<S>> snapshots() {
         return Optional.empty();
     }
@@ -48,7 +52,7 @@ public interface EntityType<S, C> {
      * How snapshots are stored.
      *
      * @param <S> the state
-     * @param version increase it when the state or {@link EntityType#apply} changes; other versions are ignored
+     * @param version increase it when {@link EntityType#apply} changes; other versions are ignored
      * @param serializer the conversion of states to and from JSON
      */
     record Snapshots<S>(int version, Serializer<S> serializer) {

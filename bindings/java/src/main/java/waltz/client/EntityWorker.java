@@ -9,6 +9,8 @@ import java.util.function.Function;
 
 /** Keeps the states of one {@link Entities}, and performs the tasks of {@code bridge/src/entities/remote.rs}. */
 final class EntityWorker<S, C> implements Runnable {
+    private static final String NOT_NULL = "the state of an entity cannot be null";
+
     /** The decisions in flight. Each returns its encoded changes. */
     final Map<Long, Function<List<S>, List<List<byte[]>>>> calls = new ConcurrentHashMap<>();
 
@@ -52,8 +54,19 @@ final class EntityWorker<S, C> implements Runnable {
             case "save" -> {
                 return snapshots().serialize(states.get(subject));
             }
+            case "compare" -> {
+                StateComparison.Difference found = StateComparison.of(states.get(subject), states.get(task.get(2)));
+                return found == null ? null : List.of(found.path(), found.detail(), found.isCertain());
+            }
+            case "fields" -> {
+                return StateParts.fields(states.get(subject));
+            }
+            case "contents" -> {
+                return StateParts.contents(states.get(subject));
+            }
             case "apply" -> apply(subject, (List<?>) task.get(2));
-            case "initial" -> put(subject, type.initial());
+            // The copy separates the state from a constant that `initial` may return each time.
+            case "initial" -> put(subject, type.copy(Objects.requireNonNull(type.initial(), NOT_NULL)));
             case "copy" -> put(subject, type.copy(states.get(task.get(2))));
             case "restore" -> put(subject, snapshots().deserialize((byte[]) task.get(2)));
             case "drop" -> states.remove(subject);
@@ -72,7 +85,7 @@ final class EntityWorker<S, C> implements Runnable {
     }
 
     private void put(Object number, S state) {
-        states.put(number, Objects.requireNonNull(state, "the state of an entity cannot be null"));
+        states.put(number, Objects.requireNonNull(state, NOT_NULL));
     }
 
     private Serializer<S> snapshots() {

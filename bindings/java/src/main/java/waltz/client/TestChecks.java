@@ -6,6 +6,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CopyOnWriteArrayList;
 
 /**
  * Finds mistakes of an application at the end of a test. Pass it to {@link WaltzClientConfig#withChecks}, and closing
@@ -14,7 +15,10 @@ import java.util.Set;
  * <p>The <em>replay check</em> applies the log again in several orders, and compares the rows. The <em>lock check</em>
  * runs the test's decisions again on other states, and reports races that their locks would not prevent. It sees only
  * what they read through {@link AbstractClientCallbacksForJDBC#snapshot}. Both checks use the test's database, and roll
- * their changes back. Use one instance for one log and its database.
+ * their changes back. The <em>entity check</em> needs no database. It replays each entity, and finds an {@code apply}
+ * that is not deterministic, copies that share something mutable, and snapshots that lose something.
+ *
+ * <p>Use one instance for one log and its database.
  */
 public final class TestChecks {
     private static final Set<String> OWN_PACKAGES = Set.of("waltz.client", "waltz.spring");
@@ -23,9 +27,12 @@ public final class TestChecks {
     private final List<List<String>> allowed = new ArrayList<>();
     private boolean checksReplay = true;
     private boolean checksLocks = true;
+    private boolean checksEntities = true;
     private boolean spansTests;
     /** A later run, as when a second instance closes, may have nothing new to check. */
     private boolean hasRun;
+    /** Whether a client has used entities. Its database then need not have decisions to check. */
+    private volatile boolean hasEntities;
     /** The native object, which has all rules. Null until the first client opens. */
     private Handle checks;
     private final List<MarksTable> tables = new ArrayList<>();
@@ -33,11 +40,12 @@ public final class TestChecks {
     /** The decisions since the last run, by the numbers that the native object has given them. */
     private final Map<Long, Submission.Code> decisions = new HashMap<>();
 
-    /** An open client that applies the log. */
-    private record Instance(Transaction.Source source, AbstractClientCallbacksForJDBC callbacks) {
+    /** An open client, with its handles to entities. The callbacks are null if it has no database. */
+    private record Instance(Transaction.Source source, AbstractClientCallbacksForJDBC callbacks,
+        List<Entities<?, ?>> entities) {
     }
 
-    /** Turns both checks on. */
+    /** Turns all checks on. */
     public TestChecks() {
     }
 
@@ -49,6 +57,11 @@ public final class TestChecks {
     /** Turns the lock check on or off. */
     public TestChecks locks(boolean isOn) {
         return configure(() -> checksLocks = isOn);
+    }
+
+    /** Turns the entity check on or off. */
+    public TestChecks entities(boolean isOn) {
+        return configure(() -> checksEntities = isOn);
     }
 
     /** Excludes tables or columns from the comparison. Each name is {@code table} or {@code table.column}. */
@@ -75,10 +88,10 @@ public final class TestChecks {
      * @throws AssertionError if a check finds a mistake or can't run
      */
     public void run() {
-        run(newestInstance());
+        run(openInstances());
     }
 
-    /** Starts to observe a client before it connects. The callbacks are null for a client that only appends. */
+    /** Starts to observe a client before it connects. The callbacks are null for a client without a database. */
     synchronized void attach(WaltzClientCallbacks callbacks) {
         if (callbacks instanceof AbstractClientCallbacksForJDBC database) {
             database.requireNoBypassedOverrides("the checks");
@@ -88,14 +101,21 @@ public final class TestChecks {
             }
             checks.ask("attach", database.marksTable().machine());
             tables.add(database.marksTable());
-        } else if (callbacks != null || checks == null) {
+        } else if (callbacks != null) {
             throw new IllegalArgumentException("the checks need a client that applies the log to a SQL database. Pass "
                 + "an AbstractClientCallbacksForJDBC without a wrapper, or in Spring define a TransactionApplier");
         }
     }
 
     synchronized void onConnected(Transaction.Source source, AbstractClientCallbacksForJDBC callbacks) {
-        instances.add(new Instance(source, callbacks));
+        instances.add(new Instance(source, callbacks, new CopyOnWriteArrayList<>()));
+    }
+
+    synchronized void onEntities(Transaction.Source source, Entities<?, ?> entities) {
+        if (checksEntities) {
+            hasEntities = true;
+            instances.stream().filter(it -> it.source == source).forEach(it -> it.entities.add(entities));
+        }
     }
 
     /** Runs the checks when a client is about to close for the first time. */
@@ -106,35 +126,55 @@ public final class TestChecks {
             if (!instances.remove(closing) || spansTests) {
                 return;
             }
+            boolean onlyAppends = closing.callbacks == null && closing.entities.isEmpty();
+            if (onlyAppends && (checks != null || hasEntities || !instances.isEmpty())) {
+                return;
+            }
         }
-        run(closing);
+        run(List.of(closing));
     }
 
     synchronized void record(Handle submitted, Submission.Code code) {
-        decisions.put(checks.askNumber("record", submitted, nameOfCaller()), code);
+        if (checks != null) {
+            decisions.put(checks.askNumber("record", submitted, nameOfCaller()), code);
+        }
     }
 
     private synchronized TestChecks configure(Runnable change) {
-        if (checks != null) {
+        if (checks != null || !instances.isEmpty()) {
             throw new IllegalStateException("a client uses these checks already; set their options before it opens");
         }
         change.run();
         return this;
     }
 
-    private synchronized Instance newestInstance() {
+    private synchronized List<Instance> openInstances() {
         if (instances.isEmpty()) {
             throw new AssertionError("the checks can't run, because no open client uses them. Open the client with "
                 + "WaltzClientConfig.withChecks, and keep it open until they have run");
         }
-        return instances.get(instances.size() - 1);
+        return List.copyOf(instances);
     }
 
-    private void run(Instance instance) {
+    /** Checks the entities of all these clients, and the database of the newest one that has any. */
+    private void run(List<Instance> clients) {
         if (Threads.isOwn()) {
             throw new IllegalStateException("the checks wait for the client, so they can't run on one of its threads. "
                 + "Run them, and close the client, on the test's thread");
         }
+        clients.forEach(client -> client.entities.forEach(Entities::check));
+        List<Instance> withDatabase = clients.stream().filter(client -> client.callbacks != null).toList();
+        if (withDatabase.isEmpty() && !hasEntities && !spansTests) {
+            throw new AssertionError("the checks have nothing to check, because no open client has a SQL database or "
+                + "has used entities. Pass an AbstractClientCallbacksForJDBC to the client");
+        }
+        boolean checksOnlyEntities = hasEntities && !checksReplay && !checksLocks;
+        if (!withDatabase.isEmpty() && !checksOnlyEntities) {
+            checkDatabase(withDatabase.get(withDatabase.size() - 1));
+        }
+    }
+
+    private void checkDatabase(Instance instance) {
         if (!instance.callbacks.marksTable().knowsDialect()) {
             // An operation that learns the dialect starts over, which a run of the checks can't do.
             instance.callbacks.storedMark(0);
@@ -149,7 +189,7 @@ public final class TestChecks {
     private synchronized MarksOperation start(Instance instance) {
         // The native object uses the table that was attached last.
         checks.ask("attach", instance.callbacks.marksTable().machine());
-        Handle started = (Handle) checks.ask("run", instance.source.client(), spansTests || hasRun);
+        Handle started = (Handle) checks.ask("run", instance.source.client(), spansTests || hasRun || hasEntities);
         hasRun = true;
         RecordedDecisions recorded = new RecordedDecisions(Map.copyOf(decisions), List.copyOf(tables));
         decisions.clear();

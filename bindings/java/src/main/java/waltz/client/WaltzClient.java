@@ -101,7 +101,9 @@ public class WaltzClient implements AutoCloseable {
         List<Lane> lanes = Stream.generate(() -> new Lane(threads.pool("waltz-callbacks", 1))).limit(appliers).toList();
         deadlocks = new Deadlocks(callbacks == null ? List.of() : lanes, executions, results, hasTrials);
         tracing = config.tracing();
-        client = (Handle) config.opener().ask("open", settings, callbacks != null, lazy);
+        List<String> kinds =
+            callbacks instanceof AbstractClientCallbacksForJDBC database ? database.readModelKinds() : List.of();
+        client = (Handle) config.opener().ask("open", settings, callbacks != null, lazy, kinds);
         source = new Transaction.Source(client, tracing);
         appends = new Completions(client, deadlocks);
         submissions = new Submissions(client, executions, results, deadlocks, tracing, threads.cancellation(), checks);
@@ -123,8 +125,8 @@ public class WaltzClient implements AutoCloseable {
             end(Duration.ZERO);
             throw error;
         }
-        if (checks != null && callbacks instanceof AbstractClientCallbacksForJDBC database) {
-            checks.onConnected(source, database);
+        if (checks != null) {
+            checks.onConnected(source, callbacks instanceof AbstractClientCallbacksForJDBC database ? database : null);
         }
     }
 
@@ -377,7 +379,11 @@ public class WaltzClient implements AutoCloseable {
      * that number, and calls with another one throw {@link RefusedException}.
      */
     public <S, C> Entities<S, C> entities(EntityType<S, C> type, int numPartitions) {
-        return new Entities<>(client, threads, deadlocks, type, numPartitions);
+        Entities<S, C> entities = new Entities<>(client, threads, deadlocks, type, numPartitions);
+        if (checks != null) {
+            checks.onEntities(source, entities);
+        }
+        return entities;
     }
 
     /**

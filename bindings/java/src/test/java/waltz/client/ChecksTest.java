@@ -121,7 +121,8 @@ class ChecksTest extends OnCluster {
     @Test
     void checksThatWouldSeeNothingFail() {
         WaltzClientConfig config = cluster.config().withChecks(new TestChecks());
-        assertThrows(IllegalArgumentException.class, () -> new WaltzClient(config));
+        assertThrows(IllegalArgumentException.class, () -> new WaltzClient(new InMemoryCallbacks(), config));
+        assertThrows(AssertionError.class, new WaltzClient(config)::close);
         assertThrows(AssertionError.class, config.checks()::run);
         assertThrows(AssertionError.class, new WaltzClient(new Wallet(), config)::close);
     }

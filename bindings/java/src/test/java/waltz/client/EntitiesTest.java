@@ -3,10 +3,11 @@ package waltz.client;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.function.Function;
@@ -18,8 +19,8 @@ class EntitiesTest extends OnCluster {
 
     private final Entities<List<Double>, String> lists = client.entities(new Numbers(), 1);
 
-    /** A mutable list of numbers. A snapshot keeps only its length, which shows when one is used. */
-    private static final class Numbers implements EntityType<List<Double>, String>, Serializer<List<Double>> {
+    /** A mutable list of numbers. */
+    private static final class Numbers implements EntityType<List<Double>, String> {
         @Override
         public String kind() {
             return "numbers";
@@ -43,22 +44,7 @@ class EntitiesTest extends OnCluster {
 
         @Override
         public Serializer<String> changes() {
-            return UTF_8;
-        }
-
-        @Override
-        public Optional<Snapshots<List<Double>>> snapshots() {
-            return Optional.of(new Snapshots<>(1, this));
-        }
-
-        @Override
-        public byte[] serialize(List<Double> state) {
-            return UTF_8.serialize(String.valueOf(state.size()));
-        }
-
-        @Override
-        public List<Double> deserialize(byte[] bytes) {
-            return apply(initial(), UTF_8.deserialize(bytes));
+            return Serializer.UTF_8;
         }
     }
 
@@ -117,10 +103,19 @@ class EntitiesTest extends OnCluster {
     }
 
     @Test
-    void loadingStartsAtASnapshot() {
-        lists.decide("a", add("7", "8" + " ".repeat(300_000)));
-        client.flushTransactions();
-        assertEquals(List.of(2.0), client.entities(new Numbers(), 1).read("a"));
+    void callsEndAtTheirTimeoutAndSayWhetherTheyMayCommit() {
+        lists.withTimeout(Duration.ofMinutes(1)).decide("a", add("1"));
+        var limited = lists.withTimeout(Duration.ofMillis(50));
+        client.setPartitions(Set.of());
+        assertThrows(ClientTimeoutException.class, () -> limited.decide("a", add("2")));
+        assertThrows(ClientTimeoutException.class, () -> limited.read("a"));
+        assertThrows(ClientTimeoutException.class, () -> limited.repair("a", 0, List.of(), ""));
+        client.setPartitions(Set.of(0));
+        assertEquals(List.of(1.0), lists.read("a"));
+        cluster.suspendFeeds();
+        assertThrows(InDoubtException.class, () -> lists.withTimeout(Duration.ofSeconds(1)).decide("a", add("3")));
+        cluster.resumeFeeds();
+        assertEquals(List.of(1.0, 3.0), lists.read("a"));
     }
 
     @Test

@@ -82,6 +82,11 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
         return true;
     }
 
+    @Override
+    protected List<String> readModelKinds() {
+        return applier instanceof ReadModelApplier it ? it.model().kinds() : List.of();
+    }
+
     private static void inBatch(Transaction first, Callable<Void> code) throws SQLException {
         try {
             Batch.current().apply(code);

@@ -2,10 +2,15 @@ package waltz.spring;
 
 import java.time.Duration;
 import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
+import waltz.client.Entities;
+import waltz.client.EntityType;
 import waltz.client.JobHandler;
 import waltz.client.WaltzClient;
 import waltz.client.WaltzClientConfig;
@@ -17,6 +22,8 @@ final class StarterClient extends WaltzClient {
     private final SpringCallbacks callbacks;
     private final WaltzClientConfig config;
     private final WorkerRegistry workers;
+    /** By the class and kind of their type, and their number of partitions. */
+    private final Map<List<?>, Entities<?, ?>> sharedEntities = new ConcurrentHashMap<>();
     private final Lock appenderLock = new ReentrantLock();
     /** Null until it is needed. */
     private WaltzClient appender;
@@ -37,6 +44,13 @@ final class StarterClient extends WaltzClient {
     @Override
     public Worker worker(WorkerOptions options, JobHandler handler) {
         return workers.startAndRegister(this, options, Objects.requireNonNull(handler, "the handler"));
+    }
+
+    /** Returns the same handle for each instance of an entity type's class. */
+    @SuppressWarnings("unchecked")
+    <S, C> Entities<S, C> sharedEntities(EntityType<S, C> type, int partitions) {
+        List<?> key = List.of(type.getClass(), type.kind(), partitions);
+        return (Entities<S, C>) sharedEntities.computeIfAbsent(key, unused -> entities(type, partitions));
     }
 
     /** Starts a worker that the registry knows. */

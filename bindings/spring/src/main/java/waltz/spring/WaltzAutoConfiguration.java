@@ -28,6 +28,7 @@ import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.core.env.Environment;
 import org.springframework.transaction.PlatformTransactionManager;
+import waltz.client.ReadModel;
 import waltz.client.Rebuild;
 import waltz.client.TestChecks;
 import waltz.client.Tracing;
@@ -117,9 +118,17 @@ public final class WaltzAutoConfiguration {
         return tracing == null ? settings : settings.withTracing(tracing);
     }
 
-    /** Null if the application has no applier. */
+    /** Null if the application has neither an applier nor a read model. */
     private static SpringCallbacks callbacks(WaltzProperties properties, AutowireCapableBeanFactory beans) {
         TransactionApplier applier = beans.getBeanProvider(TransactionApplier.class).getIfAvailable();
+        ReadModel model = beans.getBeanProvider(ReadModel.class).orderedStream().reduce(ReadModel::and).orElse(null);
+        if (model != null) {
+            if (applier != null) {
+                throw new IllegalStateException("the application has a TransactionApplier bean and a ReadModel bean, "
+                    + "but one database can only have one of them. Move the other to a separate application");
+            }
+            applier = new ReadModelApplier(model, beans.getBean(DataSource.class));
+        }
         return applier == null ? null : new SpringCallbacks(applier, beans.resolveNamedBean(DataSource.class),
             beans.getBean(PlatformTransactionManager.class), properties.database());
     }

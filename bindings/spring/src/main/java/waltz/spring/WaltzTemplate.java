@@ -7,6 +7,8 @@ import waltz.client.CallLimits;
 import waltz.client.Decided;
 import waltz.client.Decision;
 import waltz.client.Draft;
+import waltz.client.Entities;
+import waltz.client.EntityType;
 import waltz.client.JobHandler;
 import waltz.client.Patience;
 import waltz.client.WaltzClient;
@@ -123,6 +125,25 @@ public class WaltzTemplate {
     /** Like {@link #awaitApplied(int, long)}, for the partition of a key. */
     public void awaitApplied(String key, long transactionId) {
         awaitApplied(partitionOf(key), transactionId);
+    }
+
+    /**
+     * Returns the application's handle to the entities of one type, whose calls take at most {@code waltz.timeout}.
+     * Call this wherever you need the handle, and do not keep it: a restart of the application context replaces it.
+     * {@link WaltzClient#entities} describes the arguments.
+     */
+    public <S, C> Entities<S, C> entities(EntityType<S, C> type, int numPartitions) {
+        return lifecycle.client().sharedEntities(type, numPartitions).withTimeout(defaultLimits.timeout());
+    }
+
+    /**
+     * Waits until the application's {@link waltz.client.ReadModel} has all changes of an entity that were committed
+     * before the call, for at most {@code waltz.timeout}.
+     */
+    public void awaitApplied(Entities<?, ?> entities, String key) {
+        prepareToWait("WaltzTemplate.awaitApplied");
+        entities.awaitApplied(key, defaultLimits.timeout());
+        detachStaleEntities();
     }
 
     /** Returns the partition of a key. Keys are spread over {@code waltz.partitions} partitions. */

@@ -31,8 +31,8 @@ final class ChecksCustomizerFactory implements ContextCustomizerFactory {
     private record Customizer(WithChecks options) implements ContextCustomizer {
         @Override
         public void customizeContext(ConfigurableApplicationContext context, MergedContextConfiguration merged) {
-            TestChecks checks =
-                new TestChecks().acrossTests().replay(options.replay()).locks(options.locks()).ignore(options.ignore());
+            TestChecks checks = new TestChecks().acrossTests().replay(options.replay()).locks(options.locks())
+                .entities(options.entities()).ignore(options.ignore());
             for (WithChecks.Race race : options.allow()) {
                 checks.allow(race.event(), race.with());
             }

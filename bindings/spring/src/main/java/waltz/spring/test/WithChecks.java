@@ -8,8 +8,9 @@ import java.lang.annotation.RetentionPolicy;
 import java.lang.annotation.Target;
 
 /**
- * Runs the {@linkplain waltz.client.TestChecks replay and lock checks} after each test that has passed, before its
- * {@code @AfterEach} methods. A mistake that they find fails the test. Put it next to {@link WithTestCluster}.
+ * Runs the {@linkplain waltz.client.TestChecks replay, lock and entity checks} after each test that has passed,
+ * before its {@code @AfterEach} methods. A mistake that they find fails the test. Put it next to
+ * {@link WithTestCluster}.
  */
 @Documented
 @Inherited
@@ -21,6 +22,9 @@ public @interface WithChecks {
 
     /** Whether decisions are run again, to find races that their locks would not prevent. */
     boolean locks() default true;
+
+    /** Whether entities are replayed, and must reach the same states. */
+    boolean entities() default true;
 
     /** What is not compared. Each name is {@code table} or {@code table.column}. */
     String[] ignore() default {};

@@ -1,0 +1,33 @@
+"""The kind of an entity type, and the JSON of its changes and snapshots."""
+
+import json
+from typing import Any, NoReturn
+
+
+def kind_of(entity_type: type) -> str:
+    """Pydantic and classes with slots keep an annotated `kind` out of the class, so only an instance shows it."""
+    kind = getattr(entity_type, "kind", None)
+    if not isinstance(kind, str):
+        kind = entity_type().kind
+    if not isinstance(kind, str):
+        raise ValueError(f"the `kind` of {entity_type.__name__} has to be a string, not {kind!r}")
+    return kind
+
+
+def encode(value: object) -> bytes:
+    return json.dumps(value, allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode()
+
+
+def encode_changes(changes: object) -> list[bytes]:
+    # Iterating over a single change would append its keys or its characters.
+    if not isinstance(changes, list):
+        raise TypeError(f"the changes of an entity have to be a list, not {type(changes).__name__}")
+    return [encode(change) for change in changes]
+
+
+def decode(data: bytes) -> Any:
+    return json.loads(data.decode(), parse_constant=_refuse_constant)
+
+
+def _refuse_constant(name: str) -> NoReturn:
+    raise ValueError(f"{name} is not JSON")

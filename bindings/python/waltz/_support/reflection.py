@@ -1,0 +1,301 @@
+"""Looks inside the state of an entity, for the tasks `compare`, `fields` and `contents` of the native client."""
+
+import dataclasses
+import dis
+import functools
+import inspect
+import sys
+from collections import OrderedDict, deque
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
+from enum import Enum
+from types import FunctionType, MemberDescriptorType, ModuleType
+from typing import Any, NamedTuple
+
+_SCALARS = frozenset({type(None), bool, int, float, complex, str, bytes, bytearray, range})
+_BUILTIN_COLLECTIONS = (dict, list, tuple, set, frozenset, deque)
+# Libraries keep these for themselves. They differ between equal objects.
+_BOOKKEEPING = frozenset({"__pydantic_fields_set__", "__orig_class__", "_attrs_cached_hash"})
+_MISSING = object()
+
+
+class Difference(NamedTuple):
+    """See `Difference` in `client/src/entities/model.rs`."""
+
+    path: str
+    detail: str
+    is_certain: bool = True
+
+
+def difference(value: object, other: object) -> Difference | None:
+    """Finds what `other` has differently from `value`.
+
+    A handwritten `__eq__` decides for its type. Everything else is compared part by part and with its type, because
+    `==` takes a `dict` for a `defaultdict`, and a number for a member of an `IntEnum`.
+    """
+    comparison = _Comparison()
+    return comparison.compare(value, other, "") or comparison.doubt
+
+
+def fields(state: object) -> list[str]:
+    """Lists the field names of each kind of object in a state."""
+    objects = [
+        it for it in _walk(state, into_values=True) if not _is_atom(it) and not _is_in_standard_library(type(it))
+    ]
+    return list({",".join(sorted(_declared_fields(type(it)).union(_attributes(it)))) for it in objects})
+
+
+def contents(state: object) -> list[tuple[str, str]]:
+    """Returns each field of a state, with a text that changes whenever something inside it is modified."""
+    texts: dict[str, list[str]] = {}
+    for name, value in _parts(state):
+        texts.setdefault(name, []).extend(map(_describe, _walk(value, into_values=False)))
+    # The native library takes only valid Unicode.
+    return [(name, ascii(parts)) for name, parts in texts.items()]
+
+
+def is_immutable(value: object) -> bool:
+    """By Python's convention, an object that is hashed by its value is never modified."""
+    if type(value).__hash__ is object.__hash__:
+        return value is None or type(value) is object or isinstance(value, ModuleType) or callable(value)
+    try:
+        hash(value)
+    except TypeError:
+        return False
+    return True
+
+
+def annotations_of(cls: type) -> dict[str, object]:
+    try:
+        return dict(inspect.get_annotations(cls))
+    except NameError:
+        # From Python 3.14 on, annotations are evaluated only now, and may name types that were not imported.
+        import annotationlib  # type: ignore[import-not-found]
+
+        return dict(annotationlib.get_annotations(cls, format=annotationlib.Format.STRING))
+
+
+def class_data(cls: type) -> dict[str, object]:
+    """Returns the attributes in the body of a class, without its methods, its properties and what Python has added."""
+    return {
+        name: value
+        for name, value in vars(cls).items()
+        if not (name.startswith("__") or callable(value) or hasattr(type(value), "__get__"))
+    }
+
+
+class _Comparison:
+    def __init__(self) -> None:
+        self.doubt: Difference | None = None
+        """The first difference that is not certain."""
+        self._compared: dict[tuple[int, int], tuple[object, object]] = {}
+        """The pairs that were met, by their ids. Keeping them keeps the ids unique."""
+        self._met: tuple[set[int], set[int]] = (set(), set())
+
+    def compare(self, value: Any, other: Any, path: str) -> Difference | None:
+        if value is other:
+            return None
+        if type(value) is not type(other):
+            return Difference(path, f"is of type {type(other).__name__} instead of {type(value).__name__}")
+        if type(value) in _SCALARS:
+            are_nan = value != value and other != other
+            return None if value == other or are_nan else Difference(path, "has another value")
+        if (id(value), id(other)) in self._compared:
+            return None
+        self._compared[id(value), id(other)] = value, other
+        self._compare_sharing(value, other, path)
+        if inspect.isroutine(value):
+            # Each instance may have created its own closure.
+            is_same = getattr(value, "__code__", value) == getattr(other, "__code__", other)
+            return None if is_same else Difference(path, "is another function")
+        if _has_own_equality(type(value)):
+            return self._compare_by_equality(value, other, path)
+        if _is_atom(value):
+            return Difference(path, "is another object")
+        return self._compare_parts(value, other, path)
+
+    def _compare_sharing(self, value: object, other: object, path: str) -> None:
+        """If two fields hold one list in one state and two lists in the other, the next change may tell them apart."""
+        met_values, met_others = self._met
+        if (id(value) in met_values or id(other) in met_others) and not is_immutable(value):
+            detail = "shares an object with another part of the state before the snapshot or after it, but not in both"
+            self.doubt = self.doubt or Difference(path, detail, is_certain=False)
+        met_values.add(id(value))
+        met_others.add(id(other))
+
+    def _compare_by_equality(self, value: object, other: object, path: str) -> Difference | None:
+        try:
+            if value == other:
+                return None
+        except Exception as error:
+            self.doubt = self.doubt or Difference(path, f"raises {type(error).__name__} in `==`", is_certain=False)
+            return None
+        inner = None if _is_atom(value) else _Comparison()._compare_parts(value, other, path)
+        return inner or Difference(path, "has another value")
+
+    def _compare_parts(self, value: Any, other: Any, path: str) -> Difference | None:
+        found = self._compare_items(value, other, path) if _is_collection(value) else None
+        found = found or self._compare_attributes(value, other, path)
+        # Classes that are written in C, such as `random.Random`, show their state only to `pickle`.
+        if found is None and not _is_collection(value) and type(value).__reduce__ is not object.__reduce__:
+            return self.compare(value.__reduce__()[1:3], other.__reduce__()[1:3], path)
+        return found
+
+    def _compare_attributes(self, value: object, other: object, path: str) -> Difference | None:
+        attributes = _attributes(value)
+        others = _attributes(other)
+        for name in {**attributes, **others}:
+            if name in _uncompared_fields(type(value)):
+                continue
+            default = _class_default(type(value), name) if (name in attributes) != (name in others) else _MISSING
+            own = attributes.get(name, default)
+            its = others.get(name, default)
+            place = f"{path}.{name}" if path else name
+            if own is _MISSING or its is _MISSING:
+                return Difference(place, "is missing" if its is _MISSING else "should not exist")
+            if found := self.compare(own, its, place):
+                return found
+        return None
+
+    def _compare_items(self, value: Collection[Any], other: Any, path: str) -> Difference | None:
+        if len(value) != len(other):
+            return Difference(path, f"has {len(other)} items instead of {len(value)}")
+        if isinstance(value, deque) and value.maxlen != other.maxlen:
+            return Difference(path, "has another `maxlen`")
+        is_ordered = isinstance(value, Sequence | OrderedDict)
+        for item, partner in zip(value, other, strict=True) if is_ordered else _pairs(value, other):
+            if partner is _MISSING:
+                hint = ", which has become a string" if str(item) in other else ""
+                noun = "a key" if isinstance(value, Mapping) else "an item"
+                return Difference(path, f"lacks {noun} of type {type(item).__name__}{hint}")
+            found = self.compare(item, partner, path)
+            if found is None and isinstance(value, Mapping):
+                found = self.compare(value[item], other[partner], path)
+            if found:
+                return found
+        return None
+
+
+def _pairs(items: Iterable[object], others: Collection[object]) -> Iterator[tuple[object, object]]:
+    """Pairs each item of a set, or each key of a mapping, with its counterpart or with `_MISSING`."""
+    unpaired = {other: other for other in others}
+    for item in items:
+        if item not in unpaired and not _is_atom(item):
+            # It may be hashed by its identity.
+            counterpart = next((other for other in unpaired if difference(item, other) is None), item)
+            yield item, unpaired.pop(counterpart, _MISSING)
+        else:
+            yield item, unpaired.pop(item, _MISSING)
+
+
+def _walk(root: object, *, into_values: bool) -> Iterator[object]:
+    """Yields an object and everything in it. Without `into_values`, it does not look inside immutable objects."""
+    pending = [root]
+    seen: dict[int, object] = {}
+    while pending:
+        yield (value := pending.pop())
+        if id(value) not in seen and not _is_atom(value) and (into_values or not _is_hashed_by_value(value)):
+            seen[id(value)] = value
+            pending.extend(part for _, part in _parts(value))
+
+
+def _is_hashed_by_value(value: object) -> bool:
+    # A tuple of plain objects has a hash, although they can be modified.
+    return not isinstance(value, tuple | frozenset) and _has_own_hash(type(value)) and is_immutable(value)
+
+
+def _has_own_hash(cls: type) -> bool:
+    return cls.__hash__ is not None and cls.__hash__ is not object.__hash__
+
+
+def _describe(value: Any) -> str:
+    if _is_atom(value):
+        return repr(value)
+    if _is_hashed_by_value(value):
+        return str(hash(value))
+    return f"{type(value).__name__} {len(value) if _is_collection(value) else list(_attributes(value))}"
+
+
+def _parts(value: Any) -> Iterator[tuple[str, object]]:
+    """Yields what is directly inside an object, each with the name of its field or with an empty one."""
+    if _is_collection(value):
+        yield from (("", item) for item in value)
+    if isinstance(value, Mapping):
+        yield from (("", item) for item in value.values())
+    yield from _attributes(value).items()
+
+
+def _attributes(value: object) -> dict[str, object]:
+    # Equal collections of a library may be built differently inside.
+    if _is_collection(value) and not isinstance(value, _BUILTIN_COLLECTIONS):
+        return {}
+    attributes = {name: getattr(value, name) for name in _slots(type(value)) if hasattr(value, name)}
+    attributes.update(getattr(value, "__dict__", {}))
+    return {name: attribute for name, attribute in attributes.items() if name not in _BOOKKEEPING}
+
+
+def _class_default(cls: type, name: str) -> object:
+    return next((data[name] for data in map(class_data, cls.__mro__) if name in data), _MISSING)
+
+
+def _is_collection(value: object) -> bool:
+    return isinstance(value, Mapping | Set | Sequence) and not isinstance(value, str | bytes | bytearray | range)
+
+
+def _is_atom(value: object) -> bool:
+    """Whether an object has no parts that matter, such as a number, a date or a member of an enum."""
+    cls = type(value)
+    if cls in _SCALARS or cls is object or isinstance(value, Enum | type | ModuleType) or inspect.isroutine(value):
+        return True
+    return _is_in_standard_library(cls) and _has_own_equality(cls) and _has_own_hash(cls)
+
+
+def _is_in_standard_library(cls: type) -> bool:
+    return _is_standard_module(cls.__module__)
+
+
+@functools.cache
+def _is_standard_module(name: str) -> bool:
+    """An application's module may have the name of a standard one, such as `queue`, only inside its own package."""
+    return name.partition(".")[0] in sys.stdlib_module_names
+
+
+_per_class = functools.lru_cache(maxsize=1024)
+
+
+@_per_class
+def _has_own_equality(cls: type) -> bool:
+    """Whether `__eq__` is written for this type. Generated ones and those of collections only compare the parts."""
+    owner = next(base for base in cls.__mro__ if "__eq__" in vars(base))
+    if owner is object or owner.__module__.startswith(("pydantic", "collections")) or owner in _BUILTIN_COLLECTIONS:
+        return False
+    if owner.__module__ == "types":
+        # This is `SimpleNamespace`.
+        return False
+    is_declarative = dataclasses.is_dataclass(owner) or hasattr(owner, "__attrs_attrs__")
+    code = getattr(vars(owner)["__eq__"], "__code__", None)
+    return not (is_declarative and code is not None and code.co_filename.startswith("<"))
+
+
+@_per_class
+def _uncompared_fields(cls: type) -> frozenset[str]:
+    of_dataclass = dataclasses.fields(cls) if dataclasses.is_dataclass(cls) else ()
+    of_attrs = getattr(cls, "__attrs_attrs__", ())
+    return frozenset([it.name for it in of_dataclass if not it.compare] + [it.name for it in of_attrs if not it.eq])
+
+
+@_per_class
+def _slots(cls: type) -> tuple[str, ...]:
+    members = (item for base in cls.__mro__ for item in vars(base).items())
+    return tuple(name for name, member in members if isinstance(member, MemberDescriptorType) and name != "__dict__")
+
+
+@_per_class
+def _declared_fields(cls: type) -> frozenset[str]:
+    """The names that a class declares or that its methods assign. An instance need not have all of them yet."""
+    names = {*_slots(cls), *getattr(cls, "_fields", ())}
+    for base in cls.__mro__:
+        if not (_is_in_standard_library(base) or base.__module__.startswith("pydantic")):
+            names.update(annotations_of(base), class_data(base))
+            methods = [it for it in vars(base).values() if isinstance(it, FunctionType)]
+            names.update(it.argval for one in methods for it in dis.get_instructions(one) if it.opname == "STORE_ATTR")
+    return frozenset(name for name in names if not name.startswith("__"))

@@ -1,0 +1,87 @@
+//! Records which repairs of entities a read model has applied, and stops it at a repair that has come too late.
+//!
+//! The client puts a repair's changes in the place of the original ones, if it knows the repair by then. The database
+//! transaction that applies them also inserts a row into the marks table, with the repair's id in the place of a mark. A
+//! read model that reaches the repair itself and finds no such row has therefore applied the original changes. That holds
+//! whichever instance has applied them, and through kills and failovers.
+//!
+//! The row's partition number is a hash, in the range that imports also use. If it is taken, the next one is used.
+
+use std::ops::Range;
+
+use waltz_protocol::codec::hash::stable_hash;
+use waltz_protocol::id::{PartitionId, TransactionId};
+
+use super::{Session, Setback, bigint};
+use crate::error::Error;
+use crate::planted::MarksBug;
+use crate::skipped::Selection;
+use crate::statement::{Layout, Purpose};
+use crate::table::FIRST_IMPORT_ROW;
+
+enum Lookup {
+    Recorded,
+    /// The repair has no row, and this one is free.
+    Missing(PartitionId),
+}
+
+impl<E> Session<E> {
+    /// Records and checks the repairs of the transactions at `offsets`, of which `first` is the first. Returns the offset
+    /// of a repair that has come too late, and the error.
+    pub(super) async fn settle_repairs(
+        &mut self,
+        layout: Layout,
+        partition: PartitionId,
+        first: TransactionId,
+        offsets: Range<usize>,
+        selection: &Selection,
+    ) -> Result<Option<(usize, Error<E>)>, Setback<E>> {
+        for &(offset, repair) in
+            selection.repairs.iter().filter(|(offset, _)| offsets.contains(offset))
+        {
+            let is_repair_itself = repair.0 == first.0 + (offset - offsets.start) as u64;
+            // The database has the rows of a skipped import as they were before any repair.
+            if !is_repair_itself && selection.skipped(offset).is_some() {
+                continue;
+            }
+            let Lookup::Missing(row) = self.look_up(layout, partition, repair).await? else {
+                continue;
+            };
+            if !is_repair_itself {
+                let mark = layout.encode(bigint(partition, repair)?);
+                self.execute("record a repair", layout, Purpose::Insert { partition: row, mark })
+                    .await?;
+            } else if !self.options().planted.has(MarksBug::PassLateRepair) {
+                return Ok(Some((offset, too_late(partition, repair))));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn look_up(
+        &mut self,
+        layout: Layout,
+        partition: PartitionId,
+        repair: TransactionId,
+    ) -> Result<Lookup, Setback<E>> {
+        let mut hash = stable_hash(format!("{}/{}", partition.0, repair.0).bytes());
+        loop {
+            let row =
+                PartitionId(FIRST_IMPORT_ROW + (hash % u64::from(FIRST_IMPORT_ROW - 1)) as u32);
+            match self.read(layout, row).await? {
+                None => return Ok(Lookup::Missing(row)),
+                Some(stored) if stored.mark.next() == repair => return Ok(Lookup::Recorded),
+                Some(_) => hash = hash.wrapping_add(1),
+            }
+        }
+    }
+}
+
+/// `Error` is a released enum, so this has no variant of its own.
+fn too_late<E>(partition: PartitionId, repair: TransactionId) -> Error<E> {
+    Error::StatementFailed(format!(
+        "the marks table has no row for the repair in transaction {repair} of partition {partition}. So this read model \
+         has already applied the change that the repair replaces, and it can't undo that. Rebuild the read model from \
+         empty tables, which applies the repair in that change's place. The entities themselves keep working"
+    ))
+}

@@ -1,0 +1,216 @@
+//! Tests that a read model of entities equals them, through mistakes of other programs and their repairs.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use sqlx::{AssertSqlSafe, Pool};
+use waltz_client::{
+    AppendRequest, CallbackError, Client, Entities, Entity, EntityError, LockId, PartitionId,
+    TransactionId,
+};
+use waltz_sql::testing::Checks;
+use waltz_sql::{ApplyChange, Connection, ReadModel, SqlCallbacks, SqlDatabase};
+use waltz_test_node::TestNode;
+
+use crate::support::TestDatabase;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// An entity that keeps its changes.
+#[derive(Clone, Default)]
+struct Account(Vec<i64>);
+
+impl Entity for Account {
+    const KIND: &str = "account";
+    type Change = i16;
+
+    fn apply(&mut self, amount: &i16) {
+        self.0.push((*amount).into());
+    }
+}
+
+/// The same entities as a later version sees them, which can read larger amounts.
+#[derive(Clone, Default)]
+struct WideAccount;
+
+impl Entity for WideAccount {
+    const KIND: &str = "account";
+    type Change = i64;
+
+    fn apply(&mut self, _: &i64) {}
+}
+
+/// Numbers each account's entries, so that their order shows.
+struct Entries;
+
+impl<DB: SqlDatabase> ApplyChange<DB> for Entries {
+    type Entity = WideAccount;
+
+    async fn apply(
+        &self,
+        key: &str,
+        amount: &i64,
+        connection: &mut Connection<'_, DB>,
+    ) -> Result<(), CallbackError> {
+        let insert = format!(
+            "INSERT INTO entries SELECT {key}, COUNT(*), {amount} FROM entries WHERE account = {key}"
+        );
+        connection.execute(sqlx::raw_sql(AssertSqlSafe(insert))).await?;
+        Ok(())
+    }
+}
+
+struct Service<DB: TestDatabase> {
+    client: Client,
+    accounts: Entities<Account>,
+    database: SqlCallbacks<DB, ReadModel<DB>>,
+    _place: DB::Place,
+}
+
+impl<DB: TestDatabase> Service<DB> {
+    async fn start(node: &TestNode) -> Self {
+        let place = DB::place().await;
+        let pool: Pool<DB> = DB::connect(&place).await;
+        let table = "CREATE TABLE entries (account BIGINT, number BIGINT, amount BIGINT, PRIMARY KEY (account, number))";
+        DB::execute(&pool, table).await;
+        let database = SqlCallbacks::new(pool, ReadModel::new(Entries));
+        database.migrate().await.unwrap();
+        let client = Client::connect(node.config(), database.clone()).await.unwrap();
+        Self { accounts: client.entities(2), client, database, _place: place }
+    }
+
+    async fn book(&self, amount: i16) {
+        self.accounts.decide("7", move |_| Ok::<_, Infallible>((vec![amount], ()))).await.unwrap();
+    }
+
+    /// Appends as another program does. The service's own client would wait for its stalled read model.
+    async fn append(
+        node: &TestNode,
+        partition: PartitionId,
+        request: AppendRequest,
+    ) -> TransactionId {
+        let other =
+            Client::connect(node.config(), waltz_client::NoDatabase::newest()).await.unwrap();
+        other.append(partition, request.append_lock(LockId::keyed("account", b"7"))).await.unwrap()
+    }
+
+    async fn amounts(&self) -> Vec<i64> {
+        DB::integers(self.database.pool(), "SELECT amount FROM entries ORDER BY account, number")
+            .await
+            .concat()
+    }
+
+    async fn assert_both_have(&self, expected: &[i64]) {
+        assert_eq!(self.accounts.read("7", |account| account.0.clone()).await.unwrap(), expected);
+        self.accounts.wait_until_applied("7", PATIENCE).await.unwrap();
+        assert_eq!(self.amounts().await, expected);
+    }
+
+    async fn await_stall(&self, text: &str) {
+        let stalling = async {
+            while !self.client.standstills().values().any(|why| why.contains(text)) {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let stalled = tokio::time::timeout(PATIENCE, stalling).await;
+        assert!(stalled.is_ok(), "{:?}", self.client.standstills());
+    }
+}
+
+fn named(data: &'static str) -> AppendRequest {
+    AppendRequest::new(data).label("key.0", "7")
+}
+
+async fn a_repair_frees_the_read_model_and_a_rebuild_has_it_in_the_same_position<
+    DB: TestDatabase,
+>() {
+    let node = TestNode::start(2);
+    let service = Service::<DB>::start(&node).await;
+    let test = async {
+        service.book(100).await;
+        let partition = service.accounts.partition("7");
+        let id = Service::<DB>::append(&node, partition, named("{cents: 20}")).await;
+        Service::<DB>::append(&node, partition, named("3")).await;
+        service.await_stall("can't be decoded").await;
+        let waited = service.accounts.wait_until_applied("7", Duration::from_millis(200)).await;
+        assert!(
+            matches!(waited, Err(EntityError::NotApplied(_) | EntityError::Read(_))),
+            "{waited:?}"
+        );
+
+        service.accounts.repair("7", id, vec![20], "a typo").await.unwrap();
+        service.book(-1).await;
+        service.assert_both_have(&[100, 20, 3, -1]).await;
+    };
+    Checks::new().locks(false).run(&service.client, &service.database, test).await;
+    Service::<DB>::start(&node).await.assert_both_have(&[100, 20, 3, -1]).await;
+}
+
+async fn a_read_model_stops_at_the_repair_of_a_change_that_it_has_applied<DB: TestDatabase>() {
+    let node = TestNode::start(2);
+    let service = Service::<DB>::start(&node).await;
+    service.book(100).await;
+    let id = Service::<DB>::append(&node, service.accounts.partition("7"), named("200000")).await;
+    service.accounts.wait_until_applied("7", PATIENCE).await.unwrap();
+
+    service.accounts.repair("7", id, vec![20], "too many zeros").await.unwrap();
+    service.book(3).await;
+    service.await_stall("Rebuild the read model").await;
+    assert_eq!(service.amounts().await, [100, 200_000]);
+    Service::<DB>::start(&node).await.assert_both_have(&[100, 20, 3]).await;
+}
+
+crate::on_every_database!(
+    a_repair_frees_the_read_model_and_a_rebuild_has_it_in_the_same_position,
+    a_read_model_stops_at_the_repair_of_a_change_that_it_has_applied,
+);
+
+type OnSqlite = Service<sqlx::Sqlite>;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_in_the_wrong_partition_reaches_neither_the_entity_nor_the_read_model() {
+    let node = TestNode::start(3);
+    let service = OnSqlite::start(&node).await;
+    service.book(100).await;
+    for partition in (0..3).map(PartitionId).filter(|it| *it != service.accounts.partition("7")) {
+        OnSqlite::append(&node, partition, named("5")).await;
+    }
+    service.client.flush().await.unwrap();
+    service.assert_both_have(&[100]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_without_a_key_blocks_its_entity_until_a_repair_names_it() {
+    let node = TestNode::start(2);
+    let service = OnSqlite::start(&node).await;
+    service.book(100).await;
+    let partition = service.accounts.partition("7");
+    let id = OnSqlite::append(&node, partition, AppendRequest::new("5").event("account")).await;
+    let blocked = service.accounts.read("7", |_| ()).await.unwrap_err();
+    assert!(blocked.to_string().contains("which the read model needs"), "{blocked}");
+    service.accounts.repair("7", id, vec![5], "it had no key").await.unwrap();
+    service.assert_both_have(&[100, 5]).await;
+
+    // This one belongs to no entity, so any key of the partition can skip it.
+    let id =
+        service.client.append(partition, AppendRequest::new("").event("account")).await.unwrap();
+    service.await_stall("no label key.0").await;
+    service.accounts.repair("7", id, vec![], "not a change").await.unwrap();
+    service.book(1).await;
+    service.assert_both_have(&[100, 5, 1]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_entities_follow_their_clients_partitions_and_close_with_it() {
+    let node = TestNode::start(2);
+    let service = OnSqlite::start(&node).await;
+    service.book(100).await;
+    service.client.set_partitions(waltz_client::Partitions::none()).await.unwrap();
+    let unmounted =
+        service.accounts.with_timeout(Duration::from_millis(200)).read("7", |_| ()).await;
+    assert!(matches!(unmounted, Err(EntityError::TimedOut(_))), "{unmounted:?}");
+    service.client.set_partitions(waltz_client::Partitions::All).await.unwrap();
+    service.assert_both_have(&[100]).await;
+    service.client.clone().close().await;
+    assert!(service.accounts.read("7", |_| ()).await.is_err());
+}

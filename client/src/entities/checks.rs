@@ -1,0 +1,250 @@
+//! The entity check of an application's tests: it replays each entity, to find code that makes a state depend on more
+//! than its history.
+//!
+//! The check judges only behaviour. Copies may share parts, as persistent collections do, if no change modifies those
+//! parts. At each change of the history it verifies the following, in this order:
+//!
+//! | finding | mistake |
+//! |---|---|
+//! | a copy differs from its original | the copy loses something |
+//! | applying the change to the copy modifies the original | copies share a mutable part |
+//! | applying it to another state modifies this one, or an untouched one | entities share a mutable part |
+//! | the two results differ | `apply` is not deterministic |
+//! | the previous snapshot with the change, or a new snapshot, differs | snapshots lose something |
+//! | the handle's cached state differs | something besides `apply` has changed it, or `apply` reads a clock |
+
+use std::collections::BTreeSet;
+use std::slice;
+
+use bytes::Bytes;
+use waltz_protocol::id::PartitionId;
+use waltz_protocol::planted::Planted;
+use waltz_protocol::query::Query;
+
+use super::EntityError;
+use super::cursor::{Advance, Cursor};
+use super::engine::Engine;
+use super::format;
+use super::model::{Model, Place};
+use crate::reading::history::HistoryOptions;
+use crate::values::error::FeedError;
+use crate::values::partitioning::partition_of;
+
+const COPY_DIFFERS: &str = "Make a copy keep all of the state";
+const COPIES_SHARE: &str = "A decision that fails would leave its changes behind. Make copies share nothing that `apply` modifies";
+const ENTITIES_SHARE: &str =
+    "Create that value anew for each entity, instead of using a global or static one";
+const NOT_DETERMINISTIC: &str = "`apply` must depend only on the state and the change. Draw ids, times and random numbers in the decision, and put them into the change";
+const SNAPSHOT_DIFFERS: &str = "Make a snapshot restore every field, with the same types";
+const CACHE_DIFFERS: &str = "Either `apply` reads a clock or other state, or a decision has modified a part that its copy shares with the cached state";
+
+/// Why the replay of an entity has ended early.
+enum Stop {
+    /// The text says what is wrong, and what to do.
+    Mistake(String),
+    /// The entity is blocked by a change, which a test may have caused on purpose.
+    Blocked,
+    Failed(EntityError),
+}
+
+impl<E: Into<EntityError>> From<E> for Stop {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+impl<M: Model> Engine<M> {
+    /// Checks the entities that the log's decisions have changed, and those in the cache. Returns their number.
+    ///
+    /// # Errors
+    /// [`EntityError::Mistake`] for the first mistake, and any other error if the check can't run.
+    pub async fn check(&self) -> Result<usize, EntityError> {
+        let keys = self.keys_to_check().await?;
+        for key in &keys {
+            match self.check_entity(key).await {
+                Ok(()) | Err(Stop::Blocked) => {}
+                // The history is incomplete, so there is nothing to compare the entity with.
+                Err(Stop::Failed(EntityError::Read(FeedError::Trimmed { .. }))) => {}
+                Err(Stop::Failed(error)) => return Err(error),
+                Err(Stop::Mistake(finding)) => {
+                    let kind = self.model.kind().to_owned();
+                    return Err(EntityError::Mistake { kind, key: key.clone(), finding });
+                }
+            }
+        }
+        Ok(keys.len())
+    }
+
+    async fn keys_to_check(&self) -> Result<BTreeSet<String>, EntityError> {
+        let kind = self.model.kind();
+        let query = Query::new().event(kind);
+        let mut keys = BTreeSet::from_iter(self.cache.keys());
+        for partition in (0..self.partitions.min(self.owner.partitions())).map(PartitionId) {
+            let history =
+                self.owner.retained_history(partition, &query, HistoryOptions::new()).await?;
+            let changed =
+                history.transactions.iter().flat_map(|one| format::changed_keys(kind, one));
+            keys.extend(changed.map(str::to_owned));
+        }
+        Ok(keys)
+    }
+
+    async fn check_entity(&self, key: &str) -> Result<(), Stop> {
+        let name = self.name(key);
+        let partition = partition_of(self.model.home(key).await?, self.partitions);
+        if partition.0 >= self.owner.partitions() {
+            return Ok(());
+        }
+        // The entity's decisions wait meanwhile, so the cached state is no newer than the history.
+        let slot = self.cache.take_slot(key).await;
+        let history = self.owner.history(partition, &Query::new().lock(name.lock())).await?;
+        let mut cursor = Cursor::default();
+        cursor.restart(name, &history.transactions);
+        let Advance { changes, origins, .. } =
+            cursor.advance(name, &history.transactions, self.has_read_model, Planted::NONE);
+        let cached = slot.as_ref().filter(|known| {
+            known.cursor.log == Some(history.log) && cursor.accepts_snapshot(known.cursor.mark)
+        });
+        let mut replay = Replay::new(&self.model, self.snapshots.is_some()).await?;
+        for (index, (change, id)) in changes.iter().zip(&origins).enumerate() {
+            replay.apply(change).await.map_err(|stop| match stop {
+                Stop::Mistake(text) => {
+                    Stop::Mistake(format!("at the change in transaction {id}, {text}"))
+                }
+                other => other,
+            })?;
+            let cached = cached.filter(|known| {
+                index + 1 == origins.partition_point(|id| known.cursor.mark.includes(*id))
+            });
+            if let Some(state) = cached.and_then(|known| known.state.as_ref()) {
+                let finding = "the cached state differs from a replay of its history";
+                replay.expect_same(state, finding, CACHE_DIFFERS).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The fields of a state with their values as texts, which don't change with the state.
+type Contents = Vec<(String, String)>;
+
+/// Several states of one entity, which have to stay equal.
+struct Replay<'a, M: Model> {
+    model: &'a M,
+    /// It is copied before each change, as for a decision.
+    state: M::State,
+    /// It is changed in place, as when an entity is loaded.
+    twin: M::State,
+    /// It gets no change.
+    bystander: M::State,
+    initial_contents: Contents,
+    has_snapshots: bool,
+    /// The result of restoring the latest snapshot of `state`.
+    restored: Option<M::State>,
+}
+
+impl<'a, M: Model> Replay<'a, M> {
+    async fn new(model: &'a M, has_snapshots: bool) -> Result<Self, Stop> {
+        let bystander = model.initial().await?;
+        Ok(Self {
+            model,
+            state: model.initial().await?,
+            twin: model.initial().await?,
+            initial_contents: model.contents(&bystander).await?,
+            bystander,
+            has_snapshots,
+            restored: None,
+        })
+    }
+
+    async fn apply(&mut self, change: &Bytes) -> Result<(), Stop> {
+        let model = self.model;
+        let change = slice::from_ref(change);
+        let before = model.contents(&self.state).await?;
+        let mut next = model.copy(&self.state).await?;
+        self.expect_same(&next, "a copy differs from its original", COPY_DIFFERS).await?;
+
+        if model.apply(Some(&mut next), change).await?.is_some() {
+            return Err(Stop::Blocked);
+        }
+        let finding = "changing a copy has also changed its original";
+        self.expect_unchanged(&self.state, &before, finding, COPIES_SHARE).await?;
+
+        if let Some(rejected) = model.apply(Some(&mut self.twin), change).await? {
+            return Err(mistake(
+                "`apply` has failed in one of two replays",
+                rejected.reason,
+                NOT_DETERMINISTIC,
+            ));
+        }
+        let finding = "changing one entity has also changed another";
+        self.expect_unchanged(&self.state, &before, finding, ENTITIES_SHARE).await?;
+        self.expect_unchanged(&self.bystander, &self.initial_contents, finding, ENTITIES_SHARE)
+            .await?;
+
+        self.state = next;
+        self.expect_same(&self.twin, "two replays have led to different states", NOT_DETERMINISTIC)
+            .await?;
+        if self.has_snapshots {
+            self.try_snapshot(change).await?;
+        }
+        Ok(())
+    }
+
+    async fn try_snapshot(&mut self, change: &[Bytes]) -> Result<(), Stop> {
+        let model = self.model;
+        if let Some(mut restored) = self.restored.take() {
+            if let Some(rejected) = model.apply(Some(&mut restored), change).await? {
+                return Err(mistake(
+                    "`apply` fails after a snapshot",
+                    rejected.reason,
+                    SNAPSHOT_DIFFERS,
+                ));
+            }
+            self.expect_same(
+                &restored,
+                "`apply` has another effect after a snapshot",
+                SNAPSHOT_DIFFERS,
+            )
+            .await?;
+        }
+        let round_trip = async { model.restore(model.save(&self.state).await?).await };
+        let restored = round_trip.await.map_err(|error| match error {
+            EntityError::Application(reason) => {
+                mistake("a snapshot can't be written and restored", reason, SNAPSHOT_DIFFERS)
+            }
+            other => other.into(),
+        })?;
+        self.expect_same(&restored, "a snapshot restores another state", SNAPSHOT_DIFFERS).await?;
+        self.restored = Some(restored);
+        Ok(())
+    }
+
+    async fn expect_same(&self, other: &M::State, finding: &str, advice: &str) -> Result<(), Stop> {
+        match self.model.compare(&self.state, other).await? {
+            Some(difference) if difference.is_certain => Err(mistake(finding, difference, advice)),
+            _ => Ok(()),
+        }
+    }
+
+    async fn expect_unchanged(
+        &self,
+        state: &M::State,
+        before: &Contents,
+        finding: &str,
+        advice: &str,
+    ) -> Result<(), Stop> {
+        let after = self.model.contents(state).await?;
+        let changed = after.iter().find(|field| !before.contains(field));
+        match changed.or_else(|| before.iter().find(|field| !after.contains(field))) {
+            Some((field, _)) => {
+                Err(mistake(finding, format!("they share {}", Place(field)), advice))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+fn mistake(finding: &str, detail: impl std::fmt::Display, advice: &str) -> Stop {
+    Stop::Mistake(format!("{finding}: {detail}. {advice}"))
+}

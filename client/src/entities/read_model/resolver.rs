@@ -1,0 +1,324 @@
+//! The state machine that decides which changes a read model gets from each transaction of one partition. It does no
+//! I/O. The changes of a single entity follow from `format.rs`, as they do for the entity itself.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use waltz_protocol::id::{CreationId, Mark, TransactionId};
+use waltz_protocol::planted::Planted;
+use waltz_protocol::query::Query;
+use waltz_protocol::record::RecordError;
+
+use super::resolved::{self, EntityChanges};
+use crate::entities::format::{self, Entry, Name, REPAIR};
+use crate::values::transaction::Transaction;
+
+/// A repair of one entity whose kind the read model has.
+#[derive(Debug)]
+struct Repair {
+    id: TransactionId,
+    replaced: TransactionId,
+    /// The index of the entity's kind.
+    kind: usize,
+    key: String,
+    changes: Vec<Bytes>,
+}
+
+#[derive(Debug)]
+pub(super) struct Resolver {
+    kinds: Vec<String>,
+    /// The number of partitions of each kind whose layout record was found.
+    layouts: BTreeMap<String, u32>,
+    log: Option<CreationId>,
+    /// The transactions up to this mark can no longer be resolved.
+    passed: Mark,
+    /// `repairs` has all repairs up to this mark that replace a transaction after `passed`.
+    searched: Mark,
+    /// By the transaction that they replace, oldest first.
+    repairs: BTreeMap<TransactionId, Vec<Repair>>,
+}
+
+impl Resolver {
+    /// A resolver for the transactions after a mark.
+    pub(super) fn new(kinds: Vec<String>, log: Option<CreationId>, after: Mark) -> Self {
+        Self {
+            kinds,
+            layouts: BTreeMap::new(),
+            log,
+            passed: after,
+            searched: after,
+            repairs: BTreeMap::new(),
+        }
+    }
+
+    /// Moves on to the transactions after a mark. Returns `None` if the feed has gone back or follows another log.
+    pub(super) fn resume(mut self, log: Option<CreationId>, after: Mark) -> Option<Self> {
+        if log != self.log || after < self.passed {
+            return None;
+        }
+        self.passed = after;
+        self.searched = self.searched.max(after);
+        self.repairs = self.repairs.split_off(&after.next());
+        Some(self)
+    }
+
+    pub(super) fn log(&self) -> Option<CreationId> {
+        self.log
+    }
+
+    /// The mark after which the search for repairs continues.
+    pub(super) fn searched(&self) -> Mark {
+        self.searched
+    }
+
+    /// Takes all repairs from [`Self::searched`] up to a mark.
+    pub(super) fn learn(&mut self, found: &[Transaction], upto: Mark) {
+        for transaction in found {
+            assert!(!self.searched.includes(transaction.id()), "each repair is learned once");
+            for repair in self.repairs_in(transaction) {
+                self.repairs.entry(repair.replaced).or_default().push(repair);
+            }
+        }
+        self.searched = self.searched.max(upto);
+    }
+
+    /// Returns the kinds that a batch may change, and whose layout is not known.
+    pub(super) fn missing_layouts(&self, batch: &[Transaction]) -> Vec<String> {
+        let is_used = |kind: &str| {
+            batch
+                .iter()
+                .any(|one| one.event() == Some(kind) || !format::named_keys(kind, one).is_empty())
+        };
+        self.kinds
+            .iter()
+            .filter(|kind| !self.layouts.contains_key(*kind) && is_used(kind))
+            .cloned()
+            .collect()
+    }
+
+    pub(super) fn learn_layout(&mut self, kind: String, partitions: u32) {
+        self.layouts.insert(kind, partitions);
+    }
+
+    /// Whether [`Self::resolve`] reads the transaction's data.
+    pub(super) fn needs_data(&self, transaction: &Transaction) -> bool {
+        !transaction.has_data()
+            && self.kinds.iter().any(|kind| !format::named_keys(kind, transaction).is_empty())
+    }
+
+    /// Returns the transaction that this one replaces, if it repairs an entity of the read model.
+    pub(super) fn replaced_by(&self, transaction: &Transaction) -> Option<TransactionId> {
+        self.repairs_in(transaction).first().map(|repair| repair.replaced)
+    }
+
+    /// Rewrites a transaction for the read model. For a repair, `earlier` has the replaced transaction and the repairs
+    /// after it, or nothing if they are unknown.
+    pub(super) fn resolve(
+        &self,
+        transaction: &Transaction,
+        earlier: &[Transaction],
+    ) -> Result<Transaction, RecordError> {
+        let id = transaction.id();
+        assert!(!self.passed.includes(id), "the repairs of transaction {id} are forgotten");
+        let replacements = self.repairs.get(&id).map_or(&[][..], Vec::as_slice);
+        let mut repair_ids: Vec<_> = replacements.iter().map(|repair| repair.id).collect();
+        if self
+            .repairs_in(transaction)
+            .iter()
+            .any(|repair| self.makes_a_difference(repair, earlier))
+        {
+            repair_ids.push(id);
+        }
+        repair_ids.dedup();
+        resolved::rewrite(transaction, self.changes(transaction, replacements), &repair_ids)
+    }
+
+    /// Returns the changes of each entity in a transaction, or why they can't be told.
+    fn changes<'a>(
+        &self,
+        transaction: &'a Transaction,
+        replacements: &'a [Repair],
+    ) -> Result<Vec<EntityChanges<'a>>, String> {
+        let mut all = Vec::new();
+        for (kind, kind_name) in self.kinds.iter().enumerate() {
+            let partitions = self.layouts.get(kind_name).copied();
+            if partitions.is_some_and(|partitions| transaction.partition().0 >= partitions) {
+                continue;
+            }
+            if format::lacks_keys(kind_name, transaction)
+                && format::named_keys(kind_name, transaction).is_empty()
+                && !replacements.iter().any(|repair| repair.kind == kind)
+            {
+                return Err(format::NO_KEY.to_owned());
+            }
+            // As for the entity itself, a repair counts only for a transaction that changes the entity's lock.
+            let is_own = |repair: &&Repair| {
+                let lock = Name { kind: kind_name, key: &repair.key }.lock();
+                repair.kind == kind && transaction.matches(&Query::new().lock(lock))
+            };
+            let repaired: BTreeMap<_, _> = replacements
+                .iter()
+                .filter(is_own)
+                .map(|it| (it.key.as_str(), &it.changes))
+                .collect();
+            for key in format::named_keys(kind_name, transaction) {
+                if !repaired.contains_key(key) {
+                    let changes = original_changes(Name { kind: kind_name, key }, transaction)?;
+                    all.push(EntityChanges { kind, partitions, key, changes });
+                }
+            }
+            for (key, replacement) in repaired {
+                let original = original_changes(Name { kind: kind_name, key }, transaction);
+                let position = original.ok().and_then(|it| Some(it.first()?.0)).unwrap_or(0);
+                let changes = replacement.iter().map(|change| (position, change.clone())).collect();
+                all.push(EntityChanges { kind, partitions, key, changes });
+            }
+        }
+        Ok(all)
+    }
+
+    /// Whether a read model that did not know a repair has got other changes than one that did. It has not if, for
+    /// example, the repair only skips a transaction that does not name the entity.
+    fn makes_a_difference(&self, repair: &Repair, earlier: &[Transaction]) -> bool {
+        let Some((original, between)) = earlier.split_first() else { return true };
+        let mut replacements: Vec<_> =
+            between.iter().flat_map(|one| self.repairs_in(one)).collect();
+        replacements.retain(|other| other.replaced == repair.replaced);
+        let Ok(applied) = self.changes(original, &replacements) else { return true };
+        let own = applied.iter().filter(|it| it.kind == repair.kind && it.key == repair.key);
+        !own.flat_map(|it| &it.changes).map(|(_, change)| change).eq(&repair.changes)
+    }
+
+    fn repairs_in(&self, transaction: &Transaction) -> Vec<Repair> {
+        let mut repairs = Vec::new();
+        if transaction.event() != Some(REPAIR) {
+            return repairs;
+        }
+        for (kind, kind_name) in self.kinds.iter().enumerate() {
+            for key in format::named_keys(kind_name, transaction) {
+                let entry = Name { kind: kind_name, key }.entry(transaction, Planted::NONE);
+                if let Ok(Entry::Repair(replaced, changes)) = entry {
+                    let key = key.to_owned();
+                    repairs.push(Repair { id: transaction.id(), replaced, kind, key, changes });
+                }
+            }
+        }
+        repairs
+    }
+}
+
+/// An entity's changes as they were appended, each with its position in the transaction.
+fn original_changes(
+    name: Name<'_>,
+    transaction: &Transaction,
+) -> Result<Vec<(usize, Bytes)>, String> {
+    Ok(match name.entry(transaction, Planted::NONE)? {
+        Entry::Changes(changes) => changes,
+        Entry::Claim | Entry::Repair(..) => Vec::new(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use waltz_protocol::id::PartitionId;
+    use waltz_protocol::locks::{LockKind, PartitionLocalLock};
+
+    use super::super::{ChangeRun, changes_of_resolved, repairs_of_resolved};
+    use super::*;
+    use crate::values::batch::Batch;
+    use crate::values::context::AppendRequest;
+
+    const A: Name<'_> = Name { kind: "account", key: "a" };
+
+    fn log_of(requests: impl IntoIterator<Item = AppendRequest>) -> Vec<Transaction> {
+        let commit = |(id, request)| Transaction::new(PartitionId(0), TransactionId(id), request);
+        (0..).zip(requests).map(commit).map(Result::unwrap).collect()
+    }
+
+    fn transfer() -> AppendRequest {
+        let mut batch = Batch::new();
+        batch.push(1, "5").push(0, "-5").push(1, "1");
+        format::changing("account", &["a".to_owned(), "b".to_owned()], batch)
+    }
+
+    fn unnamed() -> AppendRequest {
+        AppendRequest::new("9").append_lock(A.exact_lock())
+    }
+
+    fn repair(changes: &[&'static str]) -> AppendRequest {
+        A.repairing(
+            TransactionId(0),
+            &Vec::from_iter(changes.iter().map(|it| Bytes::from(*it))),
+            "",
+        )
+    }
+
+    /// Describes what the read model gets from each transaction, if it knows the log's first `known` transactions.
+    fn resolve(log: &[Transaction], known: usize) -> Vec<String> {
+        let mut resolver = Resolver::new(vec!["account".to_owned()], None, Mark::NONE);
+        resolver.learn(&log[..known], Mark::before(TransactionId(known as u64)));
+        let describe = |(index, transaction)| {
+            let resolved = resolver.resolve(transaction, &log[..index]).unwrap();
+            let runs = match changes_of_resolved([(
+                PartitionId(0),
+                resolved.event(),
+                resolved.data_at_hand(),
+            )]) {
+                Ok(runs) => runs,
+                Err(_) => return "unreadable".to_owned(),
+            };
+            let changes = runs.into_iter().flat_map(|ChangeRun { changes, .. }| changes);
+            let changes =
+                changes.map(|(key, data)| format!("{key}={}", str::from_utf8(&data).unwrap()));
+            let repairs = repairs_of_resolved([resolved.event()]);
+            let repairs = repairs.iter().map(|(_, id)| format!("repair:{}", id.0));
+            changes.chain(repairs).collect::<Vec<_>>().join(" ")
+        };
+        log.iter().enumerate().map(describe).collect()
+    }
+
+    #[test]
+    fn the_newest_repair_takes_the_position_of_the_changes_that_it_replaces() {
+        let log = log_of([transfer(), repair(&["-6"]), repair(&["-3", "-4"])]);
+        assert_eq!(resolve(&log, 1), ["b=5 a=-5 b=1", "repair:1", "repair:2"]);
+        assert_eq!(resolve(&log, 3)[0], "b=5 a=-3 a=-4 b=1 repair:1 repair:2");
+    }
+
+    #[test]
+    fn a_repair_that_makes_no_difference_needs_no_record() {
+        assert_eq!(resolve(&log_of([unnamed(), repair(&[])]), 1), ["", ""]);
+        let log = log_of([unnamed(), repair(&["9"]), repair(&[])]);
+        assert_eq!(resolve(&log, 2), ["a=9 repair:1", "repair:1", "repair:2"]);
+    }
+
+    #[test]
+    fn a_change_without_a_key_is_unreadable_until_it_is_repaired() {
+        let log = log_of([unnamed().event("account"), repair(&["9"])]);
+        assert_eq!(resolve(&log, 1), ["unreadable", "repair:1"]);
+        assert_eq!(resolve(&log, 2), ["a=9 repair:1", "repair:1"]);
+    }
+
+    #[test]
+    fn only_changes_of_the_read_models_kinds_get_through() {
+        let show = Name { kind: "show", key: "a" };
+        let tagged = AppendRequest::new("7").tag(LockKind::Append, &"account=a".parse().unwrap());
+        let log = log_of([
+            format::changing("show", &["a".to_owned()], Batch::new().push(0, "1").clone()),
+            show.repairing(TransactionId(0), &[], ""),
+            format::claiming("account", &["a".to_owned()]),
+            AppendRequest::new("?").append_lock(PartitionLocalLock::keyed("order", "a")),
+            tagged.clone().label(format::CHANGES, "none"),
+            tagged,
+        ]);
+        assert_eq!(resolve(&log, log.len()), ["", "", "", "", "", "a=7"]);
+    }
+
+    #[test]
+    fn a_feed_that_goes_back_searches_again() {
+        let mark = TransactionId(5).mark();
+        let resolver = || Resolver::new(Vec::new(), None, mark);
+        assert!(resolver().resume(None, mark).is_some());
+        assert!(resolver().resume(None, Mark::NONE).is_none());
+        assert!(resolver().resume(Some(CreationId(1)), mark).is_none());
+    }
+}

@@ -1,0 +1,283 @@
+//! Runs in which instances decide on entities, and share a SQL read model of them.
+//!
+//! Instances are killed, and the database loses connections and fails over. Other programs append two kinds of mistakes,
+//! which block their entities until an instance repairs them. The read model refuses one kind, and so waits for the
+//! repair. In half of the runs it also meets the other kind, which it applies unless it already knows the repair.
+//!
+//! The run checks that:
+//!
+//! - a decision for which a caller has waited is in the read model;
+//! - at the end, each partition of the read model equals its entities, or has applied a mistake and stopped at the repair;
+//! - a read model that is rebuilt from empty tables equals the entities in every partition.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use madsim::time::{sleep, timeout};
+use waltz_client::untyped_entities::changes_of_resolved;
+use waltz_client::{
+    AppendRequest, Client, DecideError, Entities, Entity, EntityError, FeedMode, Mark, PartitionId,
+    PartitionLocalLock, Transaction, TransactionId, partition_of,
+};
+use waltz_core::time::Random;
+use waltz_marks::{Failure, FailureKind, Options};
+use waltz_runtime_sim::SimHost;
+
+use super::database::Connection;
+use super::service::Application;
+use super::{Database, PARTITIONS, PAUSE, Service};
+use crate::plan::{FaultKind, Plan};
+use crate::workloads::{Stage, TIMEOUT, service_host};
+
+/// The keys of each pair have the same home.
+const KEYS: [[&str; 2]; 4] = [["a1", "a2"], ["b1", "b2"], ["c1", "c2"], ["d1", "d2"]];
+const CALLERS: usize = 2;
+
+/// An entity that keeps its changes, which are distinct positive numbers.
+#[derive(Clone, Default)]
+pub(super) struct Numbers(Vec<u32>);
+
+impl Entity for Numbers {
+    const KIND: &str = "numbers";
+    type Change = u32;
+
+    fn apply(&mut self, number: &u32) {
+        self.0.push(*number);
+    }
+
+    fn home(key: &str) -> &str {
+        &key[..1]
+    }
+}
+
+/// A row of the read model. Unlike the entity, it can hold a negative number.
+#[derive(Debug, Clone)]
+pub(super) struct Row {
+    id: TransactionId,
+    key: String,
+    number: i64,
+}
+
+/// The read model's function.
+pub(super) async fn apply(
+    transaction: &Transaction,
+    connection: &Connection,
+) -> Result<(), Failure> {
+    let failure = |reason: String| Failure::new(FailureKind::Application, reason);
+    let partition = transaction.partition();
+    let data = transaction.bytes().await.map_err(|error| failure(error.to_string()))?;
+    let mut rows = Vec::new();
+    for run in changes_of_resolved([(partition, transaction.event(), data)]).map_err(failure)? {
+        for (key, change) in run.changes {
+            let number = String::from_utf8_lossy(&change).parse();
+            let number = number.map_err(|_| failure(format!("{change:?} is not a number")))?;
+            rows.push(Row { id: transaction.id(), key, number });
+        }
+    }
+    connection.insert_changes(partition, rows).await
+}
+
+/// The oldest version of the protocol can't search the log.
+pub(super) fn prepare(plan: &mut Plan) {
+    plan.old = false;
+    plan.faults.remove(&FaultKind::Roll);
+}
+
+/// Returns how many transactions the read model has applied, and the violations.
+pub(super) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
+    let mut random = stage.world.random();
+    let [serving, rebuilt] = [(); 2].map(|()| Database::for_rebuilds(Random::new(random.bits())));
+    if random.bits().is_multiple_of(2) {
+        serving.behave_like_postgres();
+    }
+    let has_negatives = random.bits().is_multiple_of(2);
+    let serve = move |instance: Instance, random| instance.serve(has_negatives, random);
+    for number in 0..stage.plan.services {
+        drop(start(stage, &serving, number, serve));
+    }
+    let end = stage.world.now() + stage.plan.storm;
+    while stage.world.now() < end {
+        sleep(random.between(Duration::ZERO, 5 * PAUSE)).await;
+        match random.bits() % 6 {
+            0 | 1 => serving.replicate(),
+            2 => serving.fail_over(),
+            _ => drop(start(
+                stage,
+                &serving,
+                (random.bits() % u64::from(stage.plan.services)) as u32,
+                serve,
+            )),
+        }
+    }
+    for number in 1..stage.plan.services {
+        drop(start(stage, &serving, number, |_instance, _| async {}));
+    }
+    for (database, may_stop) in [(&serving, true), (&rebuilt, false)] {
+        database.calm();
+        let judging = start(stage, database, 0, move |instance, _| instance.judge(may_stop));
+        if !timeout(2 * TIMEOUT, judging).await.is_ok_and(|ended| ended.is_ok()) {
+            database
+                .report("a read model stays stalled although its entities are repaired".to_owned());
+        }
+    }
+    (serving.applied(), [serving.violations(), rebuilt.violations()].concat())
+}
+
+/// Starts an instance, and kills the one that ran on its host.
+fn start<F: Future<Output = ()> + Send + 'static>(
+    stage: &Stage,
+    database: &Database,
+    number: u32,
+    job: impl FnOnce(Instance, Random) -> F + Send + 'static,
+) -> madsim::task::JoinHandle<()> {
+    let config = stage.client_config();
+    let database = database.clone();
+    database.disconnect(number);
+    stage.world.start(&service_host(number), move |host: SimHost| async move {
+        let mut random = host.random();
+        let options = Options {
+            timeout: Duration::from_millis(20),
+            seed: random.bits(),
+            planted: config.planted,
+            ..Options::new(database.dialect())
+        };
+        let config =
+            if random.bits().is_multiple_of(4) { config.feed(FeedMode::Headers) } else { config };
+        let service = Service::running(Application::ReadModel, database.clone(), number, options);
+        let client =
+            Client::connect_on(host.runtime(), config, service).await.expect("nobody gives up");
+        let entities = client.entities(PARTITIONS).with_timeout(5 * PAUSE);
+        job(Instance { client, entities, database }, random).await;
+    })
+}
+
+struct Instance {
+    client: Client,
+    entities: Entities<Numbers>,
+    database: Database,
+}
+
+/// The state of each entity, and the end of each partition when the entities had those states.
+struct Truth {
+    states: BTreeMap<&'static str, Vec<u32>>,
+    ends: Vec<Mark>,
+}
+
+impl Instance {
+    async fn serve(self, has_negatives: bool, mut random: Random) {
+        let callers =
+            join_all((0..CALLERS).map(|_| self.keep_deciding(Random::new(random.bits()))));
+        join(callers, self.keep_making_mistakes(has_negatives, random)).await;
+    }
+
+    async fn keep_deciding(&self, mut random: Random) {
+        loop {
+            sleep(random.between(Duration::ZERO, PAUSE)).await;
+            let pair = KEYS[random.bits() as usize % KEYS.len()];
+            let numbers = [random.bits() as u32, random.bits() as u32];
+            let decide =
+                move |_: [&Numbers; 2]| Ok::<_, Infallible>((numbers.map(|it| vec![it]), ()));
+            let failovers = self.database.failovers();
+            match self.entities.decide_together(pair, decide).await {
+                Ok(()) if random.bits().is_multiple_of(2) => {
+                    let has_waited = self.entities.wait_until_applied(pair[0], PAUSE).await.is_ok();
+                    let rows = self.database.changes(self.entities.partition(pair[0]));
+                    let is_applied = rows.iter().any(|row| row.number == i64::from(numbers[1]));
+                    if has_waited && !is_applied && failovers == self.database.failovers() {
+                        self.database.report(format!("a caller has waited for {pair:?} in vain"));
+                    }
+                }
+                Ok(()) => {}
+                Err(DecideError::Failed(error)) => self.repair(&pair, &error, &mut random).await,
+            }
+        }
+    }
+
+    async fn keep_making_mistakes(&self, has_negatives: bool, mut random: Random) {
+        loop {
+            sleep(random.between(Duration::ZERO, 8 * PAUSE)).await;
+            let key = KEYS.as_flattened()[random.bits() as usize % (2 * KEYS.len())];
+            let data =
+                if has_negatives && random.bits().is_multiple_of(3) { "-1" } else { "{cents: 20}" };
+            let lock = PartitionLocalLock::keyed(Numbers::KIND, key);
+            let mistake = AppendRequest::new(data).append_lock(lock).label("key.0", key);
+            self.client.append(self.entities.partition(key), mistake.timeout(PAUSE)).detach();
+        }
+    }
+
+    /// Replaces the change that an error names by up to two numbers. Only the entity that it blocks accepts that.
+    async fn repair(&self, keys: &[&str], error: &EntityError, random: &mut Random) {
+        let &EntityError::Unreadable { id, .. } = error else { return };
+        for key in keys {
+            let changes = (0..random.bits() % 3).map(|_| random.bits() as u32).collect();
+            let _ = self.entities.repair(key, id, changes, "a mistake").await;
+        }
+    }
+
+    /// Repairs all entities, and compares the read model with them.
+    async fn judge(self, may_stop: bool) {
+        let Truth { states, ends } = loop {
+            match self.read_entities().await {
+                Some(truth) => break truth,
+                None => sleep(PAUSE).await,
+            }
+        };
+        for (partition, end) in (0..).map(PartitionId).zip(ends) {
+            let has_stopped = self.await_end_or_stop(partition, end).await;
+            let mut rows = self.database.changes(partition);
+            rows.retain(|row| end.includes(row.id));
+            if has_stopped {
+                if !may_stop || rows.iter().all(|row| row.number >= 0) {
+                    self.database
+                        .report(format!("the read model of {partition} has stopped without cause"));
+                }
+                continue;
+            }
+            for (key, state) in &states {
+                let applied = rows.iter().filter(|row| row.key == *key).map(|row| row.number);
+                let is_here = partition_of(Numbers::home(key), PARTITIONS) == partition;
+                if is_here && !applied.eq(state.iter().map(|number| i64::from(*number))) {
+                    self.database
+                        .report(format!("the read model of {key} differs from the entity"));
+                }
+            }
+        }
+    }
+
+    /// Returns `None` if an entity needed a repair, a call has failed, or the log has grown meanwhile.
+    async fn read_entities(&self) -> Option<Truth> {
+        let ends = self.ends().await?;
+        let mut states = BTreeMap::new();
+        for key in KEYS.as_flattened() {
+            match self.entities.read(key, |numbers| numbers.0.clone()).await {
+                Ok(state) => _ = states.insert(*key, state),
+                Err(error) => self.repair(&[key], &error, &mut Random::new(ends[0].count())).await,
+            }
+        }
+        let is_complete = states.len() == 2 * KEYS.len() && self.ends().await? == ends;
+        is_complete.then_some(Truth { states, ends })
+    }
+
+    async fn ends(&self) -> Option<Vec<Mark>> {
+        let ends = (0..PARTITIONS).map(|partition| self.client.end_of(PartitionId(partition)));
+        join_all(ends).await.into_iter().map(Result::ok).collect()
+    }
+
+    /// Returns whether the partition has stopped at a late repair before its end.
+    async fn await_end_or_stop(&self, partition: PartitionId, end: Mark) -> bool {
+        while end.id().is_some_and(|id| !self.database.has_applied(partition, id)) {
+            if self
+                .client
+                .standstills()
+                .get(&partition)
+                .is_some_and(|why| why.contains("Rebuild the read model"))
+            {
+                return true;
+            }
+            sleep(PAUSE).await;
+        }
+        false
+    }
+}
