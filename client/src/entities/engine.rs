@@ -164,24 +164,20 @@ impl<M: Model> Engine<M> {
         let mark = end_of(&self.owner, partition).await?;
         match self.run(&[(key, home)], None, None, None).await {
             Err(EntityError::Unreadable { id: blocking, .. }) if blocking == id => Ok(mark),
-            Ok(())
-                if changes.is_empty()
-                    && self.blocks_only_read_model(partition, key, id).await? =>
-            {
-                Ok(mark)
-            }
+            Ok(()) if self.frees_read_model(partition, key, id, changes).await? => Ok(mark),
             Ok(()) => Err(EntityError::NotBlocked(key.to_owned(), id)),
             Err(error) => Err(error),
         }
     }
 
-    /// Whether the read model is stalled by a transaction that looks like a change, but has no key and is not this
-    /// entity's. It may belong to no entity at all, and then only such a repair can skip it.
-    async fn blocks_only_read_model(
+    /// Whether the read model needs this repair of a transaction without a key, although the entity is not blocked. The
+    /// entity may have started from a later snapshot. Or the transaction belongs to no entity, and has to be skipped.
+    async fn frees_read_model(
         &self,
         partition: PartitionId,
         key: &str,
         id: TransactionId,
+        changes: &[Bytes],
     ) -> Result<bool, EntityError> {
         let stall = self.owner.shared.standstills.failure(partition);
         if !self.has_read_model || stall.is_none_or(|(stalled_at, _)| stalled_at != id) {
@@ -189,8 +185,12 @@ impl<M: Model> Engine<M> {
         }
         let only = HistoryOptions::new().after(Mark::before(id)).upto(id.mark());
         let found = self.owner.history_with(partition, &Query::new(), only).await?.transactions;
-        let own = Query::new().lock(self.name(key).lock());
-        Ok(found.iter().any(|one| format::lacks_keys(self.model.kind(), one) && !one.matches(&own)))
+        let Some(transaction) = found.first() else { return Ok(false) };
+        let name = self.name(key);
+        Ok(match transaction.matches(&Query::new().lock(name.lock())) {
+            true => name.has_unnamed_change(transaction),
+            false => changes.is_empty() && format::lacks_keys(name.kind, transaction),
+        })
     }
 
     /// Waits until the owner's read model has all changes of an entity, given by its key and its home, that were
@@ -217,6 +217,9 @@ impl<M: Model> Engine<M> {
             ))
         })??;
         let Some(change) = found.transactions.first() else { return Ok(()) };
+        if self.name(key).has_unnamed_change(change) {
+            return Err(format::unreadable(change, format::NO_KEY));
+        }
         let time_left = deadline.since(self.client.clock.now());
         self.owner
             .wait_until_applied(partition, change.id(), time_left)

@@ -25,6 +25,8 @@
 //!
 //! Data that is not a batch counts as one record for each of these entities, so other programs can easily append one.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 use waltz_core_client::Draft;
@@ -152,6 +154,16 @@ impl Name<'_> {
         Ok(Entry::Changes(own.map(|(index, record)| (index, record.data)).collect()))
     }
 
+    /// Whether a transaction with its data changes or blocks the entity, although it does not name the key.
+    pub(super) fn has_unnamed_change(self, transaction: &Transaction) -> bool {
+        let is_change = match self.entry(transaction, Planted::NONE) {
+            Ok(Entry::Changes(own)) => !own.is_empty(),
+            Ok(Entry::Claim | Entry::Repair(..)) => false,
+            Err(_) => true,
+        };
+        is_change && !named_keys(self.kind, transaction).contains(&self.key)
+    }
+
     /// The query for the entity's repairs.
     pub(super) fn repairs(self) -> Query {
         Query::new().event(REPAIR).lock(self.lock())
@@ -232,6 +244,29 @@ pub(super) fn named_keys<'a>(kind: &str, transaction: &'a Transaction) -> Vec<&'
         named.dedup();
     }
     named
+}
+
+/// The locks that a transaction's key labels and tags stand for, if its entities have one of these kinds or its event.
+pub(super) fn named_locks(kinds: &[String], transaction: &Transaction) -> BTreeSet<LockId> {
+    let other_kind = transaction.event().filter(|event| !kinds.iter().any(|kind| kind == event));
+    let mut named = BTreeSet::from_iter(transaction.tags().filter_map(|tag| tag.parse().ok()));
+    for kind in kinds.iter().map(String::as_str).chain(other_kind) {
+        named.extend(keys(transaction).map(|(_, key)| LockId::keyed(kind, key.as_bytes())));
+    }
+    named
+}
+
+/// The locks besides the `named` ones through which a transaction may change entities of these kinds.
+pub(super) fn unnamed_locks(
+    kinds: &[String],
+    transaction: &Transaction,
+    named: &BTreeSet<LockId>,
+) -> Vec<LockId> {
+    let has_changes = !matches!(transaction.event(), Some(CLAIM | REPAIR | SNAPSHOT | LAYOUT))
+        && kinds.iter().any(|kind| may_change(kind, transaction.label(CHANGES)));
+    let locks = transaction.raw().locks();
+    let unnamed = locks.filter(|(how, lock)| has_changes && how.changes() && !named.contains(lock));
+    unnamed.map(|(_, lock)| lock).collect()
 }
 
 /// Whether a transaction has the event of this kind's changes, but no label with a key.

@@ -336,7 +336,8 @@ impl<E: Entity> Entities<E> {
     /// don't wait for the read model, so call this before a query that has to show one.
     ///
     /// # Errors
-    /// [`EntityError::NotApplied`] or [`EntityError::Read`] when the timeout passes, and
+    /// [`EntityError::NotApplied`] or [`EntityError::Read`] when the timeout passes,
+    /// [`EntityError::Unreadable`] if the entity's newest change does not name its key, and
     /// [`EntityError::NoReadModel`] unless the client's callbacks are a read model of this type.
     pub async fn wait_until_applied(
         &self,

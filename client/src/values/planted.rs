@@ -22,6 +22,8 @@ waltz_protocol::planted_bugs! {
     EntityTimeoutHidesAppend,
     /// A read model does not look ahead for the repairs of the changes that it applies.
     ReadModelIgnoresRepairs,
+    /// A read model passes a change that does not name its key, as if it belonged to another application.
+    ReadModelMissesUnnamedChange,
     /// A key store is used without replaying the erasures that it lacks.
     SkipErasureReplay,
     /// A key store from before a restore is used although erasures that it lacks were trimmed.

@@ -1,8 +1,9 @@
 //! Runs in which instances decide on entities, and share a SQL read model of them.
 //!
-//! Instances are killed, and the database loses connections and fails over. Other programs append two kinds of mistakes,
-//! which block their entities until an instance repairs them. The read model refuses one kind, and so waits for the
-//! repair. In half of the runs it also meets the other kind, which it applies unless it already knows the repair.
+//! Instances are killed, and the database loses connections and fails over. Other programs append mistakes, which block
+//! their entities until an instance repairs them. The read model refuses a change that is not JSON or does not name its
+//! key, and so waits for the repair. In half of the runs it also meets negative numbers, which it applies unless it
+//! already knows the repair.
 //!
 //! The run checks that:
 //!
@@ -199,11 +200,20 @@ impl Instance {
         loop {
             sleep(random.between(Duration::ZERO, 8 * PAUSE)).await;
             let key = KEYS.as_flattened()[random.bits() as usize % (2 * KEYS.len())];
-            let data =
-                if has_negatives && random.bits().is_multiple_of(3) { "-1" } else { "{cents: 20}" };
-            let lock = PartitionLocalLock::keyed(Numbers::KIND, key);
-            let mistake = AppendRequest::new(data).append_lock(lock).label("key.0", key);
-            self.client.append(self.entities.partition(key), mistake.timeout(PAUSE)).detach();
+            let partition = self.entities.partition(key);
+            // Only a decision or a repair can tell the read model whose lock a change without a key has.
+            let is_known = self
+                .database
+                .changes(partition)
+                .iter()
+                .any(|row| row.key == key && row.number >= 0);
+            let mistake = match random.bits() % 3 {
+                0 if has_negatives => AppendRequest::new("-1").label("key.0", key),
+                1 if is_known => AppendRequest::new("20"),
+                _ => AppendRequest::new("{cents: 20}").label("key.0", key),
+            };
+            let mistake = mistake.append_lock(PartitionLocalLock::keyed(Numbers::KIND, key));
+            self.client.append(partition, mistake.timeout(PAUSE)).detach();
         }
     }
 

@@ -17,7 +17,7 @@ use crate::support::TestDatabase;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// An entity that keeps its changes.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 struct Account(Vec<i64>);
 
 impl Entity for Account {
@@ -198,6 +198,55 @@ async fn a_change_without_a_key_blocks_its_entity_until_a_repair_names_it() {
     service.accounts.repair("7", id, vec![], "not a change").await.unwrap();
     service.book(1).await;
     service.assert_both_have(&[100, 5, 1]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_without_a_key_and_an_event_stalls_the_read_model_although_nobody_uses_its_entity()
+{
+    let node = TestNode::start(2);
+    let service = OnSqlite::start(&node).await;
+    service.book(100).await;
+    let partition = service.accounts.partition("7");
+    let of_another_application = AppendRequest::new("1").append_lock(LockId::keyed("order", b"7"));
+    service.client.append(partition, of_another_application).await.unwrap();
+
+    let id = OnSqlite::append(&node, partition, AppendRequest::new("5")).await;
+    service.await_stall("the account entity \"7\", but has no label").await;
+    service.accounts.repair("7", id, vec![5], "it had no key").await.unwrap();
+    service.assert_both_have(&[100, 5]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_without_a_key_can_be_repaired_after_a_snapshot_has_covered_it() {
+    let node = TestNode::start(2);
+    let other = Client::connect(node.config(), waltz_client::NoDatabase::newest()).await.unwrap();
+    let accounts = other.entities::<Account>(2).snapshots(1);
+    let partition = accounts.partition("7");
+    // A change of this length is followed by a snapshot.
+    let padded = AppendRequest::new(format!("5{}", " ".repeat(300_000)));
+    let id = OnSqlite::append(&node, partition, padded).await;
+    accounts.decide("7", |_| Ok::<_, Infallible>((vec![1], ()))).await.unwrap();
+    other.flush().await.unwrap();
+
+    let service = OnSqlite::start(&node).await;
+    service.await_stall("has no label").await;
+    let accounts = service.client.entities::<Account>(2).snapshots(1);
+    assert_eq!(accounts.read("7", |account| account.0.clone()).await.unwrap(), [5, 1]);
+    accounts.repair("7", id, vec![5], "it had no key").await.unwrap();
+    service.assert_both_have(&[5, 1]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_for_a_first_change_without_a_key_fails() {
+    let node = TestNode::start(2);
+    let service = OnSqlite::start(&node).await;
+    let id =
+        OnSqlite::append(&node, service.accounts.partition("7"), AppendRequest::new("5")).await;
+    let waited = service.accounts.wait_until_applied("7", PATIENCE).await;
+    assert!(
+        matches!(waited, Err(EntityError::Unreadable { id: its, .. }) if its == id),
+        "{waited:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,9 +12,12 @@
 //! times. So correctness does not rest on the search. The database transaction that applies a repair's changes also
 //! records the repair in the marks table, and a read model can pass the repair itself only if that record exists.
 //! Otherwise it has applied the original, and stops.
+//!
+//! `unnamed.rs` keeps the read model from missing a change that another program has appended without its key.
 
 mod resolved;
 mod resolver;
+mod unnamed;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -85,6 +88,15 @@ impl Client {
                 resolver.learn_layout(kind, partitions);
             }
         }
+        if !self.planted.has(ClientBug::ReadModelMissesUnnamedChange) {
+            resolver.unnamed.begin(batch);
+        }
+        while let Some((query, after)) = resolver.unnamed.next_search() {
+            let page = options.clone().partial().after(after);
+            let page =
+                self.retained_history(partition, &query, page).await.map_err(unsearchable)?;
+            resolver.unnamed.learn(&page.transactions, page.mark, page.newest);
+        }
         let mut resolved = Vec::with_capacity(batch.len());
         for transaction in batch {
             let loaded = match resolver.needs_data(transaction) {
@@ -133,6 +145,6 @@ impl Client {
 
 fn unsearchable(error: FeedError) -> String {
     format!(
-        "the read model waits, because the log can't be searched for repairs and layouts: {error}"
+        "the read model waits, because the log can't be searched for repairs, layouts and keys: {error}"
     )
 }

@@ -10,6 +10,7 @@ use waltz_protocol::query::Query;
 use waltz_protocol::record::RecordError;
 
 use super::resolved::{self, EntityChanges};
+use super::unnamed::UnnamedLocks;
 use crate::entities::format::{self, Entry, Name, REPAIR};
 use crate::values::transaction::Transaction;
 
@@ -36,12 +37,14 @@ pub(super) struct Resolver {
     searched: Mark,
     /// By the transaction that they replace, oldest first.
     repairs: BTreeMap<TransactionId, Vec<Repair>>,
+    pub(super) unnamed: UnnamedLocks,
 }
 
 impl Resolver {
     /// A resolver for the transactions after a mark.
     pub(super) fn new(kinds: Vec<String>, log: Option<CreationId>, after: Mark) -> Self {
         Self {
+            unnamed: UnnamedLocks::new(kinds.clone()),
             kinds,
             layouts: BTreeMap::new(),
             log,
@@ -102,8 +105,10 @@ impl Resolver {
 
     /// Whether [`Self::resolve`] reads the transaction's data.
     pub(super) fn needs_data(&self, transaction: &Transaction) -> bool {
+        let is_named = |kind: &String| !format::named_keys(kind, transaction).is_empty();
         !transaction.has_data()
-            && self.kinds.iter().any(|kind| !format::named_keys(kind, transaction).is_empty())
+            && (self.kinds.iter().any(is_named)
+                || !self.unnamed.entities_of(transaction).is_empty())
     }
 
     /// Returns the transaction that this one replaces, if it repairs an entity of the read model.
@@ -130,7 +135,28 @@ impl Resolver {
             repair_ids.push(id);
         }
         repair_ids.dedup();
-        resolved::rewrite(transaction, self.changes(transaction, replacements), &repair_ids)
+        let changes = self
+            .require_keys(transaction, replacements)
+            .and_then(|()| self.changes(transaction, replacements));
+        resolved::rewrite(transaction, changes, &repair_ids)
+    }
+
+    /// Fails if a transaction changes an entity without naming its key, unless that change is repaired.
+    fn require_keys(
+        &self,
+        transaction: &Transaction,
+        replacements: &[Repair],
+    ) -> Result<(), String> {
+        for (kind, name) in self.unnamed.entities_of(transaction) {
+            let is_repaired = replacements.iter().any(|it| it.kind == kind && it.key == name.key);
+            if !is_repaired && name.has_unnamed_change(transaction) {
+                let Name { kind, key } = name;
+                return Err(format!(
+                    "it changes the {kind} entity {key:?}, but has no label with that key"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the changes of each entity in a transaction, or why they can't be told.
