@@ -162,7 +162,8 @@ class _Comparison:
         if isinstance(value, deque) and value.maxlen != other.maxlen:
             return Difference(path, "has another `maxlen`")
         is_ordered = isinstance(value, Sequence | OrderedDict)
-        for item, partner in zip(value, other, strict=True) if is_ordered else _pairs(value, other):
+        pairs = list(zip(value, other, strict=True) if is_ordered else _pairs(value, other))
+        for item, partner in pairs:
             if partner is _MISSING:
                 hint = ", which has become a string" if str(item) in other else ""
                 noun = "a key" if isinstance(value, Mapping) else "an item"
@@ -172,6 +173,9 @@ class _Comparison:
                 found = self.compare(value[item], other[partner], path)
             if found:
                 return found
+        # Equality ignores the order of a `dict`, but code that iterates over it does not.
+        if isinstance(value, dict) and any(partner is not key for (_, partner), key in zip(pairs, other, strict=True)):
+            self.doubt = self.doubt or Difference(path, "has its keys in another order", is_certain=False)
         return None
 
 

@@ -6,7 +6,11 @@ import java.util.ArrayList;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.IdentityHashMap;
+import java.util.Iterator;
+import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -121,11 +125,15 @@ final class StateComparison {
         if (isSorted(value) && !isSorted(other)) {
             return new Difference(path, "is " + nameOf(other) + ", which is not sorted");
         }
+        // Equality ignores the order of these collections, but code that iterates over them does not.
+        if (keepsInsertionOrder(value) && (other.getClass() == HashMap.class || other.getClass() == HashSet.class)) {
+            doubt(path, "is " + nameOf(other) + ", which does not keep the order of insertion");
+        }
         if (value instanceof Map<?, ?> map && !isSorted(value)) {
             return compareUnordered(map.keySet(), ((Map<?, ?>) other).keySet(), map, (Map<?, ?>) other, path);
         }
         if (value instanceof Set && !isSorted(value) || value instanceof PriorityQueue) {
-            return compareUnordered(items, others, null, null, path);
+            return compareUnordered((Collection<?>) value, others, null, null, path);
         }
         for (int index = 0; index < items.size(); index++) {
             Difference found = compare(items.get(index), others.get(index), path);
@@ -140,6 +148,7 @@ final class StateComparison {
     private Difference compareUnordered(Collection<?> items, Collection<?> others, Map<?, ?> map, Map<?, ?> otherMap,
         String path) {
         Map<Object, List<Object>> unpaired = new HashMap<>();
+        Iterator<?> othersInOrder = others.iterator();
         others.forEach(other -> unpaired.computeIfAbsent(other, unused -> new ArrayList<>(1)).add(other));
         for (Object item : items) {
             Object partner = takePartner(item, unpaired);
@@ -153,6 +162,9 @@ final class StateComparison {
             }
             if (found != null) {
                 return found;
+            }
+            if (othersInOrder.next() != partner && keepsInsertionOrder(map == null ? items : map)) {
+                doubt(path, "has another order");
             }
         }
         return null;
@@ -194,6 +206,10 @@ final class StateComparison {
 
     private static boolean isSorted(Object value) {
         return value instanceof SortedSet || value instanceof SortedMap;
+    }
+
+    private static boolean keepsInsertionOrder(Object value) {
+        return value instanceof LinkedHashSet || value instanceof LinkedHashMap;
     }
 
     /** A guess. It only decides whether sharing an object is a reason to refuse a snapshot. */

@@ -14,6 +14,7 @@ import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -203,6 +204,15 @@ class EntityStatesTest extends OnCluster {
         assertFalse(StateComparison.of(List.of(shared, shared), List.of(new Plain(1, 0), new Plain(1, 0))).isCertain());
         assertFalse(StateComparison.of(new Plain(1, 1), new Plain(1, 0)).isCertain());
         assertFalse(StateComparison.of(new Random(1), new Random(1)).isCertain());
+    }
+
+    @Test
+    void aCollectionHasToKeepItsOrderOfInsertion() {
+        Set<Integer> waiting = new LinkedHashSet<>(List.of(1, 2));
+        assertNull(StateComparison.of(waiting, new LinkedHashSet<>(waiting)));
+        assertNull(StateComparison.of(new HashSet<>(waiting), new LinkedHashSet<>(List.of(2, 1))));
+        assertFalse(StateComparison.of(waiting, new LinkedHashSet<>(List.of(2, 1))).isCertain());
+        assertFalse(StateComparison.of(waiting, new HashSet<>(waiting)).isCertain());
     }
 
     /** Makes two changes on a client without a database, and returns what its checks find. */
