@@ -1,4 +1,4 @@
-//! `TableName`, the validated name of the marks table.
+//! `TableName`, the validated name of the marks table, and the numbers of the rows that belong to no partition.
 //!
 //! A table's name can't be a parameter of a statement, so it becomes part of the SQL text. Accepting only plain
 //! identifiers rules out SQL injection, and needs no quoting, which differs between databases.
@@ -7,9 +7,24 @@ use std::fmt;
 use std::str::FromStr;
 
 use thiserror::Error;
+use waltz_protocol::codec::hash::stable_hash;
+use waltz_protocol::id::{PartitionId, TransactionId};
 
-/// The rows of imports and of repairs have the partition numbers from here up to, but without, `i32::MAX`.
+/// The rows of imports, repairs and skips have the partition numbers from here up to, but without, `i32::MAX`.
 pub(crate) const FIRST_IMPORT_ROW: u32 = 1 << 30;
+
+/// The rows that a key may get, in the order in which they are tried. The sequence does not end.
+pub(crate) fn rows_for(key: &str) -> impl Iterator<Item = PartitionId> + use<> {
+    let hashes =
+        std::iter::successors(Some(stable_hash(key.bytes())), |hash| Some(hash.wrapping_add(1)));
+    hashes
+        .map(|hash| PartitionId(FIRST_IMPORT_ROW + (hash % u64::from(FIRST_IMPORT_ROW - 1)) as u32))
+}
+
+/// The key of the row which records that an operator's setting has skipped the transaction or group at `first`.
+pub(crate) fn key_of_skip(partition: PartitionId, first: TransactionId) -> String {
+    format!("skip {}/{}", partition.0, first.0)
+}
 
 /// The longest identifier that all three databases take.
 const MAX_IDENTIFIER_BYTES: usize = 63;

@@ -9,6 +9,8 @@
 
 use std::fmt;
 
+use waltz_protocol::id::{PartitionId, TransactionId};
+
 use super::Row;
 use super::buckets::sample_differences;
 use super::catalog::{self, Table};
@@ -36,6 +38,16 @@ pub struct Comparison {
     pub differences: Vec<Difference>,
     /// What was in the scope but could not be compared, such as a column that only the copy has.
     pub not_compared: Vec<String>,
+    /// It is only known at equal marks.
+    pub(super) differing_skips: Vec<DifferingSkip>,
+}
+
+/// A transaction that one database has skipped because of an operator's setting, and the other has applied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct DifferingSkip {
+    pub(super) partition: PartitionId,
+    pub(super) id: TransactionId,
+    pub(super) skipped_by: Side,
 }
 
 impl Comparison {
@@ -63,6 +75,13 @@ impl fmt::Display for Comparison {
             write!(f, "the copy is equal: {} in {tables}", counted(self.rows, "row"))?;
         } else {
             write!(f, "the copy differs in {} of {tables}", self.differences.len())?;
+            for DifferingSkip { partition, id, skipped_by } in &self.differing_skips {
+                write!(
+                    f,
+                    "\nThe most likely cause: only {skipped_by} has skipped transaction {id} of partition {partition}. \
+                     Rebuild with the transactions to skip (WALTZ_SKIP_TRANSACTIONS) that the original has used"
+                )?;
+            }
         }
         for difference in &self.differences {
             write!(f, "\n{difference}")?;

@@ -1,21 +1,24 @@
 //! Opens snapshots of a database and its copy that have applied exactly the same transactions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use waltz_protocol::id::PartitionId;
+use waltz_protocol::id::{PartitionId, TransactionId};
 
 use super::catalog::{self, Table};
+use super::comparison::DifferingSkip;
 use super::gate::Gate;
 use super::scan::Scan;
 use super::scope::Scope;
-use super::source::{ReadStep, RowsError, Source};
+use super::source::{ReadStep, RowsError, Side, Source};
 use crate::error::describe_invalid_mark;
 use crate::planted::MarksBug;
 use crate::statement::Layout;
-use crate::table::FIRST_IMPORT_ROW;
+use crate::table::{FIRST_IMPORT_ROW, key_of_skip, rows_for};
 
 const POLL_EVERY: Duration = Duration::from_millis(50);
+/// The row of a skip is recognized if it is among the first so many that its key may get.
+const MOST_PROBES: usize = 8;
 
 /// The contents of a marks table in one snapshot.
 #[derive(Default)]
@@ -23,8 +26,12 @@ struct Positions {
     /// How many transactions each partition has applied.
     applied: BTreeMap<PartitionId, u64>,
     logs: BTreeMap<PartitionId, String>,
+    /// The rows that belong to no partition, each with the id that it has in the place of a mark.
+    other_rows: Vec<(PartitionId, TransactionId)>,
 }
 
+/// Returns the transactions that only one of the databases has skipped.
+///
 /// The gate only helps the marks to meet. The proof that they are equal comes from the two snapshots, so a batch in
 /// flight or another process that applies to the copy can only cause another attempt.
 pub(super) async fn open_at_equal_marks(
@@ -32,7 +39,7 @@ pub(super) async fn open_at_equal_marks(
     copy: &Source,
     gate: &Gate,
     timeout: Duration,
-) -> Result<(), RowsError> {
+) -> Result<Vec<DifferingSkip>, RowsError> {
     let channel = &copy.channel;
     let planted = copy.options.planted;
     let began = channel.now();
@@ -52,7 +59,7 @@ pub(super) async fn open_at_equal_marks(
         let behind =
             target.lead_over(&reached).filter(|_| !planted.has(MarksBug::CompareCopyBehind));
         let obstacle = match (ahead, behind) {
-            (None, None) => return Ok(()),
+            (None, None) => return Ok(target.skips_differing_from(&reached)),
             (Some((partition, lead)), _) => format!(
                 "the copy is ahead by {lead} in partition {partition}. Check that the service applies that \
                  partition, and that only this rebuild applies to the copy"
@@ -100,13 +107,13 @@ async fn open(source: &Source, table: &Table) -> Result<Positions, RowsError> {
             let side = source.side;
             number.ok_or_else(|| RowsError::Invalid(format!("{name} in {side} is no marks table")))
         };
-        // The rows of imports and of the rebuild's owner are no marks.
-        let Ok(partition @ ..FIRST_IMPORT_ROW) = number(table.column("partition_id"))?.try_into()
-        else {
-            continue;
-        };
+        let Ok(partition) = number(table.column("partition_id"))?.try_into() else { continue };
         let partition = PartitionId(partition);
         let stored = number(mark)?;
+        if partition.0 >= FIRST_IMPORT_ROW {
+            positions.other_rows.extend(layout.decode(stored).map(|id| (partition, id)));
+            continue;
+        }
         let invalid = || RowsError::Invalid(describe_invalid_mark(partition, stored));
         positions.applied.insert(partition, layout.decode(stored).ok_or_else(invalid)?.0);
         positions.logs.extend(text(table.column("log_id")).map(|log| (partition, log)));
@@ -121,6 +128,27 @@ impl Positions {
             let lead = applied.saturating_sub(other.applied.get(partition).copied().unwrap_or(0));
             (lead > 0).then_some((*partition, lead))
         })
+    }
+
+    /// The first transaction of each skip that the table records.
+    fn skips(&self) -> BTreeSet<(PartitionId, TransactionId)> {
+        let skip_in = |&(row, id): &(PartitionId, TransactionId)| {
+            let has_row = |partition: &PartitionId| {
+                rows_for(&key_of_skip(*partition, id)).take(MOST_PROBES).any(|other| other == row)
+            };
+            Some((self.applied.keys().copied().find(has_row)?, id))
+        };
+        self.other_rows.iter().filter_map(skip_in).collect()
+    }
+
+    fn skips_differing_from(&self, copy: &Self) -> Vec<DifferingSkip> {
+        let in_original = self.skips();
+        let in_copy = copy.skips();
+        let describe = |skip @ &(partition, id): &(PartitionId, TransactionId)| {
+            let skipped_by = if in_original.contains(skip) { Side::Original } else { Side::Copy };
+            DifferingSkip { partition, id, skipped_by }
+        };
+        in_original.symmetric_difference(&in_copy).map(describe).collect()
     }
 
     fn require_logs_of(&self, original: &Self) -> Result<(), RowsError> {

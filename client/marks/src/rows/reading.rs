@@ -55,13 +55,16 @@ impl Reading<Comparison> {
             }
             let copy =
                 Source { channel: original.channel.clone(), side: Side::Copy, options: copy };
+            let mut differing_skips = Vec::new();
             if let Some((gate, timeout)) = gate {
-                open_at_equal_marks(&original, &copy, &gate, timeout).await?;
+                differing_skips = open_at_equal_marks(&original, &copy, &gate, timeout).await?;
             } else {
                 original.open().await;
                 copy.open().await;
             }
-            compare_snapshots(Pair { original: &original, copy: &copy }, &scope).await
+            let comparison =
+                compare_snapshots(Pair { original: &original, copy: &copy }, &scope).await?;
+            Ok(Comparison { differing_skips, ..comparison })
         })
     }
 }
