@@ -6,10 +6,14 @@
 //!
 //! The guard protects against mistakes, not against an application that means to get past it.
 //! [`Marks::apply`](crate::Marks::apply) detects a commit that does.
+//!
+//! [`WriteGuard`] judges the statements on all other connections of the application.
 
 mod calls;
+mod cascades;
 mod effects;
 mod lexer;
+mod outside;
 mod rules;
 #[cfg(test)]
 mod tests;
@@ -18,8 +22,10 @@ mod writes;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+pub use cascades::ForeignKeyRow;
 use effects::{Effects, READING};
 use lexer::Lexer;
+pub use outside::{Admission, LogBypass, WriteGuard};
 use rules::Verdict;
 use thiserror::Error;
 pub(crate) use traces::{Traces, may_generate_value};
@@ -199,7 +205,7 @@ impl Guard {
         let rolls_back = statements.iter().any(|(_, it)| matches!(it, Verdict::RollbackTo(_)));
         state.has_lost_locks |= rolls_back || effects.may_roll_back;
         state.is_used = true;
-        self.writes.iter().for_each(|writes| writes.record(&tokens));
+        self.writes.iter().for_each(|writes| writes.record(self.dialect, &tokens));
         state.went_on_after_failure = state.has_failed;
         state.has_called_procedure |= statements.iter().any(|(_, it)| *it == Verdict::Call);
         let is_about_savepoint =

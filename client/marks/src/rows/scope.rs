@@ -3,6 +3,7 @@
 use super::catalog::{Table, find};
 use super::pairing::Pair;
 use super::source::{RowsError, Side};
+use crate::owned::OwnedTables;
 
 /// Tables that migration tools and frameworks fill by themselves.
 const NOT_FROM_LOG: [&str; 10] = [
@@ -18,13 +19,15 @@ const NOT_FROM_LOG: [&str; 10] = [
     "flyway_schema_history",
 ];
 
-/// The tables and columns to read. The default is every table that queries find without a schema, except marks tables,
-/// those whose names begin with `waltz_`, and the bookkeeping of Django and of common migration tools.
+/// The tables and columns to read. The default is the application's [`OwnedTables`]. If it declares none, the default is
+/// every table that queries find without a schema, except marks tables, those whose names begin with `waltz_`, and the
+/// bookkeeping of Django and of common migration tools.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Scope {
     /// The name of each table in the original and in the copy.
     tables: Vec<Pair<String>>,
     ignored: Vec<String>,
+    owned: OwnedTables,
 }
 
 impl Scope {
@@ -46,6 +49,13 @@ impl Scope {
         self
     }
 
+    /// Adds a declaration. A copy may declare other tables than its original.
+    #[must_use]
+    pub fn owned(mut self, tables: &OwnedTables) -> Self {
+        self.owned = OwnedTables::new(self.owned.names().iter().chain(tables.names()));
+        self
+    }
+
     /// Whether the tables are named. [`Self::select`] then returns counterparts at equal positions.
     pub(super) fn is_explicit(&self) -> bool {
         !self.tables.is_empty()
@@ -53,13 +63,17 @@ impl Scope {
 
     pub(super) fn schemas(&self) -> Vec<String> {
         let names = self.tables.iter().flat_map(|names| [&names.original, &names.copy]);
-        let qualified = names.filter_map(|name| name.split_once('.'));
+        let qualified = names.chain(self.owned.names()).filter_map(|name| name.split_once('.'));
         qualified.flat_map(|(schema, _)| [schema.to_owned(), schema.to_lowercase()]).collect()
     }
 
     pub(super) fn select(&self, all: &[Table], side: Side) -> Result<Vec<Table>, RowsError> {
         if !self.is_explicit() {
-            let chosen = all.iter().filter(|it| is_default(it) && !self.ignores(&it.name));
+            let is_chosen = |table: &Table| match self.owned.is_declared() {
+                true => self.is_owned(all, table),
+                false => is_default(table),
+            };
+            let chosen = all.iter().filter(|it| is_chosen(it) && !self.ignores(&it.name));
             return Ok(chosen.map(|table| self.without_ignored(table, &[&table.name])).collect());
         }
         let chosen = self
@@ -75,6 +89,12 @@ impl Scope {
         found.collect()
     }
 
+    fn is_owned(&self, all: &[Table], table: &Table) -> bool {
+        let mut found = self.owned.names().iter().filter_map(|name| find(all, name));
+        // A framework may declare all its tables, and the marks table with them.
+        !is_marks(table) && found.any(|owned| owned.name == table.name)
+    }
+
     fn ignores(&self, name: &str) -> bool {
         self.ignored.iter().any(|ignored| ignored.eq_ignore_ascii_case(name))
     }
@@ -88,12 +108,13 @@ impl Scope {
 
 fn is_default(table: &Table) -> bool {
     let name = table.name.to_lowercase();
-    let has = |column| table.column(column).is_some();
-    let is_marks = table.columns.len() <= 3
-        && has("partition_id")
-        && (has("next_id") || has("high_water_mark"));
     table.is_visible()
-        && !is_marks
+        && !is_marks(table)
         && !name.starts_with("waltz_")
         && !NOT_FROM_LOG.contains(&&*name)
+}
+
+fn is_marks(table: &Table) -> bool {
+    let has = |column| table.column(column).is_some();
+    table.columns.len() <= 3 && has("partition_id") && (has("next_id") || has("high_water_mark"))
 }

@@ -1,0 +1,45 @@
+//! `OwnedTables`, the application's declaration of the tables that belong to the log.
+
+use std::sync::Arc;
+
+/// The tables that only `apply` may write, so that a rebuild gives the same rows. The default declares nothing.
+///
+/// Comparisons and the checks read only these tables, and a [`WriteGuard`](crate::WriteGuard) refuses other writes to them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct OwnedTables(Arc<[String]>);
+
+impl OwnedTables {
+    /// Takes names such as `orders` or `sales.orders`, without quotes and in any case.
+    pub fn new(names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        let mut names =
+            Vec::from_iter(names.into_iter().map(|name| name.as_ref().trim().to_owned()));
+        names.retain(|name| !name.is_empty());
+        names.sort();
+        names.dedup();
+        Self(names.into())
+    }
+
+    /// Whether the application has named any table.
+    pub fn is_declared(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    /// Whether this table is declared. Schemas count only if both names have one.
+    pub fn contains(&self, name: &str) -> bool {
+        let name = name.to_lowercase();
+        let (schema, table) = split(&name);
+        self.0.iter().any(|declared| {
+            let declared = declared.to_lowercase();
+            let (declared_schema, declared_table) = split(&declared);
+            declared_table == table && declared_schema.zip(schema).is_none_or(|(a, b)| a == b)
+        })
+    }
+
+    pub(crate) fn names(&self) -> &[String] {
+        &self.0
+    }
+}
+
+fn split(name: &str) -> (Option<&str>, &str) {
+    name.rsplit_once('.').map_or((None, name), |(schema, table)| (Some(schema), table))
+}
