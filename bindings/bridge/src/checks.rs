@@ -69,8 +69,8 @@ impl Checks {
             table.ok_or_else(|| Fault::invalid("the checks need a client with a database"))?;
         let recorded = std::mem::take(&mut *locked(&self.decisions)).into_iter();
         let decisions = recorded.filter_map(|(number, name, execution)| {
-            let (partition, mark, data) = locked(&execution).take()?;
-            Some(SubmittedDecision { number, name, partition, mark, data: data.map(Vec::from) })
+            let (partition, mark, committed) = locked(&execution).take()?;
+            Some(SubmittedDecision { number, name, partition, mark, committed })
         });
         let test = CheckedTest {
             options: self.options.clone(),

@@ -45,10 +45,6 @@ impl Draft {
         }
     }
 
-    pub(crate) fn last_data(&self) -> Bytes {
-        self.following.last().unwrap_or(&self.first).data.clone()
-    }
-
     /// All but its condition.
     pub(crate) fn into_request(self) -> AppendRequest {
         self.following

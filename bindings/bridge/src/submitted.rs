@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, Waker};
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 use waltz_client::{
@@ -16,7 +15,6 @@ use waltz_client::{
 };
 
 use crate::asking::Asking;
-use crate::draft::Draft;
 use crate::engine::{Listener, locked};
 use crate::trial::decision_number;
 use crate::value::call::{Call, Ended};
@@ -26,8 +24,8 @@ use crate::value::{Arguments, Target, Value, list};
 /// The step that asks the language to execute the decision.
 const EXECUTE: &str = "execute";
 
-/// The partition and mark of a decision's last execution, and the data of its last record, for the checks of tests.
-pub(crate) type LastExecution = Arc<Mutex<Option<(PartitionId, Mark, Option<Bytes>)>>>;
+/// The partition and mark of a decision's last execution, and the id of its transaction, for the checks of tests.
+pub(crate) type LastExecution = Arc<Mutex<Option<(PartitionId, Mark, Option<TransactionId>)>>>;
 
 /// Dropping it withdraws the decision.
 pub(crate) struct Submitted {
@@ -106,6 +104,11 @@ impl Submitted {
         if in_flight.outcome.is_none()
             && let Poll::Ready(outcome) = in_flight.submission.as_mut().poll(cx)
         {
+            if let (Outcome::Committed(id), Some((_, _, committed))) =
+                (&outcome, &mut *locked(&self.last_execution))
+            {
+                *committed = Some(*id);
+            }
             in_flight.outcome = Some(outcome);
         }
         while let Poll::Ready(Some(step)) = in_flight.steps.poll_recv(cx) {
@@ -191,8 +194,10 @@ impl TransactionContext for Decision {
             Some(_) => self.steps.ask_until(task, std::future::pending()).await,
             None => self.steps.ask(task).await,
         };
-        let draft = answer.draft().inspect(|draft| draft.declare_locks(&self.lock_names));
-        *locked(&self.last_execution) = Some((self.partition, mark, draft.map(Draft::last_data)));
+        if let Some(draft) = answer.draft() {
+            draft.declare_locks(&self.lock_names);
+        }
+        *locked(&self.last_execution) = Some((self.partition, mark, None));
         answer.build(builder)
     }
 

@@ -1,6 +1,6 @@
 //! Finds times that are too coarse to differ in a replay that follows at once: whole seconds, and dates.
 //!
-//! If `apply` stores today's date, a replay a moment later stores the same date, and the comparison passes. Such a
+//! If `apply` stores today's date, or that date plus 14 days, a replay a moment later stores the same date, and the comparison passes. Such a
 //! value is fine if it comes from the log. To find out, the check replays records whose times are all shifted: a value
 //! from the log moves with them, and one from the clock does not.
 
@@ -19,39 +19,80 @@ const SECONDS_PER_DAY: u64 = 86_400;
 const SECONDS_PER_YEAR: u64 = 31_556_952;
 /// Leap days and weekdays repeat after so many years, so a shifted date stays valid.
 const SHIFT_YEARS: u64 = 28;
-/// A time that differs from the present by at most so many seconds may have been read from the clock.
-const TOLERANCE_SECONDS: u64 = 2;
 /// The date in some time zone can differ from the date in UTC by this much.
 const DATE_TOLERANCE: SignedDuration = SignedDuration::from_hours(24);
+/// A date may be computed from today's if it is at most so many seconds away. Placeholders, such as 2099-12-31, are not.
+const HORIZON_SECONDS: u64 = 11 * SECONDS_PER_YEAR;
+const DATE_LENGTH: usize = "2027-01-04".len();
 
+/// How a cell may depend on the clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Resolution {
+    /// It may change with the next second.
     Second,
-    Day,
+    /// It is today's date in some time zone.
+    Today,
+    /// It has a date that may be computed from today's, such as a due date.
+    OtherDay,
 }
 
-/// The resolution of a cell that a clock in some time zone could give again right now. Such a cell is a Unix time in
-/// seconds, a date, or a date and time such as `2027-01-04 05:06:07` whose fraction is zero.
-pub(super) fn current(cell: &str, now: WallTime) -> Option<Resolution> {
-    let unix_seconds = now.0 / MICROS_PER_SECOND;
-    if let Ok(seconds) = cell.parse::<u64>() {
-        return (seconds.abs_diff(unix_seconds) <= TOLERANCE_SECONDS).then_some(Resolution::Second);
+/// Which numbers are taken for times, and shifted.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Reach {
+    /// Only those near this time, so that few amounts and ids are changed by mistake.
+    Present(WallTime),
+    AnyTime,
+}
+
+/// The ways in which a clock could give a cell again right now. Such a cell is a Unix time of whole seconds, or has a
+/// date such as `2027-01-04`, alone or with a time whose fraction is zero.
+pub(super) fn resolutions(cell: &str, now: WallTime) -> Vec<Resolution> {
+    if let Ok(number) = cell.parse::<u64>() {
+        let is_near = |unit: &u64| {
+            number.is_multiple_of(*unit)
+                && (number / unit).abs_diff(now.0 / MICROS_PER_SECOND) <= HORIZON_SECONDS
+        };
+        return Vec::from_iter([1, 1000].iter().any(is_near).then_some(Resolution::Second));
     }
-    let (date, time) = cell.split_at_checked("2027-01-04".len())?;
-    let date: Date = date.parse().ok()?;
-    if date.duration_since(date_in_utc(now)?).abs() > DATE_TOLERANCE {
-        return None;
+    let mut resolutions = Vec::new();
+    let Some(today) = date_in_utc(now) else { return resolutions };
+    for (date, rest) in dates_in(cell) {
+        let distance = date.duration_since(today).abs();
+        if distance.as_secs().unsigned_abs() > HORIZON_SECONDS {
+            continue;
+        }
+        match fraction_of_time(rest) {
+            // Any replay shows whether such a precise time comes from the clock.
+            Some(fraction) if fraction.bytes().any(|digit| digit != b'0') => continue,
+            Some(_) => resolutions.push(Resolution::Second),
+            None => {}
+        }
+        // The constants of an application, such as the end of a season, mostly lie where a month begins or ends.
+        let is_likely_constant = date == date.first_of_month() || date == date.last_of_month();
+        if distance <= DATE_TOLERANCE && cell.len() == DATE_LENGTH {
+            resolutions.push(Resolution::Today);
+        } else if !is_likely_constant {
+            resolutions.push(Resolution::OtherDay);
+        }
     }
-    if time.is_empty() {
-        return Some(Resolution::Day);
-    }
-    // The hours and minutes depend on the time zone, so only the seconds are compared.
-    let (second, rest) = time.get(" 05:06:".len()..)?.split_at_checked(2)?;
-    let second: u64 = second.parse().ok()?;
+    resolutions
+}
+
+/// Each date in a text, with the text that follows it.
+fn dates_in(text: &str) -> impl Iterator<Item = (Date, &str)> {
+    text.match_indices('-').filter_map(|(hyphen, _)| {
+        let from_year = text.get(hyphen.checked_sub("2027".len())?..)?;
+        let (date, rest) = from_year.split_at_checked(DATE_LENGTH)?;
+        Some((date.parse().ok()?, rest))
+    })
+}
+
+/// The digits after the seconds, if a text begins with a time such as ` 05:06:07.25`.
+fn fraction_of_time(text: &str) -> Option<&str> {
+    let (time, rest) = text.split_at_checked(" 05:06:07".len())?;
     let fraction = rest.strip_prefix('.').unwrap_or_default();
-    let is_whole = fraction.bytes().take_while(u8::is_ascii_digit).all(|digit| digit == b'0');
-    let is_now = (unix_seconds + TOLERANCE_SECONDS).abs_diff(second) % 60 <= 2 * TOLERANCE_SECONDS;
-    (is_whole && is_now).then_some(Resolution::Second)
+    let digits = fraction.split(|it: char| !it.is_ascii_digit()).next();
+    digits.filter(|_| time.matches(':').count() == 2)
 }
 
 fn date_in_utc(time: WallTime) -> Option<Date> {
@@ -59,19 +100,23 @@ fn date_in_utc(time: WallTime) -> Option<Date> {
     Some(Offset::UTC.to_datetime(timestamp).date())
 }
 
-/// The group with a later commit time, and with later years and Unix times in its text data.
-pub(super) fn shifted(group: &Group, now: WallTime) -> Option<Group> {
+/// The log with later commit times, and with later years and Unix times in its data. `None` unless that is text.
+pub(super) fn shifted(log: &[Group], reach: Reach) -> Option<Vec<Group>> {
+    log.iter().map(|group| shifted_group(group, reach)).collect()
+}
+
+fn shifted_group(group: &Group, reach: Reach) -> Option<Group> {
     let time = WallTime(group.time().0 + SHIFT_YEARS * SECONDS_PER_YEAR * MICROS_PER_SECOND);
     let shift = |record: &Record| {
         if record.is_skipped {
             return Some(record.clone());
         }
         let view = record.view();
-        let data = shifted_text(str::from_utf8(record.data()).ok()?, now);
+        let data = shifted_text(str::from_utf8(record.data()).ok()?, reach);
         let locks = view.locks().collect::<Vec<_>>();
         let mut labels = Labels::from(view.labels());
         for (name, text) in view.labels().iter() {
-            labels.set(name, shifted_text(text, now)).ok()?;
+            labels.set(name, shifted_text(text, reach)).ok()?;
         }
         let (mut request, mut committed) = Default::default();
         NewRecord {
@@ -95,20 +140,24 @@ pub(super) fn shifted(group: &Group, now: WallTime) -> Option<Group> {
     group.records().iter().map(shift).collect::<Option<_>>().map(Group::new)
 }
 
-/// Shifts each number in a text that looks like a present time.
-fn shifted_text(text: &str, now: WallTime) -> String {
+/// Shifts each number in a text that looks like a time.
+pub(super) fn shifted_text(text: &str, reach: Reach) -> String {
     let is_other = |character: char| !character.is_ascii_digit();
     let mut shifted = String::new();
     for part in text.split_inclusive(is_other) {
         let digits = part.trim_end_matches(is_other);
-        shifted += shifted_number(digits, now).as_deref().unwrap_or(digits);
+        let number = match reach {
+            Reach::Present(now) => shifted_present(digits, now),
+            Reach::AnyTime => shifted_any_time(digits),
+        };
+        shifted += number.as_deref().unwrap_or(digits);
         shifted += &part[digits.len()..];
     }
     shifted
 }
 
 /// Shifts a number that is near the present. Its length tells which kind of time it could be.
-fn shifted_number(digits: &str, now: WallTime) -> Option<String> {
+fn shifted_present(digits: &str, now: WallTime) -> Option<String> {
     let unix_seconds = now.0 / MICROS_PER_SECOND;
     let unit = match digits.len() {
         // A year, alone or at the beginning of `20270104` or `20270104050607`.
@@ -132,6 +181,27 @@ fn shifted_number(digits: &str, now: WallTime) -> Option<String> {
     (number.abs_diff(unit.now) <= unit.tolerance).then(|| format!("{}{rest}", number + unit.shift))
 }
 
+/// Shifts a number that could be a time of the 20th or 21st century.
+fn shifted_any_time(digits: &str) -> Option<String> {
+    let number: u64 = digits.parse().ok()?;
+    let scale = |leading_digits: usize| 10_u64.pow((digits.len() - leading_digits) as u32);
+    let shift = match digits.len() {
+        4 | 8 | 14 if (1900..2100).contains(&(number / scale(4))) => SHIFT_YEARS * scale(4),
+        // Days since 1970, or since the year 1.
+        4 | 5 if (2100..47_000).contains(&number) => 365,
+        6 if (693_000..767_000).contains(&number) => 365,
+        // A Unix time in seconds, milliseconds, microseconds or nanoseconds. It has one digit less before 2001.
+        9 | 10 => SECONDS_PER_YEAR,
+        12 | 13 => SECONDS_PER_YEAR * 1000,
+        15 | 16 => SECONDS_PER_YEAR * 1_000_000,
+        18 | 19 => SECONDS_PER_YEAR * 1_000_000_000,
+        _ => return None,
+    };
+    let shifted = number.checked_add(shift)?.to_string();
+    // The digits may be part of a value with a fixed length, such as a UUID.
+    (shifted.len() == digits.len()).then_some(shifted)
+}
+
 /// How the leading digits of a number count time: in years, days or seconds.
 struct TimeUnit {
     /// How many digits that is.
@@ -152,29 +222,45 @@ mod tests {
     const NOW: WallTime = WallTime(1_835_481_630 * MICROS_PER_SECOND);
 
     #[test]
-    fn a_cell_is_current_if_a_clock_in_some_zone_could_give_it() {
+    fn a_cell_is_suspect_if_a_clock_could_give_it_again() {
+        use Resolution::{OtherDay, Second, Today};
         for (cell, expected) in [
-            ("2028-02-29", Some(Resolution::Day)),
-            ("2028-03-02", Some(Resolution::Day)),
-            ("2028-02-28", None),
-            ("2028-02-30", None),
-            ("2028-02-29 19:00:28", Some(Resolution::Second)),
-            ("2028-03-01T05:30:32.000+05:30", Some(Resolution::Second)),
-            ("2028-03-01 00:00:33", None),
-            ("2028-03-01 00:00:30.25", None),
-            ("1835481631", Some(Resolution::Second)),
-            ("1835481640", None),
-            ("二〇二八年三月一日", None),
+            ("2028-02-29", &[Today][..]),
+            ("2028-03-02", &[Today]),
+            ("2028-03-15", &[OtherDay]),
+            ("due on 2033-02-27.", &[OtherDay]),
+            ("2028-12-31", &[]),
+            ("2099-06-15", &[]),
+            ("2028-02-30", &[]),
+            ("2028-02-29 19:00:28", &[Second]),
+            ("2028-03-15T05:30:32.000+05:30", &[Second, OtherDay]),
+            ("2028-03-01 00:00:30.25", &[]),
+            ("1835481631", &[Second]),
+            ("1836691230000", &[Second]),
+            ("1835481630123", &[]),
+            ("4000000000", &[]),
+            ("二〇二八年-三月一日", &[]),
         ] {
-            assert_eq!(current(cell, NOW), expected, "{cell}");
+            assert_eq!(resolutions(cell, NOW), expected, "{cell}");
         }
     }
 
     #[test]
     fn only_numbers_near_the_present_are_shifted() {
         assert_eq!(
-            shifted_text("2028-02-29, 20280301, day 21244, 1835481630123 ms, 1999 €, id 7", NOW),
+            shifted_text(
+                "2028-02-29, 20280301, day 21244, 1835481630123 ms, 1999 €, id 7",
+                Reach::Present(NOW)
+            ),
             "2056-02-29, 20560301, day 21609, 1867038582123 ms, 1999 €, id 7"
+        );
+    }
+
+    #[test]
+    fn the_wider_reach_also_shifts_old_times() {
+        assert_eq!(
+            shifted_text("1962-03-05, [2010,3,5], 636595200000 ms, 0042, id 7", Reach::AnyTime),
+            "1990-03-05, [2038,3,5], 668152152000 ms, 0042, id 7"
         );
     }
 }

@@ -1,7 +1,9 @@
 //! The Replay and Locks checks, which an application runs at the end of its own tests. `docs/contributing/checks.md`
 //! has the design.
 
+mod choice;
 mod clock;
+mod coarse_times;
 mod diagnosis;
 mod lock_texts;
 mod operation;

@@ -81,7 +81,17 @@ impl Outcome {
 
     /// The value of a field, for messages.
     pub(super) fn value(&self, field: &Field) -> Option<String> {
-        Some(fields(self.appended.as_ref().ok()?).get(field)?.escape_ascii().to_string())
+        Some(self.bytes(field)?.escape_ascii().to_string())
+    }
+
+    pub(super) fn bytes(&self, field: &Field) -> Option<Vec<u8>> {
+        fields(self.appended.as_ref().ok()?).remove(field)
+    }
+
+    /// The locks that protect the decision against other transactions.
+    pub(super) fn checked_locks(&self) -> BTreeSet<LockId> {
+        let locks = self.appended.iter().flat_map(Group::locks);
+        locks.filter(|(kind, _)| kind.checks()).map(|(_, lock)| lock).collect()
     }
 }
 

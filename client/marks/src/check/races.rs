@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::choice::Change;
 use super::diagnosis::{Race, find_mixed_types};
 use super::lock_texts::LockTexts;
 use super::outcome::{Field, Outcome};
-use super::record::Group;
+use super::record::{Group, Record};
 use super::sandbox::{Sandbox, Stop};
 use super::setup::{CheckedTest, SubmittedDecision};
 use crate::observer::Observer;
@@ -24,6 +25,8 @@ const EQUAL_CALLS: usize = 16;
 const PER_KIND: usize = 16;
 /// How often a difference has to recur on each state, so that chance does not explain it.
 const CONFIRMATIONS: usize = 16;
+/// After so many of these executions, the noise is known well enough to recognize a further choice.
+const RUNS_BEFORE_CHOICE: usize = 4;
 
 /// A decision, and what the check has learnt about it.
 struct Subject<'a> {
@@ -32,6 +35,8 @@ struct Subject<'a> {
     origin: usize,
     /// What it has committed in the test.
     committed: Option<&'a Group>,
+    /// The positions of the groups that its partition committed while it ran. It may have seen some of them, or none.
+    concurrent: Vec<usize>,
     /// Its outcomes after so many groups of the log.
     outcomes: BTreeMap<usize, Outcome>,
     /// The fields that vary between executions on one state, such as new ids, times and ciphertexts.
@@ -39,8 +44,13 @@ struct Subject<'a> {
     /// `None` until it is executed.
     reads: Option<bool>,
     race: Option<Race>,
-    /// How it behaves differently from the test on the same state. It completes "it ...".
-    deviation: Option<String>,
+    deviation: Option<Deviation>,
+}
+
+/// How a decision behaves differently from the test on the same state.
+struct Deviation {
+    /// It completes "it ...".
+    text: String,
     /// Whether it now decides about something else, so that its races say nothing.
     has_other_locks: bool,
 }
@@ -48,6 +58,12 @@ struct Subject<'a> {
 impl Subject<'_> {
     fn is_open(&self) -> bool {
         self.reads != Some(false) && self.race.is_none()
+    }
+
+    /// Whether it is raced against the group at this position of the log.
+    fn is_near(&self, position: usize) -> bool {
+        (self.origin.saturating_sub(EARLIER)..=self.origin + LATER).contains(&position)
+            || self.concurrent.contains(&position)
     }
 }
 
@@ -94,7 +110,9 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
             }
             // A race counts once its decision is known to be the same as in the test.
             for subject in self.subjects.iter().filter(|it| it.origin <= position) {
-                if let Some(race) = subject.race.as_ref().filter(|_| !subject.has_other_locks) {
+                if let Some(race) = &subject.race
+                    && !subject.deviation.as_ref().is_some_and(|it| it.has_other_locks)
+                {
                     let name = &subject.decision.name;
                     return Ok(Err(race.describe(name, self.texts(), self.test.trial_lock)));
                 }
@@ -104,7 +122,9 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
             return Ok(Err(message));
         }
         for Subject { decision, committed, deviation, .. } in &self.subjects {
-            if let Some((group, deviation)) = committed.zip(deviation.as_ref()) {
+            if let Some((group, Deviation { text: deviation, .. })) =
+                committed.zip(deviation.as_ref())
+            {
                 let name = &decision.name;
                 let record = group.main();
                 return Err(Stop::Unable(format!(
@@ -142,8 +162,7 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
         for index in 0..self.subjects.len() {
             let subject = &self.subjects[index];
             if subject.is_open()
-                && (subject.origin.saturating_sub(EARLIER)..=subject.origin + LATER)
-                    .contains(&position)
+                && subject.is_near(position)
                 && !subject
                     .committed
                     .is_some_and(|it| it == other || it.conflicts_with(other, trial_lock))
@@ -160,24 +179,15 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
     async fn race_at_origin(&mut self, index: usize) -> Result<(), Stop<E>> {
         let log = self.log;
         let origin = self.subjects[index].origin;
+        let committed = self.subjects[index].committed;
+        if let Some(committed) = committed {
+            self.compare_with_test(index, committed).await?;
+        }
         let before = self.outcome_at(index, origin).await?;
-        let Ok(own) = &before.appended else {
-            // The vault refuses to encrypt for a person whom the test has erased since.
-            let is_excused = log[origin..].iter().any(Group::is_erasure);
-            self.subjects[index].deviation = (!is_excused).then(|| before.describe());
-            return Ok(());
-        };
-        // A second call has its own new ids, and so may have other locks.
+        let Ok(own) = &before.appended else { return Ok(()) };
         let twin = self.execute(index, &log[..origin]).await?;
-        let subject = &mut self.subjects[index];
-        if let (Ok(twin_group), Some(committed)) = (&twin.appended, subject.committed) {
-            subject.noise.extend(before.differences(&twin));
-            let stable = twin_group.locks();
-            let original = committed.locks();
-            subject.has_other_locks =
-                own.locks().iter().any(|lock| stable.contains(lock) && !original.contains(lock));
-            subject.deviation =
-                subject.has_other_locks.then(|| format!("{}, with other locks", before.describe()));
+        if twin.appended.is_ok() && committed.is_some() {
+            self.subjects[index].noise.extend(before.differences(&twin));
         }
         for rival in (index + 1..self.subjects.len()).take(LATER) {
             let conflicts =
@@ -199,6 +209,50 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
             latest = self.race(index, &state, &before, source).await?;
         }
         Ok(())
+    }
+
+    /// Notes a deviation unless the decision repeats its transaction on one of the states that it may have seen.
+    async fn compare_with_test(&mut self, index: usize, committed: &Group) -> Result<(), Stop<E>> {
+        let origin = self.subjects[index].origin;
+        let Some(deviation) = self.deviation_at(index, origin, committed).await? else {
+            return Ok(());
+        };
+        for position in self.subjects[index].concurrent.clone() {
+            if self.deviation_at(index, position, committed).await?.is_none() {
+                return Ok(());
+            }
+        }
+        // The vault refuses to encrypt for a person whom the test has erased since.
+        if deviation.has_other_locks || !self.log[origin..].iter().any(Group::is_erasure) {
+            self.subjects[index].deviation = Some(deviation);
+        }
+        Ok(())
+    }
+
+    async fn deviation_at(
+        &mut self,
+        index: usize,
+        position: usize,
+        committed: &Group,
+    ) -> Result<Option<Deviation>, Stop<E>> {
+        let outcome = self.outcome_at(index, position).await?;
+        let Ok(own) = &outcome.appended else {
+            return Ok(Some(Deviation { text: outcome.describe(), has_other_locks: false }));
+        };
+        let original = committed.locks();
+        let mut other_locks = own.locks();
+        other_locks.retain(|lock| !original.contains(lock));
+        // A lock on a new id, or on a random choice, does not recur in each execution.
+        for _ in 0..CONFIRMATIONS {
+            if other_locks.is_empty() {
+                break;
+            }
+            let again = self.execute(index, &self.log[..position]).await?.appended;
+            let recurring = again.map(|group| group.locks()).unwrap_or_default();
+            other_locks.retain(|lock| recurring.contains(lock));
+        }
+        let text = format!("{}, with other locks", outcome.describe());
+        Ok((!other_locks.is_empty()).then_some(Deviation { text, has_other_locks: true }))
     }
 
     /// Races a decision against the last group of `state`, which is not in the log. Returns the outcome after that
@@ -232,14 +286,24 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
     ) -> Result<(), Stop<E>> {
         let (other, earlier) = state.split_last().expect("the state has the other transaction");
         let mut fields = &before.differences(&after) - &self.subjects[index].noise;
+        let mut new_locks = &after.checked_locks() - &before.checked_locks();
         for run in 0..2 * CONFIRMATIONS {
             if fields.is_empty() || !self.subjects[index].is_open() {
+                return Ok(());
+            }
+            let change =
+                Change { before: &before, after: &after, fields: &fields, new_locks: &new_locks };
+            if run == RUNS_BEFORE_CHOICE && change.is_further_choice(self.sandbox, state).await? {
                 return Ok(());
             }
             // The states alternate without a period, which a counter or a clock could share.
             let is_after = run.count_ones().is_multiple_of(2);
             let (state, first) = if is_after { (state, &after) } else { (earlier, &before) };
-            let noise = first.differences(&self.execute(index, state).await?);
+            let again = self.execute(index, state).await?;
+            if is_after {
+                new_locks = &new_locks & &again.checked_locks();
+            }
+            let noise = first.differences(&again);
             if noise.contains(&Field::Verdict) {
                 return Ok(());
             }
@@ -285,11 +349,8 @@ fn subjects<'a>(test: &'a CheckedTest, log: &'a [Group]) -> Vec<Subject<'a>> {
     for decision in &test.decisions {
         let is_own = |group: &Group| group.partition() == decision.partition;
         let is_seen = |group: &Group| group.last().view().id().0 < decision.mark.count();
-        let found = log.iter().position(|group| {
-            is_own(group)
-                && !is_seen(group)
-                && Some(group.last().data()) == decision.data.as_deref()
-        });
+        let is_committed = |record: &Record| Some(record.view().id()) == decision.committed;
+        let found = log.iter().position(|it| is_own(it) && it.records().iter().any(is_committed));
         let seen = log.iter().rposition(|it| is_own(it) && is_seen(it)).map_or(0, |last| last + 1);
         let origin = found.unwrap_or(seen.max(previous));
         let committed = found.map(|it| &log[it]);
@@ -305,12 +366,12 @@ fn subjects<'a>(test: &'a CheckedTest, log: &'a [Group]) -> Vec<Subject<'a>> {
                 decision,
                 origin,
                 committed,
+                concurrent: (seen..origin).filter(|it| is_own(&log[*it])).collect(),
                 outcomes: BTreeMap::new(),
                 noise: BTreeSet::new(),
                 reads: None,
                 race: None,
                 deviation: None,
-                has_other_locks: false,
             });
         }
     }

@@ -2,25 +2,21 @@
 //! another order of partitions and in other batches. Each pass changes one of these, which tells the cause.
 
 use std::cmp::Reverse;
-use std::time::Duration;
 
 use waltz_protocol::time::WallTime;
 
-use super::clock::{self, Resolution};
 use super::operation::CheckFailure;
 use super::record::Group;
 use super::sandbox::{Applying, Refused, Sandbox, Stop};
 use crate::dialect::Dialect;
 use crate::error::Error;
-use crate::operation::Step;
+use crate::observer::Fixtures;
 use crate::rows::{Cause, Contents, Difference, Row, Table};
-
-/// After this wait, a clock that shows whole seconds gives another value.
-const CLOCK_TICK: Duration = Duration::from_secs(1);
+use crate::session::Setback;
 
 const GENERATED: &str = "`apply` draws a generated id, which differs in every copy. Take the id in the \
     decision, and put it in the event. If nothing refers to the column, add it to `ignore`.";
-const CLOCK: &str = "`apply` or a column's default reads the clock. Take the time in the decision, and put \
+pub(super) const CLOCK: &str = "`apply` or a column's default reads the clock. Take the time in the decision, and put \
     it in the event.";
 const RANDOM: &str = "`apply` or a column's default takes a random value or a generated id. Take it in the \
     decision, and put it in the event.";
@@ -111,12 +107,32 @@ impl<E> Replay<'_, '_, E> {
         Ok(self.mismatch(rows))
     }
 
-    async fn replay(&mut self, groups: &[Group]) -> Applying<Contents, E> {
+    pub(super) async fn replay(&mut self, groups: &[Group]) -> Applying<Contents, E> {
         self.sandbox.rewind().await?;
         Ok(match self.sandbox.move_to(groups).await? {
             Ok(()) => Ok(self.final_rows().await?),
             Err(refused) => Err(refused),
         })
+    }
+
+    /// Replays after resetting other tables than usual, to other fixtures. `None` if the database refuses that reset.
+    pub(super) async fn replay_from(
+        &mut self,
+        tables: Vec<Table>,
+        fixtures: Fixtures,
+        groups: &[Group],
+    ) -> Result<Option<Result<Contents, Refused<E>>>, Stop<E>> {
+        let usual_tables = self.sandbox.written().to_vec();
+        let usual_fixtures = std::mem::replace(&mut self.sandbox.fixtures, fixtures);
+        self.sandbox.set_written(tables).await;
+        let rows = self.replay(groups).await;
+        self.sandbox.close().await;
+        self.sandbox.set_written(usual_tables).await;
+        self.sandbox.fixtures = usual_fixtures;
+        match rows {
+            Err(Stop::Setback(Setback::Final(_))) => Ok(None),
+            rows => rows.map(Some),
+        }
     }
 
     /// Ends a pass as a commit would, by running the deferred triggers.
@@ -151,7 +167,7 @@ impl<E> Replay<'_, '_, E> {
         self.final_rows().await.map(Some)
     }
 
-    fn is_written(&self, table: &str) -> bool {
+    pub(super) fn is_written(&self, table: &str) -> bool {
         self.sandbox.written().iter().any(|written| written.name == table)
     }
 
@@ -216,57 +232,13 @@ impl<E> Replay<'_, '_, E> {
         self.sandbox.close().await;
         Ok(drawn.map(|number| not_in_log(keys[number as usize], GENERATED)))
     }
-
-    /// Waits until a clock would give other whole seconds, if that is needed. Nobody can wait for another date, so
-    /// this reports a current date that comes from neither the log nor a fixture.
-    async fn check_coarse_times(&mut self) -> Result<Option<String>, Stop<E>> {
-        let mut suspects = Vec::new();
-        for (table, rows) in self.expected.tables.iter().filter(|it| self.is_written(&it.0.name)) {
-            for row in rows {
-                for (column, cell) in row.iter().enumerate() {
-                    if let Some(text) = cell
-                        && let Some(resolution) = clock::current(text, self.now)
-                    {
-                        suspects.push(((table, row, column), text, resolution));
-                    }
-                }
-            }
-        }
-        if suspects.is_empty() {
-            return Ok(None);
-        }
-        let log: Option<Vec<_>> = self.log.iter().map(|it| clock::shifted(it, self.now)).collect();
-        let mut date = None;
-        if let Some(log) = log
-            && let Ok(shifted) = self.replay(&log).await?
-        {
-            suspects.retain(|&((table, row, column), ..)| {
-                let mut rows =
-                    shifted.tables.iter().filter(|it| it.0 == *table).flat_map(|it| &it.1);
-                rows.any(|other| other[column] == row[column])
-            });
-            let mut dates = suspects.iter().filter(|it| it.2 == Resolution::Day);
-            date = dates.find(|it| !self.is_in_fixture(it.1)).map(|it| not_in_log(it.0, CLOCK));
-        }
-        if suspects.iter().any(|it| it.2 == Resolution::Second) {
-            self.sandbox.close().await;
-            self.sandbox.session.port.ask(Step::Sleep(CLOCK_TICK)).await;
-        }
-        Ok(date)
-    }
-
-    fn is_in_fixture(&self, text: &str) -> bool {
-        let others = self.expected.tables.iter().filter(|it| !self.is_written(&it.0.name));
-        let cells = others.flat_map(|it| &it.1).flatten().flatten();
-        cells.chain(self.sandbox.fixtures.values()).any(|it| it.contains(text))
-    }
 }
 
 fn refused_after_batch<E>(refused: Refused<E>) -> Stop<E> {
     Stop::Unable(format!("`apply` fails in a replay in batches ({}), so {BATCH}", refused.error))
 }
 
-fn not_in_log((table, row, column): (&Table, &Row, usize), cause: &str) -> String {
+pub(super) fn not_in_log((table, row, column): (&Table, &Row, usize), cause: &str) -> String {
     let cell = |column: usize| row[column].as_deref().unwrap_or("NULL");
     let key = table.key.iter().map(|it| format!("{} = {}", table.columns[*it].name, cell(*it)));
     format!(

@@ -13,7 +13,7 @@ use crate::failure::Severity;
 use crate::guard::Phase;
 use crate::observer::Fixtures;
 use crate::operation::{Reply, Rows};
-use crate::rows::{Contents, Reading, Scope, Table};
+use crate::rows::{Constraints, Contents, Reading, Scope, Table};
 use crate::session::{Session, Setback};
 use crate::statement::{self, Layout, Mode};
 
@@ -50,6 +50,8 @@ pub(super) struct Sandbox<'a, E> {
     layout: Layout,
     /// The tables and columns to compare.
     scope: Scope,
+    /// `None` until rows are read.
+    constraints: Option<Constraints>,
     pub(super) fixtures: Fixtures,
     /// The tables that are reset to their fixtures.
     written: Vec<Table>,
@@ -67,8 +69,18 @@ impl<'a, E> Sandbox<'a, E> {
         layout: Layout,
         scope: Scope,
     ) -> Self {
-        let (fixtures, written, applied, savepoints, violations) = Default::default();
-        Self { session, mailbox, layout, scope, fixtures, written, applied, savepoints, violations }
+        Self {
+            session,
+            mailbox,
+            layout,
+            scope,
+            constraints: None,
+            fixtures: Fixtures::new(),
+            written: Vec::new(),
+            applied: Vec::new(),
+            savepoints: Vec::new(),
+            violations: String::new(),
+        }
     }
 
     pub(super) fn dialect(&self) -> Dialect {
@@ -137,8 +149,27 @@ impl<'a, E> Sandbox<'a, E> {
     }
 
     pub(super) async fn contents(&mut self) -> Result<Contents, Stop<E>> {
+        if self.constraints.is_none() {
+            self.read_constraints().await?;
+        }
         let reading = Reading::contents(self.session.options(), self.scope.clone());
         self.session.read_rows(reading).await?.map_err(|error| Stop::Unable(error.to_string()))
+    }
+
+    /// Also takes the ids of link tables out of the scope.
+    async fn read_constraints(&mut self) -> Result<(), Stop<E>> {
+        let tables = self.tables().await?;
+        let mut constraints = Constraints::default();
+        if !tables.is_empty() {
+            let rows = self.execute(Constraints::query(self.dialect(), &tables)).await?;
+            constraints = Constraints::parse(rows.text(0).unwrap_or_default());
+        }
+        let link_id = |table| constraints.link_id(table).map(|id| (table, id));
+        let ids = tables.iter().filter_map(link_id);
+        let ids = ids.map(|(table, id)| format!("{}.{}", table.name, id.name));
+        self.scope = std::mem::take(&mut self.scope).ignore(ids);
+        self.constraints = Some(constraints);
+        Ok(())
     }
 
     /// Resets the tables to their fixtures. Sequences keep their values, so they are shifted against the test's.

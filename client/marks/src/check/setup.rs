@@ -1,6 +1,6 @@
 //! The options and inputs that a driver passes to the checks.
 
-use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::locks::LockId;
 use waltz_protocol::time::WallTime;
 
@@ -34,8 +34,8 @@ pub struct SubmittedDecision {
     pub partition: PartitionId,
     /// The mark that it was executed at.
     pub mark: Mark,
-    /// The data of its last record, unless it declined or failed.
-    pub data: Option<Vec<u8>>,
+    /// The id of its transaction, if that is known to be committed.
+    pub committed: Option<TransactionId>,
 }
 
 /// A test that has ended.

@@ -14,6 +14,7 @@ use waltz_protocol::id::{PartitionId, TransactionId};
 use super::Row;
 use super::buckets::sample_differences;
 use super::catalog::{self, Table};
+use super::constraints::Constraints;
 use super::difference::{Difference, Unmatched, sort_key};
 use super::pairing::{self, Pair};
 use super::scan::Scan;
@@ -166,6 +167,7 @@ pub(super) async fn compare_snapshots(
             Pair { original: original_tables.iter().collect(), copy: copy_tables.iter().collect() };
         pairing::by_name(all_tables, &mut comparison.not_compared)
     };
+    let constraints = Constraints::of_link_tables(sources.original, &original_tables).await;
     for index in counterparts {
         let original = &original_tables[index.original];
         let copy = &copy_tables[index.copy];
@@ -174,7 +176,16 @@ pub(super) async fn compare_snapshots(
             comparison.not_compared.push(format!("{} (both use the same table)", original.name));
             continue;
         }
-        let tables = pairing::common_columns(Pair { original, copy }, &mut comparison.not_compared);
+        let mut tables =
+            pairing::common_columns(Pair { original, copy }, &mut comparison.not_compared);
+        if let Some(id) = constraints.link_id(original) {
+            let name = format!("{}.{} (the id of a link table)", original.name, id.name);
+            comparison.not_compared.push(name);
+            tables = tables.map(|table| {
+                let others = table.columns.iter().filter(|column| column.name != id.name);
+                table.with_columns(others.cloned().collect())
+            });
+        }
         let (row_counts, unmatched) = sample_differences(sources, &tables).await?;
         comparison.add(&tables.original, row_counts, &unmatched);
     }

@@ -17,6 +17,7 @@
 mod buckets;
 mod catalog;
 mod comparison;
+mod constraints;
 mod difference;
 mod equal_marks;
 pub(crate) mod gate;
@@ -30,6 +31,7 @@ mod sql;
 
 pub use catalog::{Column, Table};
 pub use comparison::{Comparison, Contents};
+pub(crate) use constraints::Constraints;
 pub use difference::{Cause, Difference};
 pub use reading::Reading;
 pub use rehearsal::RehearsalError;

@@ -61,6 +61,7 @@ pub enum QueryPurpose {
     Count { table: String },
     Page { table: String, offset: u64 },
     ChangedTable,
+    Constraints,
 }
 
 /// Why tables could not be read or compared.

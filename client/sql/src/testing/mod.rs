@@ -105,7 +105,7 @@ impl Checks {
             name: it.name.to_owned(),
             partition: it.partition,
             mark: it.mark,
-            data: it.data.as_deref().map(Vec::from),
+            committed: it.committed,
         });
         let test = CheckedTest {
             options: self.0,

@@ -17,7 +17,9 @@ use crate::support::{P, TestDatabase};
 crate::on_every_database!(
     fixtures_and_other_tables_raise_no_alarm_and_stay_unchanged,
     a_generated_id_is_found,
+    only_the_id_of_a_link_table_may_be_generated,
     a_clock_of_seconds_or_days_is_found,
+    a_date_that_is_computed_from_today_is_found,
     a_row_of_another_partition_is_found,
     equal_calls_that_overdraw_together_are_found,
 );
@@ -82,14 +84,23 @@ impl<DB: TestDatabase> Service<DB> {
         &self,
         decide: impl Fn(i64, &mut TransactionBuilder) -> bool + Clone + Send + 'static,
     ) {
+        self.decide_on(BALANCE, decide).await;
+    }
+
+    /// Like [`Self::decide`], with the number that a query returns.
+    async fn decide_on(
+        &self,
+        query: &'static str,
+        decide: impl Fn(i64, &mut TransactionBuilder) -> bool + Clone + Send + 'static,
+    ) {
         let database = self.database.clone();
         let deciding = self.client.submit_fn(P, move |mut builder| {
             let database = database.clone();
             let decide = decide.clone();
             async move {
-                let row = database.read(&mut builder).await?.fetch_optional(BALANCE).await?;
-                let balance = DB::integer(&row.expect("the wallet exists"));
-                let appends = decide(balance, builder.event("debited").data_bytes(DEBIT));
+                let row = database.read(&mut builder).await?.fetch_optional(query).await?;
+                let number = DB::integer(&row.expect("the query has a row"));
+                let appends = decide(number, builder.event("debited").data_bytes(DEBIT));
                 Ok(if appends { builder.commit(()) } else { builder.decline(()) })
             }
         });
@@ -152,12 +163,16 @@ async fn fixtures_and_other_tables_raise_no_alarm_and_stay_unchanged<DB: TestDat
     assert_eq!(DB::integers(pool, &state).await, [[0, 3, 1]]);
 }
 
-async fn a_generated_id_is_found<DB: TestDatabase>() {
-    let id = match DB::DIALECT {
+fn generated_id<DB: TestDatabase>() -> &'static str {
+    match DB::DIALECT {
         Dialect::Postgres => "BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY",
         Dialect::MySql => "BIGINT AUTO_INCREMENT PRIMARY KEY",
         _ => "INTEGER PRIMARY KEY AUTOINCREMENT",
-    };
+    }
+}
+
+async fn a_generated_id_is_found<DB: TestDatabase>() {
+    let id = generated_id::<DB>();
     let insert = "INSERT INTO people (name) VALUES ('Ada')";
     let schema = format!("CREATE TABLE people (id {id}, name TEXT); {insert}");
     let service = Service::<DB>::start(&schema).await;
@@ -165,6 +180,43 @@ async fn a_generated_id_is_found<DB: TestDatabase>() {
     service.fails(replay(), &texts, service.append(P, insert)).await;
     let service = Service::<DB>::start(&schema).await;
     service.passes(replay().ignore("people.id"), service.append(P, insert)).await;
+}
+
+async fn only_the_id_of_a_link_table_may_be_generated<DB: TestDatabase>() {
+    let id = generated_id::<DB>();
+    let reference = if DB::DIALECT == Dialect::Sqlite { "INTEGER" } else { "BIGINT" };
+    let child = format!("; CREATE TABLE notes (link {reference} REFERENCES links (id))");
+    for (columns, tables, is_link) in [
+        ("", "", true),
+        (", role INTEGER, UNIQUE (payer, payee)", "", true),
+        (", cents INTEGER", "", false),
+        ("", child.as_str(), false),
+    ] {
+        let service = Service::<DB>::start(&format!(
+            "{WALLET}; CREATE TABLE links (id {id}, payer BIGINT REFERENCES wallets (id),
+                payee BIGINT REFERENCES wallets (id) {columns}) {tables}"
+        ))
+        .await;
+        let test = service.append(P, "INSERT INTO links (payer, payee) VALUES (7, 7)");
+        match is_link {
+            true => _ = service.passes(replay(), test).await,
+            false => service.fails(replay(), &["table links", "generated id"], test).await,
+        }
+    }
+}
+
+async fn a_date_that_is_computed_from_today_is_found<DB: TestDatabase>() {
+    let in_days = |days: u32| match DB::DIALECT {
+        Dialect::Postgres => format!("CURRENT_DATE + {days}"),
+        Dialect::MySql => format!("CURRENT_DATE + INTERVAL {days} DAY"),
+        _ => format!("date('now', '{days} days')"),
+    };
+    let service =
+        Service::<DB>::start("CREATE TABLE loans (id BIGINT PRIMARY KEY, due DATE)").await;
+    // One of these dates is neither the first nor the last of a month.
+    let insert = format!("INSERT INTO loans VALUES (1, {}), (2, {})", in_days(14), in_days(21));
+    let texts = ["table loans", "column due", "from today's date"];
+    service.fails(replay(), &texts, service.append(P, &insert)).await;
 }
 
 async fn a_clock_of_seconds_or_days_is_found<DB: TestDatabase>() {
@@ -263,6 +315,70 @@ async fn a_current_time_from_the_event_raises_no_alarm() {
     let now: String = query.fetch_one(service.database.pool()).await.unwrap();
     let insert = format!("INSERT INTO visits VALUES (date('{now}'), '{now}')");
     service.passes(replay(), service.append(P, &insert)).await;
+}
+
+#[tokio::test]
+async fn dates_that_follow_from_old_dates_or_fixtures_raise_no_alarm() {
+    let service = Service::<Sqlite>::start(
+        "CREATE TABLE terms (start TEXT); INSERT INTO terms VALUES (date('now'));
+        CREATE TABLE dates (day TEXT); INSERT INTO dates VALUES (date('now', '3 days'))",
+    )
+    .await;
+    let query = sqlx::query_scalar("SELECT date('now', '-17 years', 'start of month', '9 days')");
+    let birthday: String = query.fetch_one(service.database.pool()).await.unwrap();
+    let test = async {
+        service.append(P, "UPDATE dates SET day = date(day, '14 days')").await;
+        service.append(P, "INSERT INTO dates SELECT date(start, '21 days') FROM terms").await;
+        let of_age = format!("INSERT INTO dates VALUES (date('{birthday}', '18 years'))");
+        service.append(P, &of_age).await;
+    };
+    service.passes(replay(), test).await;
+}
+
+#[tokio::test]
+async fn concurrent_decisions_with_equal_data_are_told_apart() {
+    let service = Service::<Sqlite>::start(WALLET).await;
+    let pay = |wallet| {
+        service.decide(move |_, builder| {
+            builder.write_lock(PartitionLocalLock::new("wallet", wallet));
+            true
+        })
+    };
+    service.passes(Checks::new(), async { _ = tokio::join!(pay(7), pay(8)) }).await;
+}
+
+const COPIES: &str = "CREATE TABLE copies (id BIGINT PRIMARY KEY, is_free BOOLEAN);
+    INSERT INTO copies VALUES (1, FALSE), (2, TRUE), (3, TRUE)";
+
+async fn lend_any_copy(service: &Service<Sqlite>, lock: fn(u64) -> PartitionLocalLock) {
+    let first_free = "SELECT MIN(id) FROM copies WHERE is_free HAVING COUNT(*) > 0";
+    let deciding = service.decide_on(first_free, move |copy, builder| {
+        builder.data_bytes(format!("UPDATE copies SET is_free = FALSE WHERE id = {copy}"));
+        builder.write_lock(lock(copy.cast_unsigned()));
+        true
+    });
+    deciding.await;
+}
+
+#[tokio::test]
+async fn a_further_choice_needs_no_lock_but_taking_the_chosen_one_does() {
+    let locks: [fn(u64) -> PartitionLocalLock; 2] =
+        [|copy| PartitionLocalLock::new("copy", copy), |_| PartitionLocalLock::new("title", 1)];
+    for lock in locks {
+        let service = Service::<Sqlite>::start(COPIES).await;
+        let test = async {
+            lend_any_copy(&service, lock).await;
+            service.append(P, "UPDATE copies SET is_free = TRUE WHERE id = 1").await;
+        };
+        service.passes(Checks::new(), test).await;
+
+        let service = Service::<Sqlite>::start(COPIES).await;
+        let test = async {
+            service.append(P, "UPDATE copies SET is_free = (id <> 2)").await;
+            lend_any_copy(&service, lock).await;
+        };
+        service.fails(Checks::new(), &["1 instead of 2"], test).await;
+    }
 }
 
 #[tokio::test]

@@ -9,7 +9,10 @@ use waltz_test_node::TestNode;
 use crate::ledger::Books;
 use crate::support::TestDatabase;
 
-crate::on_every_database!(a_copy_is_compared_while_the_service_writes);
+crate::on_every_database!(
+    a_copy_is_compared_while_the_service_writes,
+    link_tables_are_compared_without_their_ids,
+);
 
 async fn a_copy_is_compared_while_the_service_writes<DB: TestDatabase>() {
     let books = [Books::<DB>::new().await, Books::new().await];
@@ -37,4 +40,29 @@ async fn a_copy_is_compared_while_the_service_writes<DB: TestDatabase>() {
     assert!(found.contains("column instance: 1 in the original, but 2 in the copy"), "{found}");
     rebuild.close().await;
     client.close().await;
+}
+
+async fn link_tables_are_compared_without_their_ids<DB: TestDatabase>() {
+    let books = [Books::<DB>::new().await, Books::new().await];
+    let node = TestNode::start(1);
+    let serving = books[0].instance(1).await;
+    let copy = books[1].instance(2).await;
+    let schema = "CREATE TABLE people (id BIGINT PRIMARY KEY); INSERT INTO people VALUES (7), (8);
+        CREATE TABLE follows (id BIGINT PRIMARY KEY, fan BIGINT REFERENCES people (id),
+            star BIGINT REFERENCES people (id))";
+    DB::execute(serving.pool(), &format!("{schema}; INSERT INTO follows VALUES (1, 7, 8)")).await;
+    DB::execute(copy.pool(), &format!("{schema}; INSERT INTO follows VALUES (2, 7, 8)")).await;
+    let rebuild = Rebuild::connect(node.config(), copy.clone(), RebuildOptions::new("v2")).await;
+    let rebuild = rebuild.expect("it starts");
+    let compare = async || {
+        let comparing = copy.compare_with(&serving, Scope::default(), Duration::from_secs(120));
+        comparing.await.expect("it compares")
+    };
+
+    let equal = compare().await;
+    assert!(equal.is_equal(), "{equal}");
+    assert_eq!(equal.not_compared, ["follows.id (the id of a link table)"]);
+    DB::execute(copy.pool(), "UPDATE follows SET star = 7").await;
+    assert!(!compare().await.is_equal());
+    rebuild.close().await;
 }

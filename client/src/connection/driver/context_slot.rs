@@ -107,7 +107,7 @@ impl ContextSlot {
         let outcome = match ending {
             Ending::Committed(id) => {
                 tracing::debug!(%id, "committed");
-                told(&mut context, |context| context.on_completion(true));
+                told(&mut context, |context| context.on_commit(id));
                 Outcome::Committed(id)
             }
             Ending::Ignored => {

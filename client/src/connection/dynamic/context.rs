@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 
 use waltz_core_client::{Conflict, Draft, InDoubt};
-use waltz_protocol::id::Mark;
+use waltz_protocol::id::{Mark, TransactionId};
 use waltz_protocol::query::Query;
 
 use super::callbacks::Boxed;
@@ -72,6 +72,10 @@ pub(crate) trait AnyContext: Send {
         interrupt: Interrupt,
     ) -> Pin<Box<dyn Execution>>;
     fn on_completion(&mut self, committed: bool);
+    /// Takes the place of `on_completion(true)`, for a context that needs the id.
+    fn on_commit(&mut self, _: TransactionId) {
+        self.on_completion(true);
+    }
     fn on_application(&mut self);
     fn on_exception(&mut self, error: &SubmitError);
     fn on_lock_failure(&mut self, conflict: &Conflict);

@@ -4,9 +4,8 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use bytes::Bytes;
 use waltz_core_client::{Conflict, InDoubt};
-use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 
 use super::context::{AnyContext, Execution, Ran, Repeatable};
 use crate::connection::interrupt::Interrupt;
@@ -21,8 +20,8 @@ pub struct KeptDecision {
     pub partition: PartitionId,
     /// The mark that it was executed at.
     pub mark: Mark,
-    /// The data of its last record, unless it declined or failed.
-    pub data: Option<Bytes>,
+    /// The id of its transaction, if that is known to be committed.
+    pub committed: Option<TransactionId>,
     pub(crate) context: Box<dyn Repeatable>,
 }
 
@@ -60,7 +59,7 @@ impl KeptDecisions {
         let Some(slots) = &mut *slots else { return context };
         let name = type_name.split_once("::Closure<").map_or(type_name, |(_, closure)| closure);
         let name = name.split_once("::{{").map_or(name, |(function, _)| function);
-        let decision = KeptDecision { name, partition, mark: Mark::NONE, data: None, context };
+        let decision = KeptDecision { name, partition, mark: Mark::NONE, committed: None, context };
         let slot = Arc::new(Mutex::new(Some(decision)));
         slots.push(slot.clone());
         Box::new(Proxy(slot))
@@ -93,10 +92,6 @@ impl AnyContext for Proxy {
             };
             decision.mark = builder.high_water_mark();
             let computed = interrupt.run(Pin::new(&mut decision.context.compute(builder))).await;
-            decision.data = match &computed {
-                Some((Ok(Some(built)), _)) => Some(built.draft.data.clone()),
-                _ => None,
-            };
             *locked(&self.0) = Some(decision);
             (self as Box<dyn AnyContext>, Ran::of(computed))
         })
@@ -104,6 +99,13 @@ impl AnyContext for Proxy {
 
     fn on_completion(&mut self, committed: bool) {
         self.tell(|context| context.on_completion(committed));
+    }
+
+    fn on_commit(&mut self, id: TransactionId) {
+        if let Some(decision) = &mut *locked(&self.0) {
+            decision.committed = Some(id);
+        }
+        self.on_completion(true);
     }
 
     fn on_application(&mut self) {

@@ -49,8 +49,9 @@ impl Committed {
         let id = self.id;
         match &mut self.call {
             Owned::Append(append) => append.trace(|| tracing::debug!(%id, "committed")),
-            Owned::Context(slot) => slot
-                .tell(|| tracing::debug!(%id, "committed"), |context| context.on_completion(true)),
+            Owned::Context(slot) => {
+                slot.tell(|| tracing::debug!(%id, "committed"), |context| context.on_commit(id))
+            }
         }
     }
 
