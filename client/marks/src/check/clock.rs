@@ -1,12 +1,15 @@
 //! Finds times that are too coarse to differ in a replay that follows at once: whole seconds, and dates.
 //!
-//! If `apply` stores today's date, or that date plus 14 days, a replay a moment later stores the same date, and the comparison passes. Such a
-//! value is fine if it comes from the log. To find out, the check replays records whose times are all shifted: a value
-//! from the log moves with them, and one from the clock does not.
+//! If `apply` stores today's date, or that date plus 14 days, a replay a moment later stores the same date, and the
+//! comparison passes. Such a value is fine if it comes from the log. To find out, the check replays records whose times
+//! are all shifted: a value from the log moves with them, and one from the clock does not.
+//!
+//! A constant in `apply` does not move either, and the check can't set the application's clock to tell the two apart. So
+//! only a date that lies a usual period after today fails the test. Any other date causes a warning.
 
 use jiff::civil::Date;
 use jiff::tz::Offset;
-use jiff::{SignedDuration, Timestamp};
+use jiff::{SignedDuration, Span, Timestamp};
 use waltz_protocol::limits::Limits;
 use waltz_protocol::record::{Labels, NewRecord, RecordView, append_with_id};
 use waltz_protocol::time::WallTime;
@@ -23,6 +26,14 @@ const SHIFT_YEARS: u64 = 28;
 const DATE_TOLERANCE: SignedDuration = SignedDuration::from_hours(24);
 /// A date may be computed from today's if it is at most so many seconds away. Placeholders, such as 2099-12-31, are not.
 const HORIZON_SECONDS: u64 = 11 * SECONDS_PER_YEAR;
+/// The periods that applications add to today's date.
+const USUAL_DAYS: [i64; 17] = [0, 1, 2, 3, 5, 7, 10, 14, 15, 21, 28, 30, 45, 60, 90, 180, 365];
+const USUAL_MONTHS: [i64; 9] = [1, 2, 3, 6, 12, 24, 36, 60, 120];
+/// The time zones in which the date changes last and first, in hours from UTC.
+const EXTREME_ZONES: [i8; 2] = [-12, 14];
+/// How a time of day ends if it is fixed, such as midnight, noon or the end of the day, in any time zone.
+const FIXED_TIMES: [&str; 6] = [":00:00", ":15:00", ":30:00", ":59:00", ":59:59", ":29:59"];
+const TIME_LENGTH: usize = " 05:06:07".len();
 const DATE_LENGTH: usize = "2027-01-04".len();
 
 /// How a cell may depend on the clock.
@@ -32,7 +43,9 @@ pub(super) enum Resolution {
     Second,
     /// It is today's date in some time zone.
     Today,
-    /// It has a date that may be computed from today's, such as a due date.
+    /// It has a date that lies a usual period after today, such as a due date.
+    UsualPeriod,
+    /// It has another date near the present, which is more likely a constant.
     OtherDay,
 }
 
@@ -55,7 +68,7 @@ pub(super) fn resolutions(cell: &str, now: WallTime) -> Vec<Resolution> {
         return Vec::from_iter([1, 1000].iter().any(is_near).then_some(Resolution::Second));
     }
     let mut resolutions = Vec::new();
-    let Some(today) = date_in_utc(now) else { return resolutions };
+    let Some(today) = date_in(Offset::UTC, now) else { return resolutions };
     for (date, rest) in dates_in(cell) {
         let distance = date.duration_since(today).abs();
         if distance.as_secs().unsigned_abs() > HORIZON_SECONDS {
@@ -64,18 +77,37 @@ pub(super) fn resolutions(cell: &str, now: WallTime) -> Vec<Resolution> {
         match fraction_of_time(rest) {
             // Any replay shows whether such a precise time comes from the clock.
             Some(fraction) if fraction.bytes().any(|digit| digit != b'0') => continue,
-            Some(_) => resolutions.push(Resolution::Second),
+            Some(_) => {
+                resolutions.push(Resolution::Second);
+                // The wait for the next second settles a time of day that runs with the clock.
+                if !FIXED_TIMES.iter().any(|end| rest[..TIME_LENGTH].ends_with(end)) {
+                    continue;
+                }
+            }
             None => {}
         }
-        // The constants of an application, such as the end of a season, mostly lie where a month begins or ends.
-        let is_likely_constant = date == date.first_of_month() || date == date.last_of_month();
         if distance <= DATE_TOLERANCE && cell.len() == DATE_LENGTH {
             resolutions.push(Resolution::Today);
-        } else if !is_likely_constant {
+        } else if is_after_usual_period(date, now) {
+            resolutions.push(Resolution::UsualPeriod);
+        } else {
             resolutions.push(Resolution::OtherDay);
         }
     }
     resolutions
+}
+
+fn is_after_usual_period(date: Date, now: WallTime) -> bool {
+    // The constants of an application, such as the end of a season, mostly lie where a month begins or ends.
+    if date == date.first_of_month() || date == date.last_of_month() {
+        return false;
+    }
+    let days = USUAL_DAYS.map(|days| Span::new().days(days));
+    let months = USUAL_MONTHS.map(|months| Span::new().months(months));
+    let zones = EXTREME_ZONES.map(Offset::constant).into_iter().chain([Offset::UTC]);
+    zones.filter_map(|zone| date_in(zone, now)).any(|today| {
+        days.iter().chain(&months).any(|period| today.checked_add(*period).ok() == Some(date))
+    })
 }
 
 /// Each date in a text, with the text that follows it.
@@ -89,15 +121,15 @@ fn dates_in(text: &str) -> impl Iterator<Item = (Date, &str)> {
 
 /// The digits after the seconds, if a text begins with a time such as ` 05:06:07.25`.
 fn fraction_of_time(text: &str) -> Option<&str> {
-    let (time, rest) = text.split_at_checked(" 05:06:07".len())?;
+    let (time, rest) = text.split_at_checked(TIME_LENGTH)?;
     let fraction = rest.strip_prefix('.').unwrap_or_default();
     let digits = fraction.split(|it: char| !it.is_ascii_digit()).next();
     digits.filter(|_| time.matches(':').count() == 2)
 }
 
-fn date_in_utc(time: WallTime) -> Option<Date> {
+fn date_in(zone: Offset, time: WallTime) -> Option<Date> {
     let timestamp = Timestamp::from_microsecond(time.0.try_into().ok()?).ok()?;
-    Some(Offset::UTC.to_datetime(timestamp).date())
+    Some(zone.to_datetime(timestamp).date())
 }
 
 /// The log with later commit times, and with later years and Unix times in its data. `None` unless that is text.
@@ -162,7 +194,7 @@ fn shifted_present(digits: &str, now: WallTime) -> Option<String> {
     let unit = match digits.len() {
         // A year, alone or at the beginning of `20270104` or `20270104050607`.
         4 | 8 | 14 => {
-            let year = date_in_utc(now)?.year().try_into().ok()?;
+            let year = date_in(Offset::UTC, now)?.year().try_into().ok()?;
             TimeUnit { digits: 4, now: year, tolerance: 2, shift: SHIFT_YEARS }
         }
         // Days since 1970.
@@ -223,17 +255,21 @@ mod tests {
 
     #[test]
     fn a_cell_is_suspect_if_a_clock_could_give_it_again() {
-        use Resolution::{OtherDay, Second, Today};
+        use Resolution::{OtherDay, Second, Today, UsualPeriod};
         for (cell, expected) in [
             ("2028-02-29", &[Today][..]),
             ("2028-03-02", &[Today]),
-            ("2028-03-15", &[OtherDay]),
-            ("due on 2033-02-27.", &[OtherDay]),
-            ("2028-12-31", &[]),
+            ("2028-03-15", &[UsualPeriod]),
+            ("2028-03-14", &[UsualPeriod]),
+            ("2028-03-19", &[OtherDay]),
+            ("due on 2028-05-29.", &[UsualPeriod]),
+            ("2033-02-27", &[OtherDay]),
+            ("2028-03-31", &[OtherDay]),
             ("2099-06-15", &[]),
             ("2028-02-30", &[]),
             ("2028-02-29 19:00:28", &[Second]),
-            ("2028-03-15T05:30:32.000+05:30", &[Second, OtherDay]),
+            ("2028-03-15T05:30:32.000+05:30", &[Second]),
+            ("2028-03-15 23:59:59", &[Second, UsualPeriod]),
             ("2028-03-01 00:00:30.25", &[]),
             ("1835481631", &[Second]),
             ("1836691230000", &[Second]),

@@ -41,6 +41,15 @@ impl Suspect<'_> {
     fn report(&self, cause: &str) -> String {
         not_in_log((self.table, self.row, self.column), cause)
     }
+
+    fn warning(&self) -> String {
+        format!(
+            "Replay check: {}.{} has a date that does not come from the log. If `apply` computes it from today's \
+             date, a rebuild stores another date: take it in the decision, and put it in the event. If it is a \
+             constant, add the column to `ignore`",
+            self.table.name, self.table.columns[self.column].name
+        )
+    }
 }
 
 impl<'a, E> Replay<'a, '_, E> {
@@ -60,7 +69,7 @@ impl<'a, E> Replay<'a, '_, E> {
                 let matching = suspects.iter().filter(move |it| it.resolution == resolution);
                 Vec::from_iter(matching.filter(|it| !self.is_in_fixture(it.text)))
             };
-            let other_days = with(Resolution::OtherDay);
+            let other_days = [with(Resolution::UsualPeriod), with(Resolution::OtherDay)].concat();
             report = match with(Resolution::Today).first() {
                 Some(suspect) => Some(suspect.report(CLOCK)),
                 None => self.computed_from_today(&other_days).await?,
@@ -88,7 +97,7 @@ impl<'a, E> Replay<'a, '_, E> {
     }
 
     /// Another day than today may also be computed from an old date, such as a birthday, or from a date in a fixture.
-    /// It is reported only if it stays the same when these are shifted too.
+    /// It is a mistake only if it stays the same when these are shifted too.
     async fn computed_from_today(
         &mut self,
         suspects: &[&Suspect<'_>],
@@ -117,7 +126,16 @@ impl<'a, E> Replay<'a, '_, E> {
         let Some(Ok(shifted)) = self.replay_from(tables, fixtures, &log).await? else {
             return Ok(None);
         };
-        Ok(suspects.iter().find(|it| it.is_unmoved(&shifted)).map(|it| it.report(FROM_TODAY)))
+        for suspect in suspects {
+            if !suspect.is_unmoved(&shifted) {
+                continue;
+            }
+            if suspect.resolution == Resolution::UsualPeriod {
+                return Ok(Some(suspect.report(FROM_TODAY)));
+            }
+            self.sandbox.warn_once(suspect.warning()).await;
+        }
+        Ok(None)
     }
 
     fn is_in_fixture(&self, text: &str) -> bool {

@@ -7,6 +7,7 @@ mod coarse_times;
 mod diagnosis;
 mod lock_texts;
 mod operation;
+mod other_tables;
 mod outcome;
 mod races;
 mod record;

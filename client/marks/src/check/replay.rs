@@ -11,6 +11,7 @@ use super::sandbox::{Applying, Refused, Sandbox, Stop};
 use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::observer::Fixtures;
+use crate::owned::OwnedTables;
 use crate::rows::{Cause, Contents, Difference, Row, Table};
 use crate::session::Setback;
 
@@ -44,13 +45,18 @@ pub(super) struct Replay<'a, 'b, E> {
     pub(super) expected: &'a Contents,
     /// All tables, including the ignored ones.
     pub(super) tables: &'a [Table],
+    pub(super) owned: &'a OwnedTables,
     pub(super) now: WallTime,
 }
 
 impl<E> Replay<'_, '_, E> {
     pub(super) async fn check(&mut self) -> Verdict<E> {
         let date = self.check_coarse_times().await?;
-        if let Some(mut mismatch) = self.first_pass().await? {
+        let mismatch = self.first_pass().await?;
+        if let Some(message) = self.undeclared_write() {
+            return Ok(Err(message.into()));
+        }
+        if let Some(mut mismatch) = mismatch {
             let cause = self.diagnose(&mut mismatch).await?;
             return Ok(Err(failure(mismatch, self.log, "a replay", cause)));
         }
@@ -77,7 +83,7 @@ impl<E> Replay<'_, '_, E> {
                 return Ok(Err(failure(mismatch, &ascending, "a replay in batches", BATCH)));
             }
         }
-        Ok(Ok(()))
+        Ok(self.check_other_tables().await?.map_or(Ok(()), |message| Err(message.into())))
     }
 
     /// Replays the log in commit order. It also finds the tables that only triggers and functions write.
@@ -125,14 +131,26 @@ impl<E> Replay<'_, '_, E> {
         let usual_tables = self.sandbox.written().to_vec();
         let usual_fixtures = std::mem::replace(&mut self.sandbox.fixtures, fixtures);
         self.sandbox.set_written(tables).await;
-        let rows = self.replay(groups).await;
+        let rows = self.replay_if_consistent(groups).await;
         self.sandbox.close().await;
         self.sandbox.set_written(usual_tables).await;
         self.sandbox.fixtures = usual_fixtures;
         match rows {
             Err(Stop::Setback(Setback::Final(_))) => Ok(None),
-            rows => rows.map(Some),
+            rows => rows,
         }
+    }
+
+    /// Returns `None` if the reset has violated a deferred foreign key, for which `apply` must not be blamed.
+    async fn replay_if_consistent(
+        &mut self,
+        groups: &[Group],
+    ) -> Result<Option<Result<Contents, Refused<E>>>, Stop<E>> {
+        self.sandbox.rewind().await?;
+        if self.sandbox.violated_constraint().await?.is_some() {
+            return Ok(None);
+        }
+        self.replay(groups).await.map(Some)
     }
 
     /// Ends a pass as a commit would, by running the deferred triggers.
@@ -171,7 +189,7 @@ impl<E> Replay<'_, '_, E> {
         self.sandbox.written().iter().any(|written| written.name == table)
     }
 
-    fn mismatch(&self, rows: Result<Contents, Refused<E>>) -> Option<Mismatch<E>> {
+    pub(super) fn mismatch(&self, rows: Result<Contents, Refused<E>>) -> Option<Mismatch<E>> {
         let differences = match rows {
             Ok(rows) => self.expected.compare(&rows).differences,
             Err(refused) => return Some(Mismatch::Refused(refused)),

@@ -13,6 +13,7 @@ use super::sandbox::{Sandbox, Stop};
 use super::setup::CheckedTest;
 use crate::marks::Marks;
 use crate::observer::Observer;
+use crate::owned::OwnedTables;
 use crate::rows::{Contents, Scope, Table};
 use crate::session::{Session, Setback, retry};
 use crate::statement::Layout;
@@ -38,8 +39,9 @@ impl Marks {
     ) -> CheckOperation<E> {
         let mailbox = Arc::new(Mailbox::new());
         let own = mailbox.clone();
+        let owned = self.owned().clone();
         let operation = self.start(move |mut session| async move {
-            let verdict = retry!(session, attempt(&mut session, &own, partitions, &test));
+            let verdict = retry!(session, attempt(&mut session, &own, partitions, &test, &owned));
             session.release().await;
             verdict.unwrap_or_else(|error| {
                 Err(CheckFailure { message: unable(&error.to_string()), cause: cause_of(error) })
@@ -58,13 +60,14 @@ async fn attempt<E>(
     mailbox: &Mailbox<E>,
     partitions: u32,
     test: &CheckedTest,
+    owned: &OwnedTables,
 ) -> Result<Verdict<E>, Setback<E>> {
     let layout = session.layout().await?;
-    let scope = Scope::default().ignore(test.options.ignore.clone());
+    let scope = Scope::default().ignore(test.options.ignore.clone()).owned(owned);
     let mut sandbox = Sandbox::new(session, mailbox, layout, scope);
     let checking = async {
         let (log, expected) = applied_log(&mut sandbox, layout, partitions).await?;
-        check(&mut sandbox, test, &log, &expected).await
+        check(&mut sandbox, test, owned, &log, &expected).await
     };
     match checking.await {
         Ok(verdict) => Ok(verdict),
@@ -102,6 +105,7 @@ async fn applied_log<E>(
 async fn check<E>(
     sandbox: &mut Sandbox<'_, E>,
     test: &CheckedTest,
+    owned: &OwnedTables,
     log: &[Group],
     expected: &Contents,
 ) -> Result<Verdict<E>, Stop<E>> {
@@ -131,15 +135,14 @@ async fn check<E>(
             "no statement of `apply` has written a table, so there is nothing to check",
         ));
     }
-    let is_compared = |table: &Table| expected.tables.iter().any(|(it, _)| it.name == table.name);
-    if options.replay && !test.may_be_empty && !written.iter().any(is_compared) {
+    if options.replay && !test.may_be_empty && written.iter().all(|it| sandbox.ignores(&it.name)) {
         return Err(stop(
             "all tables that `apply` writes are ignored, so there is nothing to compare",
         ));
     }
     sandbox.set_written(written).await;
 
-    let mut replay = Replay { sandbox, log, expected, tables: &tables, now: test.now };
+    let mut replay = Replay { sandbox, log, expected, tables: &tables, owned, now: test.now };
     let replayed = match options.replay {
         true => replay.check().await?,
         // The Locks check also has to reset the tables that triggers write.

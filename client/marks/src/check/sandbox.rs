@@ -1,5 +1,8 @@
 //! A database transaction that is never committed, in which the tables can be moved to the state after any records.
 
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
 use waltz_protocol::id::TransactionId;
 use waltz_protocol::time::WallTime;
 
@@ -10,7 +13,7 @@ use super::setup::SubmittedDecision;
 use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::failure::Severity;
-use crate::guard::Phase;
+use crate::guard::{NamedTables, Phase};
 use crate::observer::Fixtures;
 use crate::operation::{Reply, Rows};
 use crate::rows::{Constraints, Contents, Reading, Scope, Table};
@@ -55,6 +58,8 @@ pub(super) struct Sandbox<'a, E> {
     pub(super) fixtures: Fixtures,
     /// The tables that are reset to their fixtures.
     written: Vec<Table>,
+    /// The tables that the statements of `apply` have named in any replay.
+    pub(super) named_tables: NamedTables,
     applied: Vec<Group>,
     /// The lengths of `applied` that have a savepoint. It is empty until the tables are reset.
     savepoints: Vec<usize>,
@@ -77,6 +82,7 @@ impl<'a, E> Sandbox<'a, E> {
             constraints: None,
             fixtures: Fixtures::new(),
             written: Vec::new(),
+            named_tables: NamedTables::default(),
             applied: Vec::new(),
             savepoints: Vec::new(),
             violations: String::new(),
@@ -85,6 +91,25 @@ impl<'a, E> Sandbox<'a, E> {
 
     pub(super) fn dialect(&self) -> Dialect {
         self.session.options().dialect
+    }
+
+    pub(super) fn ignores(&self, table: &str) -> bool {
+        self.scope.ignores(table)
+    }
+
+    /// The indexes of the columns by which `table` refers to `parent`.
+    pub(super) fn references(&self, table: &Table, parent: &Table) -> Vec<usize> {
+        self.constraints.iter().flat_map(|keys| keys.references(table, parent)).collect()
+    }
+
+    /// Logs a suspicion that the checks can't prove. All tests of a suite would repeat it, so a process logs it once.
+    pub(super) async fn warn_once(&mut self, text: String) {
+        static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+        let is_new = LOGGED.lock().unwrap_or_else(PoisonError::into_inner).insert(text.clone());
+        if is_new {
+            self.close().await;
+            self.session.warn(text).await;
+        }
     }
 
     pub(super) fn written(&self) -> &[Table] {
@@ -283,6 +308,7 @@ impl<'a, E> Sandbox<'a, E> {
     async fn apply(&mut self, step: CheckStep<E>) -> Result<Result<bool, Error<E>>, Setback<E>> {
         self.session.guard.enter(Phase::Apply);
         let reply = self.mailbox.ask(&self.session.port, step).await.0;
+        self.named_tables.add(self.session.guard.take_named_tables());
         let is_applied = !matches!(reply, Reply::Declined);
         Ok(self.session.judge(reply)?.map_or(Ok(is_applied), Err))
     }
@@ -295,7 +321,7 @@ impl<'a, E> Sandbox<'a, E> {
     }
 
     /// Checks the deferred constraints, since a batch could end here.
-    async fn violated_constraint(&mut self) -> Result<Option<Error<E>>, Setback<E>> {
+    pub(super) async fn violated_constraint(&mut self) -> Result<Option<Error<E>>, Setback<E>> {
         if self.dialect() != Dialect::Postgres {
             return self.session.new_sqlite_violation(&self.violations).await;
         }

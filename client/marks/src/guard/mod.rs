@@ -13,6 +13,7 @@ mod calls;
 mod cascades;
 mod effects;
 mod lexer;
+mod named_tables;
 mod outside;
 mod rules;
 #[cfg(test)]
@@ -25,6 +26,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub use cascades::ForeignKeyRow;
 use effects::{Effects, READING};
 use lexer::Lexer;
+pub(crate) use named_tables::NamedTables;
 pub use outside::{Admission, LogBypass, WriteGuard};
 use rules::Verdict;
 use thiserror::Error;
@@ -78,6 +80,8 @@ struct State {
     has_lost_locks: bool,
     /// The inserts of the whole database transaction, including earlier phases.
     inserts: Inserts,
+    /// The tables that `apply` has named, if the checks of a test observe it.
+    named_tables: NamedTables,
 }
 
 /// Whose statements a trial is running.
@@ -199,6 +203,9 @@ impl Guard {
         }
         if state.phase == Some(Phase::Apply) {
             state.traces.record(self.dialect, &tokens, &effects);
+            if self.writes.is_some() {
+                state.named_tables.record(&tokens);
+            }
         }
         // The next transaction of the log must not find the table, or its rows.
         state.is_commit_requested |= effects.awaits_commit;
@@ -301,6 +308,10 @@ impl Guard {
         let mut state = self.lock();
         let State { inserts, has_lost_locks, .. } = std::mem::take(&mut *state);
         *state = State { phase: Some(phase), inserts, has_lost_locks, ..State::default() };
+    }
+
+    pub(crate) fn take_named_tables(&self) -> NamedTables {
+        std::mem::take(&mut self.lock().named_tables)
     }
 
     pub(crate) fn take_inserts(&self) -> Inserts {

@@ -92,6 +92,14 @@ impl Constraints {
         Self(keys.into_iter().map(key).collect())
     }
 
+    /// The indexes of the columns by which `table` refers to `parent`.
+    pub(crate) fn references(&self, table: &Table, parent: &Table) -> impl Iterator<Item = usize> {
+        let name = table.qualified_name.to_lowercase();
+        let parent = Some(parent.qualified_name.to_lowercase());
+        let keys = self.0.iter().filter(move |key| key.table == name && key.parent == parent);
+        keys.flat_map(|key| &key.columns).filter_map(|column| table.column(column))
+    }
+
     /// The id of a link table. Such a table has at least two foreign keys, which are either all of its other columns
     /// or form a unique key. No foreign key refers to it.
     pub(crate) fn link_id<'a>(&self, table: &'a Table) -> Option<&'a Column> {

@@ -10,7 +10,7 @@ use waltz_client::testing::TestCluster;
 use waltz_client::{RequestName, Utf8};
 use waltz_marks::Dialect;
 use waltz_sql::testing::{Checked, Checks};
-use waltz_sql::{Connection, SqlApply, SqlCallbacks};
+use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlOptions};
 
 use crate::support::{P, TestDatabase};
 
@@ -20,6 +20,7 @@ crate::on_every_database!(
     only_the_id_of_a_link_table_may_be_generated,
     a_clock_of_seconds_or_days_is_found,
     a_date_that_is_computed_from_today_is_found,
+    a_dependence_on_an_undeclared_table_is_found,
     a_row_of_another_partition_is_found,
     equal_calls_that_overdraw_together_are_found,
 );
@@ -60,10 +61,15 @@ struct Service<DB: TestDatabase> {
 }
 
 impl<DB: TestDatabase> Service<DB> {
-    async fn start(schema: &str) -> Self {
+    fn start(schema: &str) -> impl Future<Output = Self> {
+        Self::owning(&[], schema)
+    }
+
+    async fn owning(tables: &[&str], schema: &str) -> Self {
         let place = DB::place().await;
         let cluster = TestCluster::start();
-        let database = SqlCallbacks::new(DB::connect(&place).await, Statements);
+        let options = SqlOptions::default().owned_tables(tables);
+        let database = SqlCallbacks::with_options(DB::connect(&place).await, Statements, options);
         database.migrate().await.unwrap();
         DB::execute(database.pool(), schema).await;
         Self {
@@ -219,6 +225,26 @@ async fn a_date_that_is_computed_from_today_is_found<DB: TestDatabase>() {
     service.fails(replay(), &texts, service.append(P, &insert)).await;
 }
 
+async fn a_dependence_on_an_undeclared_table_is_found<DB: TestDatabase>() {
+    let schema = format!(
+        "{WALLET}; CREATE TABLE cards (wallet BIGINT REFERENCES wallets (id), cents BIGINT);
+        CREATE TABLE logins (id BIGINT); CREATE VIEW totals AS SELECT SUM(cents) AS cents FROM wallets"
+    );
+    let insert = |values| format!("INSERT INTO cards VALUES ({values})");
+    for (values, usage) in [
+        ("7, 0", "cards.wallet refers to it"),
+        ("NULL, (SELECT cents FROM wallets WHERE id = 8)", "a statement reads it"),
+        ("NULL, (SELECT cents FROM totals)", "when it is empty"),
+    ] {
+        let service = Service::<DB>::owning(&["cards"], &schema).await;
+        let texts = ["depends on the table wallets", usage];
+        service.fails(replay(), &texts, service.append(P, &insert(values))).await;
+        assert_eq!(DB::integers(service.database.pool(), BALANCE).await, [[100]]);
+    }
+    let service = Service::<DB>::owning(&["cards"], &schema).await;
+    service.passes(replay(), service.append(P, &insert("NULL, 5"))).await;
+}
+
 async fn a_clock_of_seconds_or_days_is_found<DB: TestDatabase>() {
     for column in ["TIMESTAMP(0) DEFAULT CURRENT_TIMESTAMP", "DATE DEFAULT (CURRENT_DATE)"] {
         let schema = format!("CREATE TABLE visits (id BIGINT PRIMARY KEY, seen {column})");
@@ -333,6 +359,27 @@ async fn dates_that_follow_from_old_dates_or_fixtures_raise_no_alarm() {
         service.append(P, &of_age).await;
     };
     service.passes(replay(), test).await;
+}
+
+#[tokio::test]
+async fn a_table_that_may_be_filled_elsewhere_raises_no_alarm() {
+    let schema = format!("{WALLET}; CREATE TABLE copies (cents BIGINT)");
+    let cases: [(&[&str], _); 3] = [
+        (&[], replay()),
+        (&["copies", "wallets"], replay()),
+        (&["copies"], replay().ignore("wallets")),
+    ];
+    for (owned, checks) in cases {
+        let service = Service::<Sqlite>::owning(owned, &schema).await;
+        service.passes(checks, service.append(P, &format!("INSERT INTO copies {BALANCE}"))).await;
+    }
+}
+
+#[tokio::test]
+async fn a_written_table_has_to_be_declared() {
+    let service = Service::<Sqlite>::owning(&["walets"], WALLET).await;
+    let texts = ["wallets, which is not among the owned tables"];
+    service.fails(replay(), &texts, service.append(P, DEBIT)).await;
 }
 
 #[tokio::test]
