@@ -17,6 +17,7 @@ const GUIDE: &str = concat!(
     include_str!("../../docs/guide-recurring.md"),
     include_str!("../../docs/guide-erasure.md"),
     include_str!("../../docs/guide-importing.md"),
+    include_str!("../../docs/guide-owned-tables.md"),
     include_str!("../../docs/guide-rebuilding.md"),
     include_str!("../../docs/guide-testing.md"),
     include_str!("../../docs/python-frameworks.md"),

@@ -34,6 +34,7 @@ mod trial;
 mod value;
 mod vault;
 mod workers;
+mod write_guard;
 
 /// One thread makes an append and another one frees it, which is slow with the system's allocator.
 #[global_allocator]

@@ -36,6 +36,7 @@ impl Target for Library {
             "read_model_changes" => crate::entities::read_model_changes(arguments)?,
             "marks" => crate::marks::open(arguments)?,
             "checks" => crate::checks::open(arguments)?,
+            "write_guard" => crate::write_guard::open(arguments)?,
             "check_marks_table" => {
                 Call::answer(crate::marks::take_table(&mut arguments).map(drop)?)
             }

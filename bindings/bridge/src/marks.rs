@@ -24,20 +24,21 @@ use waltz_core::time::Time;
 use waltz_marks::check::Observer;
 use waltz_marks::{
     Applied, Backend, Cell, Failure, FailureKind, Guard, Loaded, Marks, Mode, Next, Operation,
-    Options, Position, Refusal, Reply, Rows, Selection, SkipError, Skipped, Step, TableName,
-    continuing_groups,
+    Options, OwnedTables, Position, Refusal, Reply, Rows, Selection, SkipError, SkipTransactions,
+    Skipped, Step, TableName, continuing_groups,
 };
 
 use crate::engine::locked;
 use crate::value::call::Call;
 use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
+use crate::write_guard::take_owned;
 
 type Error = waltz_marks::Error<i64>;
 
 /// Takes the dialect, whether the driver joins statements, the table's name, `explicit_begin`, `create_table`, the
-/// timeout, the records and imports to skip, the service's name if it has trials, and whether its partitions are
-/// independent.
+/// timeout, the records and imports to skip, the service's name if it has trials, whether its partitions are
+/// independent, the transactions to skip, and the owned tables.
 pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
     let dialect = arguments.text("a dialect")?.parse().map_err(Fault::invalid)?;
     let joins_statements = arguments.flag("whether statements can be joined")?;
@@ -55,7 +56,15 @@ pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
     let skip = SkipRule { records, imports: imports.into_iter().collect() };
     let service = arguments.optional(|it| it.text("the name of the service"))?;
     let has_independent_partitions = arguments.flag("independent_partitions")?;
-    let settings = Settings { skip, service, has_independent_partitions };
+    let values =
+        arguments.each("the transactions to skip", |it| it.text("a transaction to skip"))?;
+    let skip_transactions = values
+        .join(",")
+        .parse()
+        .and_then(SkipTransactions::with_environment)
+        .map_err(Fault::invalid)?;
+    let owned = take_owned(&mut arguments)?;
+    let settings = Settings { skip, skip_transactions, owned, service, has_independent_partitions };
     let marks = Mutex::new(settings.new_marks(options, joins_statements));
     Ok(Call::answer(Arc::new(Table { marks, settings, observer: Mutex::default() })))
 }
@@ -63,14 +72,19 @@ pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
 /// The application's choices, which don't depend on the dialect.
 struct Settings {
     skip: SkipRule,
+    skip_transactions: SkipTransactions,
+    owned: OwnedTables,
     service: Option<String>,
     has_independent_partitions: bool,
 }
 
 impl Settings {
     fn new_marks(&self, options: Options, joins_statements: bool) -> Marks {
-        let mut marks =
-            Marks::new(options).cleaning_up().skipping_imports(self.skip.imports.clone());
+        let mut marks = Marks::new(options)
+            .cleaning_up()
+            .owning(self.owned.clone())
+            .skipping_imports(self.skip.imports.clone())
+            .skipping_transactions(self.skip_transactions.clone());
         if joins_statements {
             marks = marks.joining_statements();
         }
@@ -156,9 +170,10 @@ impl Table {
             }
             let group_continues = continuing_groups(&continuing, &skipped);
             result.get_or_init(|| Selected { positions, group_continues });
-            let imported = imports.iter().take_while(|import| import.is_some()).count();
+            let contents =
+                events.iter().map(Option::as_deref).zip(imports.iter().map(Option::is_some));
             let repairs = repairs_of_resolved(events.iter().map(Option::as_deref));
-            Selection::without(skipped).beginning_with_imported(imported).with_repairs(repairs)
+            Selection::without(skipped).with_contents(contents).with_repairs(repairs)
         };
         let marks = self.marks();
         let operation = marks.select_and_apply(partition, first, count, ids, select);
@@ -473,7 +488,7 @@ pub(crate) fn take_reply(given: &mut Arguments) -> Result<Reply<i64>, Fault> {
     })
 }
 
-fn take_cell(row: &mut Arguments) -> Result<Cell, Fault> {
+pub(crate) fn take_cell(row: &mut Arguments) -> Result<Cell, Fault> {
     Ok(match row.value() {
         Value::Nothing => Cell::Null,
         Value::Number(number) => Cell::Number(number),

@@ -21,6 +21,7 @@ from ._clients.layouts import Layouts
 from ._clients.progress import RebuildProgress
 from ._clients.rebuild import AsyncRebuild, Rebuild, rebuild, rebuild_async
 from ._clients.rehearsal import rehearse_import, rehearse_import_async
+from ._clients.replay import replay, replay_async
 from ._clients.vault import ERASED, AsyncVault, BulkKeyStore, KeyStore, Vault
 from ._clients.workers import AsyncWorker, Worker, WorkerOptions
 from ._compat import keep_released_modules as _keep_released_modules
@@ -56,6 +57,7 @@ from ._sql.database import Database
 from ._sql.keys import SqlKeyStore
 from ._sql.read_model import ReadModel
 from ._sql.statements import Statements
+from ._sql.write_guard import bypass_log
 from ._support.process import PerProcess
 from ._values import END, NOTHING, History, Lock, Match, Position, Record, batch, partition_of, records
 
@@ -130,6 +132,7 @@ __all__ = [
     "WouldDeadlock",
     "__version__",
     "batch",
+    "bypass_log",
     "connect",
     "connect_async",
     "message",
@@ -139,6 +142,8 @@ __all__ = [
     "records",
     "rehearse_import",
     "rehearse_import_async",
+    "replay",
+    "replay_async",
 ]
 
 _keep_released_modules([testing.Checks, *(globals()[name] for name in __all__)])

@@ -15,9 +15,12 @@ use crate::batch_limit::BatchLimit;
 use crate::collisions::Collisions;
 use crate::observer::Observer;
 use crate::options::Options;
+use crate::owned::OwnedTables;
 use crate::rows::gate::Gate;
 use crate::schema::MySqlCounters;
 use crate::sequences::Inserts;
+use crate::session::skips::Skips;
+use crate::skip_transactions::SkipTransactions;
 use crate::statement::Layout;
 use crate::triggers::Irregularities;
 
@@ -34,6 +37,7 @@ pub(crate) struct Known {
     pub(crate) is_rebuild: bool,
     /// The imports to skip that had not begun when the feeds started, until their first rows arrive.
     pub(crate) awaited_imports: BTreeSet<String>,
+    pub(crate) skips: Skips,
     pub(crate) collisions: Collisions,
     pub(crate) checked_inserts: Inserts,
     pub(crate) reported_sequences: BTreeSet<String>,
@@ -85,6 +89,8 @@ pub(crate) struct Instance {
     pub(crate) joins_statements: bool,
     pub(crate) cleans_up: bool,
     pub(crate) imports_to_skip: Arc<BTreeSet<String>>,
+    pub(crate) transactions_to_skip: Arc<SkipTransactions>,
+    pub(crate) owned: OwnedTables,
     pub(crate) has_trials: bool,
     pub(crate) has_independent_partitions: bool,
 }
@@ -98,6 +104,7 @@ impl Instance {
             observed: BTreeSet::new(),
             is_rebuild: false,
             awaited_imports: BTreeSet::new(),
+            skips: Skips::default(),
             collisions: Collisions::default(),
             checked_inserts: Inserts::default(),
             reported_sequences: BTreeSet::new(),
@@ -122,6 +129,8 @@ impl Instance {
             joins_statements: false,
             cleans_up: false,
             imports_to_skip: Arc::default(),
+            transactions_to_skip: Arc::default(),
+            owned: OwnedTables::default(),
             has_trials: false,
             has_independent_partitions: false,
         }

@@ -14,11 +14,13 @@ use crate::guard::Guard;
 use crate::instance::Instance;
 use crate::operation::{Operation, Port};
 use crate::options::Options;
+use crate::owned::OwnedTables;
 use crate::rows::{Comparison, Reading, Scope};
 use crate::session::Session;
 use crate::session::apply::Applied;
 use crate::session::imports::{CONFIRMED, SkipError};
 use crate::session::position::Position;
+use crate::skip_transactions::SkipTransactions;
 use crate::skipped::{Selection, Skipped};
 use crate::trial::TrialOperation;
 
@@ -71,6 +73,26 @@ impl Marks {
     pub fn skipping_imports(mut self, ids: BTreeSet<String>) -> Self {
         self.instance.imports_to_skip = ids.into();
         self
+    }
+
+    /// Names the transactions that the application does not get, according to an operator. The driver has to describe its
+    /// batches with [`Selection::with_contents`].
+    #[must_use]
+    pub fn skipping_transactions(mut self, transactions: SkipTransactions) -> Self {
+        self.instance.transactions_to_skip = transactions.into();
+        self
+    }
+
+    /// Declares the tables that belong to the log. Comparisons and the checks then read only these tables.
+    #[must_use]
+    pub fn owning(mut self, tables: OwnedTables) -> Self {
+        self.instance.owned = tables;
+        self
+    }
+
+    /// The tables that [`Self::owning`] has declared.
+    pub fn owned(&self) -> &OwnedTables {
+        &self.instance.owned
     }
 
     /// The ids of the imports that [`Self::skipping_imports`] has named.
@@ -237,7 +259,7 @@ impl Marks {
         selection: Selection,
     ) -> Operation<Applied<E>, E> {
         self.start(move |mut session| async move {
-            session.apply(partition, first, count, &selection).await
+            session.apply(partition, first, count, selection).await
         })
     }
 
@@ -252,7 +274,7 @@ impl Marks {
     ) -> Operation<Result<Applied<E>, SkipError<E>>, E> {
         self.start(move |mut session| async move {
             let selection = select(session.skipped_imports(imports).await?);
-            Ok(session.apply(partition, first, count, &selection).await)
+            Ok(session.apply(partition, first, count, selection).await)
         })
     }
 
@@ -313,6 +335,7 @@ impl Marks {
         timeout: Option<Duration>,
     ) -> Reading<Comparison> {
         let gate = timeout.map(|timeout| (self.instance.gate.clone(), timeout));
+        let scope = scope.owned(self.owned()).owned(original.owned());
         Reading::of_two(original.options(), self.options().clone(), scope, gate)
     }
 

@@ -14,7 +14,7 @@ use waltz_client::trial::{Trial, TrialSettings};
 use waltz_client::untyped_entities::repairs_of_resolved;
 use waltz_client::{
     CallbackError, ClientCallbacks, CreationId, DatabaseFact, FeedStart, ImportStep, LogFork, Mark,
-    PartitionId, SkipRule, StoredFact, Transaction,
+    PartitionId, SkipRule, StoredFact, Transaction, TransactionId,
 };
 use waltz_marks::{
     Applied, Dialect, Marks, Operation, Options, Position, Selection, SkipError, Skipped,
@@ -50,6 +50,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
 
     /// Like [`Self::new`], with options.
     pub fn with_options(pool: Pool<DB>, application: A, options: SqlOptions) -> Self {
+        let skips = options.skip_transactions.clone().with_environment();
         let mut marks = Marks::new(Options {
             table: options.table.clone(),
             explicit_begin: true,
@@ -64,6 +65,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
         })
         .joining_statements()
         .skipping_imports(options.skip.imports.clone())
+        .skipping_transactions(skips.clone().unwrap_or_default())
+        .owning(options.owned.clone())
         .cleaning_up();
         if options.trials.is_some() {
             marks = marks.with_trials();
@@ -80,6 +83,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
                 application,
                 options,
                 marks,
+                invalid_variable: skips.err(),
                 writer,
                 pooler_checked,
                 is_attached: AtomicBool::new(false),
@@ -91,11 +95,18 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
     /// instances of that version. Call it before connecting the client. Several instances may call it concurrently.
     ///
     /// # Errors
-    /// When the database is unavailable for longer than [`SqlOptions::patience`], the user may not create tables, or a
-    /// [pooler](SqlOptions::allow_transaction_pooling) is unsafe.
+    /// When the database is unavailable for longer than [`SqlOptions::patience`], the user may not create tables, a
+    /// [pooler](SqlOptions::allow_transaction_pooling) is unsafe, or `WALTZ_SKIP_TRANSACTIONS` is invalid.
     pub async fn migrate(&self) -> Result<(), SqlError> {
+        self.check_variable()?;
         self.run(self.shared.marks.migrate(Vec::new())).await.map_err(sql_error)?;
         self.check_pooler().await
+    }
+
+    fn check_variable(&self) -> Result<(), SqlError> {
+        let Some(error) = self.shared.invalid_variable.clone() else { return Ok(()) };
+        let source = sqlx::Error::Configuration(error.into());
+        Err(SqlError::Database { action: "use the database", source })
     }
 
     /// Refuses a pooler that mixes up prepared statements. The state machine's own statements are not prepared, so they
@@ -153,6 +164,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
     }
 
     async fn feed_start(&self, partition: PartitionId) -> Result<FeedStart, CallbackError> {
+        self.check_variable()?;
         let position = self.run(self.shared.marks.position(partition)).await;
         let Position { mark, log } = position.map_err(callback_error)?;
         self.check_pooler().await?;
@@ -235,8 +247,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
             }
             let partition = rest[0].partition();
             let first = rest[0].id();
-            let imported = rest.iter().take_while(|one| one.import_id().is_some()).count();
-            let selection = Selection::without(skipped).beginning_with_imported(imported);
+            let contents = rest.iter().map(|one| (one.event(), one.import_id().is_some()));
+            let selection = Selection::without(skipped).with_contents(contents);
             #[cfg(feature = "entities")]
             let selection =
                 selection.with_repairs(repairs_of_resolved(rest.iter().map(Transaction::event)));
@@ -267,6 +279,18 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
 
     fn is_observing(&self, partition: PartitionId) -> bool {
         self.shared.marks.is_observing(partition)
+    }
+
+    fn rejection(
+        &self,
+        partition: PartitionId,
+        first: TransactionId,
+    ) -> Option<(TransactionId, Option<String>)> {
+        self.shared.marks.rejection(partition, first)
+    }
+
+    fn take_skip_count(&self) -> u64 {
+        self.shared.marks.take_skip_count()
     }
 
     fn uncaught_exception(&self, transaction: &Transaction, error: &CallbackError) {

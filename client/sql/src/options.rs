@@ -4,7 +4,7 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use waltz_client::{SkipRecords, SkipRule};
-use waltz_marks::{Dialect, Options, TableName};
+use waltz_marks::{Dialect, Options, OwnedTables, SkipTransactions, TableName};
 
 /// Options for [`SqlCallbacks`](crate::SqlCallbacks).
 ///
@@ -24,6 +24,8 @@ pub struct SqlOptions {
     pub(crate) max_bytes: usize,
     pub(crate) patience: Duration,
     pub(crate) skip: SkipRule,
+    pub(crate) skip_transactions: SkipTransactions,
+    pub(crate) owned: OwnedTables,
     pub(crate) allows_transaction_pooling: bool,
     /// The name of the service, if trials are on.
     pub(crate) trials: Option<String>,
@@ -41,6 +43,8 @@ impl Default for SqlOptions {
             max_bytes,
             patience: timeout,
             skip: SkipRule::default(),
+            skip_transactions: SkipTransactions::default(),
+            owned: OwnedTables::default(),
             allows_transaction_pooling: false,
             trials: None,
             has_independent_partitions: false,
@@ -111,6 +115,24 @@ impl SqlOptions {
     #[must_use]
     pub fn skip(mut self, records: SkipRecords) -> Self {
         self.skip.records = records;
+        self
+    }
+
+    /// Names transactions that the application does not get, such as a mistyped one that it fails to apply. The report of a
+    /// stall shows the value. Later decisions ignore a skipped transaction, and every rebuild needs the same values.
+    ///
+    /// The values in the environment variable `WALTZ_SKIP_TRANSACTIONS` count too, even without this call.
+    #[must_use]
+    pub fn skip_transactions(mut self, transactions: SkipTransactions) -> Self {
+        self.skip_transactions = transactions;
+        self
+    }
+
+    /// Names the tables that belong to the log, such as `orders` or `sales.orders`. Comparisons and the checks then read only
+    /// these tables. Waltz can't see the application's other connections, so use database roles to refuse their writes.
+    #[must_use]
+    pub fn owned_tables(mut self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        self.owned = OwnedTables::new(names);
         self
     }
 

@@ -57,6 +57,12 @@ class Store:
         self.sessions("pg_terminate_backend(pid, 10000)")
 
 
+@pytest.fixture(autouse=True)
+def forget_owned_tables(monkeypatch):
+    """A declaration lasts until its engine is collected, and the engines of all tests with a `creator` look alike."""
+    monkeypatch.setattr("waltz.sqlalchemy._write_guard._declarations", ())
+
+
 @pytest.fixture
 def new_store(tmp_path):
     def create(kind):

@@ -154,6 +154,12 @@ class Database(MarksCallbacks[_Lease]):
     including timers and messages, or "nothing". Erasures and repairs are always applied. `skip_imports` has the ids of
     the imports whose rows this database has already.
 
+    `skip_transactions` names transactions that `apply` does not get, with the values that the reports of stalls show.
+    The values in the environment variable `WALTZ_SKIP_TRANSACTIONS` count too. Every rebuild needs the same ones.
+
+    `owned_tables` names the tables that belong to the log. Comparisons and the checks then read only these tables.
+    Waltz can't see a driver's other connections, so use database roles to refuse their writes.
+
     Deadlocks and lost connections are retried for `patience` seconds before they are reported.
 
     Each process opens at most `pool_size` connections, one of which is reserved for `apply`. A connection is replaced
@@ -176,6 +182,8 @@ class Database(MarksCallbacks[_Lease]):
         patience: float = 10,
         skip: SkipRecords = "bookkeeping",
         skip_imports: Iterable[str] = (),
+        skip_transactions: Iterable[str] = (),
+        owned_tables: Iterable[str] = (),
         pool_size: int = 10,
         pool_lifetime: float = 1800,
         pool_idle: float = 300,
@@ -215,6 +223,8 @@ class Database(MarksCallbacks[_Lease]):
             patience=patience,
             skip=skip,
             skip_imports=skip_imports,
+            skip_transactions=skip_transactions,
+            owned_tables=owned_tables,
         )
         has_one_writer = self._marks.has_one_writer
         try:

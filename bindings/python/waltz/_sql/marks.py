@@ -58,6 +58,8 @@ class Marks(Generic[L]):
         applies_together: bool,
         trials: str | None,
         independent_partitions: bool = False,
+        skip_transactions: Iterable[str] = (),
+        owned_tables: Iterable[str] = (),
         joins_statements: bool = False,
         has_begin_hooks: Callable[[], bool] = lambda: False,
         new_runtime: Callable[[], Runtime] = Runtime,
@@ -76,7 +78,11 @@ class Marks(Generic[L]):
         imports = [skip_imports] if isinstance(skip_imports, str) else list(skip_imports)
         timeout = micros(min(patience, _A_CENTURY))
         settings = dialect, joins_statements, table, explicit_begin, create_table, timeout, skip, imports, trials
-        self._machine: PerProcess[Object] = PerProcess(lambda: library.ask("marks", *settings, independent_partitions))
+        values = [skip_transactions] if isinstance(skip_transactions, str) else list(skip_transactions)
+        owned = [owned_tables] if isinstance(owned_tables, str) else list(owned_tables)
+        self._machine: PerProcess[Object] = PerProcess(
+            lambda: library.ask("marks", *settings, independent_partitions, values, owned)
+        )
         self._new_lease, self._unclaimed = new_lease, PerProcess(Unclaimed)
         is_watched = bool(self._machine.get().ask("is_watched"))
         self._options = Options(new_runtime, is_watched, dialect == "sqlite", applies_together)

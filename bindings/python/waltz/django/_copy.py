@@ -24,7 +24,7 @@ from ._settings import (
 )
 
 # The other keys of `WALTZ` describe the serving copy's tables, such as the imports that they already contain.
-_INHERITED = ("PATIENCE", "POOL_SIZE", "SKIP")
+_INHERITED = ("PATIENCE", "POOL_SIZE", "SKIP", "SKIP_TRANSACTIONS")
 # The user and the options can choose the schema.
 _LOCATION = ("ENGINE", "HOST", "PORT", "NAME", "USER", "OPTIONS")
 

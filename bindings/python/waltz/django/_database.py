@@ -19,9 +19,10 @@ from .._sql.read_model import batch_handler, read_model_kinds
 from .._support.functions import require_synchronous
 from .._support.process import PerProcess
 from ._lease import OrmLease, open_connection
+from ._old_hooks import OldHooks
+from ._write_guard import VENDORS, is_in_ordinary_admin, owned_tables
 
 DEFAULT_MARKS = "waltz_marks"
-_VENDORS = ("postgresql", "mysql", "sqlite")
 
 
 class Database(MarksCallbacks[OrmLease]):
@@ -43,6 +44,11 @@ class Database(MarksCallbacks[OrmLease]):
     including timers and messages, or "nothing". Erasures and repairs are always applied. `skip_imports` has the ids of
     the imports whose rows this database has already.
 
+    `skip_transactions` names transactions that `apply` does not get, with the values that the reports of stalls show.
+    The values in the environment variable `WALTZ_SKIP_TRANSACTIONS` count too. Every rebuild needs the same ones.
+
+    The tables that belong to the log always come from the setting `WALTZ["OWNED_MODELS"]`.
+
     Deadlocks and lost connections are retried for `patience` seconds before they are reported. The constructor does
     no I/O. Each process opens at most `pool_size` connections of its own.
     """
@@ -59,16 +65,18 @@ class Database(MarksCallbacks[OrmLease]):
         patience: float = 10,
         skip: SkipRecords = "bookkeeping",
         skip_imports: Iterable[str] = (),
+        skip_transactions: Iterable[str] = (),
         pool_size: int = 10,
     ) -> None:
         self._read_model_kinds = read_model_kinds(apply)
         apply_together = batch_handler(apply, apply_together)
         require_synchronous(apply, "apply")
         require_synchronous(apply_together or apply, "apply_together")
-        if (vendor := connections[using].vendor) not in _VENDORS:
-            raise DatabaseError(f"Waltz does not support {vendor}, only {', '.join(_VENDORS)}")
+        if (vendor := connections[using].vendor) not in VENDORS:
+            raise DatabaseError(f"Waltz does not support {vendor}, only {', '.join(VENDORS)}")
         self._using, self._limits = using, Limits(pool_size, patience)
         self._apply = dispatching(apply, apply_together)
+        self._old_hooks = OldHooks()
         self._pools = PerProcess(self._new_pool)
         self._marks = Marks(
             self._new_lease,
@@ -83,18 +91,14 @@ class Database(MarksCallbacks[OrmLease]):
             patience=patience,
             skip=skip,
             skip_imports=skip_imports,
+            skip_transactions=skip_transactions,
+            owned_tables=owned_tables(),
         )
 
     @contextlib.contextmanager
     def snapshot(self, decision: Decision | None = None) -> Iterator[None]:
         """Runs ORM queries in a read-only snapshot, and reports its mark to `decision` for the conflict check."""
-        # The outer transaction could hold locks that `apply` needs, and its rollback would not undo the append.
-        if connections[self._using].in_atomic_block:
-            raise DatabaseError(
-                "a Waltz snapshot or decision can't run inside `atomic()`, `apply` or another snapshot: with "
-                "ATOMIC_REQUESTS, mark the view with `non_atomic_requests`; a declared worker's handler has a snapshot "
-                "unless you pass `snapshot=False`; in tests, use `waltz.django.testing.WaltzTestCase`"
-            )
+        refuse_atomic(self._using)
         with self._marks.snapshot(decision) as lease, lease.lend():
             yield
 
@@ -115,4 +119,21 @@ class Database(MarksCallbacks[OrmLease]):
         return Pool(partial(open_connection, self._using), self._limits, has_one_writer=self._marks.has_one_writer)
 
     def _new_lease(self) -> OrmLease:
-        return OrmLease(self._using, self._pools.get(), self._apply)
+        return OrmLease(self._using, self._pools.get(), self._apply, self._old_hooks)
+
+
+def refuse_atomic(alias: str) -> None:
+    """An outer transaction could hold locks that `apply` needs, and its rollback would not undo the append."""
+    if not connections[alias].in_atomic_block:
+        return
+    if is_in_ordinary_admin():
+        raise DatabaseError(
+            "a Waltz snapshot or decision can't run inside the database transaction in which Django's admin calls "
+            "methods such as `save_model` and `delete_model`: subclass `waltz.django.admin.ModelAdmin`, and move the "
+            "decision into its `decide_save`, its `decide_delete` or an `action`"
+        )
+    raise DatabaseError(
+        "a Waltz snapshot or decision can't run inside `atomic()`, `apply` or another snapshot: with "
+        "ATOMIC_REQUESTS, mark the view with `non_atomic_requests`; a declared worker's handler has a snapshot "
+        "unless you pass `snapshot=False`; in tests, use `waltz.django.testing.WaltzTestCase`"
+    )

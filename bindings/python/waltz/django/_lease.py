@@ -11,6 +11,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from .._errors import DatabaseError
 from .._execution.callbacks import logger
+from .._native import Transaction
 from .._sql.borrowing import LoanGuard
 from .._sql.drivers import NoConnection, disable_autocommit, sqlite_access
 from .._sql.guard import Streaming
@@ -19,6 +20,8 @@ from .._sql.pool import Pool, Pooled
 from .._sql.psycopg import execute_directly
 from .._sql.watchdog import bounded, connecting
 from .._support.functions import finished
+from ._old_hooks import OldHooks
+from ._write_guard import leave_unguarded, refuse_bypass
 
 # The state machine recognizes a working session by its transaction, which has ended when hooks run.
 _SECONDS_FOR_STATEMENT_OF_HOOK = 15 * 60
@@ -29,6 +32,7 @@ def open_connection(alias: str) -> BaseDatabaseWrapper:
     # In the `apply` of a rebuild, the copy's connection stands in for the serving alias.
     original = connections[alias] if connections[alias].alias == alias else connections.create_connection(alias)
     connection: BaseDatabaseWrapper = original.copy()
+    leave_unguarded(connection)
     connection.settings_dict.update(AUTOCOMMIT=True, CONN_MAX_AGE=None, CONN_HEALTH_CHECKS=False)
     # Django's own pool is shared with requests and with forked children. An immediate or exclusive SQLite
     # transaction would let a snapshot block `apply`.
@@ -56,10 +60,13 @@ def _refuse_after_snapshot(*_: object) -> None:
 class OrmLease(Lease):
     """Makes a connection of Waltz's pool the current thread's connection for `alias`."""
 
-    def __init__(self, alias: str, pool: Pool[BaseDatabaseWrapper], apply: Callable[[Applied], object]) -> None:
+    def __init__(
+        self, alias: str, pool: Pool[BaseDatabaseWrapper], apply: Callable[[Applied], object], old_hooks: OldHooks
+    ) -> None:
         self._alias = alias
         self._pool = pool
         self._apply = apply
+        self._old_hooks = old_hooks
         self._pooled: Pooled[BaseDatabaseWrapper] | None = None
         self._atomic = contextlib.ExitStack()
         self._wrappers = contextlib.ExitStack()
@@ -100,7 +107,7 @@ class OrmLease(Lease):
             self.guard.request_commit()
 
     def borrow(self, guard: LoanGuard) -> "OrmLease":
-        borrowed = OrmLease(self._alias, self._pool, self._apply)
+        borrowed = OrmLease(self._alias, self._pool, self._apply, self._old_hooks)
         connection = copy.copy(self._connection)
         connection.run_on_commit = []
         connection.savepoint_ids = []
@@ -134,14 +141,16 @@ class OrmLease(Lease):
         self._connection.run_on_commit = []
         self._atomic.close()
 
-    def run_hooks(self, is_broken: bool) -> None:
+    def run_hooks(self, is_broken: bool, first: Transaction | None) -> None:
+        if self._hooks and first is not None:
+            self._old_hooks.warn_if_old(first)
         if is_broken:
             # Django then connects again for a hook that needs it.
             with contextlib.suppress(Exception):
                 self._connection.close()
         for _, hook, *_ in self._hooks:
             try:
-                with self._connection.execute_wrapper(self._bounded):
+                with self._connection.execute_wrapper(self._bounded), self._connection.execute_wrapper(refuse_bypass):
                     finished(hook(), "on_commit")
             except Exception:
                 logger.exception("the on_commit hook %r failed; its transaction stays applied", hook)

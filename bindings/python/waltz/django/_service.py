@@ -20,8 +20,10 @@ from .._execution.decision import Decided, Decision
 from .._execution.jobs import Job
 from .._native import library
 from .._support.functions import finished, run_blocking
+from ._database import refuse_atomic
 from ._process import Process
 from ._settings import allows_client_in_test_case, database_alias
+from ._write_guard import is_of_waltz
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -74,6 +76,9 @@ def submit(
 ) -> Decided[T]:
     """Like `Client.submit`, but runs `decide` inside a snapshot, so that it can use the ORM as usual."""
     _refuse_test_transaction()
+    # A trial begins before the decision's snapshot, and would wait for the locks of the caller's own transaction.
+    if not is_of_waltz(connections[database_alias()]):
+        refuse_atomic(database_alias())
     return client().submit(partition, _deciding_in_snapshot(decide), timeout=timeout, retries=retries)
 
 

@@ -22,9 +22,19 @@ _DATABASE_ARGUMENTS = {
     "POOL_SIZE": "pool_size",
     "SKIP": "skip",
     "SKIP_IMPORTS": "skip_imports",
+    "SKIP_TRANSACTIONS": "skip_transactions",
     "TRIALS": "trials",
 }
-_KEYS = ("APPLY", "APPLY_TOGETHER", "CLIENT", "CLIENT_IN_TESTCASE", "KEYS", "MARKS", *_DATABASE_ARGUMENTS)
+_KEYS = (
+    "APPLY",
+    "APPLY_TOGETHER",
+    "CLIENT",
+    "CLIENT_IN_TESTCASE",
+    "KEYS",
+    "MARKS",
+    "OWNED_MODELS",
+    *_DATABASE_ARGUMENTS,
+)
 
 
 def configured_database(kind: type[D]) -> D:

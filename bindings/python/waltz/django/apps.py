@@ -7,6 +7,7 @@ from django.db.models.signals import post_migrate
 from .._support import thread_hooks
 from ._keys import create_table
 from ._settings import keys_alias
+from ._write_guard import guard_connections
 
 
 class WaltzConfig(AppConfig):
@@ -17,6 +18,7 @@ class WaltzConfig(AppConfig):
     def ready(self) -> None:
         thread_hooks.active = thread_hooks.ThreadHooks(_as_between_requests, connections.close_all)
         post_migrate.connect(_create_key_table, sender=self)
+        guard_connections()
 
 
 def _as_between_requests() -> None:

@@ -27,6 +27,7 @@ from .._values import Position
 from ._lease import SESSION_OPTIONS, SessionLease, new_marks
 from ._pools import pools_for
 from ._runtime import AsyncioRuntime
+from ._write_guard import OwnedTable
 
 
 class AsyncDatabase(DatabaseCallbacks):
@@ -48,6 +49,8 @@ class AsyncDatabase(DatabaseCallbacks):
         patience: float = 10,
         skip: SkipRecords = "bookkeeping",
         skip_imports: Iterable[str] = (),
+        skip_transactions: Iterable[str] = (),
+        owned_tables: Iterable[OwnedTable] = (),
     ) -> None:
         if not isinstance(engine, AsyncEngine):
             raise TypeError(f"`AsyncDatabase` needs an `AsyncEngine`, not {engine!r}; otherwise use `Database`")
@@ -67,6 +70,8 @@ class AsyncDatabase(DatabaseCallbacks):
             patience,
             skip,
             skip_imports,
+            skip_transactions,
+            owned_tables,
             trials,
             independent_partitions,
         )

@@ -27,11 +27,11 @@ from .._sql.psycopg import execute_directly, execute_directly_async
 from .._sql.runtime import Runtime
 from .._support.process import PerProcess
 from ._pools import Pools, copy_pool
+from ._write_guard import DIALECTS, OwnedTable, address, declare, refuse_bypass, table_names
 
 Apply = Callable[[Applied, "SessionLease"], None]
 
 SESSION_OPTIONS: dict[str, Any] = {"join_transaction_mode": "rollback_only"}
-_DIALECTS = {"postgresql": "postgresql", "mysql": "mysql", "mariadb": "mysql", "sqlite": "sqlite"}
 # The limit of `Session.commit`.
 _MOST_FLUSHES = 100
 _applying: contextvars.ContextVar["SessionLease | None"] = contextvars.ContextVar("waltz_applying", default=None)
@@ -271,7 +271,7 @@ class SessionLease(Lease):
 
     def _before_statement(self, connection: Connection, cursor: Any, statement: str) -> None:
         if connection is not self.connection:
-            if self._is_lent and _address(connection.engine) == _address(self._engine):
+            if self._is_lent and address(connection.engine) == address(self._engine):
                 self._violate(_outside(connection))
         else:
             self.guard.check(statement, cursor)
@@ -289,12 +289,17 @@ def new_marks(
     patience: float,
     skip: SkipRecords,
     skip_imports: Iterable[str],
+    skip_transactions: Iterable[str],
+    owned_tables: Iterable[OwnedTable],
     trials: str | None,
     independent_partitions: bool,
 ) -> Marks[SessionLease]:
     """Creates the `Marks` of an engine. A `Table` is one that the application's migrations create."""
-    if (dialect := _DIALECTS.get(engine.dialect.name)) is None:
-        raise DatabaseError(f"Waltz does not support {engine.dialect.name}, only {', '.join(_DIALECTS)}")
+    if (dialect := DIALECTS.get(engine.dialect.name)) is None:
+        raise DatabaseError(f"Waltz does not support {engine.dialect.name}, only {', '.join(DIALECTS)}")
+    owned = table_names(owned_tables)
+    if owned:
+        declare(engine, owned)
     return Marks(
         lambda: SessionLease(engine, pools.get(), apply),
         applies_together=applies_together,
@@ -311,6 +316,8 @@ def new_marks(
         patience=patience,
         skip=skip,
         skip_imports=skip_imports,
+        skip_transactions=skip_transactions,
+        owned_tables=owned,
         new_runtime=new_runtime,
     )
 
@@ -335,10 +342,6 @@ def _refuse_commit(connection: _LeasedConnection) -> None:
     connection.lease._violate(refused_call("`commit()`"))
 
 
-def _address(engine: Engine) -> tuple[object, ...]:
-    return engine.url.host, engine.url.port, engine.url.database
-
-
 def _outside(connection: Connection) -> DatabaseError:
     return DatabaseError(
         f"another connection to {connection.engine.url!r} would work outside of Waltz's database transaction: "
@@ -352,6 +355,8 @@ def _before_cursor_execute(connection: Connection, cursor: Any, statement: str, 
     lease = connection.lease if isinstance(connection, _LeasedConnection) else _applying.get()
     if lease is not None:
         lease._before_statement(connection, cursor, statement)
+    if not isinstance(connection, _LeasedConnection):
+        refuse_bypass(connection, cursor, statement)
 
 
 @event.listens_for(Engine, "after_cursor_execute")

@@ -16,6 +16,7 @@ from .._sql.runtime import Runtime
 from .._support.functions import finished, require_synchronous
 from ._lease import SESSION_OPTIONS, SessionLease, new_marks
 from ._pools import pools_for
+from ._write_guard import OwnedTable
 
 
 class Database(MarksCallbacks[SessionLease]):
@@ -40,6 +41,13 @@ class Database(MarksCallbacks[SessionLease]):
     including timers and messages, or "nothing". Erasures and repairs are always applied. `skip_imports` has the ids of
     the imports whose rows this database has already.
 
+    `skip_transactions` names transactions that `apply` does not get, with the values that the reports of stalls show.
+    The values in the environment variable `WALTZ_SKIP_TRANSACTIONS` count too. Every rebuild needs the same ones.
+
+    `owned_tables` has the mapped classes, tables or names of tables that belong to the log. From now on, every engine
+    of this process with the same host, port and database refuses to write them outside of `apply` and of Alembic.
+    Comparisons and the checks read only these tables.
+
     The constructor does no I/O. Each process opens its own connections, with the engine's pool settings.
     """
 
@@ -56,6 +64,8 @@ class Database(MarksCallbacks[SessionLease]):
         patience: float = 10,
         skip: SkipRecords = "bookkeeping",
         skip_imports: Iterable[str] = (),
+        skip_transactions: Iterable[str] = (),
+        owned_tables: Iterable[OwnedTable] = (),
     ) -> None:
         if not isinstance(engine, Engine) or engine.dialect.is_async:
             raise TypeError(f"`Database` needs a synchronous `Engine`, not {engine!r}; for asyncio use `AsyncDatabase`")
@@ -75,6 +85,8 @@ class Database(MarksCallbacks[SessionLease]):
             patience,
             skip,
             skip_imports,
+            skip_transactions,
+            owned_tables,
             trials,
             independent_partitions,
         )

@@ -108,8 +108,9 @@ pub struct Contents {
 
 impl Contents {
     pub(super) async fn read(source: &Source, scope: &Scope) -> Result<Self, RowsError> {
+        let all = catalog::read(source, &scope.schemas()).await?;
         let mut tables = Vec::new();
-        for table in tables_in_scope(source, scope).await? {
+        for table in scope.select(&all, source.side)? {
             let mut rows = Scan::begin(source, &table).await?.all().await?;
             // Databases differ in how they sort text, so the rows are sorted here.
             rows.sort_by_cached_key(|row| sort_key(&table, row));
@@ -157,8 +158,17 @@ pub(super) async fn compare_snapshots(
     scope: &Scope,
 ) -> Result<Comparison, RowsError> {
     let mut comparison = Comparison::default();
-    let original_tables = tables_in_scope(sources.original, scope).await?;
-    let copy_tables = tables_in_scope(sources.copy, scope).await?;
+    let all_of_original = catalog::read(sources.original, &scope.schemas()).await?;
+    let original_tables = scope.select(&all_of_original, Side::Original)?;
+    let all_of_copy = catalog::read(sources.copy, &scope.schemas()).await?;
+    let copy_tables = scope.select(&all_of_copy, Side::Copy)?;
+    let left_out = scope.left_out(Pair { original: &all_of_original, copy: &all_of_copy });
+    if original_tables.is_empty() && !left_out.is_empty() {
+        return Err(RowsError::Invalid(format!(
+            "the original has none of the owned tables, so check their names. Not compared: {}",
+            left_out.join(", ")
+        )));
+    }
     let counterparts = if scope.is_explicit() {
         // The user has paired the tables, whose names may differ. Both lists follow the order of these pairs.
         (0..original_tables.len()).map(|index| Pair { original: index, copy: index }).collect()
@@ -197,15 +207,11 @@ pub(super) async fn compare_snapshots(
                 .to_owned(),
         ));
     }
+    comparison.not_compared.extend(left_out);
     // This comes last, because a migration can commit at any time until a table is read.
     refuse_migration(sources.original).await?;
     refuse_migration(sources.copy).await?;
     Ok(comparison)
-}
-
-async fn tables_in_scope(source: &Source, scope: &Scope) -> Result<Vec<Table>, RowsError> {
-    let all = catalog::read(source, &scope.schemas()).await?;
-    scope.select(&all, source.side)
 }
 
 /// Fails if a migration has changed a table since the snapshot began. On PostgreSQL, a table that was rewritten looks

@@ -51,7 +51,7 @@ impl Scope {
 
     /// Adds a declaration. A copy may declare other tables than its original.
     #[must_use]
-    pub fn owned(mut self, tables: &OwnedTables) -> Self {
+    pub(crate) fn owned(mut self, tables: &OwnedTables) -> Self {
         self.owned = OwnedTables::new(self.owned.names().iter().chain(tables.names()));
         self
     }
@@ -89,13 +89,33 @@ impl Scope {
         found.collect()
     }
 
+    /// Describes the tables that only the declaration has left out, and the declared ones that neither database has.
+    /// Both may be a mistake in the declaration.
+    pub(super) fn left_out(&self, all: Pair<&[Table]>) -> Vec<String> {
+        if self.is_explicit() || !self.owned.is_declared() {
+            return Vec::new();
+        }
+        let is_undeclared = |table: &&Table| {
+            is_default(table) && !self.is_owned(all.original, table) && !self.ignores(&table.name)
+        };
+        let is_missing = |name: &&String| {
+            find(all.original, name).or(find(all.copy, name)).is_none() && !self.ignores(name)
+        };
+        let undeclared = all.original.iter().filter(is_undeclared);
+        let missing = self.owned.names().iter().filter(is_missing);
+        undeclared
+            .map(|table| format!("{} (not owned)", table.name))
+            .chain(missing.map(|name| format!("{name} (owned, but there is no such table)")))
+            .collect()
+    }
+
     fn is_owned(&self, all: &[Table], table: &Table) -> bool {
         let mut found = self.owned.names().iter().filter_map(|name| find(all, name));
         // A framework may declare all its tables, and the marks table with them.
         !is_marks(table) && found.any(|owned| owned.name == table.name)
     }
 
-    fn ignores(&self, name: &str) -> bool {
+    pub(crate) fn ignores(&self, name: &str) -> bool {
         self.ignored.iter().any(|ignored| ignored.eq_ignore_ascii_case(name))
     }
 

@@ -230,7 +230,7 @@ impl<E> Session<E> {
         }
     }
 
-    /// Whether the application has tables, and all of them are known to be empty.
+    /// Whether the application has tables, and all of them are known to be empty. With a declaration, only owned tables count.
     async fn is_empty(&mut self) -> Result<bool, Error<E>> {
         match retry!(self, self.try_is_empty()) {
             // The service need not be allowed to read every table.
@@ -241,7 +241,7 @@ impl<E> Session<E> {
 
     async fn try_is_empty(&mut self) -> Result<bool, Setback<E>> {
         self.begin(Mode::Autocommit).await?;
-        let listing = Reading::tables(self.options(), Scope::default());
+        let listing = Reading::tables(self.options(), Scope::default().owned(&self.instance.owned));
         let tables = self.read_rows(listing).await?.unwrap_or_default();
         let mut is_empty = !tables.is_empty();
         for table in tables {

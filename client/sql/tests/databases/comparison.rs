@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use waltz_client::{AppendRequest, Client, PartitionId, Rebuild, RebuildOptions};
-use waltz_sql::Scope;
+use waltz_sql::{Scope, SqlOptions};
 use waltz_test_node::TestNode;
 
 use crate::ledger::Books;
@@ -12,6 +12,7 @@ use crate::support::TestDatabase;
 crate::on_every_database!(
     a_copy_is_compared_while_the_service_writes,
     link_tables_are_compared_without_their_ids,
+    only_owned_tables_are_compared,
 );
 
 async fn a_copy_is_compared_while_the_service_writes<DB: TestDatabase>() {
@@ -40,6 +41,22 @@ async fn a_copy_is_compared_while_the_service_writes<DB: TestDatabase>() {
     assert!(found.contains("column instance: 1 in the original, but 2 in the copy"), "{found}");
     rebuild.close().await;
     client.close().await;
+}
+
+async fn only_owned_tables_are_compared<DB: TestDatabase>() {
+    let books = [Books::<DB>::new().await, Books::new().await];
+    let node = TestNode::start(1);
+    let serving = books[0].instance(1).await;
+    let copy = books[1].instance_with(2, SqlOptions::default().owned_tables(["Entries"])).await;
+    books[0].execute("CREATE TABLE staff (id BIGINT PRIMARY KEY)").await;
+    let rebuild = Rebuild::connect(node.config(), copy.clone(), RebuildOptions::new("v2")).await;
+    let rebuild = rebuild.expect("it starts");
+
+    let comparing = copy.compare_with(&serving, Scope::default(), Duration::from_secs(120));
+    let comparison = comparing.await.expect("it compares");
+    assert_eq!(comparison.tables, 1, "{comparison}");
+    assert!(comparison.to_string().contains("staff (not owned)"), "{comparison}");
+    rebuild.close().await;
 }
 
 async fn link_tables_are_compared_without_their_ids<DB: TestDatabase>() {

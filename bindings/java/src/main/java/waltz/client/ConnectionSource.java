@@ -31,9 +31,9 @@ final class ConnectionSource {
         // HikariCP ignores interrupts while it validates a connection. No caller's deadline depends on the threads of
         // the client, so they save the thread switch.
         if (UNPOOLED.contains(type) || (type.equals(HIKARI) && !Threads.isOwn())) {
-            return inBackground(source::getConnection, watchdog, this::watchBorrowing);
+            return inBackground(this::connect, watchdog, this::watchBorrowing);
         }
-        return borrowHere(source::getConnection, watchdog);
+        return borrowHere(this::connect, watchdog);
     }
 
     /** Borrows after {@code apply}. Throws the reason of the cancellation if the connection comes too late. */
@@ -75,7 +75,7 @@ final class ConnectionSource {
     /** Connects past the pool if possible, because all of the pool's connections may be in use or silent. */
     Connection connectSeparately(Watchdog watchdog, Watchdog.Watch watch) throws SQLException {
         if (UNPOOLED.contains(source.getClass().getName())) {
-            return inBackground(source::getConnection, watchdog, watch);
+            return inBackground(this::connect, watchdog, watch);
         }
         DataSource driver;
         String user;
@@ -86,10 +86,14 @@ final class ConnectionSource {
             user = (String) Drivers.invoke(hikari, "getUsername");
             password = (String) Drivers.invoke(hikari, "getPassword");
         } catch (SQLException | ReflectiveOperationException | RuntimeException otherPool) {
-            return inBackground(source::getConnection, watchdog, this::watchBorrowing);
+            return inBackground(this::connect, watchdog, this::watchBorrowing);
         }
         return inBackground(() -> user == null ? driver.getConnection() : driver.getConnection(user, password),
             watchdog, watch);
+    }
+
+    private Connection connect() throws SQLException {
+        return WriteGuard.exempt(source.getConnection());
     }
 
     private String watchBorrowing(Cancellation hasEnded) {

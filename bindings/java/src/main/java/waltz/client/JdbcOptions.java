@@ -11,6 +11,8 @@ public final class JdbcOptions {
     Duration retryTimeout = Duration.ofSeconds(10);
     SkipRecords skip = SkipRecords.BOOKKEEPING;
     List<String> skipImports = List.of();
+    List<String> skipTransactions = List.of();
+    List<String> ownedTables = List.of();
     TransactionFramework framework;
     /** Null without trials. */
     String service;
@@ -53,6 +55,25 @@ public final class JdbcOptions {
      */
     public JdbcOptions skipImports(String... ids) {
         skipImports = List.of(ids);
+        return this;
+    }
+
+    /**
+     * Names transactions that the application does not get, with the values that the reports of stalls show. The values
+     * in the environment variable {@code WALTZ_SKIP_TRANSACTIONS} count too. Later decisions ignore a skipped
+     * transaction, and every rebuild needs the same values.
+     */
+    public JdbcOptions skipTransactions(String... values) {
+        skipTransactions = List.of(values);
+        return this;
+    }
+
+    /**
+     * Names the tables that belong to the log, such as {@code orders} or {@code sales.orders}. Comparisons and
+     * {@link TestChecks} then read only these tables. Database roles or a {@link WriteGuard} can refuse other writes.
+     */
+    public JdbcOptions ownedTables(String... names) {
+        ownedTables = List.of(names);
         return this;
     }
 

@@ -48,7 +48,7 @@ final class MarksTable {
         this.createTable = options.createTable;
         this.createMachine = Request.of("marks", OTHER, false, options.table, false, createTable, options.retryTimeout,
             options.skip.name().toLowerCase(Locale.ROOT), options.skipImports, options.service,
-            options.independentPartitions);
+            options.independentPartitions, options.skipTransactions, options.ownedTables);
     }
 
     synchronized Handle machine() {

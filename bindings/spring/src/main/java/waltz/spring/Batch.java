@@ -8,6 +8,7 @@ import java.util.Locale;
 import java.util.concurrent.Callable;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronization;
+import waltz.client.Transaction;
 import waltz.client.TransactionFramework;
 
 /** Spring's part in a database transaction that applies several transactions of the log and moves the mark. */
@@ -18,13 +19,17 @@ final class Batch implements TransactionFramework.Participant {
     private final SharedConnection connection;
     private final AppliedTables appliedTables;
     private final boolean generatesKeys;
+    private final CommitHooks commitHooks;
     /** One for each transaction of the log, in order. */
     private final List<DeferredHooks> deferred = new ArrayList<>();
+    /** Null until the batch has applied a transaction. */
+    private Transaction first;
     private int outcome = TransactionSynchronization.STATUS_ROLLED_BACK;
     private volatile boolean mayHaveGeneratedKeys;
 
     Batch(PlatformTransactionManager manager, String dataSourceName, Connection guarded, AppliedTables appliedTables,
-        boolean generatesKeys) {
+        boolean generatesKeys, CommitHooks commitHooks) {
+        this.commitHooks = commitHooks;
         this.generatesKeys = generatesKeys;
         this.appliedTables = appliedTables;
         this.manager = manager;
@@ -38,7 +43,10 @@ final class Batch implements TransactionFramework.Participant {
     }
 
     /** Applies one transaction of the log in a Spring transaction of its own. */
-    void apply(Callable<Void> code) throws Exception {
+    void apply(Transaction transaction, Callable<Void> code) throws Exception {
+        if (first == null) {
+            first = transaction;
+        }
         DeferredHooks hooks = new DeferredHooks();
         deferred.add(hooks);
         new JoinedTransaction(manager, connection, hooks).run(code);
@@ -84,7 +92,11 @@ final class Batch implements TransactionFramework.Participant {
             connection.close();
         }
         try {
-            deferred.forEach(hooks -> hooks.completeAndLogFailure(outcome));
+            if (outcome == TransactionSynchronization.STATUS_COMMITTED && first != null) {
+                commitHooks.afterCommit(first, deferred);
+            } else {
+                deferred.forEach(hooks -> hooks.completeAndLogFailure(outcome));
+            }
         } finally {
             connection.close();
             CURRENT.remove();

@@ -4,6 +4,7 @@ import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.sql.Connection;
 import java.util.Arrays;
+import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
@@ -16,23 +17,30 @@ import org.springframework.beans.factory.DisposableBean;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.transaction.IllegalTransactionStateException;
 import waltz.client.SqlKeyStore;
+import waltz.client.WriteGuard;
 
 /**
  * Puts a proxy of the same class around every {@link DataSource} bean. On a thread that has a {@link SharedConnection}
  * the proxy hands that one out, so no code on the thread can write through another one. Elsewhere it returns the
- * pool's connections unchanged.
+ * pool's connections, behind a {@link WriteGuard} if the application has declared the log's tables.
  */
 final class GuardedDataSources implements BeanPostProcessor, DisposableBean {
     /** These lead to connections too, but not to ones that a shared connection could stand in for. */
     private static final Set<String> OTHER_CONNECTIONS = Set.of("createConnectionBuilder", "getPooledConnection",
         "createPooledConnectionBuilder", "getXAConnection", "createXAConnectionBuilder");
+    /** The code that migrates a database, or runs the SQL scripts of the start or of a test. */
+    private static final List<String> MIGRATION_TOOLS = List.of("liquibase.", "org.flywaydb.",
+        "org.hibernate.tool.schema.", "org.springframework.boot.sql.init.",
+        "org.springframework.jdbc.datasource.init.DataSourceInitializer", "org.springframework.test.context.jdbc.");
 
     private final Set<String> unguarded;
+    private final List<String> ownedTables;
     /** By the name of their bean. */
     private final Map<String, KeyStoreConnections> keyStoreConnections = new ConcurrentHashMap<>();
 
-    GuardedDataSources(Set<String> unguarded) {
-        this.unguarded = unguarded;
+    GuardedDataSources(WaltzProperties.Database properties) {
+        this.unguarded = properties.unguardedDataSources();
+        this.ownedTables = properties.ownedTables();
     }
 
     @Override
@@ -43,7 +51,9 @@ final class GuardedDataSources implements BeanPostProcessor, DisposableBean {
         ProxyFactory factory = new ProxyFactory(bean);
         // The application may inject the pool by its class.
         factory.setProxyTargetClass(canGuardSubclassOf(bean.getClass()));
-        factory.addAdvice((MethodInterceptor) call -> intercept(call, beanName, pool));
+        boolean hasOwnedTables = !ownedTables.isEmpty() && !unguarded.contains(beanName);
+        WriteGuard guard = hasOwnedTables ? new WriteGuard(ownedTables, MIGRATION_TOOLS) : null;
+        factory.addAdvice((MethodInterceptor) call -> intercept(call, beanName, pool, guard));
         return factory.getProxy();
     }
 
@@ -58,10 +68,12 @@ final class GuardedDataSources implements BeanPostProcessor, DisposableBean {
                 .map(Method::getModifiers).noneMatch(Modifier::isFinal);
     }
 
-    private Object intercept(MethodInvocation call, String beanName, DataSource pool) throws Throwable {
+    /** The guard is null if the data source has no owned tables. */
+    private Object intercept(MethodInvocation call, String beanName, DataSource pool, WriteGuard guard)
+        throws Throwable {
         String name = call.getMethod().getName();
         if (name.equals("getConnection") || OTHER_CONNECTIONS.contains(name)) {
-            return connect(call, beanName);
+            return connect(call, beanName, guard);
         } else if ((name.equals("unwrap") || name.equals("isWrapperFor"))
             && call.getArguments()[0] instanceof Class<?> type) {
             Object proxy = ((ProxyMethodInvocation) call).getProxy();
@@ -82,11 +94,11 @@ final class GuardedDataSources implements BeanPostProcessor, DisposableBean {
         return call.proceed();
     }
 
-    private Object connect(MethodInvocation call, String beanName) throws Throwable {
+    private Object connect(MethodInvocation call, String beanName, WriteGuard guard) throws Throwable {
         String name = call.getMethod().getName();
         SharedConnection shared = SharedConnection.current();
         if (shared == null) {
-            Object result = call.proceed();
+            Object result = protect(call.proceed(), guard);
             return result instanceof Connection connection ? BorrowedConnections.add(beanName, connection) : result;
         } else if (shared.dataSourceName().equals(beanName)) {
             if (OTHER_CONNECTIONS.contains(name)) {
@@ -96,10 +108,14 @@ final class GuardedDataSources implements BeanPostProcessor, DisposableBean {
             return shared.scope() == null ? shared.newHandle() : shared.scope().newConnection();
         } else if (shared.purpose() != SharedConnection.Purpose.APPLY || unguarded.contains(beanName)) {
             shared.onOtherConnection();
-            return call.proceed();
+            return protect(call.proceed(), guard);
         }
         throw new IllegalTransactionStateException("apply uses the DataSource '" + beanName + "', but the mark moves "
             + "in a transaction of '" + shared.dataSourceName() + "', so a retry would repeat its writes. If apply "
             + "only reads there, add it to waltz.database.unguarded-data-sources");
+    }
+
+    private static Object protect(Object result, WriteGuard guard) {
+        return guard != null && result instanceof Connection connection ? guard.protect(connection) : result;
     }
 }

@@ -31,15 +31,16 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
     private final boolean hasTrials;
 
     SpringCallbacks(TransactionApplier applier, NamedBeanHolder<DataSource> dataSource,
-        PlatformTransactionManager manager, WaltzProperties.Database properties) {
-        this(applier, dataSource, manager, properties, new AppliedTables());
+        PlatformTransactionManager manager, WaltzProperties.Database properties, CommitHooks commitHooks) {
+        this(applier, dataSource, manager, properties, commitHooks, new AppliedTables(properties.ownedTables()));
     }
 
     private SpringCallbacks(TransactionApplier applier, NamedBeanHolder<DataSource> dataSource,
-        PlatformTransactionManager manager, WaltzProperties.Database properties, AppliedTables appliedTables) {
+        PlatformTransactionManager manager, WaltzProperties.Database properties, CommitHooks commitHooks,
+        AppliedTables appliedTables) {
         super(dataSource.getBeanInstance(), properties.jdbcOptions()
             .framework(new SpringTransactions(manager, dataSource.getBeanName(), appliedTables,
-                properties.trials() != null && PersistenceContexts.generatesKeys(manager))));
+                properties.trials() != null && PersistenceContexts.generatesKeys(manager), commitHooks)));
         refuseAsync(AopUtils.getTargetClass(applier), "apply", Transaction.class);
         if (applier instanceof BatchApplier) {
             refuseAsync(AopUtils.getTargetClass(applier), "applyTogether", List.class);
@@ -89,7 +90,7 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
 
     private static void inBatch(Transaction first, Callable<Void> code) throws SQLException {
         try {
-            Batch.current().apply(code);
+            Batch.current().apply(first, code);
         } catch (SQLException | RuntimeException error) {
             throw error;
         } catch (Exception error) {

@@ -10,12 +10,13 @@ import waltz.client.TransactionFramework;
 
 /** Connects Spring to the database transactions of batches and trials. */
 record SpringTransactions(PlatformTransactionManager manager, String dataSourceName, AppliedTables appliedTables,
-    boolean generatesKeys) implements TransactionFramework {
+    boolean generatesKeys, CommitHooks commitHooks) implements TransactionFramework {
     private static final String TASK = "trying a decision";
 
     @Override
-    public Participant join(Connection connection) {
-        return new Batch(manager, dataSourceName, connection, appliedTables, generatesKeys);
+    public Participant join(Connection connection) throws SQLException {
+        appliedTables.learnDialect(connection);
+        return new Batch(manager, dataSourceName, connection, appliedTables, generatesKeys, commitHooks);
     }
 
     /** A failed flush or deferred constraint becomes a {@link DataAccessException}, as in an ordinary commit. */

@@ -1,7 +1,5 @@
 package waltz.spring;
 
-import java.util.Locale;
-import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
@@ -16,8 +14,6 @@ final class SqlText {
         + "|for\\s+(key\\s+)?share|share\\s+mode|get_lock|pg_\\w*advisory\\w*)\\b");
     private static final Pattern SESSION =
         pattern("^\\s*+(set|lock|create\\s+temp\\w*)\\b|\\b(set_config|get_lock|pg_(try_)?advisory_lock\\w*)\\b");
-    private static final Pattern TARGET = pattern("(?:\\s|" + COMMENT + ")*+(?:insert|replace|merge|update|delete)\\s++"
-        + "(?:(?:ignore|into|from|only)\\s++)*+([^\\s(;]++)");
 
     private SqlText() {
     }
@@ -31,12 +27,6 @@ final class SqlText {
     /** Whether later statements may depend on running on the same connection. */
     static boolean changesSession(String sql) {
         return SESSION.matcher(keywordsOf(sql)).find();
-    }
-
-    /** The table that a simple statement writes to, or null. */
-    static String writtenTable(String sql) {
-        Matcher target = TARGET.matcher(sql);
-        return target.lookingAt() ? target.group(1).replace("\"", "").replace("`", "").toLowerCase(Locale.ROOT) : null;
     }
 
     private static String keywordsOf(String sql) {

@@ -5,9 +5,11 @@ import io.micrometer.tracing.Tracer;
 import io.micrometer.tracing.propagation.Propagator;
 import java.time.Duration;
 import javax.sql.DataSource;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.AutowireCapableBeanFactory;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.availability.ApplicationAvailabilityAutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBooleanProperty;
@@ -50,8 +52,7 @@ public final class WaltzAutoConfiguration {
     @Bean
     static GuardedDataSources waltzGuardedDataSources(Environment environment) {
         return new GuardedDataSources(
-            Binder.get(environment).bindOrCreate("waltz.database", WaltzProperties.Database.class)
-                .unguardedDataSources());
+            Binder.get(environment).bindOrCreate("waltz.database", WaltzProperties.Database.class));
     }
 
     @Bean
@@ -61,12 +62,13 @@ public final class WaltzAutoConfiguration {
 
     @Bean
     WaltzLifecycle waltzLifecycle(WaltzProperties properties, AutowireCapableBeanFactory beans,
-        Environment environment, ObjectProvider<RebuildRunner> rebuild, ObjectProvider<RehearsalRunner> rehearsal) {
-        boolean isRebuild = rebuild.getIfAvailable() != null || rehearsal.getIfAvailable() != null;
-        Duration shutdownTimeout = Binder.get(environment)
+        ApplicationContext context, ObjectProvider<RebuildRunner> rebuild, ObjectProvider<RehearsalRunner> rehearsal) {
+        boolean isRebuild =
+            rebuild.getIfAvailable() != null || rehearsal.getIfAvailable() != null || properties.rebuild().replay();
+        Duration shutdownTimeout = Binder.get(context.getEnvironment())
             .bind("spring.lifecycle.timeout-per-shutdown-phase", Duration.class).orElse(DEFAULT_SHUTDOWN_TIMEOUT);
         return new WaltzLifecycle(() -> clientConfig(properties, beans),
-            () -> isRebuild ? null : callbacks(properties, beans), shutdownTimeout, isRebuild);
+            () -> isRebuild ? null : callbacks(properties, beans, context), shutdownTimeout, isRebuild);
     }
 
     @Bean
@@ -75,7 +77,7 @@ public final class WaltzAutoConfiguration {
         ApplicationContext context) {
         String name = properties.rebuild().name();
         return new RebuildRunner(properties.rebuild().compare(), () -> {
-            SpringCallbacks callbacks = callbacks(properties, beans);
+            SpringCallbacks callbacks = callbacks(properties, beans, context);
             if (callbacks == null) {
                 throw new IllegalStateException("waltz.rebuild.name is set, but there is no TransactionApplier bean");
             }
@@ -95,7 +97,7 @@ public final class WaltzAutoConfiguration {
     RehearsalRunner waltzRehearsalRunner(WaltzProperties properties, AutowireCapableBeanFactory beans,
         ApplicationContext context) {
         return new RehearsalRunner(() -> {
-            SpringCallbacks copy = callbacks(properties, beans);
+            SpringCallbacks copy = callbacks(properties, beans, context);
             if (copy == null) {
                 throw new IllegalStateException("a rehearsal needs a TransactionApplier bean");
             }
@@ -104,6 +106,22 @@ public final class WaltzAutoConfiguration {
             RepeatedEffects.warn(context);
             return original.rehearse(source, copy, clientConfig(properties, beans));
         });
+    }
+
+    @Bean
+    @ConditionalOnBooleanProperty("waltz.rebuild.replay")
+    ReplayRunner waltzReplayRunner(WaltzProperties properties, AutowireCapableBeanFactory beans,
+        ApplicationContext context, ObjectProvider<ReplayRunner.Exit> exit) {
+        Runnable replay = () -> {
+            SpringCallbacks callbacks = callbacks(properties, beans, context);
+            if (callbacks == null) {
+                throw new IllegalStateException("waltz.rebuild.replay is set, but there is no TransactionApplier bean");
+            }
+            RepeatedEffects.warnOfScheduledTasks(context);
+            boolean adopts = properties.rebuild().adopt();
+            Rebuild.replay(callbacks, clientConfig(properties, beans), adopts, LogFactory.getLog("waltz")::info);
+        };
+        return new ReplayRunner(replay, exit.getIfAvailable(() -> () -> System.exit(SpringApplication.exit(context))));
     }
 
     private static WaltzClientConfig clientConfig(WaltzProperties properties, AutowireCapableBeanFactory beans) {
@@ -119,7 +137,8 @@ public final class WaltzAutoConfiguration {
     }
 
     /** Null if the application has neither an applier nor a read model. */
-    private static SpringCallbacks callbacks(WaltzProperties properties, AutowireCapableBeanFactory beans) {
+    private static SpringCallbacks callbacks(WaltzProperties properties, AutowireCapableBeanFactory beans,
+        ApplicationContext context) {
         TransactionApplier applier = beans.getBeanProvider(TransactionApplier.class).getIfAvailable();
         ReadModel model = beans.getBeanProvider(ReadModel.class).orderedStream().reduce(ReadModel::and).orElse(null);
         if (model != null) {
@@ -129,8 +148,10 @@ public final class WaltzAutoConfiguration {
             }
             applier = new ReadModelApplier(model, beans.getBean(DataSource.class));
         }
+        CommitHooks hooks =
+            new CommitHooks(properties.rebuild(), !RepeatedEffects.afterCommitListeners(context).isEmpty());
         return applier == null ? null : new SpringCallbacks(applier, beans.resolveNamedBean(DataSource.class),
-            beans.getBean(PlatformTransactionManager.class), properties.database());
+            beans.getBean(PlatformTransactionManager.class), properties.database(), hooks);
     }
 
     @Bean

@@ -52,11 +52,16 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
      * @param adopt whether to continue an existing copy, such as the old one after a switch
      * @param compare the serving database, with which the copy is compared once it has caught up
      * @param rehearse in place of a name, the ImportSource bean whose import this process rehearses in its database
+     * @param replay in place of a name, whether this process applies the log to a new database and then exits
      */
-    public record Copy(String name, boolean adopt, Compare compare, String rehearse) {
+    public record Copy(String name, boolean adopt, Compare compare, String rehearse, boolean replay) {
         /** The constructor that Spring binds the properties to. */
         @ConstructorBinding
         public Copy {
+            if (replay && (name != null || rehearse != null || compare != null)) {
+                throw new IllegalArgumentException(
+                    "waltz.rebuild.replay can't be combined with waltz.rebuild.name, .rehearse or .compare");
+            }
             if (rehearse != null && (name != null || compare == null)) {
                 throw new IllegalArgumentException(
                     "waltz.rebuild.rehearse needs waltz.rebuild.compare.url, and no waltz.rebuild.name");
@@ -64,6 +69,11 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
             if (name == null && rehearse == null && compare != null) {
                 throw new IllegalArgumentException("waltz.rebuild.compare needs waltz.rebuild.name");
             }
+        }
+
+        /** Is no replay. */
+        public Copy(String name, boolean adopt, Compare compare, String rehearse) {
+            this(name, adopt, compare, rehearse, false);
         }
 
         /** Compares nothing. */
@@ -79,7 +89,7 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
      * @param username its user, unless the URL has one
      * @param password that user's password
      * @param marks the name of its marks table
-     * @param tables the tables to compare, such as orders or orders=orders_v2; by default all
+     * @param tables the tables to compare, such as orders or orders=orders_v2; by default the owned ones, or all
      * @param ignore the tables and columns to leave out, such as audit or orders.seen_at
      */
     public record Compare(String url, String username, String password, @DefaultValue("waltz_marks") String marks,
@@ -112,22 +122,33 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
      * @param table the name of the marks table
      * @param createTable whether the marks table is created on first use; false leaves it to a migration
      * @param retryTimeout how long deadlocks and lost connections are retried before they are reported
-     * @param unguardedDataSources names of other DataSource beans that may be used while a transaction is applied
+     * @param unguardedDataSources names of other DataSource beans that apply may use, and that have no owned tables
      * @param skip which of Waltz's own records the TransactionApplier does not get
      * @param skipImports the ids of the imports whose rows the database has already
      * @param handlers how the handlers that are passed to WaltzClient.worker use the database
      * @param trials the name of the service, which turns trials on: a decision is applied before it is appended
      * @param independentPartitions a promise that partitions share no rows, so that their trials can run in parallel
+     * @param skipTransactions the transactions that the TransactionApplier does not get, as reports of stalls name them
+     * @param ownedTables the tables that belong to the log, which only apply and migrations may write
      */
     public record Database(@DefaultValue("waltz_marks") String table, @DefaultValue("true") boolean createTable,
         @DefaultValue("10s") Duration retryTimeout, @DefaultValue Set<String> unguardedDataSources,
         @DefaultValue("bookkeeping") SkipRecords skip, @DefaultValue Set<String> skipImports,
         @DefaultValue("snapshot-until-write") HandlerMode handlers, String trials,
-        @DefaultValue("false") boolean independentPartitions) {
+        @DefaultValue("false") boolean independentPartitions, @DefaultValue List<String> skipTransactions,
+        @DefaultValue List<String> ownedTables) {
 
         /** The constructor that Spring binds the properties to. */
         @ConstructorBinding
         public Database {
+        }
+
+        /** Skips no single transactions, and declares no tables. */
+        public Database(String table, boolean createTable, Duration retryTimeout, Set<String> unguardedDataSources,
+            SkipRecords skip, Set<String> skipImports, HandlerMode handlers, String trials,
+            boolean independentPartitions) {
+            this(table, createTable, retryTimeout, unguardedDataSources, skip, skipImports, handlers, trials,
+                independentPartitions, List.of(), List.of());
         }
 
         /** Lets the trials of all partitions take turns. */
@@ -157,7 +178,8 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
         JdbcOptions jdbcOptions() {
             JdbcOptions options = new JdbcOptions().table(table).createTable(createTable).retryTimeout(retryTimeout)
                 .skip(skip).skipImports(skipImports.toArray(String[]::new))
-                .independentPartitions(independentPartitions);
+                .skipTransactions(skipTransactions.toArray(String[]::new))
+                .ownedTables(ownedTables.toArray(String[]::new)).independentPartitions(independentPartitions);
             return trials == null ? options : options.trials(trials);
         }
     }

@@ -1,0 +1,1 @@
+"""A Django project whose tables belong to the log, with the admin."""
