@@ -90,7 +90,7 @@ impl Importing {
         let mut import = batch.take().ok_or_else(has_ended)?.result().await?;
         let progress = import.progress();
         *batch = Some(Task(self.runtime.spawn(async move {
-            import.add(rows).await?;
+            import.add_part(rows).await?;
             Ok(import)
         })));
         Ok(value_of(progress))

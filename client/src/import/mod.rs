@@ -95,7 +95,7 @@ impl ImportOptions {
 
     /// Whether mistakes are refused, as they are by default: an entity's event that the entity would never read, or an
     /// id that seems to be a misspelling of an import that the client's database skips. A rehearsal also refuses the
-    /// rows for which an import logs a warning.
+    /// rows for which an import logs a warning, and rows that need the rows of another partition.
     #[must_use]
     pub fn strict(self, is_strict: bool) -> Self {
         Self { is_strict, ..self }
@@ -223,12 +223,15 @@ impl Client {
         })
     }
 
-    /// Begins a run that appends nothing. It applies the log to `copy`, which must have empty tables, and
-    /// [`Import::add`] then applies the rows that it would append. Afterwards, compare the copy with the original, and
-    /// drop it. The run keeps about 100 bytes for each row in memory, and is not cancel safe.
+    /// Begins a run that appends nothing. [`Import::add`] applies the log to `copy`, which must have empty tables, and
+    /// the rows that it would append. Afterwards, compare the copy with the original, and drop it.
+    ///
+    /// Pass all rows in one call of `add`. It applies one partition after the other, and so notices rows that need the
+    /// rows of another partition. For that it holds up to 256 MiB of rows in memory. The run also keeps about 100 bytes
+    /// for each row, and is not cancel safe.
     ///
     /// # Errors
-    /// As for [`Self::import`]. [`ImportError::Database`] if the copy was used before, or can't apply the log.
+    /// As for [`Self::import`]. [`ImportError::Database`] if the copy was used before.
     pub async fn rehearse_import(
         &self,
         options: ImportOptions,
@@ -237,9 +240,10 @@ impl Client {
         // A client that mounts nothing may have connected before the cluster had its partitions.
         self.all_partitions().await?;
         let mut import = self.import(options).await?;
-        import.rehearsal = Some(Rehearsal::begin(self, copy, &import.stored.marks()).await?);
-        // The copy may also have rows that another run has appended meanwhile.
+        // The first read may have taken long. The copy should get all partitions as of about the same time.
         import.stored.catch_up_everywhere().await?;
+        let ends = import.stored.marks();
+        import.rehearsal = Some(Rehearsal::begin(self, copy, &ends, &import.options).await?);
         Ok(import)
     }
 }
@@ -254,6 +258,18 @@ impl Import {
     /// # Errors
     /// When a row is invalid, a worker of version 0.1.2 would run the rows, or the cluster does not answer in time.
     pub async fn add(
+        &mut self,
+        rows: impl IntoIterator<Item = ImportRow>,
+    ) -> Result<ImportProgress, ImportError> {
+        let progress = self.add_part(rows).await?;
+        self.rehearse_held_rows().await?;
+        Ok(progress)
+    }
+
+    /// Like [`Self::add`], but a rehearsal may hold the rows back until [`Self::finish`]. The bindings pass one source
+    /// in many parts.
+    #[doc(hidden)]
+    pub async fn add_part(
         &mut self,
         rows: impl IntoIterator<Item = ImportRow>,
     ) -> Result<ImportProgress, ImportError> {
@@ -272,7 +288,7 @@ impl Import {
 
     /// The progress so far. Before the first row, it tells how many rows earlier runs have appended.
     pub fn progress(&self) -> ImportProgress {
-        let rehearsed = self.rehearsal.as_ref().map_or(0, |it| it.applied.len() as u64);
+        let rehearsed = self.rehearsal.as_ref().map_or(0, |it| it.outlines.len() as u64);
         let appended = self.appended + rehearsed;
         let stored = self.stored.count + rehearsed;
         ImportProgress { read: self.read, appended, stored }
@@ -284,6 +300,7 @@ impl Import {
     /// When the log can't be read, or has lost transactions since the run began. [`ImportError::Duplicate`] if a
     /// concurrent run has put a key into another partition.
     pub async fn finish(mut self) -> Result<ImportProgress, ImportError> {
+        self.rehearse_held_rows().await?;
         self.stored.catch_up_everywhere().await?;
         let progress = self.progress();
         if progress.read > progress.stored {
@@ -304,6 +321,13 @@ impl Import {
         Ok(progress)
     }
 
+    async fn rehearse_held_rows(&mut self) -> Result<(), ImportError> {
+        match &mut self.rehearsal {
+            Some(rehearsal) => rehearsal.apply_held_rows().await,
+            None => Ok(()),
+        }
+    }
+
     /// Also returns the number of the last row that it has taken.
     fn take_batch(
         &self,
@@ -320,7 +344,7 @@ impl Import {
         {
             number += 1;
             let mut row = self.stored.format.prepare(number, row)?;
-            let rehearsed = self.rehearsal.as_ref().and_then(|it| it.applied.get(&row.lock.id()));
+            let rehearsed = self.rehearsal.as_ref().and_then(|it| it.outlines.get(&row.lock.id()));
             if let Some(earlier) = outlines.get(&row.key).or(rehearsed) {
                 row.check_repeat(earlier)?;
                 continue;
@@ -344,7 +368,7 @@ impl Import {
         self.check_doubts(&batch)?;
         self.check_workers(&batch).await?;
         if let Some(rehearsal) = &mut self.rehearsal {
-            return rehearsal.apply_rows(batch, self.group_bytes).await;
+            return rehearsal.add(batch).await;
         }
         while !batch.is_empty() {
             let conflicts = self.append_groups(&mut batch).await?;

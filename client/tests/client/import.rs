@@ -143,13 +143,61 @@ async fn a_long_rehearsal_applies_the_log_and_each_new_row_once_and_appends_noth
     let (_cluster, client) = start().await;
     let copy = Chain::default();
     run(&client, customers(), rows(0..10)).await.unwrap();
-    let mut rehearsal = client.rehearse_import(customers(), copy.clone()).await.unwrap();
+    // Each row of the chain needs a row of the other partition.
+    let options = customers().strict(false);
+    let mut rehearsal = client.rehearse_import(options, copy.clone()).await.unwrap();
     rehearsal.add(rows(0..1040)).await.unwrap();
     let progress = rehearsal.add(rows(1030..1050)).await.unwrap();
     assert_eq!((progress.appended, progress.stored, *copy.0.lock().unwrap()), (1040, 1050, 1050));
     let error = rehearsal.add(rows(1051..1060)).await.unwrap_err().to_string();
     assert!(error.ends_with("1050 is missing"), "{error}");
     assert_eq!(logged(&client).await, texts(0..10));
+}
+
+/// Takes the row `order/7` only after the row `7`, as a foreign key would.
+#[derive(Clone, Default)]
+struct Orders(Arc<Mutex<Vec<String>>>);
+
+impl ClientCallbacks for Orders {
+    async fn high_water_mark(&self, _: PartitionId) -> Result<Mark, CallbackError> {
+        Ok(Mark::NONE)
+    }
+
+    async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
+        let key: String = transaction.data(&Utf8).await?;
+        let mut keys = self.0.lock().unwrap();
+        if key.strip_prefix("order/").is_some_and(|it| !keys.iter().any(|known| known == it)) {
+            return Err("no such customer".into());
+        }
+        keys.push(key);
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rehearsal_refuses_orders_outside_their_customers_partitions() {
+    let placements: [fn(u32) -> u32; 4] = [|_| 0, |_| 1, |id| id % 2, |id| id / 2 % 2];
+    let table = |prefix: &str, placement: usize| -> Vec<_> {
+        let partition = |id| PartitionId(placements[placement](id));
+        (0..8).map(|id| row(&format!("{prefix}{id}"), partition(id))).collect()
+    };
+    for are_customers_imported in [false, true] {
+        for (of_customers, of_orders) in (0..4).flat_map(|a| (0..4).map(move |b| (a, b))) {
+            let (_cluster, client) = start().await;
+            if are_customers_imported {
+                run(&client, customers(), table("", of_customers)).await.unwrap();
+            }
+            let rehearsal = client.rehearse_import(customers(), Orders::default());
+            let rows = [table("", of_customers), table("order/", of_orders)].concat();
+            match rehearsal.await.unwrap().add(rows).await {
+                Ok(_) => assert_eq!(of_customers, of_orders, "{are_customers_imported}"),
+                Err(error) => {
+                    assert_ne!(of_customers, of_orders, "{error}");
+                    assert!(error.to_string().contains("a row of another partition"), "{error}");
+                }
+            }
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

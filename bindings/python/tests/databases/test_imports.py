@@ -217,9 +217,9 @@ def test_a_group_whose_rows_refer_to_later_ones_is_still_applied_whole(client, p
 def rehearse(cluster, postgres, new_store, database):
     original = database(create_tables(postgres, PEOPLE))
 
-    def run(rows, id="people", store=None):
+    def run(rows, id="people", store=None, strict=True):
         copy = database(store or create_tables(new_store("postgres")), skip_imports=id)
-        return waltz.rehearse_import(id, rows, original, copy, cluster, tables=["people"])
+        return waltz.rehearse_import(id, rows, original, copy, cluster, tables=["people"], strict=strict)
 
     return run
 
@@ -231,13 +231,24 @@ def test_a_rehearsal_finds_mistakes_and_appends_nothing(client, rehearse):
         rehearse(rows([(id, sponsor, None) for id, sponsor, _ in PEOPLE]))
     with pytest.raises(ValueError, match="this machine's time zone"):
         rehearse([waltz.Row(1, "", partition=0, time=datetime(2020, 1, 1))])
-    assert rehearse(rows(partitions=2)).rows == 4
+    assert rehearse(rows()).rows == 4
     assert logged(client) == 0
+
+
+def test_a_rehearsal_refuses_a_row_outside_the_partition_of_the_row_that_it_refers_to(rehearse):
+    *sponsors, last = PEOPLE
+    # The library passes the rows on in parts. The repeats put the last row into another part than its sponsor.
+    misplaced = [*rows(sponsors) * 2000, waltz.Row(4, insert(last), partition=1)]
+    with pytest.raises(ValueError, match=r'key "4".*in partition 1, but needs a row of another partition'):
+        rehearse(misplaced)
+    assert rehearse(rows(partitions=2), strict=False).rows == 4
 
 
 def test_a_rehearsal_begins_with_what_the_log_has(client, rehearse):
     client.import_rows("people", rows(PEOPLE[:3], partitions=2))
-    assert rehearse(rows(partitions=2)).rows == 4
+    with pytest.raises(ValueError, match="needs a row of another partition"):
+        rehearse(rows(partitions=2))
+    assert rehearse(rows(partitions=2), strict=False).rows == 4
     with pytest.raises(ValueError, match="duplicate key"):
         rehearse(rows(), id="people-2")
     client.import_rows("orphans", rows([(8, 9, "Oslo")]))
