@@ -12,6 +12,7 @@ use crate::value::{Arguments, Target, Value, list};
 
 pub(crate) enum Source {
     Rebuild(Rebuild),
+    Replay(Rebuild),
     CatchUp(CatchUp),
 }
 
@@ -36,6 +37,12 @@ impl Target for Reports {
         Ok(Call::spawned(engine.spawn(async move {
             let progress = match &mut *self.source.lock().await {
                 Source::Rebuild(rebuild) => rebuild.progress().await?,
+                Source::Replay(replay) => match replay.progress().await? {
+                    failed if failed.has_failed => {
+                        return Err(Fault::refused(format!("the replay has failed: {failed}")));
+                    }
+                    progress => progress,
+                },
                 Source::CatchUp(catch_up) => catch_up.next().await?,
             };
             Ok(progress.into())

@@ -47,6 +47,13 @@ def caught_up(rebuild):
             return progress
 
 
+def test_a_replay_fills_a_new_database_and_ends(cluster, client, version, file):
+    client.append(0, "a")
+    client.append(1, "b")
+    assert waltz.replay(version("v1"), cluster).applied == 2
+    assert rows(file, "v1") == ["a", "b"]
+
+
 def test_a_second_copy_catches_up_and_stays_current(cluster, version, file, until):
     with waltz.connect(cluster, callbacks=version("v1")) as client:
         client.append(0, "a")

@@ -22,6 +22,8 @@ const WINDOW: usize = 30;
 const REPORTS_UNTIL_STUCK: usize = 5;
 /// A mark moves only at the end of a batch, so a mounted partition gets more time.
 const REPORTS_UNTIL_SLOW: usize = 10;
+/// A replay fails after this many attempts without progress anywhere. They are up to a second apart.
+const ATTEMPTS_UNTIL_FAILED: u64 = 5;
 /// The most stalled partitions whose reasons a report has.
 const MOST_REASONS: usize = 4;
 const OTHER_PARTITION: &str = "if `apply` misses a row, that row may come later in the log, belong to another \
@@ -44,6 +46,9 @@ pub struct RebuildProgress {
     pub is_caught_up: bool,
     /// Why a partition makes no progress, such as an outage or an error of `apply`. The client keeps trying.
     pub problem: Option<String>,
+    /// Whether a [replay](crate::RebuildOptions::replay) has failed, for the reason in `problem`: `apply` keeps failing
+    /// in every partition that is still behind, or the log is empty. It is never set for other rebuilds.
+    pub has_failed: bool,
 }
 
 impl fmt::Display for RebuildProgress {
@@ -85,6 +90,10 @@ struct State {
     is_incomplete: bool,
     mounting: Option<String>,
     stalled: Vec<String>,
+    /// How often in a row `apply` has failed in each stalled partition.
+    failed_attempts: BTreeMap<PartitionId, u64>,
+    /// Whether a partition is behind without being stalled. Its transactions may bring the rows that another one needs.
+    is_advancing: bool,
     /// The first partition that has received transactions and not applied them yet, and its mark.
     applying: Option<(PartitionId, Mark)>,
 }
@@ -106,6 +115,8 @@ pub struct CatchUp {
     ends: Option<BTreeMap<PartitionId, Mark>>,
     next_report: Time,
     samples: VecDeque<Sample>,
+    /// The lag and the failed attempts at the first report in which only stalled partitions were left.
+    stuck_at: Option<(u64, BTreeMap<PartitionId, u64>)>,
 }
 
 impl CatchUp {
@@ -118,7 +129,8 @@ impl CatchUp {
     pub(crate) fn following(client: Client) -> Self {
         let next_report = client.clock().now();
         let is_until_now = client.planted.has(ClientBug::CaughtUpWithOldEnd);
-        Self { client, is_until_now, ends: None, next_report, samples: VecDeque::new() }
+        let samples = VecDeque::new();
+        Self { client, is_until_now, ends: None, next_report, samples, stuck_at: None }
     }
 
     /// Waits for the next report.
@@ -170,6 +182,7 @@ impl CatchUp {
         })?;
         let mut state = State::default();
         for (partition, progress) in partitions {
+            let is_stalled = matches!(progress.obstacle, Some(Obstacle::Stalled(_)));
             match progress.obstacle {
                 None => {}
                 Some(Obstacle::Mounting(reason)) => {
@@ -177,6 +190,8 @@ impl CatchUp {
                 }
                 Some(Obstacle::Stalled(reason)) => {
                     state.stalled.push(format!("partition {partition}: {reason}"));
+                    let attempts = self.client.shared.standstills.failed_attempts(partition);
+                    state.failed_attempts.insert(partition, attempts);
                 }
                 Some(Obstacle::Ended(failure)) => {
                     return Err(Unanswered::Broken(partition, failure).into());
@@ -190,6 +205,7 @@ impl CatchUp {
             state.is_incomplete |= mark.is_none();
             state.applied += applied;
             state.lag += end.saturating_sub(applied);
+            state.is_advancing |= applied < end && !is_stalled;
         }
         Ok(state)
     }
@@ -224,10 +240,29 @@ impl CatchUp {
         slow.or(mounting).or_else(|| Some("no further transactions arrive from the log".to_owned()))
     }
 
+    /// Whether only stalled partitions are left, and each has failed several times since the last progress.
+    ///
+    /// Attempts are counted instead of time, because a partition looks stalled during a slow attempt that will succeed.
+    /// Progress is a smaller lag and not a higher mark, because the other partitions may follow a busy log beyond the
+    /// end that was measured.
+    fn is_stuck(&mut self, state: &State) -> bool {
+        if state.stalled.is_empty() || state.is_advancing {
+            self.stuck_at = None;
+            return false;
+        }
+        self.stuck_at.take_if(|(lag, _)| *lag != state.lag);
+        let (_, before) =
+            self.stuck_at.get_or_insert_with(|| (state.lag, state.failed_attempts.clone()));
+        state.failed_attempts.iter().all(|(partition, &attempts)| {
+            attempts >= before.get(partition).unwrap_or(&0) + ATTEMPTS_UNTIL_FAILED
+        })
+    }
+
     fn report(&mut self, now: Time, state: State, unanswered: Option<String>) -> RebuildProgress {
         let is_caught_up = state.is_caught_up() && unanswered.is_none();
         let State { applied, lag, is_incomplete, .. } = state;
         let problem = self.problem(&state);
+        let has_failed = self.is_until_now && self.is_stuck(&state);
         let is_stalled = !state.stalled.is_empty();
         let mut per_second = None;
         let mut time_left = is_caught_up.then_some(Duration::ZERO);
@@ -248,6 +283,6 @@ impl CatchUp {
         let problem = unanswered.or(problem);
         let time_left = time_left.filter(|_| problem.is_none());
         let total = applied + lag;
-        RebuildProgress { applied, total, per_second, time_left, is_caught_up, problem }
+        RebuildProgress { applied, total, per_second, time_left, is_caught_up, problem, has_failed }
     }
 }

@@ -1,4 +1,5 @@
-//! `Rebuild`: a second client that builds another copy of a read model, and holds back retention for it.
+//! `Rebuild`: a second client that builds another copy of a read model, and holds back retention for it. A
+//! *replay* is a rebuild that has an end and no hold.
 
 pub(crate) mod catch_up;
 
@@ -28,18 +29,31 @@ use crate::values::planted::ClientBug;
 const CONSUMER_PREFIX: &str = waltz_protocol::cluster::REBUILD_CONSUMER_PREFIX;
 /// Each move of the hold is a write to the cluster metadata.
 const MOVE_HOLD_EVERY: Duration = Duration::from_secs(10);
+/// A replay of the wrong log would otherwise pass, without having tested anything.
+const EMPTY_LOG: &str = "the log is empty, so there is nothing to replay: check the client's settings `server` and `log`";
 
 /// The settings of a [`Rebuild`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RebuildOptions {
     name: String,
     adopts: bool,
+    is_replay: bool,
 }
 
 impl RebuildOptions {
     /// Names the copy, with up to 56 bytes. Use the same name in each run for this copy, and for no other copy.
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into(), adopts: false }
+        Self { name: name.into(), adopts: false, is_replay: false }
+    }
+
+    /// Makes the rebuild a *replay*, which tests new code against a real log, or fills a lost database again.
+    ///
+    /// A replay has caught up once it has applied what the log had at the first report. Stop it then, or when
+    /// [`RebuildProgress::has_failed`] is set. It has no name and no retention hold, so it changes nothing in the cluster,
+    /// and needs only the role `reader`. The database must be new, unless you also call [`Self::adopt`].
+    pub fn replay() -> Self {
+        // No rebuild has an empty name, so none mistakes a replay's marks for its own.
+        Self { name: String::new(), adopts: false, is_replay: true }
     }
 
     /// Accepts a copy that this rebuild did not begin, such as a restored backup, or the old copy after a switch. Pass
@@ -67,6 +81,14 @@ pub enum RebuildError {
         /// The first partition that has a mark or a log id.
         partition: PartitionId,
     },
+    /// A replay was given a database that has applied a log before.
+    #[error(
+        "a replay needs a new database, but this one has already been used for partition {partition}. To test the whole log, start with empty tables and an empty marks table. To continue a restored backup or an interrupted replay, use the option `adopt`"
+    )]
+    DatabaseInUse {
+        /// The first partition that has a mark or a log id.
+        partition: PartitionId,
+    },
     /// The callbacks failed to read a mark.
     #[error("the copy's marks can't be read: {0}")]
     Database(CallbackError),
@@ -85,7 +107,7 @@ impl Classify for RebuildError {
     fn kind(&self) -> ErrorKind {
         match self {
             Self::Invalid(_) => ErrorKind::Invalid,
-            Self::MarksInUse { .. } => ErrorKind::Refused,
+            Self::MarksInUse { .. } | Self::DatabaseInUse { .. } => ErrorKind::Refused,
             Self::Database(_) => ErrorKind::Failed,
             Self::Connect(cause) => cause.kind(),
             Self::Cluster(cause) => cause.kind(),
@@ -116,6 +138,7 @@ impl Classify for RebuildError {
 pub struct Rebuild {
     client: Client,
     consumer: String,
+    is_replay: bool,
     catch_up: CatchUp,
     /// Where this process has last set the hold.
     held: BTreeMap<PartitionId, Mark>,
@@ -170,7 +193,7 @@ impl Rebuild {
         let name = &options.name;
         let chosen = config.partitions.clone();
         let longest = MAX_CONSUMER_NAME - CONSUMER_PREFIX.len();
-        if !(1..=longest).contains(&name.len()) {
+        if !options.is_replay && !(1..=longest).contains(&name.len()) {
             let problem =
                 format!("the name of a rebuild has 1 to {longest} bytes, unlike {name:?}");
             return Err(RebuildError::Invalid(problem));
@@ -183,9 +206,14 @@ impl Rebuild {
         let client =
             Client::connect_with(runtime, unmounted, callbacks.clone(), Telemetry::silent())
                 .await?;
+        let catch_up = match options.is_replay {
+            true => CatchUp::until_now(client.clone()),
+            false => CatchUp::following(client.clone()),
+        };
         let mut rebuild = Self {
             consumer: format!("{CONSUMER_PREFIX}{name}"),
-            catch_up: CatchUp::following(client.clone()),
+            is_replay: options.is_replay,
+            catch_up,
             held: BTreeMap::new(),
             next_move: client.clock().now(),
             client,
@@ -194,7 +222,7 @@ impl Rebuild {
         if !rebuild.client.planted.has(ClientBug::RebuildOnForeignMarks) {
             rebuild.check_marks(&*callbacks, &partitions, &options).await?;
         }
-        if !rebuild.client.planted.has(ClientBug::RebuildWithoutHold) {
+        if !rebuild.is_replay && !rebuild.client.planted.has(ClientBug::RebuildWithoutHold) {
             for partition in partitions {
                 rebuild.hold(partition, Mark::NONE).await?;
             }
@@ -216,7 +244,7 @@ impl Rebuild {
         &self,
         callbacks: &dyn AnyDatabase,
         partitions: &[PartitionId],
-        RebuildOptions { name, adopts }: &RebuildOptions,
+        RebuildOptions { name, adopts, is_replay }: &RebuildOptions,
     ) -> Result<(), RebuildError> {
         let mut used = None;
         for &partition in partitions {
@@ -229,6 +257,9 @@ impl Rebuild {
             used = used.or((mark != Mark::NONE || log.is_some()).then_some(partition));
         }
         let Some(&first) = partitions.first().filter(|_| !adopts) else { return Ok(()) };
+        if let Some(partition) = used.filter(|_| *is_replay) {
+            return Err(RebuildError::DatabaseInUse { partition });
+        }
         let in_use =
             || RebuildError::MarksInUse { name: name.clone(), partition: used.unwrap_or(first) };
         let fact = DatabaseFact::RebuildOwner;
@@ -281,7 +312,17 @@ impl Rebuild {
     /// When the copy can never catch up: transactions that it needs are trimmed and not archived, or its marks belong to
     /// another log.
     pub async fn progress(&mut self) -> Result<RebuildProgress, FeedError> {
-        let progress = self.catch_up.next().await?;
+        let mut progress = self.catch_up.next().await?;
+        if self.is_replay {
+            if progress.is_caught_up && progress.total == 0 {
+                progress.is_caught_up = false;
+                progress.has_failed = true;
+                progress.per_second = None;
+                progress.time_left = None;
+                progress.problem = Some(EMPTY_LOG.to_owned());
+            }
+            return Ok(progress);
+        }
         let now = self.client.clock().now();
         if now >= self.next_move {
             self.next_move = now + MOVE_HOLD_EVERY;
@@ -302,7 +343,7 @@ impl Rebuild {
         Ok(())
     }
 
-    /// Returns the name of the consumer that holds back retention for this copy.
+    /// Returns the name of the consumer that holds back retention for this copy. A replay does not register it.
     pub fn consumer(&self) -> &str {
         &self.consumer
     }

@@ -10,6 +10,7 @@ use waltz_core_client::NotApplied;
 use waltz_protocol::id::{PartitionId, TransactionId};
 
 use crate::values::error::CallbackError;
+use crate::values::remedy::Remedy;
 
 /// Return this error from [`ClientCallbacks::apply_transaction`](crate::ClientCallbacks::apply_transaction) if only a
 /// newer version of the application can apply the transaction, as during a rolling upgrade.
@@ -105,20 +106,32 @@ pub(crate) fn not_applied(error: &CallbackError) -> NotApplied {
     }
 }
 
-/// The partitions whose next transaction is not applied, and why.
+/// The partitions whose next transaction is not applied, why, and how many batches in a row have failed.
 #[derive(Debug, Default)]
-pub(crate) struct Stalls(Mutex<BTreeMap<PartitionId, (TransactionId, NotApplied)>>);
+pub(crate) struct Stalls(Mutex<BTreeMap<PartitionId, (Stall, u64)>>);
+
+#[derive(Debug, Clone)]
+pub(crate) struct Stall {
+    pub(crate) id: TransactionId,
+    pub(crate) why: NotApplied,
+    pub(crate) remedy: Option<Remedy>,
+}
 
 impl Stalls {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, (TransactionId, NotApplied)>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, (Stall, u64)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn set(&self, partition: PartitionId, why: Option<(TransactionId, NotApplied)>) {
-        match why {
-            Some(why) => self.lock().insert(partition, why),
-            None => self.lock().remove(&partition),
-        };
+    /// Returns the partition's previous stall.
+    pub(crate) fn set(&self, partition: PartitionId, stall: Option<Stall>) -> Option<Stall> {
+        let mut stalls = self.lock();
+        let (before, failures) = stalls.remove(&partition).unzip();
+        stalls.extend(stall.map(|stall| (partition, (stall, failures.unwrap_or(0) + 1))));
+        before
+    }
+
+    pub(crate) fn failed_attempts(&self, partition: PartitionId) -> u64 {
+        self.lock().get(&partition).map_or(0, |(_, failures)| *failures)
     }
 
     pub(crate) fn of(&self, partition: PartitionId) -> Option<String> {
@@ -126,10 +139,14 @@ impl Stalls {
     }
 
     pub(crate) fn failure(&self, partition: PartitionId) -> Option<(TransactionId, NotApplied)> {
-        self.lock().get(&partition).cloned()
+        self.get(partition).map(|stall| (stall.id, stall.why))
+    }
+
+    pub(crate) fn get(&self, partition: PartitionId) -> Option<Stall> {
+        self.lock().get(&partition).map(|(stall, _)| stall.clone())
     }
 
     pub(crate) fn all(&self) -> BTreeMap<PartitionId, String> {
-        self.lock().iter().map(|(partition, (id, why))| (*partition, why.said_of(*id))).collect()
+        self.lock().iter().map(|(partition, (it, _))| (*partition, it.why.said_of(it.id))).collect()
     }
 }

@@ -336,3 +336,68 @@ async fn a_restart_finds_the_owner_of_a_copy_among_its_facts() {
 async fn callbacks_with_only_a_stored_mark_still_record_their_owner() {
     assert_restart_checks_the_owner::<MarksTable>().await;
 }
+
+/// Returns the last report of a replay.
+async fn replay(
+    cluster: &TestCluster,
+    copy: impl ClientCallbacks,
+    adopts: bool,
+) -> Result<RebuildProgress, RebuildError> {
+    let options = RebuildOptions::replay().adopt(adopts);
+    let mut replay = cluster.rebuild(cluster.client_config(), copy, options).await?;
+    let last = until(&mut replay, |progress| progress.is_caught_up || progress.has_failed).await;
+    replay.close().await;
+    Ok(last)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replay_holds_nothing_and_cannot_pass_without_applying_the_log() {
+    let (cluster, writer) = log_of(0).await;
+    let empty = replay(&cluster, Tables::default(), false).await.unwrap();
+    assert!(empty.has_failed && empty.to_string().contains("the log is empty"), "{empty}");
+
+    append(&writer).await;
+    let copy = Tables::default();
+    let first = replay(&cluster, copy.clone(), false).await.unwrap();
+    assert_eq!(first.to_string(), "caught up: 1 transactions applied");
+    assert_eq!(writer.consumer_marks("rebuild.").await.unwrap().partitions().count(), 0);
+
+    append(&writer).await;
+    let again = replay(&cluster, copy.clone(), false).await;
+    assert!(matches!(again, Err(RebuildError::DatabaseInUse { .. })), "{again:?}");
+    assert_eq!(replay(&cluster, copy, true).await.unwrap().applied, 2);
+}
+
+/// Fails in partition [`P`] until partition 1 has applied so many transactions.
+struct Dependent(Tables, u64);
+
+impl ClientCallbacks for Dependent {
+    async fn high_water_mark(&self, partition: PartitionId) -> Result<Mark, CallbackError> {
+        self.0.high_water_mark(partition).await
+    }
+
+    async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
+        let other = self.0.high_water_mark(PartitionId(1)).await?;
+        if transaction.partition() == P && other.count() < self.1 {
+            return Err("a row is missing".into());
+        }
+        self.0.apply_transaction(transaction).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replay_fails_only_once_no_other_partition_can_bring_the_missing_row() {
+    let (cluster, writer) = log_of(1).await;
+    writer.append(PartitionId(1), AppendRequest::new("")).await.unwrap();
+    let slow = || Tables { time_per_transaction: 20 * SECOND, ..Tables::default() };
+    assert!(replay(&cluster, Dependent(slow(), 1), false).await.unwrap().is_caught_up);
+
+    // The replay has to end although another partition stays busy.
+    tokio::spawn(async move {
+        while writer.append(PartitionId(2), AppendRequest::new("")).await.is_ok() {
+            sleep(SECOND / 2).await;
+        }
+    });
+    let failed = replay(&cluster, Dependent(Tables::default(), 2), false).await.unwrap();
+    assert!(failed.has_failed && failed.to_string().contains("a row is missing"), "{failed}");
+}

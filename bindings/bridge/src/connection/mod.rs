@@ -122,6 +122,19 @@ impl Connection {
     /// Connects as a rebuild. Takes its name and whether it adopts a copy, and returns its reports and its consumer.
     async fn rebuild(self: Arc<Self>, mut given: Arguments) -> Result<Value, Fault> {
         let options = RebuildOptions::new(given.text("a name")?).adopt(given.flag("adopt")?);
+        let rebuild = self.start_rebuild(options).await?;
+        let consumer = rebuild.consumer().to_owned();
+        Ok(list![Reports::new(Source::Rebuild(rebuild), self.engine.handle()), consumer])
+    }
+
+    /// Connects as a replay. Takes whether it adopts a used database, and returns its reports.
+    async fn replay(self: Arc<Self>, mut given: Arguments) -> Result<Value, Fault> {
+        let options = RebuildOptions::replay().adopt(given.flag("adopt")?);
+        let replay = self.start_rebuild(options).await?;
+        Ok(Reports::new(Source::Replay(replay), self.engine.handle()).into())
+    }
+
+    async fn start_rebuild(&self, options: RebuildOptions) -> Result<Rebuild, Fault> {
         let config = self.config.clone();
         let callbacks = self.callbacks(None)?;
         let rebuild = match self.cluster.as_deref() {
@@ -129,8 +142,7 @@ impl Connection {
             None => Rebuild::connect(config, callbacks, options).await?,
         };
         self.connected(rebuild.client().clone())?;
-        let consumer = rebuild.consumer().to_owned();
-        Ok(list![Reports::new(Source::Rebuild(rebuild), self.engine.handle()), consumer])
+        Ok(rebuild)
     }
 
     fn connected(&self, client: Client) -> Result<(), Fault> {
@@ -301,6 +313,7 @@ impl Target for Connection {
         match name {
             "connect" => return Ok(self.engine.spawn(self.clone().connect(arguments))),
             "rebuild" => return Ok(self.engine.spawn(self.clone().rebuild(arguments))),
+            "replay" => return Ok(self.engine.spawn(self.clone().replay(arguments))),
             "close" => return Ok(self.close()),
             "health" => {
                 let health = self.client.get().map_or_else(Health::connecting, Client::health);

@@ -120,7 +120,7 @@ class Operation(Generic[L]):
                 with self.watch:
                     self.lease.commit()
                     self._restore_session(roll_back=False)
-                self.lease.run_hooks(is_broken=not self._is_usable)
+                self.lease.run_hooks(is_broken=not self._is_usable, first=ready[0] if ready else None)
             case ["release", discard]:
                 self._release(bool(discard))
             case ["load", indexes]:

@@ -5,8 +5,9 @@
 
 `manage.py migrate` creates the marks table, and views call `submit`. `manage.py waltz_run` applies the log, and runs
 what the apps' `workers` modules declare with `worker` and `recur`. `waltz.django.testing` gives each test its own log.
-`manage.py waltz_rebuild` builds a second copy of the tables while the first one serves. If `APPLY` names a
-`waltz.ReadModel`, views decide through `entities` instead of `submit`.
+`manage.py waltz_rebuild` builds a second copy of the tables while the first one serves, and
+`manage.py waltz_replay` fills a new database. If `APPLY` names a `waltz.ReadModel`, views decide through
+`entities` instead of `submit`.
 """
 
 from ._database import Database

@@ -13,7 +13,9 @@ from sqlalchemy.orm import Session
 from .._clients.asynchronous import AsyncClient, connect_async
 from .._clients.blocking import Client, connect
 from .._clients.declarations import Declarations, H
+from .._clients.progress import RebuildProgress
 from .._clients.recurring import Every, Zone
+from .._clients.replay import OnProgress, replay, replay_arguments, replay_async
 from .._clients.vault import AsyncVault, KeyStore, Vault
 from .._clients.workers import Handler, WorkerOptions
 from .._errors import Closed
@@ -68,6 +70,10 @@ class _Service(Generic[C]):
     def _require_stopped(self) -> None:
         if self._client is not None:
             raise RuntimeError("the Waltz service is running already; start it once in each process, after the fork")
+
+    def _settings_for_vault(self) -> dict[str, Any]:
+        """During a replay, `apply` may need the vault. Its client mounts nothing, so it neither appends nor applies."""
+        return replay_arguments(self.settings) | {"partitions": []}
 
     def _finish(self) -> None:
         self._client = None
@@ -147,6 +153,15 @@ class Service(_Service[Client]):
     def close(self) -> None:
         """Waits at most `close_timeout` for running jobs, then closes the client and Waltz's connections."""
         self._opened.close()
+
+    def replay(self, *, adopt: bool = False, progress: OnProgress = print) -> RebuildProgress:
+        """Fills the new database of a service that is not running, as `waltz.replay` does. It starts no workers."""
+        self._require_stopped()
+        with contextlib.ExitStack() as opened:
+            opened.callback(self._finish)
+            opened.callback(self.database.close)
+            self._client = opened.enter_context(connect(**self._settings_for_vault()))
+            return replay(self.database, adopt=adopt, progress=progress, **replay_arguments(self.settings))
 
     def __enter__(self) -> "Service":
         self.start()
@@ -237,6 +252,15 @@ class AsyncService(_Service[AsyncClient]):
                 client, self._names, lambda one: self._in_snapshot(one, pools), self._deciding
             )
             yield
+
+    async def replay(self, *, adopt: bool = False, progress: OnProgress = print) -> RebuildProgress:
+        """See `Service.replay`."""
+        self._require_stopped()
+        async with contextlib.AsyncExitStack() as opened:
+            opened.callback(self._finish)
+            opened.push_async_callback(self.database.close)
+            self._client = await opened.enter_async_context(await connect_async(**self._settings_for_vault()))
+            return await replay_async(self.database, adopt=adopt, progress=progress, **replay_arguments(self.settings))
 
     def _in_snapshot(self, handler: Callable[..., object], pools: contextlib.AsyncExitStack) -> Handler:
         database = self.database._with_own_pool()

@@ -4,6 +4,7 @@ import java.sql.SQLException;
 import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Consumer;
 
 /**
  * Applies the log to a second copy of a read model while the first one serves, and keeps it current until it is closed.
@@ -43,6 +44,33 @@ public final class Rebuild implements AutoCloseable {
      */
     public static Rebuild adopt(String name, WaltzClientCallbacks callbacks, WaltzClientConfig config) {
         return new Rebuild(name, true, callbacks, config);
+    }
+
+    /**
+     * Applies all that the log has now to a new database, and returns the last report. Use it to test new code against
+     * a real log, or to replace a lost database. It changes nothing in the cluster, and needs only the role
+     * {@code reader}.
+     *
+     * @param adopts whether to accept a used database, such as a restored backup or that of an interrupted replay
+     * @param progress gets a report about once a second
+     * @throws RefusedException if the callbacks keep failing, the log is empty, or the database is used
+     * @throws TrimmedException if transactions that the database needs are trimmed and not archived
+     */
+    public static RebuildProgress replay(WaltzClientCallbacks callbacks, WaltzClientConfig config, boolean adopts,
+        Consumer<RebuildProgress> progress) {
+        AtomicReference<Handle> reports = new AtomicReference<>();
+        WaltzClient client = new WaltzClient(Objects.requireNonNull(callbacks, "the callbacks"), config,
+            connection -> reports.set((Handle) connection.ask("replay", adopts)));
+        try (client) {
+            RebuildProgress report;
+            do {
+                report = new RebuildProgress(reports.get().ask("next"));
+                progress.accept(report);
+            } while (!report.isCaughtUp());
+            return report;
+        } finally {
+            reports.get().release();
+        }
     }
 
     /**

@@ -182,6 +182,14 @@ public final class Transaction {
         return micros < 0 ? null : Instant.EPOCH.plus(micros, ChronoUnit.MICROS);
     }
 
+    /**
+     * Returns whether the log has committed this transaction before a time. In a trial that is false, and unlike
+     * {@link #getTime}, this call does not make the trial depend on the commit time.
+     */
+    public boolean wasCommittedBefore(Instant time) {
+        return onRead == null && (micros < 0 || getTime().isBefore(time));
+    }
+
     /** Returns the id of the import that appended this transaction, or null if it was not imported. */
     public String getImportId() {
         return importId;

@@ -37,6 +37,15 @@ class RebuildTest extends OnCluster {
     }
 
     @Test
+    void aReplayFillsANewDatabaseAndEnds() {
+        append(0, "a");
+        assertEquals(1, Rebuild.replay(second, config, false, System.out::println).applied());
+        append(1, "b");
+        assertThrows(RefusedException.class, () -> Rebuild.replay(second, config, false, System.out::println));
+        assertEquals(2, Rebuild.replay(second, config, true, System.out::println).applied());
+    }
+
+    @Test
     void usedMarksAreRefusedUnlessAdoptedAndAFailureIsReported() {
         try (WaltzClient serving = new WaltzClient(second, config)) {
             serving.append(0, new Draft("a")).join();

@@ -11,6 +11,7 @@ import org.springframework.transaction.event.TransactionPhase;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionSynchronizationUtils;
+import org.springframework.util.ClassUtils;
 
 /** The hooks of a {@link JoinedTransaction} that has ended, which wait for the outcome of its batch or decision. */
 final class DeferredHooks {
@@ -48,6 +49,14 @@ final class DeferredHooks {
         synchronizations.removeIf(DeferredHooks::isEventListener);
     }
 
+    /** Whether the application has registered a synchronization of its own that has {@code afterCommit}. */
+    boolean hasAfterCommitOfApplication() {
+        return synchronizations.stream()
+            .filter(one -> !(one instanceof HibernateCompletion))
+            .map(one -> ClassUtils.getMethod(one.getClass(), "afterCommit").getDeclaringClass())
+            .anyMatch(type -> !type.getName().startsWith("org.springframework."));
+    }
+
     /** The class of these synchronizations is not public. */
     private static boolean isEventListener(TransactionSynchronization synchronization) {
         return synchronization.getClass().getPackageName().equals(TransactionPhase.class.getPackageName());
@@ -58,13 +67,23 @@ final class DeferredHooks {
      * transaction that this thread has. As in Spring, only an exception of {@code afterCommit} is thrown.
      */
     void complete(int status) {
+        complete(status, status == TransactionSynchronization.STATUS_COMMITTED);
+    }
+
+    /** Ends a commit without events and {@code afterCommit}. {@code afterCompletion} may release resources. */
+    void completeWithoutEffects() {
+        dropEventListeners();
+        complete(TransactionSynchronization.STATUS_COMMITTED, false);
+    }
+
+    private void complete(int status, boolean runsAfterCommit) {
         if (synchronizations.isEmpty()) {
             return;
         }
         Runnable resume = suspendThread();
         try {
             resources.forEach(TransactionSynchronizationManager::bindResource);
-            if (status == TransactionSynchronization.STATUS_COMMITTED) {
+            if (runsAfterCommit) {
                 TransactionSynchronizationUtils.invokeAfterCommit(synchronizations);
             }
         } finally {

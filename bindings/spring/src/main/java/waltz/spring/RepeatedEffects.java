@@ -18,8 +18,8 @@ final class RepeatedEffects {
     private RepeatedEffects() {
     }
 
-    /** Logs a warning that names the after-commit listeners and scheduled tasks, if there are any. */
-    static void warn(ApplicationContext context) {
+    /** The names of the listeners that run after a commit. */
+    static Set<String> afterCommitListeners(ApplicationContext context) {
         Set<String> names = new TreeSet<>();
         if (context instanceof AbstractApplicationContext listing) {
             for (ApplicationListener<?> listener : listing.getApplicationListeners()) {
@@ -29,9 +29,30 @@ final class RepeatedEffects {
                 }
             }
         }
+        return names;
+    }
+
+    private static Set<String> scheduledTasks(ApplicationContext context) {
+        Set<String> names = new TreeSet<>();
         for (ScheduledTaskHolder holder : context.getBeanProvider(ScheduledTaskHolder.class)) {
             holder.getScheduledTasks().forEach(task -> names.add(task.toString()));
         }
+        return names;
+    }
+
+    /** Logs a warning that names the scheduled tasks, if there are any. A replay runs no after-commit listeners. */
+    static void warnOfScheduledTasks(ApplicationContext context) {
+        Set<String> names = scheduledTasks(context);
+        if (!names.isEmpty()) {
+            LogFactory.getLog("waltz").warn("this process replays the log, and meanwhile runs scheduled tasks on an "
+                + "incomplete database. Turn off any of these that have effects: " + String.join(", ", names));
+        }
+    }
+
+    /** Logs a warning that names the after-commit listeners and scheduled tasks, if there are any. */
+    static void warn(ApplicationContext context) {
+        Set<String> names = afterCommitListeners(context);
+        names.addAll(scheduledTasks(context));
         if (!names.isEmpty()) {
             LogFactory.getLog("waltz").warn("this process applies the log to a second copy. It repeats the "
                 + "AFTER_COMMIT listeners of apply for old transactions, and it runs scheduled tasks. Turn off any of "
