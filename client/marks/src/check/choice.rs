@@ -13,7 +13,8 @@ use super::record::Group;
 use super::sandbox::{Sandbox, Stop};
 use crate::rows::{Contents, Row, Table};
 
-/// A word in a row that a transaction has inserted, updated or deleted.
+/// A word in a row that a transaction has inserted, updated or deleted. A foreign key counts as its parent's key, so
+/// that a loan mentions the same copy as the copy's own row.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Mention {
     table: String,
@@ -91,12 +92,12 @@ async fn mentions_of<E>(
         return Ok(None);
     }
     let after = sandbox.contents().await?;
-    Ok(Some(&mentions(&before, &after) | &mentions(&after, &before)))
+    Ok(Some(&mentions(sandbox, &before, &after) | &mentions(sandbox, &after, &before)))
 }
 
 /// The words in the rows that only `own` has. Of an updated row, only the unchanged columns count: they say which
 /// thing it is about, while the changed ones are the state that a stale decision would miss.
-fn mentions(own: &Contents, other: &Contents) -> BTreeSet<Mention> {
+fn mentions<E>(sandbox: &Sandbox<'_, E>, own: &Contents, other: &Contents) -> BTreeSet<Mention> {
     let mut mentions = BTreeSet::new();
     for ((table, rows), (_, other_rows)) in own.tables.iter().zip(&other.tables) {
         let unchanged = BTreeSet::from_iter(other_rows);
@@ -104,6 +105,8 @@ fn mentions(own: &Contents, other: &Contents) -> BTreeSet<Mention> {
             let other_version = other_rows.iter().find(|it| has_same_key(table, row, it));
             for (column, cell) in row.iter().enumerate() {
                 if other_version.is_none_or(|it| it[column] == *cell) {
+                    let (table, column) =
+                        parent_key(sandbox, own, table, column).unwrap_or((table, column));
                     let words = cell.iter().flat_map(|text| text.split_whitespace());
                     mentions.extend(words.map(|word| Mention {
                         table: table.name.clone(),
@@ -115,6 +118,19 @@ fn mentions(own: &Contents, other: &Contents) -> BTreeSet<Mention> {
         }
     }
     mentions
+}
+
+/// The other table that a column refers to, and the only column of its key.
+fn parent_key<'a, E>(
+    sandbox: &Sandbox<'_, E>,
+    contents: &'a Contents,
+    table: &Table,
+    column: usize,
+) -> Option<(&'a Table, usize)> {
+    let mut others = contents.tables.iter().map(|(parent, _)| parent).filter(|it| *it != table);
+    let parent =
+        others.find(|it| it.key.len() == 1 && sandbox.references(table, it).contains(&column))?;
+    Some((parent, parent.key[0]))
 }
 
 pub(super) fn has_same_key(table: &Table, row: &Row, other: &Row) -> bool {

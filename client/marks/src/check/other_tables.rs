@@ -3,6 +3,8 @@
 //! A rebuild starts with such a table empty. Only the application's declaration proves that the log never fills a table.
 //! Without a declaration, the table's rows may be fixtures that stand for earlier events, so the check only warns.
 
+use std::collections::BTreeSet;
+
 use super::replay::{Mismatch, Replay};
 use super::sandbox::Stop;
 use crate::rows::Table;
@@ -71,13 +73,23 @@ impl<'a, E> Replay<'a, '_, E> {
     /// with statements of its own. That is as harmless as the database's `ON DELETE CASCADE`.
     fn is_cascade(&self, table: &Table) -> bool {
         let named = &self.sandbox.named_tables;
-        let is_deleted_parent = |parent: &Table| {
-            parent != table
-                && named.deleted.contains(&parent.name.to_lowercase())
-                && !self.sandbox.references(table, parent).is_empty()
-        };
-        !named.inserted.contains(&table.name.to_lowercase())
-            && self.tables.iter().any(is_deleted_parent)
+        let is_in =
+            |names: &BTreeSet<String>, table: &Table| names.contains(&table.name.to_lowercase());
+        let mut parents = Vec::from_iter(self.tables.iter().filter(|it| is_in(&named.deleted, it)));
+        let mut children = Vec::from_iter(self.tables.iter());
+        children.retain(|it| !self.owned.contains(&it.name) && !is_in(&named.inserted, it));
+        // A replay lacks the rows that the test has inserted outside the log, so its cascade may end earlier.
+        while let Some(parent) = parents.pop() {
+            let is_child = |child: &mut &Table| {
+                *child != parent && !self.sandbox.references(child, parent).is_empty()
+            };
+            let reached = Vec::from_iter(children.extract_if(.., is_child));
+            if reached.contains(&table) {
+                return true;
+            }
+            parents.extend(reached);
+        }
+        false
     }
 
     /// Says how a foreign key or a statement uses the table.

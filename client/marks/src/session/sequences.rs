@@ -37,7 +37,8 @@ impl<E> Session<E> {
         for sequence in std::mem::take(&mut self.drawn_sequences) {
             let text = format!(
                 "`apply` draws generated ids from {sequence}. A database that is rebuilt from the log can get other ids, \
-                 so that references lead to the wrong rows. Choose ids in the decision, and put them in the event"
+                 so that references lead to the wrong rows. Choose ids in the decision, and put them in the event. \
+                 Only the id of a many-to-many link table is harmless, as long as nothing refers to it"
             );
             self.warn(text).await;
         }
