@@ -1,12 +1,15 @@
 """Each test has its own log in this process, and moves that log's clock instead of sleeping."""
 
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from typing import Any
 from unittest import mock
 
 from billing.models import Entry
 from django.conf import settings
+from django.db import connections
 
+import waltz.django
 from waltz.django.testing import WaltzTestCase
 
 SUBSCRIPTION = "/accounts/acme/subscriptions/s1"
@@ -55,6 +58,24 @@ class BillingTests(WaltzTestCase):
         self.assertEqual(self.put("/accounts/acme/payments/m1", {"cents": 600}).status_code, 200)
         self.assertEqual(self.put("/accounts/acme/payments/m2", {"cents": 600}).status_code, 409)
         self.assertEqual(self.due(), 300)
+
+    def test_concurrent_payments_do_not_exceed_the_debt(self) -> None:
+        def pay(number: int) -> int:
+            try:
+                path = f"/accounts/acme/payments/m{number}"
+                return int(self.client_class().put(path, {"cents": 300}, content_type="application/json").status_code)
+            finally:
+                connections.close_all()
+
+        self.log.run_jobs(after=settings.TRIAL)
+        self.log.run_jobs(after=settings.PERIOD)
+        with ThreadPoolExecutor(5) as callers:
+            self.assertEqual(sorted(callers.map(pay, range(5))), [200, 200, 200, 409, 409])
+
+    def test_the_events_of_others_are_ignored(self) -> None:
+        for event in "nightly", "parking.paid", None:
+            waltz.django.client().append(0, b"\xff", event=event, timeout=10)
+        self.assertEqual(self.client.delete(SUBSCRIPTION).status_code, 200)
 
     def test_an_erased_subscriber_has_no_address_and_gets_no_mail(self) -> None:
         self.assertEqual(Entry.objects.get().email, "ada@example.com")

@@ -75,7 +75,7 @@ class Bank:
 
     def apply(self, entry):
         """What is in the log has happened: nothing is decided here."""
-        kind, *numbers = entry.split()
+        kind, *numbers = entry.split(" ")
         if kind == "open":
             account, cents = map(int, numbers)
             self.database.execute("INSERT INTO accounts VALUES (?, ?)", (account, cents))
@@ -90,7 +90,8 @@ class Bank:
             page = self.log.read(self.mark(), wait="0s" if to is None else "20s")
             with self.database:
                 for transaction in page["transactions"]:
-                    self.apply(transaction["data"])
+                    # Workers and other services may append binary data, which is in `data_base64`.
+                    self.apply(transaction.get("data", ""))
                 self.database.execute("UPDATE marks SET mark = ?", (page["mark"],))
             has_all = page["mark"] == page["newest"] or not page["transactions"]
             if has_all if to is None else page["mark"] != "none" and int(page["mark"].split("@")[0]) >= to:

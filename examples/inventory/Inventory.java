@@ -47,7 +47,11 @@ public final class Inventory extends AbstractClientCallbacksForJDBC {
     protected void applyTransaction(Transaction transaction, Connection rows) throws SQLException {
         String event = String.valueOf(transaction.getEvent());
         if (!SIGNS.containsKey(event)) {
-            throw new NotYetKnownException("event " + event);
+            // Later versions give their new events this prefix. Any other event is not the inventory's.
+            if (event.startsWith("inventory.")) {
+                throw new NotYetKnownException("event " + event);
+            }
+            return;
         }
         String[] words = transaction.getTransactionData(Serializer.UTF_8).split(" ");
         execute(rows, NOTE, words[0], words[1], event, words[2]);

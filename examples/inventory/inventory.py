@@ -27,7 +27,10 @@ def counts(items: str) -> dict[str, int]:
 
 def apply(transaction: waltz.Transaction, rows: waltz.Statements) -> None:
     if transaction.event not in SIGNS:
-        raise waltz.NotYetKnown(f"event {transaction.event}")
+        # Later versions give their new events this prefix. Any other event is not the inventory's.
+        if (transaction.event or "").startswith("inventory."):
+            raise waltz.NotYetKnown(f"event {transaction.event}")
+        return
     warehouse, name, items = transaction.data.decode().split()
     rows.execute(NOTE, (warehouse, name, transaction.event, items))
     for product, count in counts(items).items():

@@ -51,7 +51,11 @@ impl SqlApply<Postgres> for Inventory {
         let (event, sign) = match transaction.event() {
             Some(event @ ("delivered" | "released")) => (event, 1),
             Some(event @ "reserved") => (event, -1),
-            other => return Err(NotYetKnown::new(format!("event {other:?}")).into()),
+            // Later versions give their new events this prefix. Any other event is not the inventory's.
+            Some(event) if event.starts_with("inventory.") => {
+                return Err(NotYetKnown::new(format!("event {event}")).into());
+            }
+            _ => return Ok(()),
         };
         let data = transaction.data(&Utf8).await?;
         let [warehouse, name, items] = words(&data);

@@ -10,7 +10,7 @@ import waltz
 from waltz.sqlalchemy import AsyncDatabase
 
 from . import customers, jobs, ledger
-from .models import engine, key_engine
+from .models import Base, engine, key_engine
 
 
 async def apply(transaction: waltz.Transaction, session: AsyncSession) -> None:
@@ -22,7 +22,7 @@ async def apply(transaction: waltz.Transaction, session: AsyncSession) -> None:
 
 # Plumbing
 
-database = AsyncDatabase(engine, apply, trials="wallet", skip="workers")
+database = AsyncDatabase(engine, apply, trials="wallet", skip="workers", owned_tables=Base.metadata.tables)
 client: waltz.AsyncClient
 vault: waltz.AsyncVault
 

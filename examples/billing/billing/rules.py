@@ -86,14 +86,15 @@ def decide_payment(decision: waltz.Decision, item: Item) -> int | None:
 
 def apply(transaction: waltz.Transaction) -> None:
     """The ORM writes in the database transaction that moves the mark, so these writes commit once."""
-    event = transaction.event
+    event = transaction.event or ""
     if event == waltz.ERASED:
         Entry.objects.filter(subscriber=transaction.data.decode()).update(email="")
         return
-    if event in ("period-ended", "billed"):
-        return
     if event not in SIGNS:
-        raise waltz.NotYetKnown(f"event {event}")
+        # Later versions give their new events this prefix. Any other event is a schedule's or another service's.
+        if event.startswith("billing."):
+            raise waltz.NotYetKnown(event)
+        return
 
     fields = json.loads(transaction.data)
     email = waltz.django.vault().decrypt(fields.pop("email")) if event == "subscribed" else None

@@ -38,4 +38,5 @@ INSTALLED_APPS = ["billing", "waltz.django"]
 # The log can't rebuild the subscribers' keys, so they have a database of their own.
 DATABASES["keys"] = connection("billing_keys")
 WALTZ: dict[str, object] = {"APPLY": "billing.rules.apply", "TRIALS": "billing", "SKIP": "workers", "KEYS": "keys"}
+WALTZ["OWNED_MODELS"] = ["billing"]
 WALTZ["CLIENT"] = {"log": "billing"}

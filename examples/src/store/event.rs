@@ -18,9 +18,9 @@ impl Event {
     /// The event's name in the log.
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Registered { .. } => "registered",
-            Self::Ordered { .. } => "ordered",
-            Self::Withdrawn { .. } => "withdrawn",
+            Self::Registered { .. } => "store.registered",
+            Self::Ordered { .. } => "store.ordered",
+            Self::Withdrawn { .. } => "store.withdrawn",
         }
     }
 }

@@ -26,11 +26,15 @@ impl SqlApply<Sqlite> for Applier {
         transaction: &Transaction,
         rows: &mut Connection<'_, Sqlite>,
     ) -> Result<(), CallbackError> {
-        if transaction.event() == Some(ERASED_EVENT) {
-            return tables::erase(transaction.data(&Utf8).await?.parse()?, rows).await;
+        match transaction.event().unwrap_or_default() {
+            ERASED_EVENT => tables::erase(transaction.data(&Utf8).await?.parse()?, rows).await,
+            name if name.starts_with("store.") => {
+                let event = transaction.data(&Json).await.map_err(NotYetKnown::new)?;
+                tables::apply(event, self.0.wait().await, rows).await
+            }
+            // Timers, schedules and other services append to the log too.
+            _ => Ok(()),
         }
-        let event = transaction.data(&Json).await.map_err(NotYetKnown::new)?;
-        tables::apply(event, self.0.wait().await, rows).await
     }
 }
 

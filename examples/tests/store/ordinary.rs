@@ -1,6 +1,10 @@
 //! A test as the store's developers would write it: one request after the other, with no race and no rebuild.
 
+use std::time::Duration;
+
 use waltz_client::testing::TestCluster;
+use waltz_client::workers::Timer;
+use waltz_client::{AppendRequest, PartitionId};
 use waltz_examples::store::event::Request::{Order, Register, Withdraw};
 use waltz_sql::sqlx::sqlite::SqliteConnectOptions;
 use waltz_sql::sqlx::{self, SqlitePool};
@@ -11,7 +15,7 @@ use super::service::Store;
 const ADA: u32 = 7;
 const BO: u32 = 8;
 
-async fn with_store(test: impl AsyncFnOnce(&Store)) {
+pub(super) async fn with_store(test: impl AsyncFnOnce(&Store)) {
     let directory = tempfile::tempdir().unwrap();
     let cluster = TestCluster::start();
     let [pool, keys] = ["store", "keys"].map(|name| {
@@ -32,6 +36,11 @@ pub(super) async fn customers_spend_their_wallets() {
             assert!(accepts(customer, Register { name, town, cents: 100 }).await);
             assert!(accepts(customer, Order { cents: 40 }).await);
         }
+        let timer = Timer::new("reminder", "ada").after(Duration::from_secs(60), "");
+        for other in [timer, AppendRequest::new("not JSON").event("parking.paid")] {
+            store.client.append(PartitionId(0), other).await.unwrap();
+        }
+        store.client.flush().await.unwrap();
         assert!(!accepts(ADA, Withdraw { cents: 70 }).await);
         assert!(accepts(ADA, Withdraw { cents: 60 }).await);
         store.erase(BO).await.unwrap();

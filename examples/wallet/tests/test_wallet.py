@@ -1,5 +1,6 @@
 """Each test has its own log in this process. When the service stops, Waltz replays that log and checks the locks."""
 
+import asyncio
 from collections.abc import AsyncIterator
 from unittest import mock
 
@@ -7,6 +8,7 @@ import pytest
 from fastapi import HTTPException
 from sqlalchemy import text
 
+import waltz
 from waltz.testing import TestCluster
 
 from .. import api, jobs, service
@@ -24,9 +26,10 @@ def anyio_backend() -> str:
 @pytest.fixture
 async def empty_tables() -> AsyncIterator[None]:
     yield
-    async with engine.begin() as connection:
-        for table in *Base.metadata.tables, "waltz_marks":
-            await connection.execute(text(f"DELETE FROM {table}"))
+    with waltz.bypass_log():
+        async with engine.begin() as connection:
+            for table in *Base.metadata.tables, "waltz_marks":
+                await connection.execute(text(f"DELETE FROM {table}"))
     await service.database.close()
     await engine.dispose()
 
@@ -57,6 +60,19 @@ async def test_an_account_is_never_overdrawn() -> None:
     with pytest.raises(HTTPException, match="Insufficient funds"):
         await api.reserve("EUR", "r1", to_bo(300))
     assert (await balance("ada"), await balance("bo")) == (200, 300)
+
+
+async def test_concurrent_transfers_do_not_overdraw_an_account() -> None:
+    await deposit(500)
+    transfers = [api.transfer("EUR", f"t{number}", to_bo(200)) for number in range(5)]
+    await asyncio.gather(*transfers, return_exceptions=True)
+    assert (await balance("ada"), await balance("bo")) == (100, 400)
+
+
+async def test_the_events_of_others_are_ignored() -> None:
+    for event in "nightly", "parking.paid", None:
+        id = await service.client.append(0, b"\xff", event=event, timeout=10)
+        await service.client.wait_applied(0, id, timeout=10)
 
 
 async def test_only_the_same_request_can_be_repeated() -> None:

@@ -4,6 +4,8 @@ waltz.client.log: shop
 waltz.partitions: 4
 # With trials, a value that a table refuses fails only its own request.
 waltz.database: {trials: shop, skip: workers}
+# Only `apply` may write these tables.
+waltz.database.owned-tables: stock, movements
 # The log can't rebuild the customers' keys, so they have a database of their own.
 waltz.vault.url: jdbc:postgresql://localhost/shop_keys?user=bank&password=bank
 

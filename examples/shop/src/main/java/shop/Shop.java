@@ -33,7 +33,6 @@ record Shop(WaltzTemplate waltz, Vault vault, MovementRepository movements, Stoc
     static final String CONFIRMED = "confirmed";
     static final String CANCELLED = "cancelled";
     static final String EXPIRED = "expired";
-    static final String REPORT_DUE = "report-schedule";
     static final String REPORTED = "reported";
     /** Whether an event adds to the stock or takes from it. */
     private static final Map<String, Integer> SIGNS =
@@ -80,8 +79,9 @@ record Shop(WaltzTemplate waltz, Vault vault, MovementRepository movements, Stoc
             stocks.save(stock);
         } else if (event.equals(Vault.ERASED)) {
             movements.eraseEmail(new String(transaction.getData(), UTF_8));
-        } else if (!event.equals(REPORT_DUE) && !event.equals(REPORTED)) {
-            throw new NotYetKnownException("event " + event);
+        } else if (event.startsWith("shop.")) {
+            // Later versions give their new events this prefix. Any other event is a schedule's or another service's.
+            throw new NotYetKnownException(event);
         }
     }
 

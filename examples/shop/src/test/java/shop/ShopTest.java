@@ -5,9 +5,12 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.time.Duration;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.springframework.beans.factory.annotation.Autowired;
@@ -15,6 +18,8 @@ import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.Primary;
 import org.springframework.web.server.ResponseStatusException;
+import waltz.client.Draft;
+import waltz.spring.WaltzTemplate;
 import waltz.spring.test.TestJobs;
 import waltz.spring.test.WithChecks;
 import waltz.spring.test.WithTestCluster;
@@ -32,6 +37,7 @@ class ShopTest {
     @Autowired MovementRepository movements;
     @Autowired Outbox outbox;
     @Autowired TestJobs jobs;
+    @Autowired WaltzTemplate waltz;
 
     @Test
     void anUnpaidOrderExpires() {
@@ -59,6 +65,26 @@ class ShopTest {
         shop.cancel("dates", "o1");
         jobs.advance(TIME_TO_PAY);
         assertEquals(3, inStock("dates"));
+    }
+
+    @Test
+    void concurrentOrdersDoNotExceedTheStock() {
+        shop.deliver(new Item("plums", "d1", 3));
+        List<CompletableFuture<Long>> orders = Stream.of("o1", "o2", "o3", "o4", "o5")
+            .map(reference -> new Item("plums", reference, 1))
+            .map(item -> CompletableFuture.supplyAsync(() -> shop.order(item), call -> new Thread(call).start()))
+            .toList();
+        assertEquals(3, orders.stream().filter(order -> order.exceptionally(soldOut -> -1L).join() >= 0).count());
+        assertEquals(0, inStock("plums"));
+    }
+
+    @Test
+    void theEventsOfOthersAreIgnored() {
+        int partition = waltz.partitionOf("pears");
+        waltz.append(partition, new Draft("not JSON").event("parking.paid"));
+        waltz.append(partition, new Draft("no event name"));
+        orderTwoOfThree("pears");
+        assertEquals(1, inStock("pears"));
     }
 
     @Test
