@@ -37,7 +37,7 @@ _DIRECT_CALLS: dict[str, Callable[..., Any]] = {
     "copy": lambda statement, *_, **__: statement,
     "copy_expert": lambda sql, *_, **__: sql,
     "copy_from": lambda file, table, *_, **__: f'COPY "{table}" FROM STDIN',
-    "executescript": lambda script: script,
+    "executescript": lambda script, *_, **__: script,
     "stream": lambda query, *_, **__: query,
 }
 

@@ -147,9 +147,9 @@ class ModelAdmin(_ModelAdmin):
         except _Rejected as rejected:
             return self._back_with_errors(request, rejected)
 
-    def response_action(self, request: HttpRequest, queryset: "QuerySet[Any]") -> HttpResponse | None:
+    def response_action(self, request: HttpRequest, *arguments: Any, **named: Any) -> HttpResponse | None:
         try:
-            return super().response_action(request, queryset)
+            return super().response_action(request, *arguments, **named)
         except _Rejected as rejected:
             return self._back_with_errors(request, rejected)
 
@@ -189,7 +189,9 @@ class ModelAdmin(_ModelAdmin):
             return []
 
         def _log_deleted(self, request: HttpRequest, obj: Any) -> None:
-            super().log_deletions(request, [obj])
+            # Django's own view passes a list too.
+            objects: Any = [obj]
+            super().log_deletions(request, objects)
 
     else:
 

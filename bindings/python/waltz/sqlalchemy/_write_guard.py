@@ -34,10 +34,11 @@ def table_names(owned: Iterable[OwnedTable]) -> list[str]:
             names.append(item)
         elif isinstance(item, Table):
             names.append(item.fullname)
-        elif isinstance(mapper := inspect(item, raiseerr=False), Mapper):
-            names.extend(table.fullname for table in mapper.tables)
         else:
-            raise TypeError(f"`owned_tables` takes mapped classes, tables and their names, not {item!r}")
+            mapper: Mapper[Any] | None = inspect(item, raiseerr=False)
+            if not isinstance(mapper, Mapper):
+                raise TypeError(f"`owned_tables` takes mapped classes, tables and their names, not {item!r}")
+            names.extend(table.fullname for table in mapper.tables)
     return names
 
 
