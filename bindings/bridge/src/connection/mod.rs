@@ -119,24 +119,29 @@ impl Connection {
         self.connected(client)
     }
 
-    /// Connects as a rebuild. Takes its name and whether it adopts a copy, and returns its reports and its consumer.
+    /// Connects as a rebuild. Takes its name, whether it adopts a copy, and the marks table if the callbacks have one.
+    /// Returns its reports and its consumer.
     async fn rebuild(self: Arc<Self>, mut given: Arguments) -> Result<Value, Fault> {
         let options = RebuildOptions::new(given.text("a name")?).adopt(given.flag("adopt")?);
-        let rebuild = self.start_rebuild(options).await?;
+        let rebuild = self.start_rebuild(options, given).await?;
         let consumer = rebuild.consumer().to_owned();
         Ok(list![Reports::new(Source::Rebuild(rebuild), self.engine.handle()), consumer])
     }
 
-    /// Connects as a replay. Takes whether it adopts a used database, and returns its reports.
+    /// Connects as a replay. Takes whether it adopts a used database, and the marks table. Returns its reports.
     async fn replay(self: Arc<Self>, mut given: Arguments) -> Result<Value, Fault> {
         let options = RebuildOptions::replay().adopt(given.flag("adopt")?);
-        let replay = self.start_rebuild(options).await?;
+        let replay = self.start_rebuild(options, given).await?;
         Ok(Reports::new(Source::Replay(replay), self.engine.handle()).into())
     }
 
-    async fn start_rebuild(&self, options: RebuildOptions) -> Result<Rebuild, Fault> {
+    async fn start_rebuild(
+        &self,
+        options: RebuildOptions,
+        mut given: Arguments,
+    ) -> Result<Rebuild, Fault> {
         let config = self.config.clone();
-        let callbacks = self.callbacks(None)?;
+        let callbacks = self.callbacks(given.optional(|it| it.object("a marks table"))?)?;
         let rebuild = match self.cluster.as_deref() {
             Some(Cluster { cluster, .. }) => cluster.rebuild(config, callbacks, options).await?,
             None => Rebuild::connect(config, callbacks, options).await?,

@@ -190,6 +190,28 @@ def test_a_comparison_with_a_stopped_service_times_out_and_lets_the_copy_continu
         catch_up(rebuild)
 
 
+def test_a_comparison_holds_the_copy_back(sqlite, new_store, opened, cluster, client):
+    pending = []
+
+    def append_when_the_marks_are_read(statement):
+        if "next_id" in statement and pending:
+            client.append(2, pending.pop())
+
+    def connect():
+        connection = sqlite.connect(check_same_thread=False)
+        connection.set_trace_callback(append_when_the_marks_are_read)
+        return connection
+
+    client.append(2, "SELECT 1")
+    serving = waltz.Database(connect, execute)
+    with contextlib.closing(serving), waltz.rebuild("v2", opened(new_store("sqlite")), cluster) as rebuild:
+        catch_up(rebuild)
+        pending.append("SELECT 2")
+        with pytest.raises(waltz.TimedOut, match="ahead by 1 in partition p2"):
+            rebuild.compare(serving, timeout=0.5)
+    assert not pending
+
+
 @pytest.mark.parametrize(("name", "kind"), [one for one in POSTGRES + MARIADB + SQLITE if one[0] != "dbapi"])
 def test_each_layer_compares_tables_of_one_database(name, kind, new_store, new_layer, opened, cluster):
     store = new_store(kind)

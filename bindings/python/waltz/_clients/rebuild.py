@@ -33,7 +33,7 @@ def rebuild(
     """
     client = Client(server, callbacks, lazy, threads, 0, settings, None)
     try:
-        return Rebuild(client, callbacks, *client._native.ask("rebuild", name, bool(adopt)))
+        return Rebuild(client, callbacks, *client._native.ask("rebuild", name, bool(adopt), client._marks))
     except BaseException:
         client.close()
         raise
@@ -53,7 +53,7 @@ async def rebuild_async(
     loop = asyncio.get_running_loop()
     client = AsyncClient(server, callbacks, lazy, threads, 0, settings, loop)
     try:
-        return AsyncRebuild(client, callbacks, *await client._ask("rebuild", name, bool(adopt)))
+        return AsyncRebuild(client, callbacks, *await client._ask("rebuild", name, bool(adopt), client._marks))
     except BaseException:
         await client.close()
         raise

@@ -31,7 +31,7 @@ def replay(
     """
     client = Client(server, callbacks, lazy, threads, 0, settings, None)
     try:
-        reports = client._native.ask("replay", bool(adopt))
+        reports = client._native.ask("replay", bool(adopt), client._marks)
         while True:
             report = progress_of(reports.ask("next"))
             if progress is not None:
@@ -55,7 +55,7 @@ async def replay_async(
     """Like `replay`, for callbacks that run in this event loop."""
     client = AsyncClient(server, callbacks, lazy, threads, 0, settings, asyncio.get_running_loop())
     try:
-        reports = await client._ask("replay", bool(adopt))
+        reports = await client._ask("replay", bool(adopt), client._marks)
         while True:
             report = progress_of(await client._calls.ask(reports, "next"))
             if progress is not None:

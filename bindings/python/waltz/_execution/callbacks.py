@@ -106,7 +106,7 @@ class DatabaseCallbacks(Callbacks):
         raise NotImplementedError
 
     def _native_marks(self) -> Object:
-        """The argument of the native call "connect"."""
+        """The argument of the native calls "connect", "rebuild" and "replay"."""
         raise NotImplementedError
 
     def _run_trial(self, trial: Object, calls: Calls | None) -> Awaitable[None] | None:

@@ -23,7 +23,7 @@ public final class Rebuild implements AutoCloseable {
     private Rebuild(String name, boolean adopts, WaltzClientCallbacks callbacks, WaltzClientConfig config) {
         AtomicReference<List<?>> reply = new AtomicReference<>();
         client = new WaltzClient(Objects.requireNonNull(callbacks, "the callbacks"), config,
-            connection -> reply.set((List<?>) connection.ask("rebuild", name, adopts)));
+            connection -> reply.set((List<?>) connection.ask("rebuild", name, adopts, marksOf(callbacks))));
         copy = callbacks;
         reports = (Handle) reply.get().get(0);
         consumer = (String) reply.get().get(1);
@@ -60,7 +60,7 @@ public final class Rebuild implements AutoCloseable {
         Consumer<RebuildProgress> progress) {
         AtomicReference<Handle> reports = new AtomicReference<>();
         WaltzClient client = new WaltzClient(Objects.requireNonNull(callbacks, "the callbacks"), config,
-            connection -> reports.set((Handle) connection.ask("replay", adopts)));
+            connection -> reports.set((Handle) connection.ask("replay", adopts, marksOf(callbacks))));
         try (client) {
             RebuildProgress report;
             do {
@@ -110,5 +110,10 @@ public final class Rebuild implements AutoCloseable {
     public void close() {
         client.close();
         reports.release();
+    }
+
+    /** Through the marks table, a comparison holds the copy back, and a stall gets its remedy. */
+    private static Handle marksOf(WaltzClientCallbacks callbacks) {
+        return callbacks instanceof AbstractClientCallbacksForJDBC database ? database.marksTable().machine() : null;
     }
 }
