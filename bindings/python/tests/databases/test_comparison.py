@@ -205,6 +205,7 @@ def test_a_comparison_holds_the_copy_back(sqlite, new_store, opened, cluster, cl
     client.append(2, "SELECT 1")
     serving = waltz.Database(connect, execute)
     with contextlib.closing(serving), waltz.rebuild("v2", opened(new_store("sqlite")), cluster) as rebuild:
+        serving.position(2)
         catch_up(rebuild)
         pending.append("SELECT 2")
         with pytest.raises(waltz.TimedOut, match="ahead by 1 in partition p2"):
