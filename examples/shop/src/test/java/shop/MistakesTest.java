@@ -3,6 +3,7 @@ package shop;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.platform.engine.discovery.DiscoverySelectors.selectClass;
+import static org.junit.platform.launcher.MethodFilter.excludeMethodNamePatterns;
 
 import java.io.IOException;
 import java.net.URL;
@@ -121,6 +122,8 @@ class MistakesTest {
             FirstFailure first = new FirstFailure();
             LauncherFactory.create().execute(LauncherDiscoveryRequestBuilder.request()
                 .selectors(selectClass(loader.loadClass("planted.ShopTest")))
+                // Which decisions a finding names would depend on the order of the concurrent callers.
+                .filters(excludeMethodNamePatterns(".*concurrent.*"))
                 .forExecution().listeners(first).cancellationToken(first.cancellation).build());
             return first.message;
         } finally {
