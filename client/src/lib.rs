@@ -211,6 +211,8 @@ pub use values::event_kind::{EventKind, SkipRecords};
 pub use values::import_labels::time_of_micros;
 pub use values::marks::Marks;
 pub use values::partitioning::{Layout, Layouts, partition_of};
+#[doc(hidden)]
+pub use values::remedy::Remedy;
 pub use values::request_name::RequestName;
 #[cfg(feature = "json")]
 pub use values::serializer::Json;

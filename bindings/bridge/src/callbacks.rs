@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use waltz_client::trial::{Trial, TrialSettings};
 use waltz_client::{
     CallbackError, ClientCallbacks, CreationId, DatabaseFact, FeedError, FeedStart, ImportStep,
-    LogFork, Mark, PartitionId, Start, StoredFact, Transaction,
+    LogFork, Mark, PartitionId, Start, StoredFact, Transaction, TransactionId,
 };
 
 use crate::asking::{Answer, Asking};
@@ -154,6 +154,18 @@ impl ClientCallbacks for Callbacks {
 
     fn is_observing(&self, partition: PartitionId) -> bool {
         self.table.as_ref().is_some_and(|table| table.marks().is_observing(partition))
+    }
+
+    fn rejection(
+        &self,
+        partition: PartitionId,
+        first: TransactionId,
+    ) -> Option<(TransactionId, Option<String>)> {
+        self.table.as_ref()?.marks().rejection(partition, first)
+    }
+
+    fn take_skip_count(&self) -> u64 {
+        self.table.as_ref().map_or(0, |table| table.marks().take_skip_count())
     }
 
     fn trials(&self) -> Option<TrialSettings> {

@@ -19,8 +19,7 @@ use crate::owned::OwnedTables;
 use crate::rows::gate::Gate;
 use crate::schema::MySqlCounters;
 use crate::sequences::Inserts;
-use crate::session::skips::Skips;
-use crate::skip_transactions::SkipTransactions;
+use crate::skip_transactions::{SkipTransactions, Skips};
 use crate::statement::Layout;
 use crate::triggers::Irregularities;
 

@@ -37,6 +37,7 @@
 //!
 //! Step 2 leaves out the transactions that are [`Skipped`], such as the bookkeeping of workers. The
 //! mark advances over them as over any other, and they never split an atomic group.
+//! It also leaves out the [`SkipTransactions`] that an operator has named.
 //!
 //! If the connection is lost during the commit, the batch is claimed again, which reveals whether
 //! the commit succeeded.
@@ -86,6 +87,7 @@ mod search_path;
 mod sequences;
 mod session;
 mod settings;
+mod skip_transactions;
 mod skipped;
 mod statement;
 mod table;
@@ -107,6 +109,7 @@ pub use session::apply::Applied;
 pub use session::imports::SkipError;
 pub use session::position::Position;
 pub use session::watch::WATCH_AFTER;
+pub use skip_transactions::{SkipTransactions, SkipTransactionsError};
 pub use skipped::{Selection, Skipped, continuing_groups};
 pub use statement::Mode;
 pub use statement::{Layout, Purpose, Statement};

@@ -95,6 +95,24 @@ impl Marks {
         &self.instance.owned
     }
 
+    /// If the application has failed to apply the transaction or atomic group that begins at `first`, returns the member
+    /// that has failed, and the value for [`Self::skipping_transactions`] if a skip is allowed. An unavailable database
+    /// gives `None`, because a skip is no remedy for that.
+    pub fn rejection(
+        &self,
+        partition: PartitionId,
+        first: TransactionId,
+    ) -> Option<(TransactionId, Option<String>)> {
+        let known = self.instance.known();
+        let rejection = known.skips.rejections.get(&partition).filter(|it| it.first == first)?;
+        Some((rejection.failed, rejection.value.map(|value| value.to_string())))
+    }
+
+    /// Returns how many skips the mark has passed since the last call. An atomic group counts as one.
+    pub fn take_skip_count(&self) -> u64 {
+        std::mem::take(&mut self.instance.known().skips.uncounted)
+    }
+
     /// The ids of the imports that [`Self::skipping_imports`] has named.
     pub fn imports_to_skip(&self) -> Vec<String> {
         let settings = self.instance.imports_to_skip.iter();

@@ -66,4 +66,10 @@ waltz_protocol::planted_bugs! {
     SkipImportWithoutEvidence,
     /// A read model goes on after the repair of a change that it has already applied.
     PassLateRepair,
+    /// A value that names a transaction of one log also skips the transaction with that id in another log.
+    SkipInAnyLog,
+    /// A value that names one member of an atomic group skips only that member.
+    SkipPartOfGroup,
+    /// A trial applies and commits a transaction that is set to be skipped.
+    TryNamedTransaction,
 }

@@ -22,7 +22,7 @@ impl Boundaries<'_> {
         self.0.iter().find(|boundary| **boundary > offset).copied().unwrap_or(self.length())
     }
 
-    fn length(self) -> usize {
+    pub(crate) fn length(self) -> usize {
         self.0.last().copied().unwrap_or(0)
     }
 }

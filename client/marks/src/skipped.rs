@@ -35,12 +35,25 @@ pub fn continuing_groups(group_continues: &[bool], skipped: &[Skipped]) -> Vec<b
     flags
 }
 
+/// Whether a database has to apply a record with this event: an erasure, a repair, or a transaction that the client has
+/// rewritten for a read model, which must have exactly the changes that its entities have.
+fn is_mandatory(event: &str) -> bool {
+    matches!(event, "waltz-erased" | "waltz-repair") || event.starts_with("waltz-read-model")
+}
+
 /// Converts *offsets*, which count all transactions of a batch, to the *indexes* in steps, which leave out the skipped.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Selection {
     skipped: Vec<Skipped>,
     pub(crate) imported_rows: usize,
     pub(crate) repairs: Vec<(usize, TransactionId)>,
+    /// The offsets of all imported rows, ascending.
+    imported: Vec<usize>,
+    /// The offsets of the records that no operator can skip.
+    mandatory: Vec<usize>,
+    /// The offsets that [`SkipTransactions`](crate::SkipTransactions) leaves out. Unlike the `skipped`, they have indexes,
+    /// because the driver does not know them.
+    pub(crate) named: Vec<Range<usize>>,
 }
 
 impl Selection {
@@ -50,7 +63,23 @@ impl Selection {
     /// When their offsets do not ascend.
     pub fn without(skipped: Vec<Skipped>) -> Self {
         assert!(skipped.is_sorted_by(|a, b| a.offset < b.offset), "the offsets have to ascend");
-        Self { skipped, imported_rows: 0, repairs: Vec::new() }
+        Self { skipped, ..Self::default() }
+    }
+
+    /// Describes each transaction of the batch by its event and by whether it is an imported row. That decides what an
+    /// operator can [skip](crate::SkipTransactions), and includes [`Self::beginning_with_imported`].
+    #[must_use]
+    pub fn with_contents<'a>(
+        mut self,
+        contents: impl IntoIterator<Item = (Option<&'a str>, bool)>,
+    ) -> Self {
+        for (offset, (event, is_imported)) in contents.into_iter().enumerate() {
+            self.imported.extend(is_imported.then_some(offset));
+            self.mandatory.extend(event.is_some_and(is_mandatory).then_some(offset));
+        }
+        let leading =
+            self.imported.iter().enumerate().take_while(|(index, it)| index == *it).count();
+        self.beginning_with_imported(leading)
     }
 
     /// Declares that the batch begins with so many imported rows. An import only groups its rows for speed, so such a
@@ -73,6 +102,18 @@ impl Selection {
             .binary_search_by_key(&offset, |one| one.offset)
             .ok()
             .map(|found| self.skipped[found])
+    }
+
+    pub(crate) fn is_imported(&self, offset: usize) -> bool {
+        self.imported.binary_search(&offset).is_ok()
+    }
+
+    pub(crate) fn has_mandatory(&self, offsets: &Range<usize>) -> bool {
+        self.mandatory.iter().any(|offset| offsets.contains(offset))
+    }
+
+    pub(crate) fn has_named(&self, offsets: &Range<usize>) -> bool {
+        self.named.iter().any(|unit| unit.start < offsets.end && offsets.start < unit.end)
     }
 
     /// The index of the first transaction at or after `offset` that is not skipped.

@@ -31,6 +31,7 @@ pub(crate) enum Count {
     AppliedTransactions,
     AppliedBytes,
     ApplyFailures,
+    Skips,
     ConnectionsOpened,
     ConnectionsFailed,
     Trials,
@@ -114,6 +115,13 @@ const COUNTERS: [(Count, Described); COUNTS] = [
     (
         Count::ApplyFailures,
         counts("waltz_client_apply_failures_total", "Batches that the application failed to apply"),
+    ),
+    (
+        Count::Skips,
+        counts(
+            "waltz_client_skipped_transactions_total",
+            "Transactions that the database skipped because an operator has named them; an atomic group counts as one",
+        ),
     ),
     (
         Count::ConnectionsOpened,

@@ -2,7 +2,7 @@
 
 use tokio::sync::Semaphore;
 use waltz_core_client::{DatabaseFact, FeedStart, LogFork, Start, StoredFact};
-use waltz_protocol::id::{CreationId, Mark, PartitionId};
+use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 
 use crate::values::callbacks::{ClientCallbacks, ImportStep};
 use crate::values::error::{CallbackError, FeedError};
@@ -102,6 +102,18 @@ impl<C: ClientCallbacks> ClientCallbacks for AtOnce<C> {
 
     fn is_observing(&self, partition: PartitionId) -> bool {
         self.callbacks.is_observing(partition)
+    }
+
+    fn rejection(
+        &self,
+        partition: PartitionId,
+        first: TransactionId,
+    ) -> Option<(TransactionId, Option<String>)> {
+        self.callbacks.rejection(partition, first)
+    }
+
+    fn take_skip_count(&self) -> u64 {
+        self.callbacks.take_skip_count()
     }
 
     fn trials(&self) -> Option<TrialSettings> {

@@ -195,6 +195,24 @@ pub trait ClientCallbacks: Send + Sync + 'static {
         false
     }
 
+    /// If the application has failed to apply the transaction or atomic group that begins at `first`, returns the member
+    /// that has failed, and the value with which an operator can skip them. Database integrations implement this for stall
+    /// reports, and callbacks that wrap one should forward it.
+    fn rejection(
+        &self,
+        partition: PartitionId,
+        first: TransactionId,
+    ) -> Option<(TransactionId, Option<String>)> {
+        let _ = (partition, first);
+        None
+    }
+
+    /// Returns how many of an operator's skips the database has passed since the last call. Database integrations implement
+    /// this for the client's metrics, and callbacks that wrap one should forward it.
+    fn take_skip_count(&self) -> u64 {
+        0
+    }
+
     /// Turns trials on: all contexts are then executed by [`Self::run_trial`]. Database integrations implement both
     /// methods, and callbacks that wrap one have to forward both.
     fn trials(&self) -> Option<TrialSettings> {

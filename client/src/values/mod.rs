@@ -17,6 +17,7 @@ pub(crate) mod marks;
 pub(crate) mod partitioning;
 #[doc(hidden)]
 pub mod planted;
+pub(crate) mod remedy;
 pub(crate) mod request_name;
 pub(crate) mod serializer;
 pub(crate) mod settings;

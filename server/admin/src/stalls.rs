@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
+use waltz_client::Remedy;
 use waltz_core::text::escape::Quoted;
 use waltz_core::text::lists::LogNames;
 use waltz_core::wire::stalls::{PartitionStall, StallCause, StalledClient};
@@ -28,6 +29,12 @@ pub struct StalledService {
     pub senders: BTreeSet<String>,
     /// The error of one instance. Only admins get it.
     pub error: Option<String>,
+    /// Advice on the setting that would end the stall, if a database integration has one. Only admins get it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<String>,
+    /// The value for `WALTZ_SKIP_TRANSACTIONS`, if that is the remedy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub skip: Option<String>,
     /// A sentence for people, without the error.
     pub description: String,
 }
@@ -60,10 +67,21 @@ impl StalledService {
             instances: BTreeSet::new(),
             senders: BTreeSet::new(),
             error: stall.error.clone(),
+            remedy: None,
+            skip: None,
             description: format!(
                 "service {name} is stalled {place} partition {partition}: {reason}"
             ),
         }
+    }
+
+    /// Takes the error and the remedy of an instance that reports one. During an upgrade, not all instances do.
+    fn adopt_remedy(&mut self, stall: &PartitionStall) {
+        let (Some(error), Some(id)) = (&stall.error, stall.transaction) else { return };
+        let Some((error, remedy)) = Remedy::split_off(error, id) else { return };
+        self.error = Some(error.to_owned());
+        self.remedy = Some(remedy.to_string());
+        self.skip = if let Remedy::Skip(value) = remedy { Some(value) } else { None };
     }
 }
 
@@ -75,6 +93,7 @@ pub(crate) fn merge(clients: &[StalledClient], names: &LogNames) -> Vec<StalledS
             let line = lines
                 .entry((stall.partition, stall.transaction, &report.service, stall.cause))
                 .or_insert_with(|| StalledService::new(&report.service, stall, names));
+            line.adopt_remedy(stall);
             line.seconds = line.seconds.max(stall.duration.as_secs());
             line.instances.insert(report.instance.clone());
             line.senders.extend(sender.clone());

@@ -113,6 +113,9 @@ fn print_health(health: &HealthLines, output: &mut Output) -> std::io::Result<()
         output.paragraph(&stall.description)?;
         output.line(format_args!("  for {} s, in {instances}", stall.seconds))?;
         output.line(format_args!("  error: {}", stall.error_text()))?;
+        if let Some(remedy) = &stall.remedy {
+            output.line(format_args!("  remedy: {remedy}"))?;
+        }
     }
     Ok(())
 }

@@ -53,11 +53,12 @@ pub(crate) enum Scenario {
     Rebuilds,
     Rules,
     ReadModels,
+    Skips,
 }
 
 impl Scenario {
     fn has_trials(self) -> bool {
-        matches!(self, Self::Trials | Self::Waiting | Self::Rules)
+        matches!(self, Self::Trials | Self::Waiting | Self::Rules | Self::Skips)
     }
 }
 

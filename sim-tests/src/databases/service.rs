@@ -19,7 +19,7 @@ use waltz_core::time::Time;
 use waltz_marks::rows::{Comparison, ReadStep, Scope};
 use waltz_marks::{
     Applied, Backend, Error, Failure, FailureKind, Guard, Loaded, Marks, Next, Operation, Options,
-    Position, Reply, Selection, Skipped, Step, TrialStep, WATCH_AFTER,
+    Position, Reply, Selection, SkipTransactions, Skipped, Step, TrialStep, WATCH_AFTER,
 };
 
 use super::database::{Connection, Database};
@@ -93,6 +93,10 @@ impl Service {
 
     pub(super) fn skipping_import(self, setting: &str) -> Self {
         Self { marks: self.marks.skipping_imports([setting.to_owned()].into()), ..self }
+    }
+
+    pub(super) fn skipping_transactions(self, transactions: SkipTransactions) -> Self {
+        Self { marks: self.marks.skipping_transactions(transactions), ..self }
     }
 
     fn skip_rule(&self) -> SkipRule {
@@ -390,6 +394,14 @@ impl ClientCallbacks for Service {
         )
     }
 
+    fn rejection(
+        &self,
+        partition: PartitionId,
+        first: TransactionId,
+    ) -> Option<(TransactionId, Option<String>)> {
+        self.marks.rejection(partition, first)
+    }
+
     fn is_observing(&self, partition: PartitionId) -> bool {
         self.marks.is_observing(partition)
     }
@@ -451,7 +463,9 @@ impl ClientCallbacks for Service {
                 }
             }
             let repairs = repairs_of_resolved(rest.iter().map(Transaction::event));
-            let selection = Selection::without(skipped).with_repairs(repairs);
+            let contents = rest.iter().map(|one| (one.event(), false));
+            let selection =
+                Selection::without(skipped).with_contents(contents).with_repairs(repairs);
             let operation = self.marks.apply_selected(partition, first, left, selection);
             let (Applied { count, error }, _) = self.drive(operation, &selected).await;
             let is_missing = |id: &TransactionId| !self.database.has_applied(partition, *id);

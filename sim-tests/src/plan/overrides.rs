@@ -263,6 +263,7 @@ impl Overrides {
             (Scenario::TrialRules, databases::Scenario::Rules),
             (Scenario::Rebuilds, databases::Scenario::Rebuilds),
             (Scenario::ReadModels, databases::Scenario::ReadModels),
+            (Scenario::Skips, databases::Scenario::Skips),
         ]);
         if let Some(scenario) = databases {
             databases::prepare(plan, scenario);

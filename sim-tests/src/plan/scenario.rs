@@ -104,6 +104,8 @@ scenarios! {
     Rebuilds "rebuilds" databases = 5;
     /// Instances decide on entities and share a SQL read model of them, through faulty changes, repairs and kills.
     ReadModels "read-models" databases;
+    /// An operator has bad transactions skipped, beside instances that lack the setting. Then a rebuild skips them too.
+    Skips "skips" databases;
     /// Instances decide on entities, with rival layouts, colliding keys, repairs and retention.
     Entities "entities" entities = 1;
     /// Processes that are killed and paused share jobs, timers and messages. Also combines with `restores`.

@@ -173,6 +173,13 @@ fn a_read_model_equals_its_entities_or_stops_at_a_late_repair() {
 }
 
 #[test]
+fn a_database_skips_exactly_the_named_transactions_beside_instances_without_the_setting() {
+    let runs = assert_passes("skips", 1, 0..15);
+    runs.assert_commit_more_than(300);
+    runs.assert_first_is_repeatable();
+}
+
+#[test]
 fn kafka_groups_rebalance_and_never_resume_before_a_commit() {
     let runs = assert_passes("kafka-groups", 1, 0..25);
     runs.assert_commit_more_than(1_500);

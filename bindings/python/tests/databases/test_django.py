@@ -524,6 +524,28 @@ def test_a_rebuild_is_compared_with_the_serving_tables(orm, configure, other_ali
         call_command("waltz_rebuild", "v2", "--database=other", "--compare", "--table=entries")
 
 
+@only_sqlite
+def test_a_rebuild_skips_the_transactions_in_the_setting(orm, configure, other_alias, new_store, client, capsys):
+    def compare_with_new_copy(name):
+        copy = new_store("sqlite")
+        copy.execute("CREATE TABLE entries (id INTEGER PRIMARY KEY)")
+        other_alias(NAME=copy.name)
+        call_command("waltz_rebuild", name, "--database=other", "--compare")
+
+    configure().flush()
+    waltz.django.close()
+    [(log,)] = orm.execute("SELECT log_id FROM waltz_marks WHERE partition_id = 0")
+    for _ in range(3):
+        client.append(0, "")
+    configure(SKIP_TRANSACTIONS=[f"0/1@{log}"]).flush()
+    assert state(orm) == ([0, 2], 3)
+    compare_with_new_copy("v2")
+    assert "the copy is equal: 2 rows in 1 table" in capsys.readouterr().out
+    configure()
+    with pytest.raises(CommandError, match="only the original has skipped transaction 1 of partition p0"):
+        compare_with_new_copy("v3")
+
+
 @pytest.fixture
 def other_alias(monkeypatch):
     """`other_alias(**changes)` makes the alias "other" a variant of "default"."""

@@ -17,6 +17,7 @@ use crate::progress::{Boundaries, Progress};
 use crate::search_path;
 use crate::session::claim::Writer;
 use crate::session::migrations::migrated;
+use crate::session::skips::Units;
 use crate::session::{Session, Setback, bigint, retry};
 use crate::skipped::Selection;
 use crate::statement::{Layout, Mode, Purpose, Statement, claim_of};
@@ -48,6 +49,14 @@ struct Batch<'a> {
     last: TransactionId,
 }
 
+impl<'a> Batch<'a> {
+    fn units(&self) -> Units<'a> {
+        let &Self { partition, selection, boundaries, .. } = self;
+        let first = TransactionId(self.first.0 - self.offsets.start as u64);
+        Units { partition, first, boundaries, selection }
+    }
+}
+
 /// The outcome of one database transaction.
 pub(super) enum Attempt<E> {
     /// The transactions before this offset are committed.
@@ -72,19 +81,36 @@ impl<E> Session<E> {
         partition: PartitionId,
         first: TransactionId,
         count: NonZeroUsize,
-        selection: &Selection,
+        selection: Selection,
+    ) -> Applied<E> {
+        self.forget_rejection(partition);
+        let applied = self.apply_or_observe(partition, first, count, selection).await;
+        self.report_skips(partition, first.0..first.0.saturating_add(applied.count as u64)).await;
+        applied
+    }
+
+    async fn apply_or_observe(
+        &mut self,
+        partition: PartitionId,
+        first: TransactionId,
+        count: NonZeroUsize,
+        mut selection: Selection,
     ) -> Applied<E> {
         self.observe_fixtures().await;
         if let Some(count) = self.observe(partition, first, count).await {
             return Applied { count, error: None };
         }
-        let boundaries = match self.load(count, selection).await {
+        let boundaries = match self.load(count, &selection).await {
             Ok(boundaries) => boundaries,
             Err(error) => return Applied { count: 0, error: Some(error) },
         };
         if boundaries.is_empty() {
             return Applied { count: 0, error: Some(Error::IncompleteGroup { partition, first }) };
         }
+        let units =
+            Units { partition, first, boundaries: Boundaries(&boundaries), selection: &selection };
+        selection.named = self.units_to_skip(units).await;
+        let selection = &selection;
         let applied = self.apply_loaded(partition, first, count, selection, &boundaries).await;
         let is_refused = matches!(
             applied.error,
@@ -125,7 +151,13 @@ impl<E> Session<E> {
                 Ok(attempt) => attempt,
                 Err(setback) => match self.recover(setback).await {
                     Ok(()) => continue,
-                    Err(error) => return Applied { count: start, error: Some(error) },
+                    Err(error) => {
+                        // A deferred constraint fails here, once the batch is split down to one group.
+                        if matches!(error, Error::Database { action: FINISH, .. }) {
+                            self.note_rejection(batch.units(), start);
+                        }
+                        return Applied { count: start, error: Some(error) };
+                    }
                 },
             };
             self.release().await;
@@ -145,8 +177,14 @@ impl<E> Session<E> {
                     let count = start.saturating_add(applied).min(count.get());
                     return Applied { count, error: None };
                 }
-                Attempt::Rejected(offset, error) => progress.rejected(offset, error),
-                Attempt::NotCommitted(error) => progress.rejected(start, error),
+                Attempt::Rejected(offset, error) => {
+                    self.note_rejection(batch.units(), offset);
+                    progress.rejected(offset, error);
+                }
+                Attempt::NotCommitted(error) => {
+                    self.note_rejection(batch.units(), start);
+                    progress.rejected(start, error);
+                }
                 Attempt::Split { most, warning } => {
                     self.instance.known().batch_limit(partition).lower_to(most);
                     if let Some(warning) = warning {
@@ -310,14 +348,16 @@ impl<E> Session<E> {
         let length = end - batch.offsets.start;
         let last = bigint(partition, TransactionId(batch.first.0 + (length as u64 - 1)))?;
         // After a failed statement, only a separate check can tell an aborted transaction from one that has ended.
-        // Repairs need it too, because they must only be recorded in the transaction that has made the claim.
-        let has_repairs = !batch.selection.repairs.is_empty();
-        if (self.guard.has_failed() || has_repairs || !self.check_with_finish())
+        // Repairs and skips need it too, because they must only be recorded in the transaction that has made the claim.
+        let applied = batch.offsets.start..end;
+        let has_records =
+            !batch.selection.repairs.is_empty() || batch.selection.has_named(&applied);
+        if (self.guard.has_failed() || has_records || !self.check_with_finish())
             && let Some(failed) = self.check_transaction(layout, false).await?
         {
             return Ok(failed);
         }
-        let applied = batch.offsets.start..end;
+        self.record_skips(layout, batch.units(), applied.clone()).await?;
         if let Some((offset, error)) =
             self.settle_repairs(layout, partition, batch.first, applied, batch.selection).await?
         {
@@ -414,7 +454,7 @@ impl<E> Session<E> {
         together: bool,
     ) -> Result<ControlFlow<Attempt<E>, usize>, Setback<E>> {
         let indexes = batch.selection.indexes(batch.offsets.clone());
-        if together && indexes.len() > 1 {
+        if together && indexes.len() > 1 && !batch.selection.has_named(&batch.offsets) {
             let reply = self.port.ask(Step::ApplyTogether(indexes)).await;
             let is_declined = matches!(reply, Reply::Declined);
             let warning = self.judge(reply)?.map(|error| {
@@ -434,7 +474,9 @@ impl<E> Session<E> {
             if self.guard.is_commit_requested() && batch.boundaries.group_start(offset) == offset {
                 return Ok(ControlFlow::Continue(offset));
             }
-            if batch.selection.skipped(offset).is_some() {
+            if batch.selection.skipped(offset).is_some()
+                || batch.selection.has_named(&(offset..offset + 1))
+            {
                 continue;
             }
             // If a procedure has rolled back the claim, nothing would record a later procedure's commit.

@@ -20,6 +20,10 @@ impl<E> Session<E> {
     pub(crate) async fn position(&mut self, partition: PartitionId) -> Result<Position, Error<E>> {
         let position = self.stored(partition).await?;
         self.remember(partition, position.log);
+        if let Some(log) = position.log {
+            self.note_followed_log(partition, log);
+            self.check_past_skips(partition, position.mark).await;
+        }
         Ok(position)
     }
 
@@ -61,6 +65,7 @@ impl<E> Session<E> {
         };
         let is_stored = retry!(self, self.try_follow(partition, log, former))?;
         self.remember(partition, is_stored.then_some(log));
+        self.note_followed_log(partition, log);
         Ok(())
     }
 

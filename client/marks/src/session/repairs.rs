@@ -1,29 +1,20 @@
 //! Records which repairs of entities a read model has applied, and stops it at a repair that has come too late.
 //!
 //! The client puts a repair's changes in the place of the original ones, if it knows the repair by then. The database
-//! transaction that applies them also inserts a row into the marks table, with the repair's id in the place of a mark. A
+//! transaction that applies them also inserts a [row](super::hashed_rows) for the repair into the marks table. A
 //! read model that reaches the repair itself and finds no such row has therefore applied the original changes. That holds
 //! whichever instance has applied them, and through kills and failovers.
-//!
-//! The row's partition number is a hash, in the range that imports also use. If it is taken, the next one is used.
 
 use std::ops::Range;
 
-use waltz_protocol::codec::hash::stable_hash;
 use waltz_protocol::id::{PartitionId, TransactionId};
 
+use super::hashed_rows::Lookup;
 use super::{Session, Setback, bigint};
 use crate::error::Error;
 use crate::planted::MarksBug;
 use crate::skipped::Selection;
 use crate::statement::{Layout, Purpose};
-use crate::table::FIRST_IMPORT_ROW;
-
-enum Lookup {
-    Recorded,
-    /// The repair has no row, and this one is free.
-    Missing(PartitionId),
-}
 
 impl<E> Session<E> {
     /// Records and checks the repairs of the transactions at `offsets`, of which `first` is the first. Returns the offset
@@ -44,7 +35,8 @@ impl<E> Session<E> {
             if !is_repair_itself && selection.skipped(offset).is_some() {
                 continue;
             }
-            let Lookup::Missing(row) = self.look_up(layout, partition, repair).await? else {
+            let key = format!("{}/{}", partition.0, repair.0);
+            let Lookup::Missing(row) = self.look_up(layout, &key, repair).await? else {
                 continue;
             };
             if !is_repair_itself {
@@ -56,24 +48,6 @@ impl<E> Session<E> {
             }
         }
         Ok(None)
-    }
-
-    async fn look_up(
-        &mut self,
-        layout: Layout,
-        partition: PartitionId,
-        repair: TransactionId,
-    ) -> Result<Lookup, Setback<E>> {
-        let mut hash = stable_hash(format!("{}/{}", partition.0, repair.0).bytes());
-        loop {
-            let row =
-                PartitionId(FIRST_IMPORT_ROW + (hash % u64::from(FIRST_IMPORT_ROW - 1)) as u32);
-            match self.read(layout, row).await? {
-                None => return Ok(Lookup::Missing(row)),
-                Some(stored) if stored.mark.next() == repair => return Ok(Lookup::Recorded),
-                Some(_) => hash = hash.wrapping_add(1),
-            }
-        }
     }
 }
 

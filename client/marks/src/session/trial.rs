@@ -85,7 +85,7 @@ enum Spoiled<E> {
     RetriedAlone,
     /// The latest decision or its `apply` may still be using the connection.
     Interrupted,
-    /// A missing record has registered a hook, which must not see the records after it.
+    /// A missing record is set to be skipped, or has registered a hook, which must not see the records after it.
     NeedsBatch,
     /// A commit or rollback got past the guard.
     Ended,
@@ -268,6 +268,9 @@ impl<E> Session<E> {
     }
 
     async fn decide_all(&mut self, trial: &mut Trial) -> Result<(), Spoiled<E>> {
+        if trial.missing > 0 && self.may_skip_between(trial.partition, trial.start, trial.end) {
+            return Err(Spoiled::NeedsBatch);
+        }
         self.send_with_next(TRY, SAVE_ALL.to_owned()).await?;
         if trial.missing > 0 {
             self.execute_all(&[SAVE]).await?;
@@ -496,6 +499,7 @@ impl<E> Session<E> {
         }
         if let TrialReply::Commit(mark) = reply
             && may_commit
+            && !self.may_skip_between(trial.partition, trial.start, mark)
             && self.commit_at(trial, mark).await.is_ok()
         {
             self.instance.known().collisions.committed();

@@ -18,6 +18,7 @@ mod proxy;
 mod read_model;
 mod rolling;
 mod scripted;
+mod skips;
 mod suite;
 mod support;
 mod trials;

@@ -10,6 +10,7 @@ use waltz_protocol::wire::stalls::{PartitionStall, StallCause, StallReport};
 
 use crate::connection::service_name::names_of;
 use crate::connection::shared::Shared;
+use crate::values::stall::Stall;
 
 /// The time between checks. They need no timer, because the pings of an open connection wake the driver.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -65,13 +66,16 @@ impl StallReporter {
         obstacle: Option<Obstacle>,
     ) -> Option<PartitionStall> {
         let next = shared.marks.of(partition).map(Mark::next);
-        let (transaction, cause, error) = match (obstacle, shared.standstills.failure(partition)) {
+        let (transaction, cause, error) = match (obstacle, shared.standstills.get(partition)) {
             (Some(Obstacle::Ended(failure)), _) => (next, StallCause::Ended, failure.to_string()),
-            (Some(_), Some((id, failure))) => match failure {
-                NotApplied::Failed(error) => (Some(id), StallCause::Failing, error),
-                NotApplied::LeftToNewer(error) => (Some(id), StallCause::Outdated, error),
-                NotApplied::WentBack(error) => (Some(id), StallCause::Database, error),
-            },
+            (Some(_), Some(Stall { id, why, remedy })) => {
+                let (cause, error) = match why {
+                    NotApplied::Failed(error) => (StallCause::Failing, error),
+                    NotApplied::LeftToNewer(error) => (StallCause::Outdated, error),
+                    NotApplied::WentBack(error) => (StallCause::Database, error),
+                };
+                (Some(id), cause, remedy.map(|remedy| remedy.append_to(&error)).unwrap_or(error))
+            }
             (Some(Obstacle::Stalled(reason)), None) => (next, StallCause::Hanging, reason),
             (Some(Obstacle::Mounting(_)), None) => {
                 (None, StallCause::Database, self.start_errors.get(&partition)?.clone())

@@ -4,7 +4,7 @@ use std::any::TypeId;
 use std::pin::Pin;
 
 use waltz_core_client::{DatabaseFact, FeedStart, LogFork, StoredFact};
-use waltz_protocol::id::{CreationId, Mark, PartitionId};
+use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_protocol::record::Run;
 
 use crate::values::callbacks::{ClientCallbacks, ImportStep, NoDatabase};
@@ -63,6 +63,18 @@ pub(crate) trait AnyCallbacks: Send + Sync {
 
     fn is_observing(&self, _: PartitionId) -> bool {
         false
+    }
+
+    fn rejection(
+        &self,
+        _: PartitionId,
+        _: TransactionId,
+    ) -> Option<(TransactionId, Option<String>)> {
+        None
+    }
+
+    fn take_skip_count(&self) -> u64 {
+        0
     }
 
     fn trials(&self) -> Option<TrialSettings> {
@@ -131,6 +143,18 @@ impl<C: ClientCallbacks> AnyCallbacks for C {
 
     fn is_observing(&self, partition: PartitionId) -> bool {
         ClientCallbacks::is_observing(self, partition)
+    }
+
+    fn rejection(
+        &self,
+        partition: PartitionId,
+        first: TransactionId,
+    ) -> Option<(TransactionId, Option<String>)> {
+        ClientCallbacks::rejection(self, partition, first)
+    }
+
+    fn take_skip_count(&self) -> u64 {
+        ClientCallbacks::take_skip_count(self)
     }
 
     fn trials(&self) -> Option<TrialSettings> {

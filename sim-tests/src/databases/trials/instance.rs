@@ -9,7 +9,7 @@ use waltz_client::{
     AppendRequest, CallbackError, Client, ClientConfig, LockKind, Mark, Outcome, PartitionId,
     Query, RequestName, SubmitOptions, TransactionBuilder, TransactionContext,
 };
-use waltz_marks::Options;
+use waltz_marks::{Options, SkipTransactions};
 use waltz_runtime_sim::SimHost;
 
 use super::oracle::Oracle;
@@ -29,11 +29,12 @@ pub(super) struct Deployment {
     pub(super) oracle: Oracle,
     /// How long the database's transient failures are retried.
     pub(super) database_timeout: Duration,
+    pub(super) skip_transactions: SkipTransactions,
 }
 
 pub(super) struct Instance {
     pub(super) client: Client,
-    service: Service,
+    pub(super) service: Service,
     oracle: Oracle,
 }
 
@@ -50,11 +51,13 @@ struct Decision {
 
 impl Deployment {
     pub(super) async fn connect(&self, host: &SimHost, number: u32, trials: Trials) -> Instance {
-        let Self { config, database, oracle, database_timeout: timeout } = self.clone();
+        let Self { config, database, oracle, database_timeout: timeout, skip_transactions } =
+            self.clone();
         let seed = host.random().bits();
         let planted = config.planted;
         let options = Options { timeout, seed, planted, ..Options::new(database.dialect()) };
-        let service = Service::running(Application::Accounts(trials), database, number, options);
+        let service = Service::running(Application::Accounts(trials), database, number, options)
+            .skipping_transactions(skip_transactions);
         let client = Client::connect_on(host.runtime(), config, service.clone()).await;
         Instance { client: client.expect("nobody gives up"), service, oracle }
     }

@@ -2,7 +2,8 @@
 //!
 //! `storm.rs` has random requests and faults (`--set trials`), `waiting.rs` checks the bounds on waiting
 //! (`--set trial-waiting`), and `rules.rs` goes straight to the situations that the rules of trials are about
-//! (`--set trial-rules`). After each, `oracle.rs` replays the log and checks that:
+//! (`--set trial-rules`). In `skips.rs` an operator has transactions skipped (`--set skips`). After each,
+//! `oracle.rs` replays the log and checks that:
 //!
 //! - every commit of the database has the rows that the replay has at its mark;
 //! - every decision in the log has read its account as it was directly before, even if it has declared no lock;
@@ -15,6 +16,7 @@ mod oracle;
 mod posting;
 mod request;
 mod rules;
+mod skips;
 mod storm;
 mod waiting;
 
@@ -25,7 +27,8 @@ use instance::Deployment;
 use madsim::time::sleep;
 use oracle::Oracle;
 pub(super) use posting::{Posting, UNKNOWN_EVENT};
-use waltz_client::{Client, FeedError, NoDatabase, PartitionId, Partitions, Query};
+use waltz_client::{Client, FeedError, NoDatabase, PartitionId, Partitions, Query, Transaction};
+use waltz_marks::SkipTransactions;
 use waltz_runtime_sim::{Crash, SimHost};
 
 use super::{Database, PAUSE, Scenario};
@@ -42,7 +45,7 @@ pub(super) fn prepare(plan: &mut Plan) {
     plan.storm = plan.storm.min(Duration::from_secs(3)).max(plan.storm / 4);
     // Older versions refuse groups.
     plan.faults.remove(&FaultKind::Roll);
-    if plan.database_scenario != Scenario::Trials {
+    if !matches!(plan.database_scenario, Scenario::Trials | Scenario::Skips) {
         plan.faults.clear();
         // A busy writer outruns a tiny lock window, and then every decision with a lock conflicts.
         plan.locks = Default::default();
@@ -63,10 +66,12 @@ pub(super) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
         database: database.clone(),
         oracle: Oracle::default(),
         database_timeout: Duration::from_secs(30),
+        skip_transactions: SkipTransactions::default(),
     };
     let ended = match stage.plan.database_scenario {
         Scenario::Waiting => waiting::perform(stage, deployment.clone()).await,
         Scenario::Rules => rules::perform(stage, deployment.clone()).await,
+        Scenario::Skips => skips::perform(stage, &deployment).await,
         _ => storm::perform(stage, &deployment).await,
     };
     (0..INSTANCES).for_each(|number| stage.world.crash(&service_host(number), Crash::Process));
@@ -86,18 +91,22 @@ async fn audit(
     let client = Client::connect_on(host.runtime(), config, NoDatabase::newest()).await?;
     let mut count = 0;
     for partition in (0..PARTITIONS).map(PartitionId) {
-        let log = loop {
-            match client.history(partition, &Query::new()).await {
-                Err(
-                    FeedError::TimedOut(_) | FeedError::Failed(_) | FeedError::UnknownPartition(_),
-                ) => sleep(PAUSE).await,
-                history => break history?.transactions,
-            }
-        };
+        let log = read_log(&client, partition).await?;
         oracle
             .check(partition, &log, &database.commits())
             .with_context(|| format!("partition {partition}"))?;
         count += log.len() as u64;
     }
     Ok(count)
+}
+
+async fn read_log(client: &Client, partition: PartitionId) -> Result<Vec<Transaction>, FeedError> {
+    loop {
+        match client.history(partition, &Query::new()).await {
+            Err(FeedError::TimedOut(_) | FeedError::Failed(_) | FeedError::UnknownPartition(_)) => {
+                sleep(PAUSE).await
+            }
+            history => return Ok(history?.transactions),
+        }
+    }
 }

@@ -19,6 +19,8 @@ struct State {
     calls: Vec<Call>,
     /// The call of each execution, and the digest that it has read.
     executions: Vec<(usize, Option<u64>)>,
+    /// A transaction that the setting has named before it was appended.
+    named_ahead: Option<(PartitionId, TransactionId)>,
 }
 
 #[derive(Debug)]
@@ -69,6 +71,10 @@ impl Oracle {
         state.calls[call].seen = seen;
         state.executions.push((call, seen));
         state.executions.len() - 1
+    }
+
+    pub(super) fn named_ahead(&self, partition: PartitionId, id: u64) {
+        self.state().named_ahead = Some((partition, TransactionId(id)));
     }
 
     pub(super) fn executions(&self) -> usize {
@@ -176,7 +182,11 @@ impl Replay {
                 && request.job.clone().is_none_or(|job| self.jobs.insert(job));
             ensure!(is_new, "its call, name or job is in the log twice: {request:?}");
         }
-        posting.change(transaction, &mut self.accounts);
+        let is_named =
+            state.named_ahead == Some((request.partition, id)) && transaction.group().is_none();
+        if !request.is_mistake && !is_named {
+            posting.change(transaction, &mut self.accounts);
+        }
         Ok(())
     }
 }

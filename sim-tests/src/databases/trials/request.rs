@@ -63,6 +63,8 @@ pub(super) struct Request {
     pub(super) duration: Duration,
     pub(super) timeout: Option<Duration>,
     pub(super) retries: Option<u32>,
+    /// Whether an operator will have it skipped.
+    pub(super) is_mistake: bool,
 }
 
 impl Default for Request {
@@ -81,6 +83,7 @@ impl Default for Request {
             duration: Duration::ZERO,
             timeout: None,
             retries: None,
+            is_mistake: false,
         }
     }
 }

@@ -63,7 +63,12 @@ pub(super) async fn perform(stage: &Stage, deployment: &Deployment) -> anyhow::R
 }
 
 /// Starts an instance that works until `end`, and kills the one that ran on its host.
-fn start(stage: &Stage, mut deployment: Deployment, number: u32, end: Instant) -> JoinHandle<()> {
+pub(super) fn start(
+    stage: &Stage,
+    mut deployment: Deployment,
+    number: u32,
+    end: Instant,
+) -> JoinHandle<()> {
     let has_worker = stage.seed % 3 == 1;
     let dialect = deployment.database.dialect();
     deployment.database.disconnect(number);
@@ -75,16 +80,7 @@ fn start(stage: &Stage, mut deployment: Deployment, number: u32, end: Instant) -
         let calls = async {
             join_all([(); 2].map(|()| call(&instance, host.random(), dialect, end))).await;
             for partition in (0..PARTITIONS).map(PartitionId) {
-                loop {
-                    match instance.submit(Request { partition, ..Request::default() }).await {
-                        Outcome::Committed(id)
-                            if deployment.database.has_applied(partition, id) =>
-                        {
-                            break;
-                        }
-                        _ => sleep(PAUSE).await,
-                    }
-                }
+                decide_until_applied(&instance, &deployment, partition).await;
             }
         };
         match has_worker {
@@ -92,6 +88,19 @@ fn start(stage: &Stage, mut deployment: Deployment, number: u32, end: Instant) -
             false => calls.await,
         }
     })
+}
+
+pub(super) async fn decide_until_applied(
+    instance: &Instance,
+    deployment: &Deployment,
+    partition: PartitionId,
+) {
+    loop {
+        match instance.submit(Request { partition, ..Request::default() }).await {
+            Outcome::Committed(id) if deployment.database.has_applied(partition, id) => break,
+            _ => sleep(PAUSE).await,
+        }
+    }
 }
 
 /// Submits bursts of decisions, and now and then appends a record while they are being tried.

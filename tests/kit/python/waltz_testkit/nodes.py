@@ -22,6 +22,8 @@ class Node:
 
     address: str
     """The node's `HOST:PORT`, which stays the same when it restarts."""
+    http: str | None
+    """The `HOST:PORT` of its HTTP interface, if it has the flag `--http`."""
     process: "subprocess.Popen[str]"
 
     def __init__(
@@ -87,7 +89,9 @@ class Node:
         assert output is not None
         # The node prints one line when it is ready. If it exits first, the line is empty.
         if select.select([output], [], [], self._timeout)[0] and (line := output.readline()):
-            self.address = json.loads(line)["listen"]
+            ready = json.loads(line)
+            self.address = ready["listen"]
+            self.http = ready.get("http")
             return True
         self.kill()
         return False

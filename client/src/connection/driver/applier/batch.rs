@@ -17,7 +17,8 @@ use crate::connection::dynamic::Fed;
 use crate::connection::mark_checks::Access;
 use crate::connection::shared::Shared;
 use crate::connection::telemetry::Count;
-use crate::values::stall::not_applied;
+use crate::values::remedy::Remedy;
+use crate::values::stall::{Stall, not_applied};
 
 /// A batch that takes this long is logged, and again whenever its time has doubled.
 const SLOW_BATCH: Duration = Duration::from_secs(10);
@@ -147,7 +148,29 @@ impl<T: Timer> Applier<T> {
         let left = matches!(failure, Some(NotApplied::LeftToNewer(_)));
         self.telemetry.left_to_newer.set(f64::from(u8::from(left)));
         self.stands_still = failure.is_some();
-        self.shared.standstills.set(self.partition, failure.map(|why| (mark.next(), why.clone())));
+        let partition = self.partition;
+        let id = mark.next();
+        let remedy = failure.and_then(|_| self.remedy(id));
+        let stall = failure.map(|why| Stall { id, why: why.clone(), remedy: remedy.clone() });
+        let before = self.shared.standstills.set(partition, stall);
+        let is_new = before.is_none_or(|it| it.id != id || it.remedy != remedy);
+        // Waiting for a newer version is a normal part of an upgrade.
+        if let Some(remedy) = remedy.filter(|_| is_new && !left) {
+            let text = format!("partition {partition} is stalled at transaction {id}. {remedy}");
+            tracing::warn!("{text}");
+            self.shared.telemetry.say(|| text);
+        }
+    }
+
+    /// The setting that would get a database integration past the transaction `id` of the current batch.
+    fn remedy(&self, id: TransactionId) -> Option<Remedy> {
+        // A read model skips nothing. Its errors say when it needs a repair.
+        if self.searcher.is_some() {
+            return None;
+        }
+        let (failed, value) = self.callbacks.rejection(self.partition, id)?;
+        let failed = self.batch.iter().find(|one| one.id() == failed)?;
+        Remedy::choose(failed.event_kind(), value)
     }
 
     /// Updates the metrics with the batch's result.
@@ -158,6 +181,7 @@ impl<T: Timer> Applier<T> {
         telemetry.add(Count::AppliedTransactions, count);
         telemetry.add(Count::AppliedBytes, bytes as u64);
         telemetry.add(Count::ApplyFailures, failed.into());
+        telemetry.add(Count::Skips, self.callbacks.take_skip_count());
         self.telemetry.apply_failures.increment(failed.into());
     }
 

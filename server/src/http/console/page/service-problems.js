@@ -1,5 +1,5 @@
 // The problems of applications, for the first view: stalled services, failed jobs and overdue timers.
-// A problem has a `kind` for its colour, a `text`, perhaps an `error`, and the arguments of a `link`.
+// A problem has a `kind` for its colour, a `text`, perhaps an `error` and a `remedy`, and the arguments of a `link`.
 
 import { ask, pathOf, readWorkers } from './api.js';
 import { linkTo, make } from './dom.js';
@@ -13,18 +13,20 @@ const LISTED = 3;
 /** A timer that has waited for fewer seconds is about to run. */
 const OVERDUE = 60;
 
-export function stallProblem({ description, instances, seconds, error, log, partition, transaction }) {
+export function stallProblem({ description, instances, seconds, error, remedy, log, partition, transaction }) {
   const age = seconds < 120 ? '' : `, for ${span(seconds)}`;
   return {
     kind: 'wrong',
     text: `${description} (in ${instances.join(', ')}${age}).`,
     error: error ?? 'Only the role admin sees the error.',
+    remedy,
     link: transaction !== null && ['transactions', { log, partition, upto: transaction, id: transaction }, 'Show the transaction'],
   };
 }
 
-export function problemItem({ kind, text, error, link }) {
-  return make('li', kind, `${text} `, link ? linkTo(...link) : undefined, error ? make('code', 'detail', error) : undefined);
+export function problemItem({ kind, text, error, remedy, link }) {
+  const details = [error ? make('code', 'detail', error) : undefined, remedy ? make('span', 'detail', remedy) : undefined];
+  return make('li', kind, `${text} `, link ? linkTo(...link) : undefined, ...details);
 }
 
 async function problemsOf(worker) {

@@ -2,6 +2,7 @@ package waltz.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
 import java.nio.file.Path;
@@ -102,6 +103,25 @@ class DatabaseWithWorkersTest extends OnCluster {
         try (WaltzClient service = new WaltzClient(callbacks, cluster.config())) {
             until(() -> callbacks.getClientHighWaterMark(0) == 3);
             assertEquals(List.of(-1L, 1L, 2L), numbers(APPLIED));
+        }
+    }
+
+    @Test
+    void onlyTheNamedTransactionIsSkipped() throws Exception {
+        try (WaltzClient service = new WaltzClient(new Ids(new JdbcOptions()), cluster.config())) {
+            service.flushTransactions();
+        }
+        Stream.of("a", "b", "c").forEach(name -> client.append(0, event(name)).join());
+        String log;
+        try (Connection connection = pool.getConnection(); Statement statement = connection.createStatement();
+            ResultSet row = statement.executeQuery("SELECT log_id FROM waltz_marks WHERE partition_id = 0")) {
+            assertTrue(row.next());
+            log = row.getString(1);
+        }
+        Ids callbacks = new Ids(new JdbcOptions().skipTransactions("0/1@" + log));
+        try (WaltzClient service = new WaltzClient(callbacks, cluster.config())) {
+            service.flushTransactions();
+            assertEquals(List.of(0L, 2L), numbers(APPLIED));
         }
     }
 

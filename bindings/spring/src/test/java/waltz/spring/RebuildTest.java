@@ -11,6 +11,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
+import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterEach;
@@ -149,6 +150,26 @@ class RebuildTest {
         String logged = output.getAll();
         assertTrue(logged.contains("notifyCustomer") && logged.contains("sendReport"), logged);
         assertFalse(logged.contains("writeAudit"), logged);
+    }
+
+    @Test
+    @ExtendWith(OutputCaptureExtension.class)
+    void theLoggedValueSkipsATransactionThatDoesNotFit(CapturedOutput output) throws Exception {
+        jdbc.execute("CREATE TABLE note (text VARCHAR(5))");
+        Stream.of("a", "too long", "b").forEach(text -> writer.append(0, new Draft(text)).join());
+        Pattern advice = Pattern.compile("WALTZ_SKIP_TRANSACTIONS=(\\S+)");
+        ConfigurableApplicationContext stalled =
+            run("--waltz.rebuild.name=v2", "--logging.level.waltz=warn").context().get();
+        try (stalled) {
+            until(() -> advice.matcher(output).find());
+        }
+        String value = advice.matcher(output).results().findFirst().orElseThrow().group(1);
+        ConfigurableApplicationContext freed = run("--waltz.rebuild.name=v2", "--logging.level.waltz=warn",
+            "--waltz.database.skip-transactions=" + value).context().get();
+        try (freed) {
+            until(() -> output.getAll().contains("the database has skipped transaction 1"));
+            until(() -> notes().equals(List.of("a", "b")));
+        }
     }
 
     private List<String> notes() {
