@@ -6,10 +6,12 @@ import functools
 import inspect
 import sys
 from collections import OrderedDict, deque
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
 from enum import Enum
 from types import FunctionType, MemberDescriptorType, ModuleType
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
+
+T = TypeVar("T")
 
 _SCALARS = frozenset({type(None), bool, int, float, complex, str, bytes, bytearray, range})
 _BUILTIN_COLLECTIONS = (dict, list, tuple, set, frozenset, deque)
@@ -136,7 +138,7 @@ class _Comparison:
         found = self._compare_items(value, other, path) if _is_collection(value) else None
         found = found or self._compare_attributes(value, other, path)
         # Classes that are written in C, such as `random.Random`, show their state only to `pickle`.
-        if found is None and not _is_collection(value) and type(value).__reduce__ is not object.__reduce__:
+        if found is None and not _is_collection(value) and _overrides(type(value), "__reduce__"):
             return self.compare(value.__reduce__()[1:3], other.__reduce__()[1:3], path)
         return found
 
@@ -208,7 +210,11 @@ def _is_hashed_by_value(value: object) -> bool:
 
 
 def _has_own_hash(cls: type) -> bool:
-    return cls.__hash__ is not None and cls.__hash__ is not object.__hash__
+    return cls.__hash__ is not None and _overrides(cls, "__hash__")
+
+
+def _overrides(cls: type, method: str) -> bool:
+    return getattr(cls, method) is not getattr(object, method)
 
 
 def _describe(value: Any) -> str:
@@ -263,7 +269,9 @@ def _is_standard_module(name: str) -> bool:
     return name.partition(".")[0] in sys.stdlib_module_names
 
 
-_per_class = functools.lru_cache(maxsize=1024)
+def _per_class(function: Callable[[type], T]) -> Callable[[type], T]:
+    """Remembers the result for each class."""
+    return functools.lru_cache(maxsize=1024)(function)
 
 
 @_per_class

@@ -53,7 +53,7 @@ def entities(
     """
     _refuse_test_transaction()
     handles = process.entities.get()
-    arguments = type, partitions, capacity, snapshots
+    arguments: tuple[object, ...] = type, partitions, capacity, snapshots
     if arguments not in handles:
         handles.setdefault(arguments, client().entities(type, partitions, capacity=capacity, snapshots=snapshots))
     return handles[arguments]
