@@ -210,4 +210,4 @@ pub use read_model::{ApplyChange, ReadModel};
 pub use reader::Reader;
 pub use sqlx;
 pub use waltz_marks::rows::{Cause, Comparison, Difference, RehearsalError, RowsError, Scope};
-pub use waltz_marks::{TableName, TableNameError};
+pub use waltz_marks::{SkipTransactions, SkipTransactionsError, TableName, TableNameError};

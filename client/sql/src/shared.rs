@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{Mutex, MutexGuard, OnceCell};
 use waltz_client::TransactionBuilder;
 use waltz_client::trial::Trial;
-use waltz_marks::Marks;
+use waltz_marks::{Marks, SkipTransactionsError};
 
 use crate::database::SqlDatabase;
 use crate::lease::Lease;
@@ -19,6 +19,8 @@ pub(crate) struct Shared<DB: SqlDatabase, A> {
     pub(crate) application: A,
     pub(crate) options: SqlOptions,
     pub(crate) marks: Marks,
+    /// The constructor can't fail, so an invalid variable fails the first use instead.
+    pub(crate) invalid_variable: Option<SkipTransactionsError>,
     /// Queues this process's writers in order, for a database in which they would otherwise poll for the write lock.
     pub(crate) writer: Option<Mutex<()>>,
     /// Set once no unsafe pooler was found.
