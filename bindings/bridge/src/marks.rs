@@ -32,7 +32,6 @@ use crate::engine::locked;
 use crate::value::call::Call;
 use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
-use crate::write_guard::take_owned;
 
 type Error = waltz_marks::Error<i64>;
 
@@ -486,6 +485,10 @@ pub(crate) fn take_reply(given: &mut Arguments) -> Result<Reply<i64>, Fault> {
             })?)
         }
     })
+}
+
+pub(crate) fn take_owned(given: &mut Arguments) -> Result<OwnedTables, Fault> {
+    given.each("the owned tables", |it| it.text("the name of a table")).map(OwnedTables::new)
 }
 
 pub(crate) fn take_cell(row: &mut Arguments) -> Result<Cell, Fault> {

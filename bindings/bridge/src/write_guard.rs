@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use waltz_core::time::Time;
-use waltz_marks::{Admission, Cell, ForeignKeyRow, LogBypass, OwnedTables, WriteGuard};
+use waltz_marks::{Admission, Cell, ForeignKeyRow, LogBypass, WriteGuard};
 
-use crate::marks::take_cell;
+use crate::marks::{take_cell, take_owned};
 use crate::value::call::Call;
 use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
@@ -20,10 +20,6 @@ pub(crate) fn open(mut given: Arguments) -> Result<Call, Fault> {
     let dialect = given.text("a dialect")?.parse().map_err(Fault::invalid)?;
     let guard = WriteGuard::new(dialect, take_owned(&mut given)?);
     Ok(Call::answer(Arc::new(Guarding { guard, began: Instant::now() })))
-}
-
-pub(crate) fn take_owned(given: &mut Arguments) -> Result<OwnedTables, Fault> {
-    given.each("the owned tables", |it| it.text("the name of a table")).map(OwnedTables::new)
 }
 
 struct Guarding {
