@@ -100,7 +100,9 @@ impl Client {
         config: ClientConfig,
         callbacks: impl ClientCallbacks,
     ) -> Result<Self, ConnectError> {
-        Self::connect_with(runtime, config, Arc::new(callbacks), Telemetry::register(false)).await
+        let telemetry = Telemetry::register(false);
+        // Without the box, this deeply nested future would bring the caller's close to the compiler's recursion limit.
+        Box::pin(Self::connect_with(runtime, config, Arc::new(callbacks), telemetry)).await
     }
 
     /// Neither generic nor `async`, so this crate compiles the driver and its callers don't.
