@@ -53,7 +53,11 @@ async fn a_rehearsal_and_an_empty_database_get_the_rows_that_the_original_skips(
 
     rehearsed.compare_now(&original, Scope::default()).await.unwrap().before_rehearsal().unwrap();
     let options = ImportOptions::new("people");
-    let mut rehearsal = client.rehearse_import(options.clone(), rehearsed.clone()).await.unwrap();
+    // The rows refer to rows of the other partition.
+    let mut strict = client.rehearse_import(options.clone(), database(0).await).await.unwrap();
+    assert!(matches!(strict.add(rows.clone()).await, Err(ImportError::BadRow { number: 2, .. })));
+    let lenient = options.clone().strict(false);
+    let mut rehearsal = client.rehearse_import(lenient, rehearsed.clone()).await.unwrap();
     rehearsal.add(rows.clone()).await.unwrap();
     assert_eq!(client.import(options).await.unwrap().add(rows).await.unwrap().appended, 4);
     for client in [client, Client::connect(node.config(), replacement.clone()).await.unwrap()] {

@@ -157,7 +157,12 @@ async fn a_read_model_stops_at_the_repair_of_a_change_that_it_has_applied<DB: Te
     service.book(3).await;
     service.await_stall("Rebuild the read model").await;
     assert_eq!(service.amounts().await, [100, 200_000]);
-    Service::<DB>::start(&node).await.assert_both_have(&[100, 20, 3]).await;
+
+    let rebuilt = Service::<DB>::start(&node).await;
+    rebuilt.assert_both_have(&[100, 20, 3]).await;
+    // Later versions have to recognize the row that records the repair.
+    let record = "SELECT next_id FROM waltz_marks WHERE partition_id = 1956126986";
+    assert_eq!(DB::integers(rebuilt.database.pool(), record).await, [[3]]);
 }
 
 crate::on_every_database!(
