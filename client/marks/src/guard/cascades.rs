@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::writes::{Change, Target, Write};
 use crate::dialect::Dialect;
 
-/// A row of [`query`]: the schema, table and column that refer, the schema, table and column that are referred to, and
+/// One column of a foreign key: the schema, table and column that refer, the schema, table and column that are referred to, and
 /// the actions on a delete and on an update. A schema is missing if statements find the table without it.
 pub type ForeignKeyRow = [Option<String>; 8];
 
