@@ -2,15 +2,17 @@
 
 import asyncio
 import copy
+import functools
 import itertools
 import threading
 import uuid
-from collections import defaultdict, deque
+from collections import UserDict, defaultdict, deque
 from dataclasses import dataclass, field
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from enum import IntEnum
 from typing import Any, ClassVar
+from zoneinfo import ZoneInfo
 
 import attrs
 import pydantic
@@ -67,6 +69,22 @@ def test_a_seat_is_not_sold_twice_after_a_restart(client, caplog, until) -> None
     assert "the field `seats` lacks a key of type int, which has become a string" in warning
 
 
+def test_writing_a_snapshot_does_not_modify_the_entity(client) -> None:
+    class ConvertsInPlace(Show):
+        def snapshot(self) -> Any:
+            fields = vars(self)
+            fields["seats"] = list(fields["seats"].items())
+            return fields
+
+        def restore(self, snapshot: Any) -> None:
+            self.seats = dict(snapshot["seats"])
+
+    shows = client.entities(ConvertsInPlace, 1, snapshots=1)
+    change(shows, seat=12, padding=PADDING)
+    assert shows.read("a").seats == {12: "sold"}
+    assert len(snapshots(client)) == 1
+
+
 class Account(WithVars):
     def __init__(self) -> None:
         self.balance = 0
@@ -100,6 +118,19 @@ def test_a_release_that_adds_a_field_ignores_earlier_snapshots(client, release) 
     change(client.entities(Account, 1, snapshots=1), amount=-70, padding=PADDING)
     assert len(snapshots(client)) == 1
     assert client.entities(release, 1, snapshots=1).read("a").spent == 70
+
+
+def test_a_release_that_changes_a_value_in_the_class_ignores_earlier_snapshots(client) -> None:
+    class Before(WithVars):
+        balance = 0
+        apply = Account.apply
+
+    class After(Before):
+        balance = 100
+
+    change(client.entities(Before, 1, snapshots=1), amount=-70, padding=PADDING)
+    assert len(snapshots(client)) == 1
+    assert client.entities(After, 1, snapshots=1).read("a").balance == 30
 
 
 def test_a_new_field_of_a_nested_class_also_outdates_a_snapshot(client) -> None:
@@ -162,6 +193,17 @@ class Caseless(Plain):
         return bool(self.value.lower() == other.value.lower())
 
 
+class Stock(UserDict[str, int]):
+    def __init__(self, reserved: int) -> None:
+        super().__init__(tea=5)
+        self.reserved = reserved
+
+
+LAMBDA_ELSEWHERE: dict[str, int] = defaultdict(lambda: 0)
+IN_BERLIN = datetime(2027, 1, 1, tzinfo=ZoneInfo("Europe/Berlin"))
+IN_UTC = datetime(2027, 1, 1, tzinfo=timezone.utc)
+
+
 @pytest.mark.parametrize(
     ("live", "restored", "is_written"),
     [
@@ -175,6 +217,14 @@ class Caseless(Plain):
         (Cached(1), Cached(2), False),
         (Caseless("a"), Caseless("b"), False),
         ({"b": 1, "a": 2}, {"a": 2, "b": 1}, False),
+        (Decimal("1.10"), Decimal("1.1"), False),
+        (IN_BERLIN, datetime.fromisoformat(IN_BERLIN.isoformat()), False),
+        (Stock(1), Stock(0), False),
+        (pydantic.AnyUrl("http://a.example"), pydantic.AnyUrl("http://b.example"), False),
+        (defaultdict(lambda: 0), defaultdict(lambda: 1), False),
+        (LAMBDA_ELSEWHERE, defaultdict(lambda: 0), True),
+        (IN_UTC, pydantic.TypeAdapter(datetime).validate_python("2027-01-01T00:00:00Z"), True),
+        (Stock(1), Stock(1), True),
         ({"a": 1, "b": {0, 8}}, {"a": 1, "b": {8, 0}}, True),
         ([float("nan"), timedelta(1)], [float("nan"), timedelta(1)], True),
         ({Plain(1), Plain(2)}, {Plain(2), Plain(1)}, True),
@@ -278,6 +328,7 @@ def test_the_constants_of_a_class_keep_working(cluster) -> None:
         PRICES = {1: 30}  # noqa: RUF012
         registry: ClassVar[dict[int, str]] = {1: "tea"}
         successors = {"new": {"paid"}}  # noqa: RUF012
+        sizes: set[int] = {1, 2}  # noqa: RUF012
         grace = timedelta(days=1)
         lock = threading.Lock()
         total = 0
@@ -292,6 +343,18 @@ def test_the_constants_of_a_class_keep_working(cluster) -> None:
         order = client.entities(Order, 1, snapshots=1).read("a")
         assert order.PRICES is Order.PRICES and order.registry is Order.registry and order.lock is Order.lock
         assert (order.total, order.successors, order.grace) == (30, Order.successors, Order.grace)
+
+
+def test_a_default_that_the_constructor_sets_is_in_each_snapshot(client) -> None:
+    class Cart(Account):
+        items = []  # noqa: RUF012
+
+        def __init__(self) -> None:
+            super().__init__()
+            self.items = []
+
+    change(client.entities(Cart, 1, snapshots=1), amount=1, padding=PADDING)
+    assert [it.data for it in snapshots(client)] == [b'{"balance":1,"items":[]}']
 
 
 class DrawsIds(Account):
@@ -323,6 +386,18 @@ class TakesAGlobal(Account):
             self.items = NO_ITEMS
 
 
+class Basket:
+    items: list[int] = []  # noqa: RUF012
+
+
+class HoldsABasket(Account):
+    def __init__(self) -> None:
+        self.basket = Basket()
+
+    def apply(self, change: Any) -> None:
+        self.basket.items.append(change["amount"])
+
+
 class IndexesTwice(WithVars):
     """A snapshot turns its one ticket into two."""
 
@@ -339,6 +414,7 @@ class IndexesTwice(WithVars):
         (CopiesShallowly, None, "changed its original: they share the field `seats`"),
         (LosesAField, None, "a copy differs from its original: the field `balance`"),
         (TakesAGlobal, None, "changed another: they share the field `items`"),
+        (HoldsABasket, None, "they share the field `basket`"),
         (Show, 1, "a snapshot restores another state: the field `seats`"),
         (IndexesTwice, 1, "another effect after a snapshot: the field `by_order`"),
     ],
@@ -387,6 +463,48 @@ def test_the_checks_pass_sharing_that_no_change_notices(cluster) -> None:
         id = client.append(0, "?", append_locks=[waltz.Lock("thing", "a")])
         logs.repair("a", id, [{"amount": 3}], reason="not JSON")
         client.append(0, "?", append_locks=[waltz.Lock("thing", "a")])
+
+
+class ComputesItsFee(Account):
+    @functools.cached_property
+    def fee(self) -> int:
+        return 3
+
+    def apply(self, change: Any) -> None:
+        self.balance -= self.fee
+
+    def snapshot(self) -> Any:
+        return {"balance": self.balance}
+
+
+class RestoresAFloat(Account):
+    def restore(self, snapshot: Any) -> None:
+        self.balance = float(snapshot["balance"])
+
+
+@pytest.mark.parametrize("entity", [ComputesItsFee, RestoresAFloat])
+def test_a_snapshot_that_may_be_harmless_is_refused_but_passes_the_checks(cluster, entity) -> None:
+    with waltz.connect(cluster, checks=True) as client:
+        change(client.entities(entity, 1, snapshots=1), amount=1, padding=PADDING)
+        assert (snapshots(client), refusals(client)) == ([], 1)
+
+
+def test_the_checks_take_longer_steps_through_a_long_history(cluster) -> None:
+    copies = itertools.count()
+
+    class DrawsAnIdAtTheEnd(Account):
+        def __deepcopy__(self, memo: object) -> "DrawsAnIdAtTheEnd":
+            next(copies)
+            return copy.copy(self)
+
+        def apply(self, change: Any) -> None:
+            self.receipt = uuid.uuid4() if change == 2999 else None
+
+    client = waltz.connect(cluster, checks=True)
+    client.entities(DrawsAnIdAtTheEnd, 1).decide("a", lambda _: (list(range(3000)), None))
+    with pytest.raises(AssertionError, match=r"at the changes in transactions .* the field `receipt`"):
+        client.close()
+    assert next(copies) < 300
 
 
 def test_the_entity_check_can_be_turned_off_but_some_check_has_to_run(cluster) -> None:

@@ -2,7 +2,7 @@
 //! than its history.
 //!
 //! The check judges only behaviour. Copies may share parts, as persistent collections do, if no change modifies those
-//! parts. At each change of the history it verifies the following, in this order:
+//! parts. At each step through the history (see [`step_end`]) it verifies the following, in this order:
 //!
 //! | finding | mistake |
 //! |---|---|
@@ -14,10 +14,9 @@
 //! | the handle's cached state differs | something besides `apply` has changed it, or `apply` reads a clock |
 
 use std::collections::BTreeSet;
-use std::slice;
 
 use bytes::Bytes;
-use waltz_protocol::id::PartitionId;
+use waltz_protocol::id::{PartitionId, TransactionId};
 use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
 
@@ -37,6 +36,15 @@ const ENTITIES_SHARE: &str =
 const NOT_DETERMINISTIC: &str = "`apply` must depend only on the state and the change. Draw ids, times and random numbers in the decision, and put them into the change";
 const SNAPSHOT_DIFFERS: &str = "Make a snapshot restore every field, with the same types";
 const CACHE_DIFFERS: &str = "Either `apply` reads a clock or other state, or a decision has modified a part that its copy shares with the cached state";
+
+/// How many of an entity's changes are checked one at a time.
+const SINGLE_STEPS: usize = 256;
+
+/// Returns the end of the step that begins at a change. Each step inspects the whole state, so the steps of a long
+/// history get longer. Otherwise a state that grows with its history would take quadratic time.
+fn step_end(start: usize) -> usize {
+    start + if start < SINGLE_STEPS { 1 } else { start / 4 }
+}
 
 /// Why the replay of an entity has ended early.
 enum Stop {
@@ -106,22 +114,34 @@ impl<M: Model> Engine<M> {
             known.cursor.log == Some(history.log) && cursor.accepts_snapshot(known.cursor.mark)
         });
         let mut replay = Replay::new(&self.model, self.snapshots.is_some()).await?;
-        for (index, (change, id)) in changes.iter().zip(&origins).enumerate() {
-            replay.apply(change).await.map_err(|stop| match stop {
+        let cached_changes =
+            cached.map_or(0, |known| origins.partition_point(|id| known.cursor.mark.includes(*id)));
+        let mut start = 0;
+        while start < changes.len() {
+            let limit = if start < cached_changes { cached_changes } else { changes.len() };
+            let end = step_end(start).min(limit);
+            replay.apply(&changes[start..end]).await.map_err(|stop| match stop {
                 Stop::Mistake(text) => {
-                    Stop::Mistake(format!("at the change in transaction {id}, {text}"))
+                    Stop::Mistake(format!("at {}, {text}", name_step(&origins[start..end])))
                 }
                 other => other,
             })?;
-            let cached = cached.filter(|known| {
-                index + 1 == origins.partition_point(|id| known.cursor.mark.includes(*id))
-            });
-            if let Some(state) = cached.and_then(|known| known.state.as_ref()) {
+            if end == cached_changes
+                && let Some(state) = cached.and_then(|known| known.state.as_ref())
+            {
                 let finding = "the cached state differs from a replay of its history";
                 replay.expect_same(state, finding, CACHE_DIFFERS).await?;
             }
+            start = end;
         }
         Ok(())
+    }
+}
+
+fn name_step(origins: &[TransactionId]) -> String {
+    match origins {
+        [first, .., last] => format!("the changes in transactions {first} to {last}"),
+        _ => format!("the change in transaction {}", origins[0]),
     }
 }
 
@@ -131,7 +151,7 @@ type Contents = Vec<(String, String)>;
 /// Several states of one entity, which have to stay equal.
 struct Replay<'a, M: Model> {
     model: &'a M,
-    /// It is copied before each change, as for a decision.
+    /// It is copied before each step, as for a decision.
     state: M::State,
     /// It is changed in place, as when an entity is loaded.
     twin: M::State,
@@ -157,20 +177,19 @@ impl<'a, M: Model> Replay<'a, M> {
         })
     }
 
-    async fn apply(&mut self, change: &Bytes) -> Result<(), Stop> {
+    async fn apply(&mut self, changes: &[Bytes]) -> Result<(), Stop> {
         let model = self.model;
-        let change = slice::from_ref(change);
         let before = model.contents(&self.state).await?;
         let mut next = model.copy(&self.state).await?;
         self.expect_same(&next, "a copy differs from its original", COPY_DIFFERS).await?;
 
-        if model.apply(Some(&mut next), change).await?.is_some() {
+        if model.apply(Some(&mut next), changes).await?.is_some() {
             return Err(Stop::Blocked);
         }
         let finding = "changing a copy has also changed its original";
         self.expect_unchanged(&self.state, &before, finding, COPIES_SHARE).await?;
 
-        if let Some(rejected) = model.apply(Some(&mut self.twin), change).await? {
+        if let Some(rejected) = model.apply(Some(&mut self.twin), changes).await? {
             return Err(mistake(
                 "`apply` has failed in one of two replays",
                 rejected.reason,
@@ -186,15 +205,15 @@ impl<'a, M: Model> Replay<'a, M> {
         self.expect_same(&self.twin, "two replays have led to different states", NOT_DETERMINISTIC)
             .await?;
         if self.has_snapshots {
-            self.try_snapshot(change).await?;
+            self.try_snapshot(changes).await?;
         }
         Ok(())
     }
 
-    async fn try_snapshot(&mut self, change: &[Bytes]) -> Result<(), Stop> {
+    async fn try_snapshot(&mut self, changes: &[Bytes]) -> Result<(), Stop> {
         let model = self.model;
         if let Some(mut restored) = self.restored.take() {
-            if let Some(rejected) = model.apply(Some(&mut restored), change).await? {
+            if let Some(rejected) = model.apply(Some(&mut restored), changes).await? {
                 return Err(mistake(
                     "`apply` fails after a snapshot",
                     rejected.reason,

@@ -154,7 +154,7 @@ class Worker:
             case ["compare", number, other]:
                 return reflection.difference(states[number], states[other])
             case ["fields", number]:
-                return reflection.fields(states[number])
+                return self._factory.fields(states[number])
             case ["contents", number]:
                 return reflection.contents(states[number])
             case ["home", key]:

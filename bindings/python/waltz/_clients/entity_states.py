@@ -1,10 +1,10 @@
 """Creates and copies the states of one entity type, so that no two of them share anything mutable."""
 
 import copy
-import re
-from typing import Any, Generic, TypeVar
+from collections.abc import Sized
+from typing import Generic, TypeVar
 
-from .._support.reflection import annotations_of, class_data, difference, is_immutable
+from .._support.reflection import describe_defaults, difference, fields, mutable_defaults
 
 S = TypeVar("S")
 
@@ -17,13 +17,8 @@ class States(Generic[S]):
 
     def __init__(self, entity_type: type[S]) -> None:
         self._type = entity_type
-        data: dict[str, object] = {}
-        annotations: dict[str, object] = {}
-        for base in reversed(entity_type.__mro__):
-            data = {name: value for name, value in data.items() if name not in vars(base)} | class_data(base)
-            annotations |= annotations_of(base)
-        self._defaults = [name for name, value in data.items() if _is_default(name, value, annotations.get(name))]
-        self._unannotated = [name for name in self._defaults if name not in annotations]
+        self._defaults = mutable_defaults(entity_type)
+        self._defaults_text = describe_defaults(entity_type)
 
     def new(self) -> S:
         """The copy separates the state from whatever `__init__` has taken from a global or a default argument."""
@@ -39,22 +34,21 @@ class States(Generic[S]):
                 vars(state)[name] = copy.deepcopy(getattr(self._type, name))
         return state
 
+    def fields(self, state: S) -> list[str]:
+        """Includes the values in the body of the class, because `vars(self)` does not show that one has changed."""
+        return [*fields(state), self._defaults_text]
+
     def for_snapshot(self, state: S) -> S:
-        """Hides the unchanged defaults without annotation. They may be constants, which `vars(self)` must not list."""
-        unchanged = [it for it in self._unannotated if difference(getattr(state, it), getattr(self._type, it)) is None]
-        if not unchanged:
-            return state
-        view = copy.copy(state)
-        for name in unchanged:
-            vars(view).pop(name, None)
+        """Returns a copy, which `snapshot` may modify. It lacks the constants, so that `vars(self)` omits them."""
+        view = self.copy(state)
+        for name in self._defaults:
+            if self._seems_constant(state, name):
+                del vars(view)[name]
         return view
 
-
-def _is_default(name: str, value: Any, annotation: object) -> bool:
-    if name.isupper() or re.search(r"\b(ClassVar|Final)\b", str(annotation)) or is_immutable(value):
-        return False
-    try:
-        return copy.deepcopy(value) is not value
-    except Exception:
-        # It holds a lock or a connection, so it can't be part of a state, which is copied for each decision.
-        return False
+    def _seems_constant(self, state: S, name: str) -> bool:
+        default = getattr(self._type, name)
+        # `items: list[str] = []` declares a field, even if it has no item yet.
+        if self._defaults[name] and isinstance(default, Sized) and len(default) == 0:
+            return False
+        return difference(getattr(state, name), default) is None and name not in vars(self._type())

@@ -1,12 +1,17 @@
 """Looks inside the state of an entity, for the tasks `compare`, `fields` and `contents` of the native client."""
 
+import copy
 import dataclasses
 import dis
 import functools
 import inspect
+import logging
+import re
 import sys
 from collections import OrderedDict, deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
+from datetime import datetime
+from decimal import Decimal
 from enum import Enum
 from types import FunctionType, MemberDescriptorType, ModuleType
 from typing import Any, NamedTuple, TypeVar
@@ -14,9 +19,14 @@ from typing import Any, NamedTuple, TypeVar
 T = TypeVar("T")
 
 _SCALARS = frozenset({type(None), bool, int, float, complex, str, bytes, bytearray, range})
+_SINGLETONS = (Enum, type, ModuleType, logging.Logger)
 _BUILTIN_COLLECTIONS = (dict, list, tuple, set, frozenset, deque)
 # Libraries keep these for themselves. They differ between equal objects.
 _BOOKKEEPING = frozenset({"__pydantic_fields_set__", "__orig_class__", "_attrs_cached_hash"})
+# Their `__eq__` only compares the parts. `types` has `SimpleNamespace`.
+_MODULES_OF_CONTAINERS = frozenset(
+    {"collections", "collections.abc", "types", "pydantic.main", "pydantic.root_model", "pydantic.v1.main"}
+)
 _MISSING = object()
 
 
@@ -50,7 +60,12 @@ def contents(state: object) -> list[tuple[str, str]]:
     """Returns each field of a state, with a text that changes whenever something inside it is modified."""
     texts: dict[str, list[str]] = {}
     for name, value in _parts(state):
-        texts.setdefault(name, []).extend(map(_describe, _walk(value, into_values=False)))
+        parts = list(_walk(value, into_values=False))
+        # An object inside the state shares the defaults of its class with the other objects of that class.
+        classes = dict.fromkeys(map(type, parts))
+        shared = [getattr(cls, it, None) for cls in classes for it in _mutable_defaults_of_part(cls)]
+        parts.extend(_walk(shared, into_values=False))
+        texts.setdefault(name, []).extend(map(_describe, parts))
     # The native library takes only valid Unicode.
     return [(name, ascii(parts)) for name, parts in texts.items()]
 
@@ -85,6 +100,52 @@ def class_data(cls: type) -> dict[str, object]:
     }
 
 
+def mutable_defaults(cls: type) -> dict[str, bool]:
+    """Names the mutable defaults in the bodies of a class and its bases, each with whether it is annotated."""
+    return {it.name: it.is_annotated for it in _defaults(cls) if it.is_mutable}
+
+
+def describe_defaults(cls: type) -> str:
+    """Returns a text that changes with the defaults of a class, and is the same in each process."""
+    texts = (f"{it.name}={sorted(map(_stable_text, _walk(it.value, into_values=True)))}" for it in _defaults(cls))
+    return ascii(sorted(texts))
+
+
+class _Default(NamedTuple):
+    name: str
+    value: object
+    is_annotated: bool
+    is_mutable: bool
+
+
+def _defaults(cls: type) -> Iterator[_Default]:
+    """Leaves out constants, whose names are in upper case or which are annotated with `ClassVar` or `Final`."""
+    data: dict[str, object] = {}
+    annotations: dict[str, object] = {}
+    for base in reversed(cls.__mro__):
+        if not (_is_in_standard_library(base) or issubclass(base, Enum)):
+            data = {name: value for name, value in data.items() if name not in vars(base)} | class_data(base)
+            annotations |= annotations_of(base)
+    for name, value in data.items():
+        is_constant = name.isupper() or re.search(r"\b(ClassVar|Final)\b", str(annotations.get(name)))
+        if not is_constant and (is_immutable(value) or _can_be_copied(value)):
+            yield _Default(name, value, name in annotations, is_mutable=not is_immutable(value))
+
+
+def _can_be_copied(value: object) -> bool:
+    try:
+        return copy.deepcopy(value) is not value
+    except Exception:
+        # It holds a lock or a connection, so it can't be part of a state, which is copied for each decision.
+        return False
+
+
+def _stable_text(value: object) -> str:
+    """The `repr` of most other objects has their address."""
+    has_value = isinstance(value, Enum) or (_is_atom(value) and _has_own_equality(type(value)) and not callable(value))
+    return repr(value) if has_value else type(value).__name__
+
+
 class _Comparison:
     def __init__(self) -> None:
         self.doubt: Difference | None = None
@@ -97,7 +158,10 @@ class _Comparison:
         if value is other:
             return None
         if type(value) is not type(other):
-            return Difference(path, f"is of type {type(other).__name__} instead of {type(value).__name__}")
+            detail = f"is of type {type(other).__name__} instead of {type(value).__name__}"
+            # Pydantic, for one, restores 0 as 0.0, which few programs can tell apart.
+            is_equal = _is_atom(value) and _is_atom(other) and value == other
+            return self._note_doubt(path, detail) if is_equal else Difference(path, detail)
         if type(value) in _SCALARS:
             are_nan = value != value and other != other
             return None if value == other or are_nan else Difference(path, "has another value")
@@ -106,8 +170,7 @@ class _Comparison:
         self._compared[id(value), id(other)] = value, other
         self._compare_sharing(value, other, path)
         if inspect.isroutine(value):
-            # Each instance may have created its own closure.
-            is_same = getattr(value, "__code__", value) == getattr(other, "__code__", other)
+            is_same = _instructions(value) == _instructions(other)
             return None if is_same else Difference(path, "is another function")
         if _has_own_equality(type(value)):
             return self._compare_by_equality(value, other, path)
@@ -115,22 +178,27 @@ class _Comparison:
             return Difference(path, "is another object")
         return self._compare_parts(value, other, path)
 
+    def _note_doubt(self, path: str, detail: str) -> Difference | None:
+        """Keeps the first uncertain difference. Returns `None`, so that the search for a certain one continues."""
+        self.doubt = self.doubt or Difference(path, detail, is_certain=False)
+        return None
+
     def _compare_sharing(self, value: object, other: object, path: str) -> None:
         """If two fields hold one list in one state and two lists in the other, the next change may tell them apart."""
         met_values, met_others = self._met
         if (id(value) in met_values or id(other) in met_others) and not is_immutable(value):
             detail = "shares an object with another part of the state before the snapshot or after it, but not in both"
-            self.doubt = self.doubt or Difference(path, detail, is_certain=False)
+            self._note_doubt(path, detail)
         met_values.add(id(value))
         met_others.add(id(other))
 
     def _compare_by_equality(self, value: object, other: object, path: str) -> Difference | None:
         try:
             if value == other:
-                return None
+                loss = _loss_despite_equality(value, other)
+                return self._note_doubt(path, loss) if loss else None
         except Exception as error:
-            self.doubt = self.doubt or Difference(path, f"raises {type(error).__name__} in `==`", is_certain=False)
-            return None
+            return self._note_doubt(path, f"raises {type(error).__name__} in `==`")
         inner = None if _is_atom(value) else _Comparison()._compare_parts(value, other, path)
         return inner or Difference(path, "has another value")
 
@@ -153,8 +221,12 @@ class _Comparison:
             its = others.get(name, default)
             place = f"{path}.{name}" if path else name
             if own is _MISSING or its is _MISSING:
-                return Difference(place, "is missing" if its is _MISSING else "should not exist")
-            if found := self.compare(own, its, place):
+                detail = "is missing" if its is _MISSING else "should not exist"
+                if not isinstance(getattr(type(value), name, None), functools.cached_property):
+                    return Difference(place, detail)
+                # It will be computed again, perhaps with the same result.
+                self._note_doubt(place, detail)
+            elif found := self.compare(own, its, place):
                 return found
         return None
 
@@ -177,8 +249,28 @@ class _Comparison:
                 return found
         # Equality ignores the order of a `dict`, but code that iterates over it does not.
         if isinstance(value, dict) and any(partner is not key for (_, partner), key in zip(pairs, other, strict=True)):
-            self.doubt = self.doubt or Difference(path, "has its keys in another order", is_certain=False)
+            self._note_doubt(path, "has its keys in another order")
         return None
+
+
+def _instructions(function: object) -> object:
+    """Leaves out where a function is defined, because `__init__` and `restore` may each have a `lambda: 0`."""
+    code = getattr(function, "__code__", None)
+    return function if code is None else (code.co_code, code.co_consts, code.co_names)
+
+
+def _loss_despite_equality(value: object, other: object) -> str | None:
+    """Describes what `==` ignores in two values of the standard library, although later results depend on it."""
+    if isinstance(value, Decimal) and str(value) != str(other):
+        return "has another number of digits"
+    if isinstance(value, datetime) and isinstance(other, datetime) and _zone(value) != _zone(other):
+        return "has another time zone"
+    return None
+
+
+def _zone(time: datetime) -> object:
+    """The second offset is `None` for a zone with daylight saving time, which ISO 8601 turns into a fixed offset."""
+    return time.tzinfo and (time.utcoffset(), time.tzinfo.utcoffset(None))
 
 
 def _pairs(items: Iterable[object], others: Collection[object]) -> Iterator[tuple[object, object]]:
@@ -235,11 +327,11 @@ def _parts(value: Any) -> Iterator[tuple[str, object]]:
 
 
 def _attributes(value: object) -> dict[str, object]:
-    # Equal collections of a library may be built differently inside.
-    if _is_collection(value) and not isinstance(value, _BUILTIN_COLLECTIONS):
-        return {}
     attributes = {name: getattr(value, name) for name in _slots(type(value)) if hasattr(value, name)}
     attributes.update(getattr(value, "__dict__", {}))
+    # Equal collections of a library may be built differently inside.
+    if _is_collection(value) and not isinstance(value, _BUILTIN_COLLECTIONS):
+        return {name: attribute for name, attribute in attributes.items() if not name.startswith("_")}
     return {name: attribute for name, attribute in attributes.items() if name not in _BOOKKEEPING}
 
 
@@ -254,7 +346,7 @@ def _is_collection(value: object) -> bool:
 def _is_atom(value: object) -> bool:
     """Whether an object has no parts that matter, such as a number, a date or a member of an enum."""
     cls = type(value)
-    if cls in _SCALARS or cls is object or isinstance(value, Enum | type | ModuleType) or inspect.isroutine(value):
+    if cls in _SCALARS or cls is object or isinstance(value, _SINGLETONS) or inspect.isroutine(value):
         return True
     return _is_in_standard_library(cls) and _has_own_equality(cls) and _has_own_hash(cls)
 
@@ -274,14 +366,14 @@ def _per_class(function: Callable[[type], T]) -> Callable[[type], T]:
     return functools.lru_cache(maxsize=1024)(function)
 
 
+_mutable_defaults_of_part = _per_class(mutable_defaults)
+
+
 @_per_class
 def _has_own_equality(cls: type) -> bool:
     """Whether `__eq__` is written for this type. Generated ones and those of collections only compare the parts."""
     owner = next(base for base in cls.__mro__ if "__eq__" in vars(base))
-    if owner is object or owner.__module__.startswith(("pydantic", "collections")) or owner in _BUILTIN_COLLECTIONS:
-        return False
-    if owner.__module__ == "types":
-        # This is `SimpleNamespace`.
+    if owner is object or owner in _BUILTIN_COLLECTIONS or owner.__module__ in _MODULES_OF_CONTAINERS:
         return False
     is_declarative = dataclasses.is_dataclass(owner) or hasattr(owner, "__attrs_attrs__")
     code = getattr(vars(owner)["__eq__"], "__code__", None)

@@ -52,7 +52,8 @@ final class EntityWorker<S, C> implements Runnable {
                 return type.home((String) subject);
             }
             case "save" -> {
-                return snapshots().serialize(states.get(subject));
+                // A serializer that modifies the state, for example by draining a queue, only gets a copy.
+                return snapshots().serialize(type.copy(states.get(subject)));
             }
             case "compare" -> {
                 StateComparison.Difference found = StateComparison.of(states.get(subject), states.get(task.get(2)));

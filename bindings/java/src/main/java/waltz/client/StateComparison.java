@@ -5,6 +5,7 @@ import java.lang.reflect.Modifier;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.Collections;
+import java.util.Comparator;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.IdentityHashMap;
@@ -18,6 +19,7 @@ import java.util.PriorityQueue;
 import java.util.Set;
 import java.util.SortedMap;
 import java.util.SortedSet;
+import java.util.concurrent.PriorityBlockingQueue;
 import java.util.concurrent.locks.Lock;
 
 /**
@@ -125,6 +127,10 @@ final class StateComparison {
         if (isSorted(value) && !isSorted(other)) {
             return new Difference(path, "is " + nameOf(other) + ", which is not sorted");
         }
+        // The items that are there may not show it, but the next one may get another position.
+        if (hasComparator(value) != hasComparator(other)) {
+            doubt(path, hasComparator(value) ? "has lost its comparator" : "has got a comparator");
+        }
         // Equality ignores the order of these collections, but code that iterates over them does not.
         if (keepsInsertionOrder(value) && (other.getClass() == HashMap.class || other.getClass() == HashSet.class)) {
             doubt(path, "is " + nameOf(other) + ", which does not keep the order of insertion");
@@ -206,6 +212,21 @@ final class StateComparison {
 
     private static boolean isSorted(Object value) {
         return value instanceof SortedSet || value instanceof SortedMap;
+    }
+
+    /** Whether a collection orders its items by something other than their natural order. */
+    private static boolean hasComparator(Object value) {
+        Comparator<?> comparator = null;
+        if (value instanceof SortedSet<?> set) {
+            comparator = set.comparator();
+        } else if (value instanceof SortedMap<?, ?> map) {
+            comparator = map.comparator();
+        } else if (value instanceof PriorityQueue<?> queue) {
+            comparator = queue.comparator();
+        } else if (value instanceof PriorityBlockingQueue<?> queue) {
+            comparator = queue.comparator();
+        }
+        return comparator != null && comparator != Comparator.naturalOrder();
     }
 
     private static boolean keepsInsertionOrder(Object value) {

@@ -6,18 +6,21 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.math.BigDecimal;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Comparator;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.PriorityQueue;
 import java.util.Random;
 import java.util.Set;
 import java.util.TreeSet;
@@ -161,6 +164,49 @@ class EntityStatesTest extends OnCluster {
         Entities<Cart, String> restarted = client.entities(carts, 1);
         assertEquals(List.of(7), restarted.read("a").items);
         assertEquals(List.of(), restarted.read("b").items);
+    }
+
+    /** Jackson restores the queue with the natural order. */
+    record Auction(PriorityQueue<Integer> bids) {
+        static final Type<Auction> TYPE = new Type<>(() -> new Auction(new PriorityQueue<>(Comparator.reverseOrder())),
+            Auction::bid, it -> new Auction(new PriorityQueue<>(it.bids)), Auction.class);
+
+        Auction bid(int amount) {
+            bids.add(amount);
+            return this;
+        }
+    }
+
+    @Test
+    void aSnapshotHasToKeepAComparator() {
+        Entities<Auction, String> auctions = client.entities(Auction.TYPE, 1);
+        change(auctions, "a", "5" + PADDING);
+        change(auctions, "a", "9");
+        client.flushTransactions();
+        assertEquals(9, client.entities(Auction.TYPE, 1).read("a").bids.peek());
+    }
+
+    record Draining(@JsonIgnore List<Integer> items) {
+        static final Type<Draining> TYPE = new Type<>(() -> new Draining(new ArrayList<>()), Draining::add,
+            it -> new Draining(new ArrayList<>(it.items)), Draining.class);
+
+        Draining add(int item) {
+            items.add(item);
+            return this;
+        }
+
+        public List<Integer> getDrained() {
+            List<Integer> drained = List.copyOf(items);
+            items.clear();
+            return drained;
+        }
+    }
+
+    @Test
+    void writingASnapshotDoesNotModifyTheEntity() {
+        Entities<Draining, String> entities = client.entities(Draining.TYPE, 1);
+        change(entities, "a", "7" + PADDING);
+        assertEquals(List.of(7), entities.read("a").items);
     }
 
     private static final class Plain {
