@@ -17,16 +17,27 @@ import waltz
 from .browser import Browser, chromium
 from .conftest import Store
 
+MIGRATION_WITHOUT_USING = """
+from django.db import migrations, models
+
+def extend_loans(apps, editor):
+    apps.get_model("library", "Loan").objects.update(days=models.F("days") + 7)
+
+class Migration(migrations.Migration):
+    dependencies = [("library", "0001_initial")]
+    operations = [migrations.RunPython(extend_loans)]
+"""
+
 
 class Project:
     def __init__(self, databases: dict[str, Any], **variables: str) -> None:
         variables |= {"DJANGO_SETTINGS_MODULE": "library.settings", "DATABASES": json.dumps(databases)}
         self._options: dict[str, Any] = {"cwd": Path(__file__).parent, "env": os.environ | variables}
 
-    def manage(self, command: str) -> str:
+    def manage(self, command: str, exit_code: int = 0) -> str:
         arguments = [sys.executable, "-m", "django", *command.split()]
         done = subprocess.run(arguments, capture_output=True, text=True, timeout=300, check=False, **self._options)
-        assert done.returncode == 0, done.stdout + done.stderr
+        assert done.returncode == exit_code, done.stdout + done.stderr
         return done.stdout + done.stderr
 
     @contextlib.contextmanager
@@ -64,7 +75,18 @@ def test_the_projects_own_tests_pass(store: Store) -> None:
     if url := store.url:
         database = {"ENGINE": "django.db.backends.postgresql", "NAME": url.path[1:], "TEST": {"NAME": store.name}}
         database |= {"USER": url.username, "HOST": url.hostname, "PORT": url.port, "ATOMIC_REQUESTS": True}
-    assert "Ran 10 tests" in Project({"default": database}).manage("test library --noinput")
+    assert "Ran 11 tests" in Project({"default": database}).manage("test library --noinput")
+
+
+def test_migrating_a_copy_does_not_repeat_a_data_migration_on_the_serving_tables(tmp_path: Path) -> None:
+    (tmp_path / "fines/migrations").mkdir(parents=True)
+    (tmp_path / "fines/migrations/__init__.py").touch()
+    (tmp_path / "fines/migrations/0001_initial.py").write_text(MIGRATION_WITHOUT_USING)
+    (tmp_path / "with_fines.py").write_text("from library.settings import *\nINSTALLED_APPS.append('fines')\n")
+    project = Project({alias: sqlite_file(tmp_path / alias) for alias in ("default", "copy")})
+    migrate = f"migrate --settings with_fines --pythonpath {tmp_path}"
+    project.manage(migrate)
+    assert "in the database 'default': let its queries use" in project.manage(f"{migrate} --database copy", exit_code=1)
 
 
 def test_what_a_staff_member_does_in_a_browser_can_be_rebuilt(node: str, tmp_path: Path, until: Any) -> None:
@@ -85,7 +107,7 @@ def test_what_a_staff_member_does_in_a_browser_can_be_rebuilt(node: str, tmp_pat
 
     project.manage("migrate --database copy")
     comparison = project.manage("waltz_rebuild copy --database copy --compare")
-    assert "the copy is equal: 3 rows in 4 tables" in comparison
+    assert "the copy is equal: 3 rows in 5 tables" in comparison
     assert "auth_user (not owned)" in comparison.partition("not compared")[2]
 
 

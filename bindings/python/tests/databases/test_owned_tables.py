@@ -1,5 +1,6 @@
 """The declaration of the log's tables in SQLAlchemy and for plain drivers. `test_django_owned.py` has Django."""
 
+import asyncio
 import contextlib
 import functools
 import itertools
@@ -56,6 +57,16 @@ class Reader(Base):
     id: Mapped[int] = mapped_column(primary_key=True)
     name: Mapped[str] = mapped_column(String(20))
     lendings: Mapped[list[Lending]] = relationship(cascade="all, delete-orphan")
+
+
+class Item(Base):
+    __tablename__ = "items"
+    id: Mapped[int] = mapped_column(primary_key=True)
+
+
+class Film(Item):
+    __tablename__ = "films"
+    id: Mapped[int] = mapped_column(ForeignKey("items.id"), primary_key=True)
 
 
 class LendingModel(django.db.models.Model):
@@ -143,6 +154,29 @@ def test_the_orm_writes_only_in_a_bypass(engine: sqlalchemy.Engine, sqlite: Stor
     with waltz.bypass_log(), Session(engine) as session, session.begin():
         ORM_WRITES[write](session)
     assert sqlite.execute("SELECT * FROM lendings") != [(1, 1)]
+
+
+def test_a_task_that_outlives_its_bypass_is_guarded(engine: sqlalchemy.Engine) -> None:
+    async def write() -> None:
+        with engine.begin() as connection:
+            connection.execute(delete(Lending))
+
+    async def start_in_bypass() -> None:
+        with waltz.bypass_log():
+            await asyncio.create_task(write())
+            late = asyncio.create_task(write())
+        with pytest.raises(waltz.DatabaseError, match="lendings belongs"):
+            await late
+
+    asyncio.run(start_in_bypass())
+
+
+@pytest.mark.parametrize("declared", [Item, Film])
+def test_a_class_brings_the_tables_of_its_hierarchy(engine: sqlalchemy.Engine, declared: type) -> None:
+    waltz.sqlalchemy.Database(engine, lambda *_: None, owned_tables=[declared])
+    for table in "items", "films":
+        with pytest.raises(waltz.DatabaseError, match=f"{table} belongs"), engine.begin() as connection:
+            connection.execute(text(f"DELETE FROM {table}"))
 
 
 def test_alembic_migrates_rows(engine: sqlalchemy.Engine) -> None:

@@ -121,6 +121,21 @@ def test_a_replay_fills_a_lost_database_without_sending_old_mails(new_database, 
     assert (len(members(replacement)), len(mails)) == (22, 21)
 
 
+def test_a_replay_runs_no_hook_of_another_alias(new_database, cluster, client, monkeypatch):
+    sent = []
+
+    def apply_and_mail(transaction):
+        db_transaction.on_commit(lambda: sent.append(transaction.id))
+
+    join(client, *OLD_EVENTS)
+    new_database()
+    monkeypatch.setitem(connections.settings, "rows", dict(connection.settings_dict))
+    with override_settings(WALTZ={"APPLY": apply_and_mail, "DATABASE": "rows", "CLIENT": {"server": cluster}}):
+        call_command("waltz_replay", verbosity=0)
+    del connections["rows"]
+    assert sent == []
+
+
 def test_a_service_on_an_empty_database_warns_once_before_it_runs_old_hooks(new_database, cluster, client, caplog):
     warnings_so_far = []
 

@@ -2,16 +2,17 @@
 
 import contextlib
 import contextvars
+import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from .._errors import DatabaseError
 from .._native import Object, library
 from .._support.process import PerProcess
-from .._support.stack import is_called_from
 from .drivers import text_of
 
-_is_bypassing = contextvars.ContextVar("waltz_is_bypassing", default=False)
+# A task or a worker that starts in a block of `bypass_log` copies the context, and may outlive the block.
+_end_of_bypass: contextvars.ContextVar[threading.Event | None] = contextvars.ContextVar("waltz_bypass", default=None)
 
 
 @contextlib.contextmanager
@@ -20,26 +21,33 @@ def bypass_log() -> Iterator[None]:
 
     The log does not record these writes, so a rebuilt database lacks them.
     """
-    token = _is_bypassing.set(True)
+    end = threading.Event()
+    token = _end_of_bypass.set(end)
     try:
         yield
     finally:
-        _is_bypassing.reset(token)
+        end.set()
+        _end_of_bypass.reset(token)
+
+
+def _is_bypassing() -> bool:
+    end = _end_of_bypass.get()
+    return end is not None and not end.is_set()
 
 
 class WriteGuard:
-    """Guards `tables` in one database. Statements pass while code of the `migration_tools` is on the call stack."""
+    """Guards `tables` in one database. All statements pass if `is_migrating` returns true in their thread."""
 
-    def __init__(self, dialect: str, tables: Sequence[str], migration_tools: Sequence[str]) -> None:
+    def __init__(self, dialect: str, tables: Sequence[str], is_migrating: Callable[[], bool]) -> None:
         self._native: PerProcess[Object] = PerProcess(lambda: library.ask("write_guard", dialect, list(tables)))
-        self._migration_tools = migration_tools
+        self._is_migrating = is_migrating
 
     def check(self, sql: Any, cursor: Any, query: Callable[[str], Iterable[Iterable[Any]]]) -> None:
         """Raises `DatabaseError` if the statement must not run. `query` reads rows on the statement's connection."""
         native = self._native.get()
         text = text_of(sql, cursor)
         answer = native.ask("check", text)
-        if answer is None or _is_bypassing.get() or is_called_from(self._migration_tools):
+        if answer is None or _is_bypassing() or self._is_migrating():
             return
         if answer[0] == "query":
             answer = native.ask("check_with_foreign_keys", text, [list(row) for row in query(answer[1])])

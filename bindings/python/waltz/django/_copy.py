@@ -6,6 +6,7 @@ from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from .._clients.blocking import connect
 from .._sql.read_model import ReadModel
@@ -101,10 +102,24 @@ def _in_copy(apply: Callable[..., object], alias: str, serving: str) -> Callable
         former = connections[serving]
         connections[serving] = copy
         try:
-            return apply(*arguments)
+            with _without_hooks_outside_of(copy):
+                return apply(*arguments)
         finally:
             connections[serving] = former
             # The serving copy has run them.
             copy.run_on_commit = []
 
     return apply_to_copy
+
+
+@contextlib.contextmanager
+def _without_hooks_outside_of(copy: BaseDatabaseWrapper) -> Iterator[None]:
+    """Django runs a hook at once if its alias is in no transaction. Without `using`, that alias is "default"."""
+    others = {connection for connection in connections.all() if connection is not copy}
+    for connection in others:
+        vars(connection)["on_commit"] = lambda *_, **__: None
+    try:
+        yield
+    finally:
+        for connection in others:
+            vars(connection).pop("on_commit", None)

@@ -1,6 +1,7 @@
 """Refuses writes to the models of `WALTZ["OWNED_MODELS"]` on all of Django's own connections."""
 
 import contextlib
+import contextvars
 import functools
 from collections.abc import Callable
 from typing import Any
@@ -14,6 +15,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 from django.db.backends.utils import CursorWrapper
 from django.db.models import Model
+from django.db.models.signals import pre_migrate
 
 from .._errors import DatabaseError
 from .._sql.write_guard import WriteGuard
@@ -22,10 +24,11 @@ from .._support.stack import is_called_from
 # The databases that Waltz supports.
 VENDORS = ("postgresql", "mysql", "sqlite")
 
+_MIGRATE_COMMAND = "django.core.management.commands.migrate"
 # The code that migrates a database, or sets up and empties that of a test.
 _MIGRATION_TOOLS = (
     "django.core.management.commands.flush",
-    "django.core.management.commands.migrate",
+    _MIGRATE_COMMAND,
     "django.db.backends.base.creation",
     "django.db.backends.base.schema",
     "django.db.migrations",
@@ -41,12 +44,15 @@ _DIRECT_CALLS: dict[str, Callable[..., Any]] = {
     "stream": lambda query, *_, **__: query,
 }
 
+_last_migrated_alias: contextvars.ContextVar[str | None] = contextvars.ContextVar("waltz_migrated", default=None)
+
 
 @functools.cache
 def owned_tables() -> tuple[str, ...]:
-    """The tables of the declared apps and models, with the link tables of their many-to-many fields."""
+    """The tables of the declared apps and models, of their parents and children, and Django's link tables for them."""
     labels = getattr(settings, "WALTZ", {}).get("OWNED_MODELS", ())
-    models = [model for label in ([labels] if isinstance(labels, str) else labels) for model in _models_of(label)]
+    declared = [model for label in ([labels] if isinstance(labels, str) else labels) for model in _models_of(label)]
+    models = _with_relatives(declared)
     links: list[Any] = [field.remote_field.through for model in models for field in model._meta.local_many_to_many]
     return tuple(table_of(model) for model in models + [link for link in links if link._meta.auto_created])
 
@@ -68,9 +74,21 @@ def _models_of(label: str) -> list[type[Model]]:
         ) from error
 
 
+def _with_relatives(declared: list[type[Model]]) -> list[type[Model]]:
+    """With inheritance, an object's fields are spread over the tables of several models."""
+
+    def lineage(model: type[Model]) -> list[type[Model]]:
+        return [model, *model._meta.get_parent_list()]
+
+    ancestors = {ancestor for model in declared for ancestor in lineage(model)}
+    descendants = [model for model in apps.get_models() if ancestors.intersection(lineage(model))]
+    return list(dict.fromkeys(relative for model in declared + descendants for relative in lineage(model)))
+
+
 def guard_connections() -> None:
     """Guards the connections that are open in this thread, and all that are opened later."""
     connection_created.connect(_guard)
+    pre_migrate.connect(_note_migrated_alias)
     setting_changed.connect(_reload)
     _reload("WALTZ")
 
@@ -138,15 +156,33 @@ def _check(sql: Any, connection: BaseDatabaseWrapper, of_driver: Any) -> None:
     try:
         _guard_of(connection.alias, connection.vendor).check(sql, of_driver, functools.partial(_query, connection))
     except DatabaseError as refusal:
+        if _migrates_another_alias(connection.alias):
+            raise DatabaseError(
+                f"a migration of the database {_last_migrated_alias.get()!r} would change the log's tables in the "
+                f"database {connection.alias!r}: let its queries use `.using(schema_editor.connection.alias)`"
+            ) from refusal
         if is_in_ordinary_admin():
             raise DatabaseError(f"{refusal}. In the admin, use `waltz.django.admin.ModelAdmin`") from None
         raise
 
 
 @functools.cache
-def _guard_of(_alias: str, vendor: str) -> WriteGuard:
+def _guard_of(alias: str, vendor: str) -> WriteGuard:
     """Each alias has its own foreign keys."""
-    return WriteGuard(vendor, owned_tables(), _MIGRATION_TOOLS)
+    return WriteGuard(vendor, owned_tables(), functools.partial(_is_migrating, alias))
+
+
+def _is_migrating(alias: str) -> bool:
+    return is_called_from(_MIGRATION_TOOLS) and not _migrates_another_alias(alias)
+
+
+def _migrates_another_alias(alias: str) -> bool:
+    """A data migration without `using` would change the serving tables again whenever a copy is migrated."""
+    return _last_migrated_alias.get() not in (None, alias) and is_called_from([_MIGRATE_COMMAND])
+
+
+def _note_migrated_alias(using: str, **_: object) -> None:
+    _last_migrated_alias.set(using)
 
 
 def _query(connection: BaseDatabaseWrapper, sql: str) -> list[Any]:

@@ -9,6 +9,7 @@ from sqlalchemy import Connection, Dialect, Engine, Table, inspect
 from sqlalchemy.orm import Mapper
 
 from .._sql.write_guard import WriteGuard
+from .._support.stack import is_called_from
 
 OwnedTable = str | Table | type
 DIALECTS = {"postgresql": "postgresql", "mysql": "mysql", "mariadb": "mysql", "sqlite": "sqlite"}
@@ -38,7 +39,9 @@ def table_names(owned: Iterable[OwnedTable]) -> list[str]:
             mapper: Mapper[Any] | None = inspect(item, raiseerr=False)
             if not isinstance(mapper, Mapper):
                 raise TypeError(f"`owned_tables` takes mapped classes, tables and their names, not {item!r}")
-            names.extend(table.fullname for table in mapper.tables)
+            # With inheritance, an object's columns are spread over the tables of several classes.
+            hierarchy = mapper.base_mapper.self_and_descendants
+            names.extend(table.fullname for relative in hierarchy for table in relative.tables)
     return names
 
 
@@ -58,7 +61,7 @@ def refuse_bypass(connection: Connection, cursor: Any, statement: str) -> None:
         engine = declared_engine()
         if engine is not None and address(engine) == address(connection.engine) and dialect.name in DIALECTS:
             if dialect not in guards:
-                guards[dialect] = WriteGuard(DIALECTS[dialect.name], tables, ["alembic"])
+                guards[dialect] = WriteGuard(DIALECTS[dialect.name], tables, lambda: is_called_from(["alembic"]))
             guards[dialect].check(statement, cursor, lambda sql: connection.exec_driver_sql(sql).all())
 
 

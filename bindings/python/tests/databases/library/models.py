@@ -15,6 +15,10 @@ class Book(models.Model):
         return self.title
 
 
+class Atlas(Book):
+    maps = models.IntegerField()
+
+
 class Loan(models.Model):
     book = models.OneToOneField(Book, models.CASCADE, primary_key=True)
     days = models.IntegerField()

@@ -11,6 +11,7 @@ from django.contrib.auth.models import Permission, User
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
 from django.db import connection
+from django.db.transaction import atomic
 from django.test import TestCase, override_settings
 
 import waltz
@@ -18,7 +19,7 @@ import waltz.django
 from waltz.django.testing import WaltzTestCase
 
 from .admin import BookAdmin
-from .models import Book, Clerk, Loan, Shelf
+from .models import Atlas, Book, Clerk, Loan, Shelf
 
 
 def append(event: str, data: object) -> None:
@@ -59,6 +60,18 @@ class PlainTests(TestCase):
             Shelf.objects.create(name="drama")
             with self.assertRaisesRegex(waltz.DatabaseError, "library_book_shelves"):
                 Book(isbn="1").shelves.add("drama")
+
+    def test_a_model_brings_the_tables_of_its_parents_and_children(self) -> None:
+        writes: dict[str, Callable[[], object]] = {
+            "book": lambda: Book.objects.update(title=""),
+            "atlas": lambda: Atlas.objects.update(maps=0),
+            "book_shelves": Atlas(pk="1", isbn="1").shelves.clear,
+        }
+        for label in "library.Book", "library.Atlas":
+            with override_settings(WALTZ=settings.WALTZ | {"OWNED_MODELS": [label]}):
+                for table, write in writes.items():
+                    with self.assertRaisesRegex(waltz.DatabaseError, f"library_{table} belongs"), atomic():
+                        write()
 
     def test_list_editable_is_refused(self) -> None:
         class Editable(BookAdmin):

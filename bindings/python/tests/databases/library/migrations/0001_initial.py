@@ -27,6 +27,14 @@ class Migration(migrations.Migration):
                 ("clerk", models.ForeignKey("auth.User", models.SET_NULL, null=True, blank=True)),
             ],
         ),
+        migrations.CreateModel(
+            "Atlas",
+            [
+                ("book_ptr", models.OneToOneField("library.Book", models.CASCADE, parent_link=True, primary_key=True)),
+                ("maps", models.IntegerField()),
+            ],
+            bases=("library.book",),
+        ),
         # Each of these writes rows.
         migrations.AlterField("Book", "title", models.CharField(max_length=100, default=""), preserve_default=False),
         migrations.RunSQL("UPDATE library_loan SET days = 14"),
