@@ -1,4 +1,4 @@
-"""Headless chromium, driven over a pipe as its developer tools do it: each message is JSON and ends with a zero byte."""
+"""Headless chromium, driven over the pipe of its developer tools: each message is JSON and ends with a zero byte."""
 
 import contextlib
 import json
