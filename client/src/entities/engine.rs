@@ -14,7 +14,7 @@ use waltz_protocol::wire::AppendRefusal;
 
 use super::cache::{Cache, Job, Queue};
 use super::deadline::{Deadline, within};
-use super::format::{self, Name};
+use super::format::{self, Entry, Name};
 use super::model::{Model, try_out};
 use super::registration::Registration;
 use super::snapshots::Snapshots;
@@ -27,6 +27,7 @@ use crate::values::context::AppendRequest;
 use crate::values::error::{AppendError, FeedError, RefusedAppend};
 use crate::values::partitioning::partition_of;
 use crate::values::planted::ClientBug;
+use crate::values::transaction::Transaction;
 
 /// How many entities stay in memory by default.
 const CAPACITY: usize = 100_000;
@@ -187,6 +188,13 @@ impl<M: Model> Engine<M> {
         let found = self.owner.history_with(partition, &Query::new(), only).await?.transactions;
         let Some(transaction) = found.first() else { return Ok(false) };
         let name = self.name(key);
+        // The stall outlasts its repair by a moment. A second repair would replace changes that are in use by then.
+        let later = HistoryOptions::new().after(id.mark());
+        let repairs = self.owner.history_with(partition, &name.repairs(), later).await?;
+        let replaces_it = |repair: &Transaction| matches!(name.entry(repair, Planted::NONE), Ok(Entry::Repair(replaced, _)) if replaced == id);
+        if repairs.transactions.iter().any(replaces_it) {
+            return Ok(false);
+        }
         Ok(match transaction.matches(&Query::new().lock(name.lock())) {
             true => name.has_unnamed_change(transaction),
             false => changes.is_empty() && format::lacks_keys(name.kind, transaction),

@@ -238,6 +238,8 @@ async fn a_change_without_a_key_can_be_repaired_after_a_snapshot_has_covered_it(
     let accounts = service.client.entities::<Account>(2).snapshots(1);
     assert_eq!(accounts.read("7", |account| account.0.clone()).await.unwrap(), [5, 1]);
     accounts.repair("7", id, vec![5], "it had no key").await.unwrap();
+    let again = accounts.repair("7", id, vec![6], "it had no key").await;
+    assert!(matches!(again, Err(EntityError::NotBlocked(..))), "{again:?}");
     service.assert_both_have(&[5, 1]).await;
 }
 
