@@ -338,7 +338,7 @@ async fn callbacks_with_only_a_stored_mark_still_record_their_owner() {
 }
 
 /// Returns the last report of a replay.
-async fn replay(
+async fn run_replay(
     cluster: &TestCluster,
     copy: impl ClientCallbacks,
     adopts: bool,
@@ -353,19 +353,19 @@ async fn replay(
 #[tokio::test(start_paused = true)]
 async fn a_replay_holds_nothing_and_cannot_pass_without_applying_the_log() {
     let (cluster, writer) = log_of(0).await;
-    let empty = replay(&cluster, Tables::default(), false).await.unwrap();
+    let empty = run_replay(&cluster, Tables::default(), false).await.unwrap();
     assert!(empty.has_failed && empty.to_string().contains("the log is empty"), "{empty}");
 
     append(&writer).await;
     let copy = Tables::default();
-    let first = replay(&cluster, copy.clone(), false).await.unwrap();
+    let first = run_replay(&cluster, copy.clone(), false).await.unwrap();
     assert_eq!(first.to_string(), "caught up: 1 transactions applied");
     assert_eq!(writer.consumer_marks("rebuild.").await.unwrap().partitions().count(), 0);
 
     append(&writer).await;
-    let again = replay(&cluster, copy.clone(), false).await;
+    let again = run_replay(&cluster, copy.clone(), false).await;
     assert!(matches!(again, Err(RebuildError::DatabaseInUse { .. })), "{again:?}");
-    assert_eq!(replay(&cluster, copy, true).await.unwrap().applied, 2);
+    assert_eq!(run_replay(&cluster, copy, true).await.unwrap().applied, 2);
 }
 
 /// Fails in partition [`P`] until partition 1 has applied so many transactions.
@@ -390,7 +390,7 @@ async fn a_replay_fails_only_once_no_other_partition_can_bring_the_missing_row()
     let (cluster, writer) = log_of(1).await;
     writer.append(PartitionId(1), AppendRequest::new("")).await.unwrap();
     let slow = || Tables { time_per_transaction: 20 * SECOND, ..Tables::default() };
-    assert!(replay(&cluster, Dependent(slow(), 1), false).await.unwrap().is_caught_up);
+    assert!(run_replay(&cluster, Dependent(slow(), 1), false).await.unwrap().is_caught_up);
 
     // The replay has to end although another partition stays busy.
     tokio::spawn(async move {
@@ -398,6 +398,6 @@ async fn a_replay_fails_only_once_no_other_partition_can_bring_the_missing_row()
             sleep(SECOND / 2).await;
         }
     });
-    let failed = replay(&cluster, Dependent(Tables::default(), 2), false).await.unwrap();
+    let failed = run_replay(&cluster, Dependent(Tables::default(), 2), false).await.unwrap();
     assert!(failed.has_failed && failed.to_string().contains("a row is missing"), "{failed}");
 }
