@@ -134,7 +134,7 @@ pub enum EntityError {
         kind: String,
         /// The entity that shows the mistake.
         key: String,
-        /// What is wrong, and what to do.
+        /// Describes the mistake, and how to correct it.
         finding: String,
     },
 }

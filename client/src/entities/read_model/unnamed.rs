@@ -16,7 +16,7 @@ use crate::values::transaction::Transaction;
 /// How many locks of other applications are remembered, to save searching for them again.
 const FOREIGN_LOCKS: usize = 4096;
 
-/// What is known about the locks that one partition's transactions change without naming their keys.
+/// Finds the entity of each lock that a transaction of one partition changes without naming its key.
 #[derive(Debug)]
 pub(super) struct UnnamedLocks {
     kinds: Vec<String>,
