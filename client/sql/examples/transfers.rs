@@ -1,24 +1,27 @@
-//! The transfer service with `sqlx`: with an outbox, and on Waltz. `tests/measure/outbox/compare.py` runs it, and
-//! describes its input and output.
+//! The transfer service with `sqlx`: with an outbox, and in the three ways of Waltz.
+//! `tests/measure/outbox/compare.py` runs it, and `stacks.py` there describes its input and output.
 
 use std::collections::HashMap;
 use std::io::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{PgPool, Postgres};
-use waltz_client::errors::CallbackError;
+use waltz_client::errors::{CallbackError, DecideError};
 use waltz_client::{
-    Client, ClientConfig, Decision, PartitionId, PartitionLocalLock, SubmitOptions, Transaction,
-    TransactionBuilder, Utf8,
+    Client, ClientConfig, Decision, Entities, Entity, NoDatabase, PartitionId, PartitionLocalLock,
+    SubmitOptions, Transaction, TransactionBuilder, Utf8,
 };
-use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlOptions};
+use waltz_sql::{ApplyChange, Connection, ReadModel, SqlApply, SqlCallbacks, SqlOptions};
 
-const ACCOUNTS: u32 = 10_000;
+const CONCURRENT_READS: usize = 8;
 const READ: &str = "SELECT cents FROM accounts WHERE id = $1";
 const READ_AND_LOCK: &str = "SELECT cents FROM accounts WHERE id = $1 FOR UPDATE";
 const POST: &str = "UPDATE accounts SET cents = cents + $1 WHERE id = $2";
+const POST_ALL: &str = "UPDATE accounts SET cents = cents + change
+    FROM unnest($1::int[], $2::bigint[]) AS posted (account, change) WHERE id = account";
 const SLEEP: &str = "SELECT pg_sleep($1 / 1000.0)";
 const PUBLISH: &str = "INSERT INTO outbox (event) VALUES ($1)";
 
@@ -43,10 +46,80 @@ impl SqlApply<Postgres> for Accounts {
     }
 }
 
+#[derive(Clone, Default)]
+struct Account {
+    cents: i64,
+}
+
+impl Entity for Account {
+    const KIND: &str = "account";
+    type Change = i64;
+
+    fn apply(&mut self, cents: &i64) {
+        self.cents += cents;
+    }
+}
+
+struct Balances;
+
+impl ApplyChange<Postgres> for Balances {
+    type Entity = Account;
+
+    async fn apply(
+        &self,
+        key: &str,
+        cents: &i64,
+        rows: &mut Connection<'_, Postgres>,
+    ) -> Outcome<()> {
+        self.apply_batch(&[(key.to_owned(), *cents)], rows).await
+    }
+
+    async fn apply_batch(
+        &self,
+        changes: &[(String, i64)],
+        rows: &mut Connection<'_, Postgres>,
+    ) -> Outcome<()> {
+        let mut sums = HashMap::<i32, i64>::new();
+        for (key, cents) in changes {
+            *sums.entry(key.parse()?).or_default() += cents;
+        }
+        let (accounts, sums): (Vec<_>, Vec<_>) = sums.into_iter().unzip();
+        rows.execute(sqlx::query(POST_ALL).bind(accounts).bind(sums)).await?;
+        Ok(())
+    }
+}
+
 #[derive(Clone)]
 enum Way {
     Outbox(PgPool),
     Waltz(Client, Database, PartitionId, SubmitOptions),
+    Entities(Client, Entities<Account>),
+    ReadModel(Client),
+}
+
+#[derive(Clone)]
+struct Service {
+    way: Way,
+    highest_account: u32,
+}
+
+async fn with_entities(accounts: &Entities<Account>, payer: i32, payee: i32) -> Outcome<()> {
+    let decide = |[payer, _]: [&Account; 2]| {
+        DECISIONS.fetch_add(1, Ordering::Relaxed);
+        if payer.cents > 0 { Ok(([vec![-1], vec![1]], ())) } else { Err("too little money") }
+    };
+    match accounts.decide_together([&payer.to_string(), &payee.to_string()], decide).await {
+        Ok(()) | Err(DecideError::Declined(_)) => Ok(()),
+        Err(DecideError::Failed(error)) => Err(error.into()),
+    }
+}
+
+async fn read_all(accounts: &Entities<Account>, highest: u32) -> Outcome<()> {
+    let read = async |id: u32| accounts.read(&id.to_string(), |_| ()).await;
+    Ok(stream::iter(0..=highest)
+        .map(Ok)
+        .try_for_each_concurrent(CONCURRENT_READS, |id| read(id))
+        .await?)
 }
 
 async fn with_outbox(pool: &PgPool, payer: i32, payee: i32) -> Outcome<()> {
@@ -93,17 +166,19 @@ async fn transfer(way: &Way, (payer, payee): (i32, i32), sleep_millis: Option<f6
             client.submit_fn_with(*partition, *options, decide).await?;
             Ok(())
         }
+        Way::Entities(_, accounts) => with_entities(accounts, payer, payee).await,
+        Way::ReadModel(_) => Err("a read model makes no transfers".into()),
     }
 }
 
 /// Makes transfers until `end`, and returns the microseconds of each.
-async fn call(way: Way, payers: u32, end: Instant) -> Outcome<Vec<String>> {
+async fn call(service: Service, payers: u32, end: Instant) -> Outcome<Vec<String>> {
     let below = |bound: u32| getrandom::u32().map(|bits| bits % bound).map_err(|it| it.to_string());
     let mut micros = Vec::new();
     while let Some(began) = Some(Instant::now()).filter(|now| *now < end) {
         let payer = below(payers)?;
-        let payee = payer + 1 + below(ACCOUNTS - payer)?;
-        transfer(&way, (payer.cast_signed(), payee.cast_signed()), None).await?;
+        let payee = payer + 1 + below(service.highest_account - payer)?;
+        transfer(&service.way, (payer.cast_signed(), payee.cast_signed()), None).await?;
         micros.push(began.elapsed().as_micros().to_string());
     }
     Ok(micros)
@@ -112,11 +187,27 @@ async fn call(way: Way, payers: u32, end: Instant) -> Outcome<Vec<String>> {
 async fn open(
     nodes: &str,
     [kind, port, database, partition, connections, timeout]: [&str; 6],
+    highest_account: u32,
 ) -> Outcome<Way> {
     let url = format!("postgres://postgres@127.0.0.1:{port}/{database}");
     let pool = PgPoolOptions::new().max_connections(connections.parse()?).connect(&url).await?;
+    let own_log = || ClientConfig::new(nodes.split(',')).log(database);
     let options = match kind {
         "outbox" => return Ok(Way::Outbox(pool)),
+        "entities" | "unread" => {
+            let client = Client::connect(own_log(), NoDatabase::newest()).await?;
+            let accounts = client.entities(1);
+            if kind == "entities" {
+                read_all(&accounts, highest_account).await?;
+            }
+            return Ok(Way::Entities(client, accounts));
+        }
+        "read-model" => {
+            let database = SqlCallbacks::new(pool, ReadModel::new(Balances));
+            let client = Client::connect(own_log(), database).await?;
+            client.flush().await?;
+            return Ok(Way::ReadModel(client));
+        }
         "waltz" => SqlOptions::default(),
         "trials" => SqlOptions::default().trials("bank"),
         _ => return Err(format!("{kind:?} is not a kind of service").into()),
@@ -134,10 +225,10 @@ async fn open(
 }
 
 /// Returns the number of decisions, followed by the microseconds of each transfer.
-async fn run(way: &Way, callers: u32, payers: u32, seconds: f64) -> Outcome<String> {
+async fn run(service: &Service, callers: u32, payers: u32, seconds: f64) -> Outcome<String> {
     DECISIONS.store(0, Ordering::Relaxed);
     let end = Instant::now() + Duration::try_from_secs_f64(seconds)?;
-    let spawn = |_| tokio::spawn(call(way.clone(), payers, end));
+    let spawn = |_| tokio::spawn(call(service.clone(), payers, end));
     let mut micros = Vec::new();
     for caller in (0..callers).map(spawn).collect::<Vec<_>>() {
         micros.extend(caller.await??);
@@ -148,21 +239,33 @@ async fn run(way: &Way, callers: u32, payers: u32, seconds: f64) -> Outcome<Stri
 #[tokio::main]
 async fn main() -> Outcome<()> {
     let nodes = std::env::args().nth(1).ok_or("the argument is the addresses of the nodes")?;
-    let mut ways = HashMap::new();
+    let mut services = HashMap::new();
     for line in std::io::stdin().lines() {
         let line = line?;
         match line.split(' ').collect::<Vec<_>>()[..] {
-            ["open", name, ref settings @ ..] => {
-                ways.insert(name.to_owned(), open(&nodes, settings.try_into()?).await?);
+            ["open", name, ref settings @ .., accounts] => {
+                let highest_account = accounts.parse()?;
+                let way = open(&nodes, settings.try_into()?, highest_account).await?;
+                services.insert(name.to_owned(), Service { way, highest_account });
                 writeln!(std::io::stdout(), "ready")?;
+            }
+            ["close", name] => {
+                match services.remove(name).ok_or("no such service is open")?.way {
+                    Way::Outbox(pool) => pool.close().await,
+                    Way::Waltz(client, ..) | Way::Entities(client, _) | Way::ReadModel(client) => {
+                        client.close().await;
+                    }
+                }
+                writeln!(std::io::stdout(), "closed")?;
             }
             ["run", name, callers, payers, seconds] => {
                 let reply =
-                    run(&ways[name], callers.parse()?, payers.parse()?, seconds.parse()?).await?;
+                    run(&services[name], callers.parse()?, payers.parse()?, seconds.parse()?)
+                        .await?;
                 writeln!(std::io::stdout(), "{reply}")?;
             }
             ["call", name, id, payer, payee, millis] => {
-                let way = ways[name].clone();
+                let way = services[name].way.clone();
                 let id = id.to_owned();
                 let accounts = (payer.parse()?, payee.parse()?);
                 let millis = millis.parse()?;

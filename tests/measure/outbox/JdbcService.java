@@ -13,7 +13,7 @@ import waltz.client.Transaction;
 import waltz.client.WaltzClient;
 import waltz.client.WaltzClientConfig;
 
-/** The transfer service with JDBC: with an outbox, and on Waltz. */
+/** The transfer service with JDBC: with an outbox, and in the three ways of Waltz. */
 public final class JdbcService extends AbstractClientCallbacksForJDBC {
     private JdbcService(DataSource pool, JdbcOptions options) {
         super(pool, options);
@@ -84,13 +84,25 @@ public final class JdbcService extends AbstractClientCallbacksForJDBC {
 
     private static Instance.Transfer open(String nodes, Instance.Settings settings) {
         DataSource pool = settings.pool();
-        if (settings.kind().equals("outbox")) {
-            return (payer, payee) -> withOutbox(pool, payer, payee);
-        }
+        WaltzClientConfig ownLog =
+            new WaltzClientConfig(Map.of("client.server", nodes, "client.log", settings.database()));
+        return switch (settings.kind()) {
+            case "outbox" -> (payer, payee) -> withOutbox(pool, payer, payee);
+            case "entities", "unread" ->
+                Accounts.transfers(settings.own(new WaltzClient(ownLog)).entities(new Accounts(), 1), settings);
+            case "read-model" -> {
+                settings.own(new WaltzClient(Accounts.readModel().callbacks(pool), ownLog)).flushTransactions();
+                yield Accounts::refuseTransfer;
+            }
+            default -> withWaltz(nodes, settings, pool);
+        };
+    }
+
+    private static Instance.Transfer withWaltz(String nodes, Instance.Settings settings, DataSource pool) {
         JdbcOptions options = settings.kind().equals("trials") ? new JdbcOptions().trials("bank") : new JdbcOptions();
         JdbcService service = new JdbcService(pool, options);
-        WaltzClient client = new WaltzClient(service, new WaltzClientConfig(
-            Map.of("client.server", nodes, "client.partitions", Integer.toString(settings.partition()))));
+        WaltzClient client = settings.own(new WaltzClient(service, new WaltzClientConfig(
+            Map.of("client.server", nodes, "client.partitions", Integer.toString(settings.partition())))));
         client.flushTransactions();
         Duration timeout = settings.timeoutMillis() == 0 ? null : Duration.ofMillis(settings.timeoutMillis());
         return new OnWaltz(service, client, settings.partition(), CallLimits.of(timeout));

@@ -2,24 +2,23 @@ import javax.sql.DataSource;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ApplicationContext;
-import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
+import waltz.client.ReadModel;
 import waltz.client.Serializer;
 import waltz.spring.TransactionApplier;
 import waltz.spring.WaltzTemplate;
 
-/** The transfer service with Spring Boot and JdbcTemplate: with an outbox, and on Waltz. */
+/** The transfer service with Spring Boot and JdbcTemplate: with an outbox, and in the three ways of Waltz. */
 @Configuration(proxyBeanMethods = false)
 @EnableAutoConfiguration(excludeName = {
     "org.springframework.boot.hibernate.autoconfigure.HibernateJpaAutoConfiguration",
     "org.springframework.boot.data.jpa.autoconfigure.DataJpaRepositoriesAutoConfiguration"})
 public class SpringService {
-    @Bean
-    TransactionApplier applier(JdbcTemplate rows) {
+    private static TransactionApplier applier(JdbcTemplate rows) {
         return transaction -> {
             String[] accounts = transaction.getTransactionData(Serializer.UTF_8).split(" ");
             post(rows, Integer.parseInt(accounts[0]), Integer.parseInt(accounts[1]));
@@ -64,17 +63,37 @@ public class SpringService {
             return withOutbox(settings.pool());
         }
         SpringApplicationBuilder application = new SpringApplicationBuilder(SpringService.class)
-            .initializers((GenericApplicationContext beans) -> beans.registerBean(DataSource.class, settings::pool));
-        if (settings.kind().equals("trials")) {
-            application.properties("waltz.database.trials=bank");
+            .initializers((GenericApplicationContext beans) -> registerBeans(beans, settings));
+        switch (settings.kind()) {
+            case "waltz" -> { }
+            case "trials" -> application.properties("waltz.database.trials=bank");
+            default -> application.properties("waltz.client.log=" + settings.database());
         }
         if (settings.timeoutMillis() > 0) {
             application.properties("waltz.timeout=" + settings.timeoutMillis() + "ms");
         }
-        ApplicationContext context = application.run("--waltz.client.server=" + nodes,
+        ApplicationContext context = settings.own(application.run("--waltz.client.server=" + nodes,
             "--waltz.client.partitions=" + settings.partition(), "--spring.main.banner-mode=off",
-            "--logging.level.root=off");
-        return withWaltz(context, settings.partition());
+            "--logging.level.root=off"));
+        WaltzTemplate waltz = context.getBean(WaltzTemplate.class);
+        return switch (settings.kind()) {
+            case "entities", "unread" -> Accounts.transfers(waltz.entities(new Accounts(), 1), settings);
+            case "read-model" -> {
+                waltz.client().flushTransactions();
+                yield Accounts::refuseTransfer;
+            }
+            default -> withWaltz(context, settings.partition());
+        };
+    }
+
+    private static void registerBeans(GenericApplicationContext beans, Instance.Settings settings) {
+        beans.registerBean(DataSource.class, settings::pool);
+        switch (settings.kind()) {
+            case "waltz", "trials" ->
+                beans.registerBean(TransactionApplier.class, () -> applier(beans.getBean(JdbcTemplate.class)));
+            case "read-model" -> beans.registerBean(ReadModel.class, Accounts::readModel);
+            default -> { }
+        }
     }
 
     /** Takes the nodes. */

@@ -1,5 +1,7 @@
 """The transfer service with Django's ORM. Django's settings are global, so a process can open only one service."""
 
+import contextlib
+
 import django
 from django.conf import settings
 from django.db import models, transaction
@@ -9,7 +11,7 @@ import waltz
 import waltz.django
 
 
-def open_service(nodes: str, service: Service) -> Transfer:
+def open_service(nodes: str, service: Service, _cleanup: contextlib.ExitStack) -> Transfer:
     def post(request: Request) -> None:
         for account, change in ((request.payer, -1), (request.payee, 1)):
             Account.objects.filter(id=account).update(cents=models.F("cents") + change)

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import re
+import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,6 +15,9 @@ from instance import ACCOUNTS
 import waltz_testkit.postgres
 from waltz_testkit.nodes import addresses_of, three_nodes
 
+CENTS = 1_000_000_000
+"""The opening balance, which no measurement uses up."""
+
 
 def connect(port: int, database: str, **options: Any) -> psycopg.Connection[Any]:
     return psycopg.connect(host="127.0.0.1", port=port, user="postgres", dbname=database, **options)
@@ -24,7 +28,7 @@ class Postgres(waltz_testkit.postgres.Postgres):
 
     def __init__(self, primary: "Postgres | None" = None) -> None:
         super().__init__(
-            user="postgres", has_tcp=True, is_durable=True, max_connections=150, primary=primary, follows_primary=True
+            user="postgres", has_tcp=True, is_durable=True, max_connections=250, primary=primary, follows_primary=True
         )
 
     def __enter__(self) -> "Postgres":
@@ -43,14 +47,15 @@ class Postgres(waltz_testkit.postgres.Postgres):
                 primary._await_quorum()
                 yield primary
 
-    def create(self, database: str) -> None:
+    def create(self, database: str, accounts: int = ACCOUNTS, cents: int = CENTS) -> None:
         self._administer(f"DROP DATABASE IF EXISTS {database} WITH (FORCE)", f"CREATE DATABASE {database}")
         with connect(self.port, database) as rows:
             rows.execute("CREATE TABLE accounts (id int PRIMARY KEY, cents bigint NOT NULL)")
             rows.execute("CREATE TABLE outbox (id bigserial PRIMARY KEY, event text NOT NULL)")
             rows.execute("CREATE TABLE waltz_marks (partition_id bigint PRIMARY KEY, next_id bigint, log_id text)")
             # The last two accounts belong to the second writer.
-            rows.execute("INSERT INTO accounts SELECT id, 1000000 FROM generate_series(0, %s) id", (ACCOUNTS + 2,))
+            rows.execute("INSERT INTO accounts SELECT id, %s FROM generate_series(0, %s) id", (cents, accounts + 2))
+            rows.execute("ANALYZE accounts")
 
     def accounts(self, database: str) -> list[Any]:
         with connect(self.port, database) as rows:
@@ -85,3 +90,8 @@ def cluster(program: Path, folder: Path, partitions: int) -> Iterator[str]:
     """Yields the addresses of three nodes."""
     with three_nodes(program, folder, f"--partitions={partitions}") as nodes:
         yield addresses_of(nodes)
+
+
+def create_log(program: Path, nodes: str, name: str) -> None:
+    command = [str(program), "admin", "log", "create", name, "--partitions=1", "--replicas=3", f"--server={nodes}"]
+    subprocess.run(command, stdout=subprocess.DEVNULL, check=True)

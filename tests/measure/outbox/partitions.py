@@ -14,7 +14,7 @@ import tempfile
 from pathlib import Path
 
 from compare import LOADS, WARM_UP_SECONDS, describe_rate
-from instance import Service
+from instance import ACCOUNTS, Service
 from machine import Postgres, cluster
 from psycopg_service import SEPARATE_PARTITIONS
 from stacks import RELEASE, Instance, command_of, open_service, run, started
@@ -25,7 +25,7 @@ KINDS = ("independent", "trials")
 
 
 def measure(given: argparse.Namespace, load: str) -> list[str]:
-    count, callers, payers = LOADS[load]
+    count, callers, _ = LOADS[load]
     with contextlib.ExitStack() as running:
         folder = Path(running.enter_context(tempfile.TemporaryDirectory()))
         postgres = running.enter_context(Postgres())
@@ -39,9 +39,9 @@ def measure(given: argparse.Namespace, load: str) -> list[str]:
             command = [*command_of("Python", Path()), nodes]
             deployments[service] = [running.enter_context(started(command)) for _ in range(count)]
             open_service(deployments[service], service)
-            run(deployments[service], service, callers, payers, WARM_UP_SECONDS)
+            run(deployments[service], service, callers, ACCOUNTS, WARM_UP_SECONDS)
         rounds = [
-            [run(instances, service, callers, payers, given.seconds) for service, instances in deployments.items()]
+            [run(instances, service, callers, ACCOUNTS, given.seconds) for service, instances in deployments.items()]
             for _ in range(given.rounds)
         ]
     independent, in_turns = map(list, zip(*rounds, strict=True))

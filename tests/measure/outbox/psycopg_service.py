@@ -1,12 +1,14 @@
-"""The transfer service with psycopg: with an outbox, on Waltz with and without trials, and as a bare script."""
+"""The transfer service with psycopg: with an outbox, in the three ways of Waltz, and as a bare script."""
 
 import collections
+import contextlib
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from bare import Bare
-from instance import Request, Service, Transfer, serve
+from instance import CALLERS, Request, Service, Transfer, serve
 from machine import connect
 
 import waltz
@@ -20,6 +22,16 @@ READ = "SELECT cents FROM accounts WHERE id = %s"
 POST = "UPDATE accounts SET cents = cents + %s WHERE id = %s"
 POST_ALL = """UPDATE accounts SET cents = cents + change
     FROM unnest(%s::int[], %s::bigint[]) AS posted (account, change) WHERE id = account"""
+
+
+class Account(waltz.Entity):
+    kind = "account"
+
+    def __init__(self) -> None:
+        self.cents = 0
+
+    def apply(self, change: int) -> None:
+        self.cents += change
 
 
 def post(rows: Any, request: Request) -> None:
@@ -38,6 +50,13 @@ def apply_together(transactions: list[waltz.Transaction], rows: waltz.Statements
         changes[request.payer] -= 1
         changes[request.payee] += 1
     rows.execute(POST_ALL, (list(changes), list(changes.values())))
+
+
+def apply_changes(changes: list[tuple[str, int]], rows: waltz.Statements) -> None:
+    sums = collections.Counter[int]()
+    for key, cents in changes:
+        sums[int(key)] += cents
+    rows.execute(POST_ALL, (list(sums), list(sums.values())))
 
 
 def transfer_with_outbox(rows: Any, request: Request) -> None:
@@ -59,7 +78,7 @@ def with_outbox(service: Service) -> Transfer:
     return transfer
 
 
-def with_waltz(nodes: str, service: Service) -> Transfer:
+def with_waltz(nodes: str, service: Service, cleanup: contextlib.ExitStack) -> Transfer:
     # `mixed.py` also runs this with the previous release, which may lack the option.
     options: dict[str, Any] = {"trials": "bank"} if service.kind in ("trials", "independent") else {}
     if service.kind == "independent":
@@ -68,6 +87,8 @@ def with_waltz(nodes: str, service: Service) -> Transfer:
     has_all = service.partition in (ALL_PARTITIONS, SEPARATE_PARTITIONS)
     timeout = service.timeout_ms / 1000 or None
     client = waltz.connect(nodes, callbacks=database, partitions="all" if has_all else str(service.partition))
+    cleanup.callback(database.close)
+    cleanup.enter_context(client)
     client.flush()
 
     def transfer(request: Request) -> int:
@@ -93,6 +114,38 @@ def with_waltz(nodes: str, service: Service) -> Transfer:
     return transfer
 
 
+def with_entities(nodes: str, service: Service, cleanup: contextlib.ExitStack) -> Transfer:
+    accounts = cleanup.enter_context(waltz.connect(nodes, log=service.database)).entities(Account, 1)
+    if service.kind == "entities":
+        with ThreadPoolExecutor(CALLERS) as threads:
+            list(threads.map(lambda id: accounts.read(str(id)).cents, range(service.accounts + 1)))
+
+    def transfer(request: Request) -> int:
+        decisions = 0
+
+        def decide(payer: Account, _payee: Account) -> tuple[list[list[int]], None]:
+            nonlocal decisions
+            decisions += 1
+            return [[-1], [1]] if payer.cents > 0 else [[], []], None
+
+        accounts.decide_together([str(request.payer), str(request.payee)], decide)
+        return decisions
+
+    return transfer
+
+
+def with_read_model(nodes: str, service: Service, cleanup: contextlib.ExitStack) -> Transfer:
+    read_model = waltz.ReadModel(Account, apply_batch=apply_changes)
+    database = waltz.Database(lambda: connect(service.port, service.database), read_model, pool_size=service.pool)
+    cleanup.callback(database.close)
+    cleanup.enter_context(waltz.connect(nodes, log=service.database, callbacks=database)).flush()
+
+    def transfer(_request: Request) -> int:
+        raise TypeError("a read model makes no transfers")
+
+    return transfer
+
+
 def rebuild(nodes: str, partition: int, port: int, *, together: bool) -> float:
     """Applies the partition to the database `rebuilt`, and returns the transactions in a second."""
     handler = apply_together if together else None
@@ -105,10 +158,18 @@ def rebuild(nodes: str, partition: int, port: int, *, together: bool) -> float:
     return rate
 
 
-def open_service(nodes: str, service: Service) -> Transfer:
-    if service.kind == "outbox":
-        return with_outbox(service)
-    return Bare(nodes, service).transfer if service.kind == "bare" else with_waltz(nodes, service)
+def open_service(nodes: str, service: Service, cleanup: contextlib.ExitStack) -> Transfer:
+    match service.kind:
+        case "outbox":
+            return with_outbox(service)
+        case "bare":
+            return Bare(nodes, service).transfer
+        case "entities" | "unread":
+            return with_entities(nodes, service, cleanup)
+        case "read-model":
+            return with_read_model(nodes, service, cleanup)
+        case _:
+            return with_waltz(nodes, service, cleanup)
 
 
 if __name__ == "__main__":

@@ -6,18 +6,12 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from instance import ACCOUNTS, Request, Service
-from machine import connect
-from psycopg_service import transfer_with_outbox
-
-import waltz
-
-_REQUEST = Request(ACCOUNTS + 1, ACCOUNTS + 2)
+from deployments import Deployment
 
 
 @contextlib.contextmanager
-def writing(client: waltz.Client, service: Service, rate: float) -> Iterator[None]:
-    """Makes up to `rate` transfers a second. On Waltz they are plain appends, which the service has to apply."""
+def writing(deployment: Deployment, rate: float) -> Iterator[None]:
+    """Writes up to `rate` times a second."""
     stop = threading.Event()
 
     def repeat(write: Callable[[], object]) -> None:
@@ -26,11 +20,8 @@ def writing(client: waltz.Client, service: Service, rate: float) -> Iterator[Non
             write()
             due += 1 / rate
 
-    with connect(service.port, service.database) as rows, ThreadPoolExecutor(1) as thread:
-        if service.kind == "outbox":
-            writer = thread.submit(repeat, lambda: transfer_with_outbox(rows, _REQUEST))
-        else:
-            writer = thread.submit(repeat, lambda: client.append(service.partition, _REQUEST.encode()))
+    with deployment.other_writer() as write, ThreadPoolExecutor(1) as thread:
+        writer = thread.submit(repeat, write)
         try:
             yield
         finally:
