@@ -35,6 +35,10 @@
       <scope>test</scope>
     </dependency>
     <dependency>
+      <groupId>org.pcollections</groupId><artifactId>pcollections</artifactId><version>5.0.0</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
       <groupId>com.zaxxer</groupId><artifactId>HikariCP</artifactId><version>7.0.2</version>
       <scope>test</scope>
     </dependency>
