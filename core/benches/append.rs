@@ -236,7 +236,9 @@ impl Rig {
                     self.customer.inputs.push_back(applied);
                 }
                 ClientEffect::Attached { .. } => self.customer.attached = true,
-                ClientEffect::Report(_) | ClientEffect::Formed { .. } => {}
+                ClientEffect::Report(_)
+                | ClientEffect::Formed { .. }
+                | ClientEffect::Hurry { .. } => {}
                 other => panic!("a client of a perfect world wants {other:?}"),
             }
         }

@@ -156,6 +156,12 @@ impl ClientCallbacks for Callbacks {
         self.table.as_ref().is_some_and(|table| table.marks().is_observing(partition))
     }
 
+    fn hurry(&self, partition: PartitionId, mark: Mark) {
+        if let Some(table) = &self.table {
+            table.marks().hurry(partition, mark);
+        }
+    }
+
     fn rejection(
         &self,
         partition: PartitionId,

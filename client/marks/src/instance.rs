@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use waltz_core_client::Pace;
-use waltz_protocol::id::{CreationId, PartitionId};
+use waltz_protocol::id::{CreationId, Mark, PartitionId};
 use waltz_protocol::time::Random;
 
 use crate::batch_limit::BatchLimit;
@@ -32,6 +32,8 @@ pub(crate) struct Known {
     batch_limits: BTreeMap<PartitionId, BatchLimit>,
     /// The partitions that another instance applies.
     pub(crate) observed: BTreeSet<PartitionId>,
+    /// Up to these marks, this instance does not wait for another one to apply a partition.
+    pub(crate) hurried: BTreeMap<PartitionId, Mark>,
     /// Whether a rebuild has found or recorded its name in the table through this instance.
     pub(crate) is_rebuild: bool,
     /// The imports to skip that had not begun when the feeds started, until their first rows arrive.
@@ -101,6 +103,7 @@ impl Instance {
             logs: BTreeMap::new(),
             batch_limits: BTreeMap::new(),
             observed: BTreeSet::new(),
+            hurried: BTreeMap::new(),
             is_rebuild: false,
             awaited_imports: BTreeSet::new(),
             skips: Skips::default(),

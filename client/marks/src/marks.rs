@@ -126,6 +126,11 @@ impl Marks {
         self.instance.known().observed.contains(&partition)
     }
 
+    /// Stops waiting for another instance to apply the transactions up to `mark`, also in a running batch.
+    pub fn hurry(&self, partition: PartitionId, mark: Mark) {
+        self.instance.known().hurried.insert(partition, mark);
+    }
+
     /// How long a decision may wait for a pooled connection, and still finish in the time that it has left.
     pub fn pool_wait(&self, time_left: Duration) -> Duration {
         self.instance.known().decision_pace.longest_wait(time_left)

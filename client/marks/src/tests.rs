@@ -91,6 +91,24 @@ impl Driver {
     }
 }
 
+#[test]
+fn an_observer_does_not_wait_for_a_transaction_that_is_hurried() {
+    let mut driver = Driver::new(Postgres);
+    driver.marks.hurry(PartitionId(0), TransactionId(0).mark());
+    let mut count_pauses = || {
+        driver.marks.instance.known().observed.insert(PartitionId(0));
+        let pauses = std::cell::Cell::new(0);
+        let applied = driver.apply(1, |step, _, _| {
+            pauses.set(pauses.get() + u32::from(matches!(step, Step::Sleep(it) if !it.is_zero())));
+            None
+        });
+        assert_eq!(applied.count, 1);
+        pauses.get()
+    };
+    assert_eq!(count_pauses(), 0);
+    assert!(count_pauses() > 0, "nobody waits for the second transaction");
+}
+
 fn error(sqlstate: &str, code: i64) -> Failure {
     let sqlstate = Some(sqlstate.to_owned());
     let code = Some(code);

@@ -281,6 +281,10 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
         self.shared.marks.is_observing(partition)
     }
 
+    fn hurry(&self, partition: PartitionId, mark: Mark) {
+        self.shared.marks.hurry(partition, mark);
+    }
+
     fn rejection(
         &self,
         partition: PartitionId,

@@ -104,6 +104,10 @@ impl<C: ClientCallbacks> ClientCallbacks for AtOnce<C> {
         self.callbacks.is_observing(partition)
     }
 
+    fn hurry(&self, partition: PartitionId, mark: Mark) {
+        self.callbacks.hurry(partition, mark);
+    }
+
     fn rejection(
         &self,
         partition: PartitionId,

@@ -189,10 +189,18 @@ pub trait ClientCallbacks: Send + Sync + 'static {
     }
 
     /// Returns whether another instance has applied the partition's latest batch to a shared database. While nothing
-    /// waits for the partition, the client then collects transactions for up to a second before the next batch.
+    /// waits for the partition, the client then collects transactions for up to about a second before the next
+    /// batch.
     fn is_observing(&self, partition: PartitionId) -> bool {
         let _ = partition;
         false
+    }
+
+    /// Tells a read model that a caller waits until `mark` is applied. It should then not wait for another instance to
+    /// apply that, because the other instance may be collecting a batch. This must not block. Database integrations
+    /// implement it, and callbacks that wrap one should forward it.
+    fn hurry(&self, partition: PartitionId, mark: Mark) {
+        let _ = (partition, mark);
     }
 
     /// If the application has failed to apply the transaction or atomic group that begins at `first`, returns the member

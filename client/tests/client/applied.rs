@@ -1,11 +1,17 @@
 //! Tests that callers can tell whether a transaction is applied, and wait for it.
 
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join;
 use tokio::time::{Instant, sleep};
-use waltz_client::testing::TestCluster;
-use waltz_client::{FeedError, NoDatabase, PartitionId, Partitions, TransactionId, WaitError};
+use waltz_client::testing::{TestCluster, TestClusterConfig};
+use waltz_client::{
+    CallbackError, ClientCallbacks, Entity, FeedError, Mark, NoDatabase, PartitionId, Partitions,
+    Transaction, TransactionId, WaitError,
+};
 
 use crate::gated::{Gated, Mode, P, SECOND, append};
 
@@ -71,4 +77,74 @@ async fn a_wait_fails_at_once_when_the_transaction_can_no_longer_be_applied() {
     let (ended, ()) = join(wait(kept), async { client.clone().close().await }).await;
     assert_eq!(ended, Err(WaitError::Closed));
     assert!(began.elapsed() < timeout);
+}
+
+#[derive(Clone, Default)]
+struct Counter;
+
+impl Entity for Counter {
+    const KIND: &str = "counter";
+    type Change = u8;
+
+    fn apply(&mut self, _: &u8) {}
+}
+
+/// A read model that notes when each of its batches begins, and the last mark to which it was hurried.
+#[derive(Clone, Default)]
+struct Batches {
+    starts: Arc<Mutex<BTreeSet<Instant>>>,
+    hurried: Arc<Mutex<Mark>>,
+}
+
+impl ClientCallbacks for Batches {
+    async fn high_water_mark(&self, _: PartitionId) -> Result<Mark, CallbackError> {
+        Ok(Mark::NONE)
+    }
+
+    async fn apply_transaction(&self, _: &Transaction) -> Result<(), CallbackError> {
+        self.starts.lock().expect("nothing panics").insert(Instant::now());
+        Ok(())
+    }
+
+    fn read_model_kinds(&self) -> Vec<String> {
+        vec![Counter::KIND.to_owned()]
+    }
+
+    fn hurry(&self, _: PartitionId, mark: Mark) {
+        *self.hurried.lock().expect("nothing panics") = mark;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_model_collects_batches_unless_a_caller_waits() {
+    let latency = Duration::from_millis(1);
+    let config = TestClusterConfig { latency, ..Default::default() };
+    let cluster = TestCluster::start_with(config).expect("it starts");
+    let batches = Batches::default();
+    let client = cluster.client(batches.clone()).await;
+    let counters = client.entities::<Counter>(1);
+    let count = async || {
+        counters
+            .decide("a", |_| Ok::<_, Infallible>((vec![1], ())))
+            .await
+            .expect("it is committed");
+    };
+
+    let began = Instant::now();
+    while began.elapsed() < SECOND {
+        count().await;
+    }
+    let starts = batches.starts.lock().expect("nothing panics").len();
+    assert!((35..=42).contains(&starts), "{starts} batches");
+
+    // The clock is simulated. Ten rests would take 250 ms.
+    let began = Instant::now();
+    for _ in 0..5 {
+        count().await;
+        counters.wait_until_applied("a", SECOND).await.expect("it is applied");
+        count().await;
+        client.flush().await.expect("it is applied");
+    }
+    assert!(began.elapsed() < 150 * latency, "{:?}", began.elapsed());
+    assert_eq!(Some(*batches.hurried.lock().expect("nothing panics")), client.high_water_mark(P));
 }

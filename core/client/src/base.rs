@@ -34,6 +34,8 @@ pub(super) struct Base {
     pub(super) trial_lock: Option<LockId>,
     /// Whether feeds never rest, because entities, workers or the locks of plain appends need a current mark.
     pub(super) is_always_current: bool,
+    /// The least time between the starts of two batches of a feed, while nothing waits for it.
+    pub(super) batch_interval: Duration,
     pub(super) random: Random,
     /// The time of this step.
     pub(super) now: Time,
@@ -58,6 +60,7 @@ impl Base {
             skips_trimmed: false,
             trial_lock: None,
             is_always_current: false,
+            batch_interval: Duration::ZERO,
             random,
             now: Time::ZERO,
             effects: Vec::new(),

@@ -322,6 +322,14 @@ pub enum ClientEffect {
         /// This client's calls that end as committed with this effect.
         owned: Vec<(TransactionId, CallId)>,
     },
+    /// A caller waits until this mark is applied. The application should not leave that to another instance, whose feed
+    /// may be resting. Only a machine with a batch interval says this.
+    Hurry {
+        /// The partition.
+        partition: PartitionId,
+        /// The mark.
+        mark: Mark,
+    },
     /// An attachment has failed permanently: it delivers no more transactions and accepts no appends.
     Broken {
         /// Which attachment.

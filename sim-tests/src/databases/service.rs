@@ -406,6 +406,10 @@ impl ClientCallbacks for Service {
         self.marks.is_observing(partition)
     }
 
+    fn hurry(&self, partition: PartitionId, mark: Mark) {
+        self.marks.hurry(partition, mark);
+    }
+
     async fn high_water_mark(&self, partition: PartitionId) -> Result<Mark, CallbackError> {
         self.drive(self.marks.mark(partition), &[]).await.0.map_err(callback_error)
     }

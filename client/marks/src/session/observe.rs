@@ -36,6 +36,7 @@ impl<E> Session<E> {
             let applied = self.read_progress(partition, first, count).await;
             self.release().await;
             match applied {
+                Ok(0) if self.is_hurried(partition, first) => break,
                 Ok(0) if pause <= LAST_PAUSE => {}
                 Ok(0) if planted.has(MarksBug::NeverTakeOverApplying) => pause = LAST_PAUSE,
                 // The claim meets the same error, and retries or reports it.
@@ -48,6 +49,11 @@ impl<E> Session<E> {
         }
         self.instance.known().observed.remove(&partition);
         None
+    }
+
+    /// Whether a caller waits for a read model's transaction. The other instance does not know that, and may be resting.
+    fn is_hurried(&self, partition: PartitionId, id: TransactionId) -> bool {
+        self.instance.known().hurried.get(&partition).is_some_and(|mark| mark.includes(id))
     }
 
     async fn read_progress(

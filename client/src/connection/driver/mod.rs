@@ -64,6 +64,9 @@ use crate::values::transaction::Loader;
 const PER_TURN: usize = 1024;
 /// How long a closing client waits for contexts and callbacks before it interrupts them.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a read model collects changes while nobody waits for them. A database transaction costs far more than a
+/// decision in memory.
+const READ_MODEL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The call queue and the state that the driver shares with `Client` handles.
 pub(crate) struct Handles {
@@ -87,7 +90,9 @@ pub(crate) fn start<R: Runtime>(
         FeedMode::Headers => Some(Loader::new(handles.weak.clone())),
     };
     let (sender, events) = mpsc::unbounded_channel();
-    handles.shared.read_model_kinds.get_or_init(|| callbacks.read_model_kinds());
+    let kinds = handles.shared.read_model_kinds.get_or_init(|| callbacks.read_model_kinds());
+    let interval = if kinds.is_empty() { Duration::ZERO } else { READ_MODEL_INTERVAL };
+    let machine = machine.with_batch_interval(interval);
     let settings = callbacks.trials();
     handles.shared.has_trials.store(settings.is_some(), Ordering::Release);
     let machine = machine.with_trial_lock(settings.as_ref().map(|settings| settings.lock().id()));
@@ -552,6 +557,7 @@ impl<R: Runtime> Driver<R> {
                     let owned = self.take_committed(owned);
                     self.work(attachment.partition, Work::Skip { attachment, upto, owned });
                 }
+                ClientEffect::Hurry { partition, mark } => self.callbacks.hurry(partition, mark),
                 ClientEffect::Broken { attachment, failure } => {
                     let partition = attachment.partition;
                     if let Failure::Forked(fork) = &failure {

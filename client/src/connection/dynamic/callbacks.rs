@@ -65,6 +65,8 @@ pub(crate) trait AnyCallbacks: Send + Sync {
         false
     }
 
+    fn hurry(&self, _: PartitionId, _: Mark) {}
+
     fn rejection(
         &self,
         _: PartitionId,
@@ -143,6 +145,10 @@ impl<C: ClientCallbacks> AnyCallbacks for C {
 
     fn is_observing(&self, partition: PartitionId) -> bool {
         ClientCallbacks::is_observing(self, partition)
+    }
+
+    fn hurry(&self, partition: PartitionId, mark: Mark) {
+        ClientCallbacks::hurry(self, partition, mark);
     }
 
     fn rejection(

@@ -1,4 +1,6 @@
-//! The calls of a driver whose application has a shared database: for trials, and for observers that rest.
+//! The calls of a driver whose application has a shared database: for trials, and for feeds that rest.
+
+use std::time::Duration;
 
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::locks::LockId;
@@ -16,6 +18,14 @@ impl ClientMachine {
     #[must_use]
     pub fn with_trial_lock(mut self, lock: Option<LockId>) -> Self {
         self.base.trial_lock = lock;
+        self
+    }
+
+    /// Makes each feed collect transactions until `interval` after the start of its last batch, unless something waits
+    /// for them. All instances that share a database should have the same interval.
+    #[must_use]
+    pub fn with_batch_interval(mut self, interval: Duration) -> Self {
+        self.base.batch_interval = interval;
         self
     }
 

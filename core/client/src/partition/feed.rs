@@ -28,11 +28,13 @@ use waltz_protocol::wire::ClientRequest;
 use super::super::base::Base;
 use super::super::call::{CallId, Ending};
 use super::super::io::{Attachment, ClientEffect, NotApplied};
-use super::rest::Rest;
+use super::rest::{Next, Rest};
 
 /// The first pause before a transaction that failed to apply is retried. The pause doubles with each failure.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// For this long after a batch, a feed that rests is about as current as one that is applying its next batch.
+const FRESH: Duration = Duration::from_millis(10);
 /// The step by which the credit is raised to complete a group, in bytes.
 const GROUP_CREDIT: usize = 64 << 10;
 
@@ -154,6 +156,7 @@ impl Feed {
     fn begin_batch(&mut self, base: &Base, last: Mark) -> Vec<(TransactionId, CallId)> {
         self.applying = true;
         self.given_at = base.now;
+        self.rest.begin_batch(base.now, base.batch_interval);
         self.owned.drain(..self.owned.partition_point(|(id, _)| last.includes(*id))).collect()
     }
 
@@ -181,7 +184,12 @@ impl Feed {
     /// Passes the next batch to the application, unless the application is busy, a retry is not due yet, or the feed
     /// rests.
     pub(super) fn pump(&mut self, base: &mut Base, may_rest: bool) {
-        let complete = self.complete();
+        if !base.batch_interval.is_zero()
+            && let Some(mark) = self.rest.take_newly_wanted(self.applied)
+        {
+            base.push(ClientEffect::Hurry { partition: self.partition(), mark });
+        }
+        let mut complete = self.complete();
         if self.applying || complete <= self.applied {
             return;
         }
@@ -192,11 +200,16 @@ impl Feed {
             }
             self.pause = None;
         }
-        if let Some(end) = self.rest.end(self.applied).filter(|end| may_rest && *end > base.now)
+        if may_rest
             && self.held < base.config.batch_bytes.min(base.config.credit_bytes) as usize / 2
         {
-            self.rest.has_backlog = true;
-            return base.wake_by(end);
+            match self.rest.next(base.now, self.applied, complete) {
+                Next::RestUntil(end) => {
+                    self.rest.has_backlog = true;
+                    return base.wake_by(end);
+                }
+                Next::ApplyUpto(mark) => complete = mark,
+            }
         }
         if self.applied < self.skipped {
             let owned = self.begin_batch(base, self.skipped);
@@ -212,7 +225,7 @@ impl Feed {
             bytes += run.plain_bytes();
             let is_last = bytes >= base.config.batch_bytes as usize
                 && run.last_boundary().includes(run.first.max(self.applied.next()));
-            let end = if is_last { run.last_boundary() } else { complete };
+            let end = if is_last { run.last_boundary().min(complete) } else { complete };
             batch.extend(run.slice(self.applied.next(), end));
             if is_last {
                 break;
@@ -221,6 +234,11 @@ impl Feed {
         let last = batch.last().map_or(self.applied, Run::last);
         let owned = self.begin_batch(base, last);
         base.push(ClientEffect::Apply { attachment: self.attachment, runs: batch, owned });
+    }
+
+    /// Whether a rest has left the applied mark so old that a decision should wait for the next batch.
+    pub(super) fn is_outdated(&self, now: Time) -> bool {
+        self.rest.has_backlog && now.since(self.applied_at) > FRESH
     }
 
     /// When the application last applied a batch, or `now` if it is applying one.

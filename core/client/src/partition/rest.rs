@@ -1,5 +1,10 @@
-//! Lets an *observer*, whose batches another instance applies to their shared database, rest between batches. It then
-//! reads the database's mark once for many transactions. The feed does not rest while anything waits for it.
+//! Lets a feed rest between batches, so that it needs the database less often. It does not rest while anything waits
+//! for it.
+//!
+//! - An *observer*, whose batches another instance applies to their shared database, rests to read the database's mark
+//!   once for many transactions. It then sets its batch aside until the other instance has had time to apply it, so that
+//!   it neither polls the mark nor takes over.
+//! - A feed with a *batch interval* rests to apply many transactions in one database transaction.
 
 use std::time::Duration;
 
@@ -7,18 +12,37 @@ use waltz_protocol::id::Mark;
 use waltz_protocol::time::Time;
 
 const LONGEST: Duration = Duration::from_secs(1);
+/// How long an observer leaves a batch to the other instance. That instance may first wait for its batch interval.
+const HEAD_START: Duration = Duration::from_millis(100);
+
+/// What a feed that may rest does next.
+pub(super) enum Next {
+    RestUntil(Time),
+    ApplyUpto(Mark),
+}
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Rest {
     /// When the first and the last of the consecutive observed batches ended.
     observed: Option<(Time, Time)>,
+    /// One batch interval after the start of the last batch.
+    interval_end: Time,
+    /// The end of the batch that an observer has set aside, and when that batch is due.
+    set_aside: Option<(Mark, Time)>,
     /// A call waits until this mark is applied.
     wanted: Mark,
-    /// Whether transactions are being held back, so that a decision would be checked against an outdated mark.
+    /// The last result of [`Self::take_newly_wanted`].
+    announced: Mark,
+    /// Whether transactions are being held back.
     pub(super) has_backlog: bool,
 }
 
 impl Rest {
+    pub(super) fn begin_batch(&mut self, now: Time, interval: Duration) {
+        self.interval_end = now + interval;
+        self.set_aside = None;
+    }
+
     pub(super) fn after_batch(&mut self, now: Time, is_observed: bool) {
         let recent = self.observed.filter(|(_, last)| now.since(*last) < 2 * LONGEST);
         self.observed = is_observed.then(|| (recent.map_or(now, |(first, _)| first), now));
@@ -28,9 +52,29 @@ impl Rest {
         self.wanted = self.wanted.max(mark);
     }
 
-    /// When the next batch is due. Rests grow with the duration of the load, so a short burst is followed promptly.
-    pub(super) fn end(&self, applied: Mark) -> Option<Time> {
-        let (first, last) = self.observed.filter(|_| applied >= self.wanted)?;
-        Some(last + LONGEST.min(last.since(first) / 2))
+    /// Returns the mark that a call waits for, once.
+    pub(super) fn take_newly_wanted(&mut self, applied: Mark) -> Option<Mark> {
+        let is_new = self.wanted > self.announced.max(applied);
+        self.announced = self.wanted;
+        is_new.then_some(self.wanted)
+    }
+
+    /// Decides about the transactions after `applied`, which were received up to `complete`.
+    pub(super) fn next(&mut self, now: Time, applied: Mark, complete: Mark) -> Next {
+        if applied < self.wanted {
+            return Next::ApplyUpto(complete);
+        }
+        // An observer's rests grow with the duration of the load, so a short burst is followed promptly.
+        let observer_end =
+            self.observed.map(|(first, last)| last + LONGEST.min(last.since(first) / 2));
+        let end = observer_end.map_or(self.interval_end, |end| end.max(self.interval_end));
+        if end > now {
+            return Next::RestUntil(end);
+        }
+        if self.observed.is_none() {
+            return Next::ApplyUpto(complete);
+        }
+        let (mark, due) = *self.set_aside.get_or_insert((complete, now + HEAD_START));
+        if due > now { Next::RestUntil(due) } else { Next::ApplyUpto(mark) }
     }
 }

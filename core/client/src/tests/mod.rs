@@ -11,6 +11,7 @@ mod logs;
 mod mounting;
 mod order;
 mod questions;
+mod resting;
 mod rig;
 mod turns;
 mod twins;

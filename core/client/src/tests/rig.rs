@@ -268,6 +268,7 @@ fn words(effect: &ClientEffect) -> Option<String> {
             format!("apply {}..={to} own [{}]", first.first, owned.join(" "))
         }
         ClientEffect::Skip { upto, .. } => format!("skip to {upto}"),
+        ClientEffect::Hurry { mark, .. } => format!("hurry to {mark}"),
         ClientEffect::Broken { attachment, .. } => format!("broken {}", attachment.number),
         ClientEffect::Detach { .. } => "detach".to_owned(),
         ClientEffect::Execute { call, at, .. } => format!("execute c{} at {at}", call.0),

@@ -147,6 +147,7 @@ impl World {
             | ClientEffect::LockFailed { .. }
             | ClientEffect::Lost { .. }
             | ClientEffect::Formed { .. }
+            | ClientEffect::Hurry { .. }
             | ClientEffect::Stop => {}
         }
     }
