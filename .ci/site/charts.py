@@ -13,6 +13,7 @@ from pathlib import Path
 
 FOLDER = Path(__file__).resolve().parents[2] / "docs/charts"
 LIGHT_GREY, GREY, ORANGE, LIGHT_BLUE, BLUE = "#c4c9d0", "#6b7480", "#e69f00", "#56b4e9", "#0b5cad"
+GREEN = "#009e73"
 WIDTH, MARGIN, HEADER_HEIGHT, LINE_HEIGHT, CHARACTER_WIDTH = 800, 16, 66, 17, 7
 
 # Maps a benchmark's name for a series to its label and colour.
@@ -20,10 +21,11 @@ Legend = dict[str, tuple[str, str]]
 Row = dict[str, str]
 
 WAYS: Legend = {
-    "outbox": ("outbox on one server", LIGHT_GREY),
-    "quorum": ("replicated outbox", GREY),
-    "waltz": ("Waltz", LIGHT_BLUE),
-    "trials": ("Waltz with trials", BLUE),
+    "outbox": ("outbox, one server", LIGHT_GREY),
+    "quorum": ("outbox, replicated", GREY),
+    "entities": ("Waltz, entities", GREEN),
+    "trials": ("Waltz, trials", BLUE),
+    "waltz": ("Waltz, no trials", LIGHT_BLUE),
 }
 SPIKES: Legend = {
     "capacity": ("capacity", GREY),
@@ -55,7 +57,7 @@ BOTTLENECKS = {"pool": "Limited by the connection pool", "hot": "Limited by one 
 
 @dataclass(frozen=True)
 class Panel:
-    """The bars of one workload. `labels` has a text for each series, which begins with the bar's value."""
+    """The bars of one workload. `labels` has a text for each measured series, which begins with the bar's value."""
 
     title: str
     labels: Row
@@ -66,12 +68,15 @@ def value_of(label: str) -> float:
 
 
 def read_tables(name: str) -> list[Row]:
-    """Returns the rows of all Markdown tables in a file. Rates lose their unit and their ratio in brackets."""
+    """Returns the rows of all Markdown tables in a file. Rates lose their unit and their ratio in brackets.
+
+    A row lacks the columns in which it has a dash.
+    """
     rows = []
     for table in re.findall(r"(?m)(?:^\|.*\n)+", (FOLDER / name).read_text("utf-8")):
         lines = re.sub(r"/s\b| \([\d.]+\)", "", table).splitlines()
         head, _, *body = [[cell.strip() for cell in line.strip("|").split("|")] for line in lines]
-        rows += [dict(zip(head, cells, strict=True)) for cells in body]
+        rows += [{title: cell for title, cell in zip(head, cells, strict=True) if cell != "-"} for cells in body]
     return rows
 
 
@@ -92,15 +97,19 @@ def bar(x: float, y: float, width: float, colour: str) -> str:
     return f'<rect x="{x:.0f}" y="{y:.0f}" width="{width:.1f}" height="14" fill="{colour}"/>'
 
 
+def measured(legend: Legend, panels: list[Panel]) -> Legend:
+    return {series: style for series, style in legend.items() if any(series in panel.labels for panel in panels)}
+
+
 def fitting_scale(panels: list[Panel], legend: Legend, width: float) -> float:
     """Returns the most pixels per unit at which each bar and its label fit the width."""
-    labels = [panel.labels[series] for panel in panels for series in legend]
+    labels = [panel.labels[series] for panel in panels for series in legend if series in panel.labels]
     return min((width - MARGIN - CHARACTER_WIDTH * len(label)) / max(value_of(label), 1) for label in labels)
 
 
 def draw_panel(panel: Panel, legend: Legend, x: float, y: float, scale: float) -> list[str]:
     shapes = [text(x, y, panel.title)]
-    for series, (_, colour) in legend.items():
+    for series, (_, colour) in measured(legend, [panel]).items():
         y += LINE_HEIGHT
         length = value_of(panel.labels[series]) * scale
         shapes += [bar(x, y, length, colour), text(x + length + 4, y, panel.labels[series])]
@@ -108,22 +117,28 @@ def draw_panel(panel: Panel, legend: Legend, x: float, y: float, scale: float) -
 
 
 def draw(title: str, legend: Legend, sections: dict[str, list[Panel]], columns: int, shared_scale: bool = True) -> str:
-    """Returns an SVG with a grid of panels under each section's heading. All bars start at zero."""
-    shapes, x = [text(MARGIN, MARGIN, title, 15, "bold")], MARGIN
-    for label, colour in legend.values():
-        shapes += [bar(x, 40, 14, colour), text(x + 19, 40, label)]
-        x += 40 + CHARACTER_WIDTH * len(label)
+    """Returns an SVG with a grid of panels under each section's heading. All bars start at zero.
 
-    width, height, y = (WIDTH - MARGIN) / columns, (len(legend) + 2) * LINE_HEIGHT, HEADER_HEIGHT
+    With `shared_scale`, the panels of a section have the same scale.
+    """
     all_panels = [panel for panels in sections.values() for panel in panels]
+    shapes = [text(MARGIN, MARGIN, title, 15, "bold")]
+    x = MARGIN
+    for label, colour in measured(legend, all_panels).values():
+        shapes += [bar(x, 40, 14, colour), text(x + 19, 40, label)]
+        x += 34 + CHARACTER_WIDTH * len(label)
+
+    width = (WIDTH - MARGIN) / columns
+    y = HEADER_HEIGHT
     for heading, panels in sections.items():
         if not panels:
             sys.exit(f"error: the output lacks the rows for the section {heading!r} of the chart {title!r}")
         if heading:
             shapes.append(text(MARGIN, y, heading, 13, "bold"))
             y += LINE_HEIGHT
+        height = (len(measured(legend, panels)) + 2) * LINE_HEIGHT
         for at, panel in enumerate(panels):
-            scale = fitting_scale(all_panels if shared_scale else [panel], legend, width)
+            scale = fitting_scale(panels if shared_scale else [panel], legend, width)
             shapes += draw_panel(panel, legend, MARGIN + at % columns * width, y + at // columns * height, scale)
         y += math.ceil(len(panels) / columns) * height
 
@@ -134,9 +149,9 @@ def draw(title: str, legend: Legend, sections: dict[str, list[Panel]], columns: 
 
 
 def draw_charts() -> dict[str, str]:
-    stacks: dict[str, list[Panel]] = {heading: [] for heading in STACKS.values()}
+    stacks: dict[str, list[Panel]] = {}
     for row in read_tables("service.txt"):
-        stacks[STACKS[row["stack"]]].append(Panel(LOADS[row["load"]], row))
+        stacks.setdefault(STACKS[row["stack"]], []).append(Panel(LOADS[row["load"]], row))
     conditions: dict[str, list[Panel]] = {heading: [] for heading in CONDITIONS.values()}
     for row in read_tables("conditions.txt"):
         load, condition = row["load"].split(", ")
@@ -146,13 +161,16 @@ def draw_charts() -> dict[str, str]:
         bottlenecks[BOTTLENECKS[row["case"]]].append(Panel(row["stack"], row))
 
     python = {"": stacks[STACKS["Python"]]}
-    replicated_ways = {way: style for way, style in WAYS.items() if way != "outbox"}
     kafka_title = "Appends a second (each workload has its own scale)"
     return {
         "readme.svg": draw("Transfers a second: Python and PostgreSQL, all on two cores", WAYS, python, columns=2),
-        "service.svg": draw("Transfers a second", WAYS, stacks, columns=4),
-        "conditions.svg": draw("Transfers a second in Python", replicated_ways, conditions, columns=4),
-        "overload.svg": draw("Commits a second under overload", SPIKES, bottlenecks, columns=3),
+        "service.svg": draw("Transfers a second (each stack has its own scale)", WAYS, stacks, columns=4),
+        "conditions.svg": draw(
+            "Transfers a second in Python (each row has its own scale)", WAYS, conditions, columns=4
+        ),
+        "overload.svg": draw(
+            "Commits a second under overload (each row has its own scale)", SPIKES, bottlenecks, columns=3
+        ),
         "kafka.svg": draw(kafka_title, BROKERS, {"": read_kafka()}, columns=2, shared_scale=False),
     }
 
