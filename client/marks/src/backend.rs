@@ -10,6 +10,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use crate::dialect::Dialect;
+use crate::prepared::Listing;
 use crate::schema::{MySqlCounters, POSTGRES_XMIN};
 
 /// The database session that an operation is using. Clones share their state, so other threads can pass one to
@@ -22,6 +23,8 @@ pub struct Backend(Arc<Mutex<State>>);
 pub(crate) struct State {
     /// `None` until the server has reported it.
     pub(crate) identity: Option<Identity>,
+    /// `None` if the transaction sends only text.
+    pub(crate) listing: Option<Listing>,
     pub(crate) cleanup: Option<&'static str>,
     /// How long the server lets this session's batch be idle. Zero outside of a batch.
     pub(crate) idle_timeout: Duration,

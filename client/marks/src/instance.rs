@@ -16,6 +16,7 @@ use crate::collisions::Collisions;
 use crate::observer::Observer;
 use crate::options::Options;
 use crate::owned::OwnedTables;
+use crate::prepared::Retention;
 use crate::rows::gate::Gate;
 use crate::schema::MySqlCounters;
 use crate::sequences::Inserts;
@@ -34,6 +35,8 @@ pub(crate) struct Known {
     pub(crate) observed: BTreeSet<PartitionId>,
     /// Up to these marks, this instance does not wait for another one to apply a partition.
     pub(crate) hurried: BTreeMap<PartitionId, Mark>,
+    /// How long an observer of each partition waits before it first reads the mark.
+    pub(crate) observer_delays: BTreeMap<PartitionId, Duration>,
     /// Whether a rebuild has found or recorded its name in the table through this instance.
     pub(crate) is_rebuild: bool,
     /// The imports to skip that had not begun when the feeds started, until their first rows arrive.
@@ -63,6 +66,9 @@ pub(crate) struct Known {
     pub(crate) may_queue: bool,
     /// How many batches still skip PostgreSQL's queue, after a wait in it has failed.
     pub(crate) unqueued_batches: u32,
+    pub(crate) retention: Retention,
+    /// The partitions whose latest trial had several decisions.
+    pub(crate) shared_trials: BTreeSet<PartitionId>,
     /// How long decisions hold their snapshots.
     pub(crate) decision_pace: Pace,
     /// Set in a test that ends with the checks.
@@ -104,6 +110,7 @@ impl Instance {
             batch_limits: BTreeMap::new(),
             observed: BTreeSet::new(),
             hurried: BTreeMap::new(),
+            observer_delays: BTreeMap::new(),
             is_rebuild: false,
             awaited_imports: BTreeSet::new(),
             skips: Skips::default(),
@@ -121,6 +128,8 @@ impl Instance {
             has_stuck_batch: false,
             may_queue: false,
             unqueued_batches: 0,
+            retention: Retention::default(),
+            shared_trials: BTreeSet::new(),
             decision_pace: Pace::default(),
             observer: None,
             random: Random::new(options.seed),

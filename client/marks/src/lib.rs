@@ -80,6 +80,7 @@ mod options;
 mod owned;
 #[doc(hidden)]
 pub mod planted;
+mod prepared;
 mod progress;
 pub mod rows;
 mod schema;

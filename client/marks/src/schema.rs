@@ -43,9 +43,11 @@ pub(crate) const HAS_EXCEPTION_HANDLER: &str = "(exception handler)";
 /// A scalar subquery for the name of an object that this transaction may have used, and that another one has created,
 /// altered or replaced since its snapshot.
 ///
+/// `locks` is a `FROM` clause for the [transaction's locks](OWN_LOCKS).
+///
 /// Each scan has a condition on an index. Without one, the query would be compiled while sequential scans are off.
-pub(crate) fn postgres_changed_object(examined: Examined, planted: Planted) -> String {
-    let mut used = format!("SELECT relation, relation::regclass::text AS name {OWN_LOCKS}");
+pub(crate) fn postgres_changed_object(locks: &str, examined: Examined, planted: Planted) -> String {
+    let mut used = format!("SELECT relation, relation::regclass::text AS name {locks}");
     let mut functions = "proname::text, xmax".to_owned();
     match examined {
         Examined::Locked => {

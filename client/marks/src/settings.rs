@@ -23,6 +23,7 @@ pub(crate) fn idle_timeout(longest_step: Duration) -> Duration {
 /// All of these settings are local to the transaction, so their presence shows that it has not ended.
 pub(crate) mod postgres {
     use super::{Duration, LOCK_TIMEOUT};
+    use crate::prepared::Query;
 
     const IDLE: &str = "idle_in_transaction_session_timeout";
 
@@ -33,6 +34,12 @@ pub(crate) mod postgres {
         set_config('enable_seqscan', 'off', true)";
     pub(crate) const RESTORE_SEQSCAN: &str =
         "set_config('enable_seqscan', current_setting('waltz.enable_seqscan'), true)";
+    /// A prepared statement would keep a plan that it got while the application had turned index scans off.
+    pub(crate) const ENABLE_INDEXSCAN: &str = "\
+        set_config('waltz.enable_indexscan', current_setting('enable_indexscan'), true), \
+        set_config('enable_indexscan', 'on', true)";
+    pub(crate) const RESTORE_INDEXSCAN: &str =
+        "set_config('enable_indexscan', current_setting('waltz.enable_indexscan'), true)";
     pub(crate) const RESTORE_LOCK_TIMEOUT: &str =
         "set_config('lock_timeout', current_setting('waltz.lock_timeout'), true)";
     pub(crate) const HAS_NOT_ENDED: &str = "current_setting('waltz.role', true) <> ''";
@@ -43,22 +50,22 @@ pub(crate) mod postgres {
         WHERE current_setting('waltz.role', true) <> ''";
 
     /// Saves the application's settings, and makes those for the claim.
-    pub(crate) fn before_claim(idle_timeout: Duration) -> String {
+    pub(crate) fn before_claim(idle_timeout: Duration) -> Query {
         // A server that is blocked while it sends a large result does not count as idle.
-        let idle = lower(IDLE, idle_timeout);
-        let sending = idle_timeout.as_millis();
-        format!(
+        let template = format!(
             "SELECT set_config('waltz.search_path', current_setting('search_path'), true), \
              set_config('waltz.role', current_setting('role'), true), \
              set_config('waltz.lock_timeout', current_setting('lock_timeout'), true), \
-             {DISABLE_SEQSCAN}, {}, {idle}, CASE current_setting('tcp_user_timeout', true) \
-             WHEN '0' THEN set_config('tcp_user_timeout', '{sending}', true) END",
-            limit_lock_wait()
-        )
+             {DISABLE_SEQSCAN}, {}, {}, CASE current_setting('tcp_user_timeout', true) \
+             WHEN '0' THEN set_config('tcp_user_timeout', $1::text, true) END",
+            limit_lock_wait(),
+            lower(IDLE, "$1")
+        );
+        Query::new(template, [i64::try_from(idle_timeout.as_millis()).unwrap_or(i64::MAX)])
     }
 
     pub(crate) fn limit_lock_wait() -> String {
-        lower("lock_timeout", LOCK_TIMEOUT)
+        lower("lock_timeout", &LOCK_TIMEOUT.as_millis().to_string())
     }
 
     /// Unlike [`before_claim`], this is not a query, which would fix the snapshot.
@@ -67,9 +74,8 @@ pub(crate) mod postgres {
     }
 
     /// Sets a timeout, unless the session has a shorter one.
-    fn lower(name: &str, timeout: Duration) -> String {
+    fn lower(name: &str, millis: &str) -> String {
         let own = format!("date_part('epoch', current_setting('{name}')::interval) * 1000");
-        let millis = timeout.as_millis();
         format!("set_config('{name}', least(nullif({own}, 0), {millis})::int::text, true)")
     }
 }

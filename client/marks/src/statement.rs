@@ -1,6 +1,6 @@
 //! The SQL text of every statement on the marks table.
 //!
-//! Values are written as literals, so no statement depends on a driver's parameter syntax. They
+//! Drivers get all values as literals, so no statement depends on a driver's parameter syntax. They
 //! are integers and hexadecimal ids, and [`TableName`] is a plain identifier.
 
 use waltz_protocol::id::{CreationId, PartitionId, TransactionId};
@@ -8,7 +8,8 @@ use waltz_protocol::id::{CreationId, PartitionId, TransactionId};
 use crate::backend::postgres_micros;
 use crate::dialect::Dialect;
 use crate::options::Options;
-use crate::schema::{self, Examined};
+use crate::prepared::{Query, Sql};
+use crate::schema::{self, Examined, OWN_LOCKS};
 use crate::settings::postgres;
 use crate::table::TableName;
 use crate::triggers;
@@ -105,27 +106,23 @@ impl Layout {
     }
 }
 
+/// Finds the row of the partition `$1` on PostgreSQL, which keeps every version of a row while an old snapshot is open.
+/// The index lists the newest version last, so the scan runs backwards and stops there. With `=`, the planner would
+/// ignore the order.
+const NEWEST_VERSION: &str = "BETWEEN $1 AND $1 ORDER BY partition_id DESC LIMIT 1";
+
 /// Creating a table that another session is creating is an error in PostgreSQL, so sessions take
 /// turns. The number is "waltz" in ASCII.
 pub(crate) const POSTGRES_LOCK_DEFINITIONS: &str =
     "SELECT 1 FROM pg_advisory_xact_lock(512735605882)";
 
-impl Statement {
-    pub(crate) fn new(options: &Options, layout: Layout, purpose: Purpose) -> Self {
-        Self { sql: text(options, layout, &purpose), purpose, layout }
-    }
-}
-
-fn text(options: &Options, layout: Layout, purpose: &Purpose) -> String {
+pub(crate) fn text(options: &Options, layout: Layout, purpose: &Purpose) -> String {
     let Options { dialect, table, .. } = options;
     let column = layout.column();
     let is_postgres = *dialect == Dialect::Postgres;
-    let set = |mark: i64, PartitionId(partition): PartitionId| {
-        format!("UPDATE {table} SET {column} = {mark} WHERE partition_id = {partition}")
-    };
     match *purpose {
         Purpose::Define(ref sql) => sql.clone(),
-        Purpose::Read { partition } => read(options, layout, partition, None),
+        Purpose::Read { partition } => read(options, layout, partition, None).text(),
         Purpose::Insert { partition: PartitionId(partition), mark } => {
             let row = format!("INTO {table} (partition_id, {column}) VALUES ({partition}, {mark})");
             match dialect {
@@ -145,98 +142,197 @@ fn text(options: &Options, layout: Layout, purpose: &Purpose) -> String {
             )
         }
         Purpose::Claim { partition, from, to, log } => {
-            let mut sql = set(to, partition);
-            sql.extend(from.map(|from| format!(" AND {column} = {from}")));
-            sql.extend(log.map(|log| format!(" AND (log_id IS NULL OR log_id = '{log}')")));
-            sql
+            claim(options, layout, partition, from, to, log).text()
         }
         Purpose::Savepoint => format!("SAVEPOINT {SAVEPOINT}"),
         Purpose::CheckTransaction if is_postgres => postgres::RESTORE_ROLE.to_owned(),
         Purpose::CheckTransaction => format!("RELEASE SAVEPOINT {SAVEPOINT}"),
         Purpose::Finish { partition, from, to } => {
-            let mut sql = format!("{} AND {column} = {from}", set(to, partition));
-            if is_postgres {
-                let has_not_ended = postgres::HAS_NOT_ENDED;
-                let seqscan = postgres::RESTORE_SEQSCAN;
-                sql += &format!(
-                    " AND {has_not_ended} RETURNING current_setting('waltz.changed_object'), \
-                     current_setting('waltz.triggers'), {seqscan}"
-                );
-            }
-            sql
+            finish(options, layout, partition, from, to).text()
         }
-        Purpose::Stop { partition, claim } => {
-            format!("{} AND {column} >= -1", set(claim, partition))
-        }
+        Purpose::Stop { partition, claim } => format!(
+            "UPDATE {table} SET {column} = {claim} WHERE partition_id = {} AND {column} >= -1",
+            partition.0
+        ),
     }
 }
 
-/// The text of a [`Purpose::Read`], optionally with a further column.
-pub(crate) fn read(
+/// Reads and locks a partition's row. If the statement `waits`, it does so for a session that has locked the row.
+pub(crate) fn read_and_lock(
+    Options { dialect, table, .. }: &Options,
+    layout: Layout,
+    PartitionId(partition): PartitionId,
+    waits: bool,
+) -> String {
+    let log = if layout == Layout::Current { ", log_id" } else { "" };
+    let mut sql =
+        format!("SELECT {}{log} FROM {table} WHERE partition_id = {partition}", layout.column());
+    sql.extend(dialect.has_server().then_some(" FOR UPDATE"));
+    sql.extend((!waits).then_some(" NOWAIT"));
+    sql
+}
+
+/// The query of a [`Purpose::Claim`].
+pub(crate) fn claim(
     Options { table, .. }: &Options,
     layout: Layout,
     PartitionId(partition): PartitionId,
-    further: Option<String>,
-) -> String {
+    from: Option<i64>,
+    to: i64,
+    log: Option<CreationId>,
+) -> Query {
     let column = layout.column();
-    let log = if layout == Layout::Current { ", log_id" } else { "" };
-    let further = further.map(|expression| format!(", {expression}")).unwrap_or_default();
-    format!("SELECT {column}{log}{further} FROM {table} WHERE partition_id = {partition}")
+    let mut sql = format!("UPDATE {table} SET {column} = $2 WHERE partition_id = $1");
+    sql.extend(from.map(|_| format!(" AND {column} = $3")));
+    sql.extend(log.map(|log| format!(" AND (log_id IS NULL OR log_id = '{log}')")));
+    Query::new(sql, Vec::from_iter([partition.into(), to].into_iter().chain(from)))
+}
+
+/// The query of a [`Purpose::Finish`].
+pub(crate) fn finish(
+    options: &Options,
+    layout: Layout,
+    partition: PartitionId,
+    from: i64,
+    to: i64,
+) -> Query {
+    let mut query = claim(options, layout, partition, Some(from), to, None);
+    if options.dialect == Dialect::Postgres {
+        query.template += &format!(
+            " AND {} RETURNING current_setting('waltz.changed_object'), current_setting('waltz.triggers'), \
+             concat({}, {})",
+            postgres::HAS_NOT_ENDED,
+            postgres::RESTORE_SEQSCAN,
+            postgres::RESTORE_INDEXSCAN
+        );
+    }
+    query
+}
+
+/// Claims a partition's row on PostgreSQL at whatever mark it has, for [`read_claimed`]. If the claim `waits`, it does so
+/// for a session that has locked the row. Otherwise it fails at once. It also evaluates the `further` expressions.
+pub(crate) fn claim_any_mark(
+    Options { table, .. }: &Options,
+    layout: Layout,
+    PartitionId(partition): PartitionId,
+    waits: bool,
+    further: &str,
+) -> Query {
+    let column = layout.column();
+    let lowest = layout.encode(0);
+    // This turns a stored mark into its claim, and the claim back into the mark.
+    let flipped = format!("{} - {column}", claim_of(0) + lowest);
+    let mut sql = format!(
+        "UPDATE {table} SET {column} = {flipped} WHERE partition_id = $1 AND {column} >= {lowest}"
+    );
+    if !waits {
+        sql +=
+            &format!(" AND EXISTS (SELECT FROM {table} WHERE partition_id = $1 FOR UPDATE NOWAIT)");
+    }
+    sql += &format!(" RETURNING set_config('waltz.mark', ({flipped})::text, true), {further}");
+    if layout == Layout::Current {
+        // A setting can't be null, so the prefix tells an empty text from a null.
+        sql += ", set_config('waltz.log', concat(':' || log_id), true)";
+    }
+    Query::new(sql, [partition.into()])
+}
+
+/// Returns what a [`Purpose::Read`] would have returned before [`claim_any_mark`], and the `further` columns. It returns no
+/// row if nothing was claimed.
+pub(crate) fn read_claimed(layout: Layout, further: &str) -> Query {
+    let log = match layout {
+        Layout::Current => ", substr(nullif(current_setting('waltz.log'), ''), 2)",
+        _ => "",
+    };
+    let mark = "current_setting('waltz.mark', true)";
+    Query::new(format!("SELECT {mark}{log}, {further} WHERE {mark} <> ''"), [])
+}
+
+/// The query of a [`Purpose::Read`], optionally with a further column.
+pub(crate) fn read(
+    options: &Options,
+    layout: Layout,
+    PartitionId(partition): PartitionId,
+    further: Option<String>,
+) -> Query {
+    let table = &options.table;
+    let is_postgres = options.dialect == Dialect::Postgres;
+    // A prepared statement would fail if the type of its result changed.
+    let cast = if is_postgres { "::text" } else { "" };
+    let mut columns = format!("{}{cast}", layout.column());
+    columns.extend((layout == Layout::Current).then(|| format!(", log_id{cast}")));
+    columns.extend(further.map(|expression| format!(", {expression}")));
+    let condition = if is_postgres { NEWEST_VERSION } else { "= $1" };
+    let sql = format!("SELECT {columns} FROM {table} WHERE partition_id {condition}");
+    Query::new(sql, [partition.into()])
 }
 
 /// The statements before a [`Purpose::Finish`] on PostgreSQL, which returns the object that a migration has changed, and
 /// a scan of the [`triggers`]. Deferred triggers run first, because they use tables too.
-pub(crate) fn postgres_before_finish(options: &Options, examined: Examined) -> [String; 3] {
-    let changed = schema::postgres_changed_object(examined, options.planted);
+pub(crate) fn postgres_before_finish(options: &Options, examined: Examined) -> [Sql; 3] {
+    // Both checks need the transaction's locks, which are expensive to list.
+    let locks = "FROM own_locks";
+    let changed = schema::postgres_changed_object(locks, examined, options.planted);
+    let check = format!(
+        "WITH own_locks AS (SELECT relation, mode {OWN_LOCKS}) \
+         SELECT set_config('waltz.changed_object', concat({changed}), true), \
+         set_config('waltz.triggers', concat({}), true)",
+        triggers::scan(locks)
+    );
+    // A setting affects only the plans of later statements.
+    let settings = format!("SELECT {}, {}", postgres::DISABLE_SEQSCAN, postgres::ENABLE_INDEXSCAN);
     [
-        "SET CONSTRAINTS ALL IMMEDIATE".to_owned(),
-        // A setting affects only the plans of later statements.
-        format!("SELECT {}", postgres::DISABLE_SEQSCAN),
-        format!(
-            "SELECT set_config('waltz.changed_object', concat({changed}), true), \
-             set_config('waltz.triggers', concat({}), true)",
-            triggers::scan()
-        ),
+        "SET CONSTRAINTS ALL IMMEDIATE".into(),
+        Query::new(settings, []).into(),
+        Query::new(check, []).into(),
     ]
 }
 
 /// The expression that takes the [`batch_lock`].
-pub(crate) fn announce_batch(Options { table, .. }: &Options, partition: PartitionId) -> String {
-    format!("pg_try_advisory_xact_lock({})", batch_lock(table, partition))
+pub(crate) fn announce_batch(Options { table, .. }: &Options) -> String {
+    format!("pg_try_advisory_xact_lock({})", batch_lock(table))
 }
 
-/// The key of the advisory lock that a batch holds on PostgreSQL, for observers to wait on. Waiting for the row lock
-/// would make them write. No result depends on this lock, so only the trials of independent partitions queue for it.
-fn batch_lock(table: &TableName, PartitionId(partition): PartitionId) -> String {
-    format!("'{table}'::regclass::oid::int, {}", partition.cast_signed())
+/// The key of the advisory lock that a batch of the partition `$1` holds on PostgreSQL, for observers to wait on. Waiting
+/// for the row lock would make them write. No result depends on this lock, so only the trials of independent partitions
+/// queue for it.
+fn batch_lock(table: &TableName) -> String {
+    format!("'{table}'::regclass::oid::int, $1::int")
 }
 
 /// Waits on PostgreSQL for the end of the partition's running batch, if the mark is below `end`.
 pub(crate) fn await_batch(
-    Options { table, .. }: &Options,
+    options: &Options,
     layout: Layout,
-    partition: PartitionId,
+    PartitionId(partition): PartitionId,
     end: i64,
-) -> String {
-    let key = batch_lock(table, partition);
-    let column = layout.column();
-    format!(
-        "SELECT {}, pg_advisory_xact_lock_shared({key}) FROM {table} WHERE partition_id = {} AND {column} < {end}",
+) -> Query {
+    let table = &options.table;
+    let sql = format!(
+        "SELECT {}, pg_advisory_xact_lock_shared({}) WHERE (SELECT {} FROM {table} WHERE partition_id {NEWEST_VERSION}) < $2",
         postgres::limit_lock_wait(),
-        partition.0
-    )
+        batch_lock(table),
+        layout.column()
+    );
+    Query::new(sql, [partition.into(), end])
 }
 
 /// Waits on PostgreSQL for the partition's running batch, and then takes a new snapshot. With the older one, locking the
-/// mark would fail. The session holds the lock only within this text, so it is safe behind a pooler.
-pub(crate) fn queue_for_mark(Options { table, .. }: &Options, partition: PartitionId) -> String {
-    let key = batch_lock(table, partition);
+/// mark would fail. The session holds the lock only within one round trip, so it is safe behind a pooler.
+pub(crate) fn queue_for_mark(
+    Options { table, .. }: &Options,
+    PartitionId(partition): PartitionId,
+) -> [Sql; 3] {
+    let key = batch_lock(table);
     let limit = postgres::limit_lock_wait();
     let waited = postgres_micros("clock_timestamp() - statement_timestamp()");
-    format!(
-        "SELECT {limit}, pg_advisory_lock({key}), set_config('waltz.waited', {waited}::text, false); COMMIT AND CHAIN; \
-         SELECT pg_advisory_xact_lock({key}), pg_advisory_unlock({key})"
-    )
+    let query = |sql: String| Query::new(sql, [partition.into()]);
+    let wait = format!(
+        "SELECT {limit}, pg_advisory_lock({key}), set_config('waltz.waited', {waited}::text, false)"
+    );
+    let keep = format!("SELECT pg_advisory_xact_lock({key}), pg_advisory_unlock({key})");
+    // The last statement is text, because the session would keep the lock if a prepared one were missing.
+    [query(wait).into(), "COMMIT AND CHAIN".into(), query(keep).text().into()]
 }
 
 /// How many microseconds [`queue_for_mark`] has waited.

@@ -11,19 +11,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::schema::OWN_LOCKS;
-
 /// The lock of a statement that writes rows.
 const WRITES: &str = "RowExclusiveLock";
 
-/// A scalar subquery for the text that [`Irregularities::update`] reads. Sequential scans must be turned off.
-pub(crate) fn scan() -> String {
+/// A scalar subquery for the text that [`Irregularities::update`] reads. `locks` is a `FROM` clause for the
+/// transaction's locks. The planner must be made to use the index.
+pub(crate) fn scan(locks: &str) -> String {
     let entries = "pg_stat_get_xact_tuples_returned('pg_trigger_tgrelid_tgname_index'::regclass)";
     let triggers = "ARRAY(SELECT concat(oid, '/', xmax) FROM pg_trigger WHERE tgrelid = relation)";
     // The arguments are evaluated from left to right.
     format!(
-        "(SELECT string_agg(concat_ws(':', relation, mode, {entries}, {triggers}, {entries}), ' ') {OWN_LOCKS} \
-         AND mode IN ('{WRITES}', 'ShareRowExclusiveLock', 'AccessExclusiveLock'))"
+        "(SELECT string_agg(concat_ws(':', relation, mode, {entries}, {triggers}, {entries}), ' ') {locks} \
+         WHERE mode IN ('{WRITES}', 'ShareRowExclusiveLock', 'AccessExclusiveLock'))"
     )
 }
 

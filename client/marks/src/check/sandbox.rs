@@ -165,7 +165,7 @@ impl<'a, E> Sandbox<'a, E> {
     }
 
     pub(super) async fn execute(&mut self, sql: impl Into<String>) -> Result<Rows, Setback<E>> {
-        self.session.query(PREPARE, sql).await
+        self.session.query(PREPARE, sql.into()).await
     }
 
     pub(super) async fn tables(&mut self) -> Result<Vec<Table>, Stop<E>> {

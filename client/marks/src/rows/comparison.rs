@@ -23,7 +23,7 @@ use super::source::{QueryPurpose, RowsError, Side, Source};
 use crate::dialect::Dialect;
 use crate::error::Stale;
 use crate::planted::MarksBug;
-use crate::schema::{Examined, postgres_changed_object};
+use crate::schema::{Examined, OWN_LOCKS, postgres_changed_object};
 
 /// The result of comparing a database with its copy. It displays as a summary, and a line for each difference.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -221,7 +221,8 @@ async fn refuse_migration(source: &Source) -> Result<(), RowsError> {
         return Ok(());
     }
     let planted = source.options.planted;
-    let sql = format!("SELECT {}", postgres_changed_object(Examined::PossiblyUsed, planted));
+    let sql =
+        format!("SELECT {}", postgres_changed_object(OWN_LOCKS, Examined::PossiblyUsed, planted));
     let changed_table = source.query(QueryPurpose::ChangedTable, sql).await;
     if changed_table.is_empty() || planted.has(MarksBug::CompareRewrittenTable) {
         return Ok(());

@@ -20,7 +20,7 @@ use crate::session::migrations::migrated;
 use crate::session::skips::Units;
 use crate::session::{Session, Setback, bigint, retry};
 use crate::skipped::Selection;
-use crate::statement::{Layout, Mode, Purpose, Statement, claim_of};
+use crate::statement::{self, Layout, Mode, Purpose, claim_of};
 
 /// How many transactions a driver is asked to load at a time.
 const LOADS_AT_ONCE: usize = 32;
@@ -289,8 +289,7 @@ impl<E> Session<E> {
         }
         let from = Some(layout.encode(first)).filter(|_| !planted.has(MarksBug::ClaimAnyMark));
         let log = self.followed(partition).filter(|_| layout == Layout::Current);
-        let claiming = Purpose::Claim { partition, from, to: claim, log };
-        match self.claim(layout, partition, claiming).await {
+        match self.claim(layout, partition, from, claim, log).await {
             Ok(true) => {}
             Ok(false) => return self.claim_failed(layout, batch).await,
             Err(setback) => return Err(self.not_claimed(partition, setback).await),
@@ -363,16 +362,17 @@ impl<E> Session<E> {
         {
             return Ok(Attempt::Rejected(offset, error));
         }
-        let finish = Purpose::Finish { partition, from: claim, to: layout.encode(last + 1) };
-        let mut finish = Statement::new(self.options(), layout, finish);
+        let to = layout.encode(last + 1);
+        let mut finish = statement::finish(self.options(), layout, partition, claim, to);
         if dialect == Dialect::Postgres {
             if self.instance.known().is_rebuild {
-                finish.sql +=
+                finish.template +=
                     &format!(", {}", search_path::written_serving_table(&self.options().table));
             }
             self.prepare_finish().await?;
         }
-        let finished = self.send(FINISH, finish).await?;
+        let purpose = Purpose::Finish { partition, from: claim, to };
+        let finished = self.send(FINISH, layout, purpose, finish).await?;
         if finished.count != 1 {
             return Ok(Attempt::Ended);
         }
@@ -434,9 +434,10 @@ impl<E> Session<E> {
         batch: &Batch<'_>,
     ) -> Result<Attempt<E>, Setback<E>> {
         match self.applied_elsewhere(layout, batch.partition, batch.first).await? {
-            Some(0) => Err(Setback::transient("the high-water mark changed concurrently")),
+            Some(0) => Err(self.claim_missed()),
             Some(count) => Ok(Attempt::AppliedElsewhere(count)),
             None => {
+                self.instance.known().retention.doubt();
                 self.release().await;
                 self.begin(Mode::Autocommit).await?;
                 self.read_or_insert(layout, batch.partition).await?;

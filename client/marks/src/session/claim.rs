@@ -4,10 +4,8 @@
 //! only the transactions that follow the locked mark, so of two instances with the same batch, only one applies it. The
 //! other locks in this module order the writers, so that they wait for each other instead of aborting each other.
 
-use waltz_core_client::TrialRequest;
-use waltz_protocol::id::PartitionId;
+use waltz_protocol::id::{CreationId, PartitionId};
 
-use crate::backend::Identity;
 use crate::backoff::Backoff;
 use crate::collisions::Collisions;
 use crate::dialect::Dialect;
@@ -15,7 +13,7 @@ use crate::failure::Severity;
 use crate::planted::MarksBug;
 use crate::session::{Session, Setback, turn};
 use crate::settings::{self, LOCK_TIMEOUT, mysql, postgres};
-use crate::statement::{self, Layout, Mode, Purpose, Statement};
+use crate::statement::{self, Layout, Mode, Purpose};
 
 pub(super) const LOCK_MARK: &str = "lock the high-water mark";
 /// How many batches skip PostgreSQL's queue after a wait in it has failed. A pooler's session may have kept the lock.
@@ -65,6 +63,7 @@ impl<E> Session<E> {
         statements.extend(cleanup.map(|_| mysql::before_claim(idle_timeout)));
         let schema_version = self.instance.known().schema_version;
         self.begin_joined(Mode::Write, statements, cleanup).await?;
+        self.allow_prepared();
         {
             let mut backend = self.backend.lock();
             backend.idle_timeout = idle_timeout;
@@ -87,21 +86,20 @@ impl<E> Session<E> {
         is_exclusive: bool,
     ) -> Result<(), Setback<E>> {
         let takes_turns = self.takes_turns() && self.uses_optional_locks;
-        let last_statement = if takes_turns && writer == Writer::Trial {
-            self.take_turn().await?;
-            // The client lets only those calls join that it had before this request.
-            self.port.ask_client(TrialRequest::HasNext).await;
-            return Ok(());
-        } else if is_exclusive {
-            self.lock_table(&[turn::ALONE]).await?
-        } else if takes_turns {
-            self.lock_table(&[turn::BETWEEN_TRIALS]).await?
+        if takes_turns && writer == Writer::Trial {
+            self.take_turn(partition).await
+        } else if is_exclusive || takes_turns {
+            let lock = if is_exclusive { turn::ALONE } else { turn::BETWEEN_TRIALS };
+            let restore = self.lock_table(&[lock]).await?;
+            self.send_with_next(LOCK_MARK, restore).await
         } else if self.is_queued {
-            statement::queue_for_mark(self.options(), partition)
+            for sql in statement::queue_for_mark(self.options(), partition) {
+                self.send_with_next(LOCK_MARK, sql).await?;
+            }
+            Ok(())
         } else {
-            return Ok(());
-        };
-        self.send_with_next(LOCK_MARK, last_statement).await
+            Ok(())
+        }
     }
 
     /// Executes a [`Purpose::Claim`], and restores the application's settings. Returns whether the row has matched.
@@ -109,9 +107,17 @@ impl<E> Session<E> {
         &mut self,
         layout: Layout,
         partition: PartitionId,
-        claim: Purpose,
+        from: Option<i64>,
+        to: i64,
+        log: Option<CreationId>,
     ) -> Result<bool, Setback<E>> {
-        let rows = self.send(LOCK_MARK, self.claim_statement(layout, partition, claim)).await?;
+        let mut claim = statement::claim(self.options(), layout, partition, from, to, log);
+        if self.options().dialect == Dialect::Postgres {
+            claim.template +=
+                &format!(" RETURNING {}, {}", self.session_expression(), self.after_claim());
+        }
+        let purpose = Purpose::Claim { partition, from, to, log };
+        let rows = self.send(LOCK_MARK, layout, purpose, claim).await?;
         if rows.count != 1 {
             return Ok(false);
         }
@@ -122,25 +128,20 @@ impl<E> Session<E> {
         Ok(true)
     }
 
-    pub(super) fn claim_statement(
-        &self,
-        layout: Layout,
-        partition: PartitionId,
-        claim: Purpose,
-    ) -> Statement {
-        let options = self.options();
-        let dialect = options.dialect;
-        let mut statement = Statement::new(options, layout, claim);
-        if dialect == Dialect::Postgres {
-            let identity = Identity::expression(dialect);
-            let seqscan = postgres::RESTORE_SEQSCAN;
-            statement.sql +=
-                &format!(" RETURNING {identity}, {seqscan}, {}", postgres::RESTORE_LOCK_TIMEOUT);
-            if self.uses_optional_locks {
-                statement.sql += &format!(", {}", statement::announce_batch(options, partition));
-            }
+    /// The expressions that a claim of the partition `$1` evaluates on PostgreSQL once it has the row.
+    pub(super) fn after_claim(&self) -> String {
+        let mut sql = format!("{}, {}", postgres::RESTORE_SEQSCAN, postgres::RESTORE_LOCK_TIMEOUT);
+        if self.uses_optional_locks {
+            sql += &format!(", {}", statement::announce_batch(self.options()));
         }
-        statement
+        sql
+    }
+
+    /// The setback of a claim that has found no row, although a later read finds a matching one.
+    pub(super) fn claim_missed(&self) -> Setback<E> {
+        // A prepared statement may have been planned for another table of the same name.
+        self.instance.known().retention.doubt();
+        Setback::transient("the high-water mark changed concurrently")
     }
 
     /// Remembers a deadlock or a serialization failure after the claim.
@@ -180,6 +181,7 @@ impl<E> Session<E> {
         partition: PartitionId,
         setback: Setback<E>,
     ) -> Setback<E> {
+        self.note_stuck_batch(&setback);
         let setback = if self.instance.has_trials { self.leave_queue(setback) } else { setback };
         // A trial that has the turn does not wait for the mark, but tries again.
         let retried_for = self.backoff.failing_for(self.port.now());

@@ -6,6 +6,7 @@ use crate::dialect::Dialect;
 use crate::generated;
 use crate::guard::{Traces, may_generate_value};
 use crate::planted::MarksBug;
+use crate::prepared::Query;
 use crate::session::{Session, Setback};
 
 const ASK: &str = "check for generated values";
@@ -21,12 +22,26 @@ pub(super) struct RuledOut {
     mysql_names: BTreeSet<String>,
 }
 
+impl RuledOut {
+    /// Whether PostgreSQL's catalog has shown that an earlier `apply` of the trial has generated nothing.
+    pub(super) fn has_footprint(&self) -> bool {
+        self.postgres_footprint.is_some()
+    }
+}
+
 impl<E> Session<E> {
+    /// Asks PostgreSQL for the [footprint](generated::postgres_footprint) of the transaction.
+    pub(super) async fn footprint(&mut self) -> Result<Option<u64>, Setback<E>> {
+        Ok(self.query(ASK, Query::new(generated::postgres_footprint(), [])).await?.number(0))
+    }
+
+    /// The caller passes the `footprint` if it has asked for it since the latest `apply`.
     pub(super) async fn may_have_generated_value(
         &mut self,
         ruled_out: &mut RuledOut,
+        footprint: Option<u64>,
     ) -> Result<bool, Setback<E>> {
-        match self.examine_apply(ruled_out).await {
+        match self.examine_apply(ruled_out, footprint).await {
             // The snapshot's definition of a view may name a table that a migration has dropped since. If the query keeps
             // failing, the decision ends up in a trial of its own, which does not need it.
             Err(Setback::Final(error)) => Err(Setback::transient(&error.to_string())),
@@ -34,7 +49,11 @@ impl<E> Session<E> {
         }
     }
 
-    async fn examine_apply(&mut self, ruled_out: &mut RuledOut) -> Result<bool, Setback<E>> {
+    async fn examine_apply(
+        &mut self,
+        ruled_out: &mut RuledOut,
+        footprint: Option<u64>,
+    ) -> Result<bool, Setback<E>> {
         let traces = self.guard.take_traces();
         if self.options().planted.has(MarksBug::DecideOnGeneratedKey) {
             return Ok(false);
@@ -50,7 +69,7 @@ impl<E> Session<E> {
             };
         }
         match self.options().dialect {
-            Dialect::Postgres => self.may_postgres_generate(ruled_out).await,
+            Dialect::Postgres => self.may_postgres_generate(ruled_out, footprint).await,
             Dialect::MySql => self.may_mysql_generate(traces, ruled_out).await,
             // Nearly every table has a `rowid`.
             Dialect::Sqlite if traces.may_use_defaults => Ok(true),
@@ -63,8 +82,11 @@ impl<E> Session<E> {
     async fn may_postgres_generate(
         &mut self,
         ruled_out: &mut RuledOut,
+        mut footprint: Option<u64>,
     ) -> Result<bool, Setback<E>> {
-        let footprint = self.query(ASK, generated::postgres_footprint()).await?.number(0);
+        if footprint.is_none() {
+            footprint = self.footprint().await?;
+        }
         if footprint.is_some() && footprint == ruled_out.postgres_footprint {
             return Ok(false);
         }
@@ -73,7 +95,7 @@ impl<E> Session<E> {
     }
 
     async fn may_definitions_generate(&mut self, query: String) -> Result<bool, Setback<E>> {
-        let rows = self.query(ASK, query).await?;
+        let rows = self.query(ASK, Query::new(query, [])).await?;
         let options = self.options();
         let generates = rows.text(0).is_some_and(|sql| may_generate_value(options.dialect, sql));
         Ok(generates && !options.planted.has(MarksBug::DecideOnGeneratedDefault))

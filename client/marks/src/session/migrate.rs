@@ -130,7 +130,7 @@ impl<E> Session<E> {
             self.query(action, statement::POSTGRES_LOCK_DEFINITIONS).await?;
         }
         for sql in all {
-            self.query(action, sql).await?;
+            self.query(action, sql.as_str()).await?;
         }
         if mode == Mode::Write {
             self.commit().await?;

@@ -3,7 +3,8 @@
 use crate::error::Stale;
 use crate::operation::Rows;
 use crate::planted::MarksBug;
-use crate::schema::{self, Examined, HAS_EXCEPTION_HANDLER};
+use crate::prepared::Query;
+use crate::schema::{self, Examined, HAS_EXCEPTION_HANDLER, OWN_LOCKS};
 use crate::session::apply::FINISH;
 use crate::session::{Session, Setback};
 use crate::statement;
@@ -65,8 +66,8 @@ impl<E> Session<E> {
     }
 
     async fn examine(&mut self, examined: Examined) -> Result<Rows, Setback<E>> {
-        let changed = schema::postgres_changed_object(examined, self.options().planted);
-        self.query(CHECK, format!("SELECT {changed}")).await
+        let changed = schema::postgres_changed_object(OWN_LOCKS, examined, self.options().planted);
+        self.query(CHECK, Query::new(format!("SELECT {changed}"), [])).await
     }
 
     async fn changed_object_in(&mut self, rows: &Rows) -> Result<Option<String>, Setback<E>> {

@@ -11,6 +11,7 @@ pub(crate) mod migrate;
 mod migrations;
 pub(crate) mod observe;
 pub(crate) mod position;
+mod prepared;
 mod repairs;
 mod rows;
 mod sequences;
@@ -34,6 +35,8 @@ use crate::guard::Guard;
 use crate::instance::Instance;
 use crate::operation::{Port, Reply, Rows, Step};
 use crate::options::Options;
+use crate::prepared::{Query, Sql};
+use crate::session::prepared::Opening;
 use crate::session::watch::WATCH_AFTER;
 use crate::settings::postgres;
 use crate::statement::{self, Layout, Mode, Purpose, Statement};
@@ -58,6 +61,8 @@ pub(crate) struct Session<E> {
     pub(crate) is_queued: bool,
     /// Whether the current trial has taken its [turn] without waiting for batches.
     passes_batches: bool,
+    /// Whether the current trial has asked for its turn, and does not know yet that it has it.
+    awaits_turn: bool,
     /// What the instance knew about triggers before the snapshot of the current batch.
     known_triggers: Irregularities,
     /// Whether the latest failure was for lack of a privilege.
@@ -71,7 +76,9 @@ pub(crate) struct Session<E> {
     /// When the driver was asked for its connection, until that has answered a statement.
     connecting_since: Option<Time>,
     /// Statements whose results don't matter. They are sent with the next one, if the driver joins statements.
-    unsent: Vec<String>,
+    unsent: Vec<Sql>,
+    /// `Some` until a transaction that may use prepared statements has listed them.
+    opening: Option<Opening>,
     /// `Some` while the driver holds a connection; `Some(true)` if it has to be discarded.
     pub(crate) discard: Option<bool>,
 }
@@ -128,6 +135,7 @@ impl<E> Session<E> {
             uses_optional_locks: false,
             is_queued: false,
             passes_batches: false,
+            awaits_turn: false,
             known_triggers: Irregularities::default(),
             was_denied: false,
             was_answered: false,
@@ -135,6 +143,7 @@ impl<E> Session<E> {
             drawn_sequences: Vec::new(),
             connecting_since: None,
             unsent: Vec::new(),
+            opening: None,
             discard: None,
         }
     }
@@ -164,7 +173,7 @@ impl<E> Session<E> {
             return self.begin_with(mode, statements, cleanup).await;
         }
         self.begin_with(mode, Vec::new(), cleanup).await?;
-        self.unsent = statements;
+        self.unsent = statements.into_iter().map(Sql::Text).collect();
         Ok(())
     }
 
@@ -172,7 +181,7 @@ impl<E> Session<E> {
     /// saves polling, but needs a driver that joins statements.
     pub(crate) fn await_running_batch(&mut self, layout: Layout, partition: PartitionId, end: i64) {
         if self.instance.joins_statements && self.instance.known().may_use_optional_locks {
-            self.unsent.push(statement::await_batch(self.options(), layout, partition, end));
+            self.unsent.push(statement::await_batch(self.options(), layout, partition, end).into());
         }
     }
 
@@ -180,7 +189,7 @@ impl<E> Session<E> {
     /// transaction has ended. Returns `false` if the driver can't join statements.
     pub(crate) fn check_with_finish(&mut self) -> bool {
         if self.instance.joins_statements {
-            self.unsent.push(postgres::RESTORE_ROLE.to_owned());
+            self.unsent.push(Query::new(postgres::RESTORE_ROLE, []).into());
         }
         self.instance.joins_statements
     }
@@ -194,6 +203,7 @@ impl<E> Session<E> {
         assert!(self.discard.is_none(), "an operation holds one connection at a time");
         assert!(self.unsent.is_empty(), "a statement follows those that wait for one");
         self.discard = Some(false);
+        self.opening = None;
         self.guard.reset();
         *self.backend.lock() = backend::State { cleanup, ..Default::default() };
         self.connecting_since = Some(self.port.now());
@@ -214,24 +224,27 @@ impl<E> Session<E> {
         layout: Layout,
         purpose: Purpose,
     ) -> Result<Rows, Setback<E>> {
-        self.send(action, Statement::new(self.options(), layout, purpose)).await
+        let sql = statement::text(self.options(), layout, &purpose);
+        self.send(action, layout, purpose, sql).await
     }
 
     /// Executes a statement that is not about a row of the marks table.
     pub(crate) async fn query(
         &mut self,
         action: &'static str,
-        sql: impl Into<String>,
+        sql: impl Into<Sql>,
     ) -> Result<Rows, Setback<E>> {
-        self.execute(action, Layout::Current, Purpose::Define(sql.into())).await
+        let sql = sql.into();
+        self.send(action, Layout::Current, Purpose::Define(sql.text()), sql).await
     }
 
     /// Like [`Self::query`], but shares the round trip of the next statement if the driver can join them.
     pub(crate) async fn send_with_next(
         &mut self,
         action: &'static str,
-        sql: String,
+        sql: impl Into<Sql>,
     ) -> Result<(), Setback<E>> {
+        let sql = sql.into();
         if !self.instance.joins_statements {
             return self.query(action, sql).await.map(drop);
         }
@@ -240,9 +253,10 @@ impl<E> Session<E> {
     }
 
     /// Records the session's [`Identity`], before statements that may take long. It asks the server, unless an earlier
-    /// statement has `returned` the identity.
+    /// statement has `returned` the [`Self::session_expression`].
     pub(crate) async fn identify(&mut self, returned: Option<&str>) -> Result<(), Setback<E>> {
         let dialect = self.options().dialect;
+        self.note_listing(returned)?;
         let mut identity = returned.and_then(Identity::parse);
         if identity.is_none() && dialect.has_server() {
             let sql = format!("SELECT {}", Identity::expression(dialect));
@@ -253,33 +267,41 @@ impl<E> Session<E> {
         Ok(())
     }
 
+    /// Executes `sql`, which has the given purpose, after the statements that wait for it.
     pub(crate) async fn send(
         &mut self,
         action: &'static str,
-        mut statement: Statement,
+        layout: Layout,
+        purpose: Purpose,
+        sql: impl Into<Sql>,
     ) -> Result<Rows, Setback<E>> {
-        if self.unsent.is_empty() {
-            return self.perform(action, Step::Execute(statement), Failure::severity).await;
-        }
-        self.unsent.push(statement.sql);
-        statement.sql = std::mem::take(&mut self.unsent).join("; ");
-        self.perform(action, Step::Execute(statement), Failure::severity_at_begin).await
+        assert!(self.discard.is_some(), "statements need a connection");
+        let mut parts = std::mem::take(&mut self.unsent);
+        let classify =
+            if parts.is_empty() { Failure::severity } else { Failure::severity_at_begin };
+        parts.push(sql.into());
+        let reply = self.round_trip(Statement { sql: String::new(), purpose, layout }, parts).await;
+        self.rows_of(action, reply, classify)
     }
 
     pub(crate) async fn commit(&mut self) -> Result<(), Setback<E>> {
-        self.perform("commit", Step::Commit, Failure::severity).await.map(drop)
+        assert!(self.discard.is_some(), "a commit needs a connection");
+        let reply = self.port.ask(Step::Commit).await;
+        self.rows_of("commit", reply, Failure::severity).map(drop)
     }
 
-    async fn perform(
+    fn rows_of(
         &mut self,
         action: &'static str,
-        step: Step,
+        reply: Reply<E>,
         classify: fn(&Failure, Dialect) -> Severity,
     ) -> Result<Rows, Setback<E>> {
-        assert!(self.discard.is_some(), "statements need a connection");
-        match self.port.ask(step).await {
+        match reply {
             Reply::Failed(failure, cause) => {
-                let severity = classify(&failure, self.options().dialect);
+                let severity = match self.blames_preparing(&failure) {
+                    true => Severity::Contention,
+                    false => classify(&failure, self.options().dialect),
+                };
                 Err(self.setback(action, severity, failure, cause))
             }
             Reply::Rows(rows) => {

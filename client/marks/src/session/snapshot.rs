@@ -2,15 +2,19 @@
 
 use waltz_protocol::id::{Mark, PartitionId};
 
-use crate::backend::{self, Identity};
+use crate::backend;
 use crate::dialect::Dialect;
 use crate::error::{Error, Stale};
 use crate::planted::MarksBug;
+use crate::prepared::Query;
 use crate::schema::{self, MySqlCounters};
 use crate::session::migrations::CHECK;
 use crate::session::position::parse;
 use crate::session::{Session, Setback, retry};
-use crate::statement::{self, Mode, Purpose, Statement};
+use crate::settings::postgres;
+use crate::statement::{self, Mode, Purpose};
+
+const READ_MARK: &str = "read the high-water mark";
 
 impl<E> Session<E> {
     pub(crate) async fn snapshot(
@@ -39,13 +43,26 @@ impl<E> Session<E> {
             let counters = self.mysql_counters().await?;
             self.backend.lock().mysql_counters = counters;
         }
-        let identity = dialect.has_server().then(|| Identity::expression(dialect));
-        let sql = statement::read(self.options(), layout, partition, identity);
-        let read = Statement { sql, purpose: Purpose::Read { partition }, layout };
-        let rows = self.send("read the high-water mark", read).await?;
+        self.allow_prepared();
+        let mut further = dialect.has_server().then(|| self.session_expression());
+        // A prepared statement would go on scanning the whole table while old row versions pile up in it.
+        let forces_index = self.opening.is_some();
+        if forces_index {
+            let disable = Query::new(format!("SELECT {}", postgres::DISABLE_SEQSCAN), []);
+            self.send_with_next(READ_MARK, disable).await?;
+            further = further.map(|session| format!("{session}, {}", postgres::RESTORE_SEQSCAN));
+        }
+        let read = statement::read(self.options(), layout, partition, further);
+        let mut rows = self.send(READ_MARK, layout, Purpose::Read { partition }, read).await?;
+        if forces_index && rows.count == 0 {
+            // A prepared statement may have been planned for another table of the same name.
+            self.instance.known().retention.doubt();
+            self.send_with_next(READ_MARK, format!("SELECT {}", postgres::RESTORE_SEQSCAN)).await?;
+            rows = self.execute(READ_MARK, layout, Purpose::Read { partition }).await?;
+        }
+        self.identify(rows.text(layout.columns_read())).await?;
         let position = parse(layout, partition, &rows)?.unwrap_or_default();
         self.check(partition, position, applied)?;
-        self.identify(rows.text(layout.columns_read())).await?;
         let mut backend = self.backend.lock();
         backend.is_for_decision = true;
         backend.schema_version = version;

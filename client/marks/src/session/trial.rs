@@ -17,13 +17,14 @@ use std::time::Duration;
 use waltz_core_client::{TrialReply, TrialRequest};
 use waltz_protocol::id::{Mark, PartitionId};
 
-use crate::backend::{self, Identity};
+use crate::backend;
 use crate::dialect::Dialect;
 use crate::error::{Error, Stale};
 use crate::failure::Severity;
 use crate::guard::Phase;
-use crate::operation::Step;
+use crate::operation::{Rows, Step};
 use crate::planted::MarksBug;
+use crate::prepared::Query;
 use crate::session::apply::{Attempt, FINISH};
 use crate::session::claim::{LOCK_MARK, Writer};
 use crate::session::generated::RuledOut;
@@ -31,7 +32,7 @@ use crate::session::migrations::migrated;
 use crate::session::position::parse;
 use crate::session::{Session, Setback, bigint};
 use crate::settings::postgres;
-use crate::statement::{self, Layout, Purpose, Statement, claim_of};
+use crate::statement::{self, Layout, Purpose, claim_of};
 
 const SAVE: &str = "SAVEPOINT waltz_batch";
 const RELEASE: &str = "RELEASE SAVEPOINT waltz_batch";
@@ -62,6 +63,8 @@ struct Trial {
     decisions: usize,
     /// Whether the latest decision has changed rows, whose deferred constraints are not checked yet.
     is_unchecked: bool,
+    /// Whether the savepoint of the next decision is set already.
+    is_open: bool,
     ruled_out: RuledOut,
     /// The foreign keys of SQLite that were violated before the trial.
     violations: String,
@@ -137,14 +140,15 @@ impl<E> Session<E> {
         let joins = self.instance.joins_statements;
         self.begin_batch(partition, Writer::Trial).await?;
         let dialect = self.options().dialect;
-        let waited = if self.is_queued { statement::WAITED } else { "'0'" };
-        let further = joins.then(|| format!("{}, {waited}", Identity::expression(dialect)));
-        let mut sql = statement::read(self.options(), layout, partition, further);
-        sql.extend(dialect.has_server().then_some(" FOR UPDATE"));
         // While the trial has the turn, its wait would hold up all partitions.
-        sql.extend((self.takes_turns() && self.uses_optional_locks).then_some(" NOWAIT"));
-        let read = Statement { sql, purpose: Purpose::Read { partition }, layout };
-        let rows = self.send(LOCK_MARK, read).await?;
+        let waits = !(self.takes_turns() && self.uses_optional_locks);
+        let rows = if joins {
+            self.claim_and_open(layout, partition, waits).await?
+        } else {
+            let read = statement::read_and_lock(self.options(), layout, partition, waits);
+            self.send(LOCK_MARK, layout, Purpose::Read { partition }, read).await?
+        };
+        self.awaits_turn = false;
         let position = parse(layout, partition, &rows)?;
         let missing = Error::Gap { partition, mark: Mark::NONE, id: applied.next() };
         let position = position.ok_or(missing)?;
@@ -159,19 +163,9 @@ impl<E> Session<E> {
             return Ok(None);
         };
         let first = bigint(partition, start.next())?;
-        let claim = Purpose::Claim {
-            partition,
-            from: Some(layout.encode(first)),
-            to: claim_of(first),
-            log: None,
-        };
-        if joins {
-            // The row is locked, so the claim needs no round trip of its own.
-            self.identify(rows.text(layout.columns_read())).await?;
-            self.send_with_next(LOCK_MARK, self.claim_statement(layout, partition, claim).sql)
-                .await?;
-        } else if !self.claim(layout, partition, claim).await? {
-            return Err(Setback::transient("the high-water mark changed concurrently"));
+        let from = Some(layout.encode(first));
+        if !joins && !self.claim(layout, partition, from, claim_of(first), None).await? {
+            return Err(self.claim_missed());
         }
         if dialect == Dialect::MySql {
             self.query(TRY, "DO LAST_INSERT_ID(0)").await?;
@@ -185,15 +179,49 @@ impl<E> Session<E> {
             missing: count,
             decisions: 0,
             is_unchecked: false,
+            is_open: joins,
             ruled_out: RuledOut::default(),
             violations,
         }))
+    }
+
+    /// Claims the partition's row and opens the first decision, in one round trip of PostgreSQL. Returns the row as it was
+    /// before the claim, then the session, and then the wait in the queue.
+    async fn claim_and_open(
+        &mut self,
+        layout: Layout,
+        partition: PartitionId,
+        waits: bool,
+    ) -> Result<Rows, Setback<E>> {
+        let after = self.after_claim();
+        let claim = statement::claim_any_mark(self.options(), layout, partition, waits, &after);
+        self.send_with_next(LOCK_MARK, claim).await?;
+        self.send_all_with_next(&[SAVE_ALL, SAVE, READ_ONLY]).await?;
+        let waited = if self.is_queued { statement::WAITED } else { "'0'" };
+        let further = format!("{}, {waited}", self.session_expression());
+        let read = statement::read_claimed(layout, &further);
+        let rows = self.send(LOCK_MARK, layout, Purpose::Read { partition }, read).await?;
+        if rows.count == 1 {
+            self.identify(rows.text(layout.columns_read())).await?;
+            return Ok(rows);
+        }
+        // The row is missing, or its value is no mark, which the read reports.
+        let missed = self.claim_missed();
+        match self.read(layout, partition).await? {
+            Some(_) => Err(missed),
+            None => Ok(rows),
+        }
     }
 
     async fn run(&mut self, mut trial: Trial) -> Result<(), Setback<E>> {
         let outcome = self.try_decisions(&mut trial).await;
         self.longest_step = self.longest_step.max(self.port.longest_step());
         self.note_collision(&outcome);
+        if trial.decisions > 1 {
+            self.instance.known().shared_trials.insert(trial.partition);
+        } else {
+            self.instance.known().shared_trials.remove(&trial.partition);
+        }
         match outcome {
             Ok(Tried::Complete) => self.append(&mut trial, true).await?,
             Ok(Tried::Rejected) => self.append(&mut trial, false).await?,
@@ -271,9 +299,12 @@ impl<E> Session<E> {
         if trial.missing > 0 && self.may_skip_between(trial.partition, trial.start, trial.end) {
             return Err(Spoiled::NeedsBatch);
         }
-        self.send_with_next(TRY, SAVE_ALL.to_owned()).await?;
+        if !trial.is_open {
+            self.send_with_next(TRY, SAVE_ALL).await?;
+        }
         if trial.missing > 0 {
-            self.execute_all(&[SAVE]).await?;
+            let is_open = std::mem::take(&mut trial.is_open);
+            self.execute_all(if is_open { &[RELEASE, SAVE] } else { &[SAVE] }).await?;
             self.guard.enter(Phase::Apply);
             trial.decisions = 1;
             trial.is_unchecked = true;
@@ -305,27 +336,50 @@ impl<E> Session<E> {
     }
 
     /// Whether another decision is waiting, and will find what it would find in a transaction of its own.
-    async fn takes_another(&mut self, trial: &mut Trial) -> Result<bool, Setback<E>> {
+    async fn takes_another(&mut self, trial: &mut Trial) -> Result<bool, Spoiled<E>> {
         if self.guard.is_commit_requested()
             || self.guard.has_changed_setting()
             || !self.confirm(TrialRequest::HasNext).await
         {
             return Ok(false);
         }
-        Ok(!trial.is_unchecked || !self.may_have_generated_value(&mut trial.ruled_out).await?)
+        if !trial.is_unchecked {
+            return Ok(true);
+        }
+        // After one `apply` without generated values, the next is likely to have none either. So the question shares
+        // the round trip that opens the next decision.
+        let mut footprint = None;
+        if trial.ruled_out.has_footprint() {
+            let opening = async {
+                self.send_all_with_next(self.opening_of_decision(trial)).await?;
+                self.footprint().await
+            };
+            footprint = match opening.await {
+                Ok(footprint) => footprint,
+                Err(setback) => return Err(self.check_failed(trial, setback).await),
+            };
+            trial.is_open = true;
+        }
+        Ok(!self.may_have_generated_value(&mut trial.ruled_out, footprint).await?)
     }
 
-    async fn open_decision(&mut self, trial: &Trial) -> Result<(), Spoiled<E>> {
+    /// The statements that check the constraints of the latest `apply`, and set the savepoint of the next decision.
+    fn opening_of_decision(&self, trial: &Trial) -> &'static [&'static str] {
         let checks =
             trial.is_unchecked && !self.options().planted.has(MarksBug::CheckConstraintsOnce);
-        let statements: &[&str] = match (self.options().dialect, trial.decisions) {
+        match (self.options().dialect, trial.decisions) {
             (Dialect::Postgres, 0) => &[SAVE, READ_ONLY],
             (Dialect::Postgres, _) if checks => &[RELEASE, SAVE, CHECK_DEFERRED, UNDO, READ_ONLY],
             (Dialect::Postgres, _) => &[RELEASE, SAVE, READ_ONLY],
             (_, 0) => &[SAVE],
             _ => &[],
-        };
-        if let Err(setback) = self.execute_all(statements).await {
+        }
+    }
+
+    async fn open_decision(&mut self, trial: &mut Trial) -> Result<(), Spoiled<E>> {
+        if !std::mem::take(&mut trial.is_open)
+            && let Err(setback) = self.execute_all(self.opening_of_decision(trial)).await
+        {
             return Err(self.check_failed(trial, setback).await);
         }
         self.guard.enter(Phase::Decision);
@@ -431,12 +485,13 @@ impl<E> Session<E> {
             let from = claim_of(bigint(partition, start.next())?);
             let to = layout.encode(bigint(partition, end.next())?);
             if self.options().dialect == Dialect::Postgres {
-                for sql in [RELEASE, SAVE, postgres::RESTORE_ROLE] {
-                    self.send_with_next(FINISH, sql.to_owned()).await?;
-                }
+                self.send_with_next(FINISH, RELEASE).await?;
+                self.send_with_next(FINISH, SAVE).await?;
+                self.send_with_next(FINISH, Query::new(postgres::RESTORE_ROLE, [])).await?;
                 self.prepare_finish().await?;
             }
-            self.execute(FINISH, layout, Purpose::Finish { partition, from, to }).await
+            let finish = statement::finish(self.options(), layout, partition, from, to);
+            self.send(FINISH, layout, Purpose::Finish { partition, from, to }, finish).await
         };
         match finishing.await {
             Err(setback) => Err(self.check_failed(trial, setback).await),
@@ -577,9 +632,14 @@ impl<E> Session<E> {
     /// Executes statements, in one round trip if the driver can join them.
     async fn execute_all(&mut self, statements: &[&str]) -> Result<(), Setback<E>> {
         let Some((last, others)) = statements.split_last() else { return Ok(()) };
-        for sql in others {
-            self.send_with_next(TRY, (*sql).to_owned()).await?;
-        }
+        self.send_all_with_next(others).await?;
         self.query(TRY, *last).await.map(drop)
+    }
+
+    async fn send_all_with_next(&mut self, statements: &[&str]) -> Result<(), Setback<E>> {
+        for sql in statements {
+            self.send_with_next(TRY, *sql).await?;
+        }
+        Ok(())
     }
 }

@@ -18,6 +18,9 @@
 
 use std::time::Duration;
 
+use waltz_core_client::TrialRequest;
+use waltz_protocol::id::PartitionId;
+
 use crate::dialect::Dialect;
 use crate::failure::Severity;
 use crate::planted::MarksBug;
@@ -45,28 +48,38 @@ impl<E> Session<E> {
             && !self.instance.has_independent_partitions
     }
 
-    /// Waits for a trial's turn.
-    pub(super) async fn take_turn(&mut self) -> Result<(), Setback<E>> {
-        let planted = self.options().planted;
-        if planted.has(MarksBug::TryWithoutTurn) {
+    /// Waits for a trial's turn, or has the next statement do so.
+    pub(super) async fn take_turn(&mut self, partition: PartitionId) -> Result<(), Setback<E>> {
+        if self.options().planted.has(MarksBug::TryWithoutTurn) {
             return Ok(());
         }
         self.passes_batches = self.instance.known().has_stuck_batch;
+        self.awaits_turn = true;
         let locks: &[TableLock] =
             if self.passes_batches { &[AFTER_TRIALS] } else { &[AFTER_TRIALS, AFTER_BATCHES] };
-        let taken = match self.lock_table(locks).await {
-            // The wait ends a round trip, so that the calls which arrive during it precede the snapshot.
-            Ok(restore) => self.query(LOCK_MARK, restore).await,
-            Err(setback) => Err(setback),
-        };
+        let restore = self.lock_table(locks).await?;
+        // Calls that arrive during the wait can only join the trial if the snapshot is taken in a later round trip. That
+        // round trip holds up all other trials, so it is saved while calls come one at a time.
+        if !self.instance.known().shared_trials.contains(&partition) {
+            return self.send_with_next(LOCK_MARK, restore).await;
+        }
+        self.query(LOCK_MARK, restore).await?;
+        self.awaits_turn = false;
+        // The client lets only those calls join that it had before this request.
+        self.port.ask_client(TrialRequest::HasNext).await;
+        Ok(())
+    }
+
+    /// Has later trials pass batches, if this one has failed because it has waited for one.
+    pub(super) fn note_stuck_batch(&mut self, setback: &Setback<E>) {
         // The first lock has the longer timeout.
-        if matches!(taken, Err(Setback::Transient { severity: Severity::Contention, .. }))
-            && self.port.longest_step() < LOCK_TIMEOUT
-            && !planted.has(MarksBug::AwaitStuckBatch)
+        if std::mem::take(&mut self.awaits_turn)
+            && matches!(setback, Setback::Transient { severity: Severity::Contention, .. })
+            && (WAIT_FOR_BATCHES..LOCK_TIMEOUT).contains(&self.port.longest_step())
+            && !self.options().planted.has(MarksBug::AwaitStuckBatch)
         {
             self.instance.known().has_stuck_batch = true;
         }
-        taken.map(drop)
     }
 
     /// Locks the marks table without fixing the snapshot, so none of the statements is a query. Returns the statement that

@@ -1,0 +1,186 @@
+//! Sends the statements of a round trip, with [prepared](crate::prepared) statements where the transaction allows them.
+//!
+//! A statement can vanish inside a transaction: psycopg sends `DEALLOCATE ALL` after a `DROP`, for example. So after the
+//! listing, prepared statements run in a savepoint, and are repeated as text in the same transaction. A retry in a new
+//! transaction would not notice if the application had ended the first one.
+
+use crate::backend::Identity;
+use crate::failure::Failure;
+use crate::operation::{Reply, Step};
+use crate::prepared::{LIST_FUNCTION, Listing, Query, Sql};
+use crate::session::{Session, Setback};
+use crate::statement::Statement;
+
+/// This savepoint ends with the enclosing savepoint or transaction, because the last statement has to give the result.
+const SAVE: &str = "SAVEPOINT waltz_prepared";
+const UNDO: &str = "ROLLBACK TO SAVEPOINT waltz_prepared";
+
+const MISSING_STATEMENT: &str = "26000";
+const NO_TRANSACTION: &str = "25P01";
+const ABORTED_TRANSACTION: &str = "25P02";
+const MISSING_SAVEPOINT: &str = "3B001";
+/// The class of a duplicate statement, and of a name that the application's `search_path` does not lead to.
+const INVALID_NAME: &str = "42";
+
+/// The queries of a transaction that has not listed its prepared statements yet.
+#[derive(Debug, Default)]
+pub(super) struct Opening {
+    queries: Vec<Query>,
+    /// The names of the statements that were executed on the assumption that the session has them.
+    assumed: Vec<String>,
+}
+
+impl<E> Session<E> {
+    /// Lets the transaction that has just begun use prepared statements. One of its first queries has to return the
+    /// [`Self::session_expression`].
+    pub(super) fn allow_prepared(&mut self) {
+        let is_allowed =
+            self.instance.joins_statements && self.instance.known().retention.begin_transaction();
+        self.opening = is_allowed.then(Opening::default);
+    }
+
+    /// The SQL expression whose value [`Self::identify`] reads.
+    pub(super) fn session_expression(&self) -> String {
+        let options = self.options();
+        let identity = Identity::expression(options.dialect);
+        match self.opening {
+            Some(_) => format!("{identity} || ' ' || {}", Listing::expression(&options.table)),
+            None => identity,
+        }
+    }
+
+    /// Ends the opening with the value of the [`Self::session_expression`], or `None` if its query has found no row.
+    pub(super) fn note_listing(&mut self, session: Option<&str>) -> Result<(), Setback<E>> {
+        let Some(Opening { queries, assumed }) = self.opening.take() else { return Ok(()) };
+        let Some(mut listing) = session.and_then(Listing::parse) else { return Ok(()) };
+        let is_outdated = !assumed.is_empty()
+            && !queries.iter().any(|query| assumed.contains(&query.name(listing.table)));
+        self.instance.known().retention.record(queries, &mut listing);
+        self.backend.lock().listing = Some(listing);
+        match is_outdated {
+            true => Err(Setback::transient("another table has taken the name of the marks table")),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether the opening has failed only because it uses prepared statements. The next attempt then does without them.
+    pub(super) fn blames_preparing(&self, failure: &Failure) -> bool {
+        let Some(opening) = &self.opening else { return false };
+        let retention = &mut self.instance.known().retention;
+        if failure.is_denial() && failure.message.contains(LIST_FUNCTION) {
+            retention.give_up();
+            return true;
+        }
+        let is_missing =
+            !opening.assumed.is_empty() && failure.sqlstate.as_deref() == Some(MISSING_STATEMENT);
+        if is_missing {
+            retention.mistaken();
+        }
+        is_missing
+    }
+
+    /// Sends `parts` as the text of `statement`.
+    pub(super) async fn round_trip(&mut self, statement: Statement, parts: Vec<Sql>) -> Reply<E> {
+        let execute = |sql: String| Step::Execute(Statement { sql, ..statement.clone() });
+        if self.opening.is_some() {
+            let sql = self.opening_text(parts);
+            return self.port.ask(execute(sql)).await;
+        }
+        let first = parts.iter().position(|part| matches!(part, Sql::Preparable(_)));
+        // psycopg deallocates all statements after a rollback to a savepoint. After a failure it is unknown which
+        // statements the session has, so the listing is only put back after a success.
+        let listing = first
+            .filter(|_| !self.guard.has_lost_locks())
+            .and_then(|_| self.backend.lock().listing.take());
+        let (Some(first), Some(mut listing)) = (first, listing) else {
+            return self.port.ask(execute(text_of(&parts))).await;
+        };
+        let reply = self.port.ask(execute(prepared_text(&parts, first, &mut listing))).await;
+        match sqlstate_of(&reply) {
+            None if !matches!(reply, Reply::Failed(..)) => {
+                self.backend.lock().listing = Some(listing);
+                return reply;
+            }
+            Some(state) if state == MISSING_STATEMENT || state.starts_with(INVALID_NAME) => {
+                self.instance.known().retention.give_up();
+            }
+            // The application has ended the transaction, which the statements have to find out.
+            Some(NO_TRANSACTION) => {}
+            _ => return reply,
+        }
+        // With its option `autosave`, the JDBC driver has already rolled back the whole round trip.
+        let mut repeated = self.port.ask(execute(text_of(&parts))).await;
+        if sqlstate_of(&repeated) == Some(ABORTED_TRANSACTION) {
+            let rest = text_of(&parts[first..]);
+            repeated = self.port.ask(execute(format!("{UNDO}; {rest}"))).await;
+            // The first failure was that of a statement before the savepoint.
+            if sqlstate_of(&repeated) == Some(MISSING_SAVEPOINT) {
+                return reply;
+            }
+        }
+        repeated
+    }
+
+    fn opening_text(&mut self, parts: Vec<Sql>) -> String {
+        let opening = self.opening.get_or_insert_default();
+        // Without retries, a missing statement would fail the operation.
+        let may_assume = !self.instance.options().timeout.is_zero();
+        let known = self.instance.known();
+        let texts = parts.into_iter().map(|part| match part {
+            Sql::Text(text) => text,
+            Sql::Preparable(query) => {
+                let name = known.retention.reliable_name(&query).filter(|_| may_assume);
+                let text = name.as_ref().map_or_else(|| query.text(), |name| query.execute(name));
+                opening.assumed.extend(name);
+                opening.queries.push(query);
+                text
+            }
+        });
+        Vec::from_iter(texts).join("; ")
+    }
+}
+
+fn sqlstate_of<E>(reply: &Reply<E>) -> Option<&str> {
+    match reply {
+        Reply::Failed(failure, _) => failure.sqlstate.as_deref(),
+        _ => None,
+    }
+}
+
+fn text_of(parts: &[Sql]) -> String {
+    Vec::from_iter(parts.iter().map(Sql::text)).join("; ")
+}
+
+/// Joins `parts`, of which `first` is the first query, and adds the statements that it prepares to the listing.
+fn prepared_text(parts: &[Sql], first: usize, listing: &mut Listing) -> String {
+    let mut texts = Vec::new();
+    for (index, part) in parts.iter().enumerate() {
+        if index == first {
+            texts.push(SAVE.to_owned());
+        }
+        // A batch has restored its `search_path` before the last statement.
+        if index + 1 == parts.len() {
+            for query in std::mem::take(&mut listing.missing) {
+                prepare_unless_listed(&query, listing, &mut texts);
+            }
+        }
+        let text = match part {
+            Sql::Text(text) => text.clone(),
+            Sql::Preparable(query) => {
+                query.execute(&prepare_unless_listed(query, listing, &mut texts))
+            }
+        };
+        texts.push(text);
+    }
+    texts.join("; ")
+}
+
+/// Returns the name of the query's statement.
+fn prepare_unless_listed(query: &Query, listing: &mut Listing, texts: &mut Vec<String>) -> String {
+    let name = query.name(listing.table);
+    if !listing.names.contains(&name) {
+        texts.push(query.prepare(&name));
+        listing.names += &name;
+    }
+    name
+}
