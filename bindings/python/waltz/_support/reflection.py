@@ -9,7 +9,7 @@ import logging
 import re
 import sys
 from collections import OrderedDict, deque
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set, Sized
 from datetime import datetime
 from decimal import Decimal
 from enum import Enum
@@ -21,6 +21,7 @@ T = TypeVar("T")
 _SCALARS = frozenset({type(None), bool, int, float, complex, str, bytes, bytearray, range})
 _SINGLETONS = (Enum, type, ModuleType, logging.Logger)
 _BUILTIN_COLLECTIONS = (dict, list, tuple, set, frozenset, deque)
+_SCALAR_SEQUENCES = (str, bytes, bytearray, range)
 # Libraries keep these for themselves. They differ between equal objects.
 _BOOKKEEPING = frozenset({"__pydantic_fields_set__", "__orig_class__", "_attrs_cached_hash"})
 # Their `__eq__` only compares the parts. `types` has `SimpleNamespace`.
@@ -235,7 +236,7 @@ class _Comparison:
             return Difference(path, f"has {len(other)} items instead of {len(value)}")
         if isinstance(value, deque) and value.maxlen != other.maxlen:
             return Difference(path, "has another `maxlen`")
-        is_ordered = isinstance(value, Sequence | OrderedDict)
+        is_ordered = isinstance(value, Sequence | OrderedDict) or not isinstance(value, Mapping | Set)
         pairs = list(zip(value, other, strict=True) if is_ordered else _pairs(value, other))
         for item, partner in pairs:
             if partner is _MISSING:
@@ -286,18 +287,25 @@ def _pairs(items: Iterable[object], others: Collection[object]) -> Iterator[tupl
 
 
 def _walk(root: object, *, into_values: bool) -> Iterator[object]:
-    """Yields an object and everything in it. Without `into_values`, it does not look inside immutable objects."""
+    """Yields an object and everything in it. Without `into_values`, it leaves out the caches of immutable objects."""
     pending = [root]
     seen: dict[int, object] = {}
     while pending:
         yield (value := pending.pop())
-        if id(value) not in seen and not _is_atom(value) and (into_values or not _is_hashed_by_value(value)):
+        if id(value) not in seen and not _is_atom(value):
             seen[id(value)] = value
-            pending.extend(part for _, part in _parts(value))
+            # A hash does not prove that the parts are immutable: it covers a plain object only by its identity.
+            has_all = into_values or not _is_hashed_by_value(value)
+            pending.extend(part for name, part in _parts(value) if has_all or not _may_be_cache(type(value), name))
+
+
+def _may_be_cache(cls: type, name: str) -> bool:
+    """Whether an immutable object may still set this attribute."""
+    is_computed = isinstance(getattr(cls, name, None), functools.cached_property)
+    return is_computed or name.startswith("_") or name in _uncompared_fields(cls)
 
 
 def _is_hashed_by_value(value: object) -> bool:
-    # A tuple of plain objects has a hash, although they can be modified.
     return not isinstance(value, tuple | frozenset) and _has_own_hash(type(value)) and is_immutable(value)
 
 
@@ -340,7 +348,7 @@ def _class_default(cls: type, name: str) -> object:
 
 
 def _is_collection(value: object) -> bool:
-    return isinstance(value, Mapping | Set | Sequence) and not isinstance(value, str | bytes | bytearray | range)
+    return _is_collection_type(type(value))
 
 
 def _is_atom(value: object) -> bool:
@@ -370,10 +378,24 @@ _mutable_defaults_of_part = _per_class(mutable_defaults)
 
 
 @_per_class
+def _is_collection_type(cls: type) -> bool:
+    is_declared = issubclass(cls, Mapping | Set | Sequence) and not issubclass(cls, _SCALAR_SEQUENCES)
+    return is_declared or _is_native_immutable_collection(cls)
+
+
+def _is_native_immutable_collection(cls: type) -> bool:
+    """Whether it is like a tuple, as the persistent collections of extension modules are. Not all declare an ABC."""
+    has_items = issubclass(cls, Sized) and issubclass(cls, Iterable) and not issubclass(cls, _SCALAR_SEQUENCES)
+    return has_items and _has_own_hash(cls) and _overrides(cls, "__eq__") and inspect.ismethoddescriptor(cls.__eq__)
+
+
+@_per_class
 def _has_own_equality(cls: type) -> bool:
     """Whether `__eq__` is written for this type. Generated ones and those of collections only compare the parts."""
     owner = next(base for base in cls.__mro__ if "__eq__" in vars(base))
     if owner is object or owner in _BUILTIN_COLLECTIONS or owner.__module__ in _MODULES_OF_CONTAINERS:
+        return False
+    if _is_native_immutable_collection(owner):
         return False
     is_declarative = dataclasses.is_dataclass(owner) or hasattr(owner, "__attrs_attrs__")
     code = getattr(vars(owner)["__eq__"], "__code__", None)

@@ -21,6 +21,7 @@ import java.util.SortedMap;
 import java.util.SortedSet;
 import java.util.concurrent.PriorityBlockingQueue;
 import java.util.concurrent.locks.Lock;
+import java.util.stream.Stream;
 
 /**
  * Compares two states of an entity, for the task "compare" of the native client.
@@ -237,7 +238,9 @@ final class StateComparison {
     private static boolean isMutable(Object value) {
         Class<?> type = value.getClass();
         if (value instanceof Collection || value instanceof Map) {
-            return !type.getName().matches(".*(Immutable|Unmodifiable|Empty|Singleton).*");
+            // Persistent collections say so only in the names of their superclasses.
+            return Stream.<Class<?>>iterate(type, Objects::nonNull, Class::getSuperclass)
+                .noneMatch(base -> base.getName().matches(".*(Immutable|Unmodifiable|Empty|Singleton).*"));
         }
         return type.isArray() || StateParts.fieldsOf(type).stream()
             .anyMatch(field -> !Modifier.isFinal(field.getModifiers()));

@@ -6,7 +6,9 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.fasterxml.jackson.annotation.JsonCreator;
 import com.fasterxml.jackson.annotation.JsonIgnore;
+import com.fasterxml.jackson.annotation.JsonProperty;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.IOException;
 import java.io.UncheckedIOException;
@@ -31,6 +33,8 @@ import java.util.function.BiFunction;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 import org.junit.jupiter.api.Test;
+import org.pcollections.TreePMap;
+import org.pcollections.TreePSet;
 
 /** The state of an entity is what its history says, whatever its snapshots and its copies do. */
 class EntityStatesTest extends OnCluster {
@@ -296,6 +300,36 @@ class EntityStatesTest extends OnCluster {
             finding(new Type<>(() -> new Cart(new ArrayList<>()), Cart::add, Cart::copy, Cart.class)));
         assertEquals("nothing",
             finding(new Type<>(() -> new Cart(List.of()), (it, item) -> it.copy().add(item), it -> it, Cart.class)));
+    }
+
+    /** Its copies share the map, so nothing may modify a cart that is in the map. */
+    record Shop(TreePMap<Integer, Cart> carts) {
+        @JsonCreator
+        static Shop restore(@JsonProperty("carts") Map<Integer, Cart> carts) {
+            return new Shop(TreePMap.from(carts));
+        }
+
+        static Type<Shop> type(BiFunction<Cart, Integer, Cart> add) {
+            BiFunction<Shop, Integer, Shop> step = (shop, item) -> {
+                Cart cart = shop.carts.getOrDefault(0, new Cart(new ArrayList<>()));
+                return new Shop(shop.carts.plus(0, add.apply(cart, item)));
+            };
+            return new Type<>(() -> new Shop(TreePMap.empty()), step, it -> it, Shop.class);
+        }
+    }
+
+    @Test
+    void theChecksPassAPersistentCollectionUnlessAValueInItIsModified() {
+        assertEquals("nothing", finding(Shop.type((cart, item) -> cart.copy().add(item))));
+        assertFinds("they share the field `carts`", Shop.type(Cart::add));
+    }
+
+    @Test
+    void aSnapshotMayChangeTheShapeAndTheSharingOfAPersistentCollection() {
+        TreePSet<Integer> seats = TreePSet.of(4).plus(3).plus(2).plus(1);
+        var restored = List.of(TreePSet.of(1, 2, 3, 4), TreePSet.of(1, 2, 3, 4));
+        assertNull(StateComparison.of(List.of(seats, seats), restored));
+        assertTrue(StateComparison.of(seats, seats.minus(4).plus(5)).isCertain());
     }
 
     @Test
