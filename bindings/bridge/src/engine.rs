@@ -61,6 +61,7 @@ impl Listener {
 /// A runtime on a thread of its own. It stops when it is dropped.
 pub(crate) struct Engine {
     handle: Handle,
+    log: Dispatch,
     stop: Signal,
     stopped: Listener,
 }
@@ -78,7 +79,7 @@ impl Engine {
         let stopped = Signal::new();
         let handle = runtime.handle().clone();
         let stopping = stop.listener();
-        let engine = Self { handle, stop, stopped: stopped.listener() };
+        let engine = Self { handle, log: log.clone(), stop, stopped: stopped.listener() };
         let run = move || {
             let work = || runtime.block_on(stopping.happened());
             tracing::dispatcher::with_default(&log, || {
@@ -94,6 +95,10 @@ impl Engine {
 
     pub(crate) fn handle(&self) -> &Handle {
         &self.handle
+    }
+
+    pub(crate) fn log(&self) -> &Dispatch {
+        &self.log
     }
 
     /// Runs a call on the thread.

@@ -1,4 +1,4 @@
-"""Lets real processes of two releases share entities, with snapshots, a repair and a read model.
+"""Lets real processes of two releases share entities, with snapshots, a repair, a read model and transfers.
 
 Usage: mixed_entities.py WALTZ_PROGRAM DIRECTORY_WITH_THE_PREVIOUS_PACKAGE
 """
@@ -11,6 +11,7 @@ import sqlite3
 import subprocess
 import sys
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import waltz
@@ -44,25 +45,85 @@ with waltz.connect(sys.argv[1]) as client:
         print(json.dumps(seats), flush=True)
 """
 
+# Each change is an amount and the balance that its decision saw. `pay` returns how many of its decisions ran on the
+# uncommitted result of another. `project` reads the log like a released projection, by the labels `key.0` and `key.1`.
+BANK = """
+import asyncio, json, sys, waltz
+
+class Wallet(waltz.Entity):
+    kind = "wallet"
+    def __init__(self): self.cents = 0
+    def apply(self, change):
+        assert change[1] == self.cents, "a decision has seen another state"
+        self.cents += change[0]
+
+async def pay(client, wallets, pairs):
+    marks = {}
+    def transfer(number, payer, payee):
+        marks[number] = client.applied(0)
+        return [[[-1, payer.cents]], [[1, payee.cents]]], None
+    calls = [wallets.decide_together(it, lambda *both, n=n: transfer(n, *both)) for n, it in enumerate(pairs)]
+    await asyncio.gather(*calls)
+    return len(marks) - len(set(marks.values()))
+
+async def project(client, wallets):
+    pairs = []
+    for it in (await client.history(0, waltz.Match(["wallet"]))).transactions:
+        pairs.append([it.labels["key.0"], it.labels["key.1"]])
+        assert len(it.labels) == 2 and not it.group_continues, it
+        changes = [(key, change[0]) for key, change in wallets.changes(it)]
+        assert changes == [(pairs[-1][0], -1), (pairs[-1][1], 1)], changes
+    return pairs
+
+async def read(client, wallets, keys):
+    return [(await wallets.read(key)).cents for key in keys]
+
+async def main():
+    async with await waltz.connect_async(sys.argv[1]) as client:
+        wallets = client.entities(Wallet, 1)
+        for call, *arguments in map(json.loads, sys.stdin):
+            print(json.dumps(await globals()[call](client, wallets, *arguments)), flush=True)
+
+asyncio.run(main())
+"""
+
 
 class Account(waltz.Entity):
     kind = "account"
 
 
 class Instance:
-    def __init__(self, stack: contextlib.ExitStack, address: str, package: str | None) -> None:
+    def __init__(self, stack: contextlib.ExitStack, address: str, package: str | None, source: str = SERVICE) -> None:
         variables = os.environ | ({"PYTHONPATH": package} if package else {})
-        command = [sys.executable, "-c", SERVICE, address]
+        command = [sys.executable, "-c", source, address]
         self._process = subprocess.Popen(command, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         stack.enter_context(self._process)
         stack.callback(self._process.kill)
 
     def call(self, *words: object) -> Any:
-        """Returns the entity's seats after the call."""
+        """Returns the program's answer. That of `SERVICE` is the entity's seats after the call."""
         assert self._process.stdin is not None and self._process.stdout is not None
         self._process.stdin.write(json.dumps(words).encode() + b"\n")
         self._process.stdin.flush()
         return json.loads(self._process.stdout.readline())
+
+
+def check_transfers(stack: contextlib.ExitStack, address: str, previous: str) -> None:
+    """Both releases pay from one wallet at once. This release appends its overlapping decisions in atomic groups."""
+    old, new = (Instance(stack, address, package, BANK) for package in (previous, None))
+    payees = list("abcdefgh")
+    pairs = [["payer", payee] for payee in payees]
+    turns = 10
+    shared = 0
+    with ThreadPoolExecutor(2) as pool:
+        for _ in range(turns):
+            _, sharing = pool.map(lambda instance: instance.call("pay", pairs), (old, new))
+            shared += sharing
+    assert shared > 0, "no decision has run on an uncommitted result"
+    for instance in old, new, Instance(stack, address, previous, BANK):
+        assert instance.call("read", ["payer", *payees]) == [-2 * turns * len(payees), *[2 * turns] * len(payees)]
+        assert sorted(instance.call("project")) == sorted(2 * turns * pairs)
+    print(f"{2 * turns * len(pairs)} transfers are shared, of which {shared} ran on uncommitted results")
 
 
 def check(stack: contextlib.ExitStack, program: str, previous: str) -> None:
@@ -99,6 +160,7 @@ def check(stack: contextlib.ExitStack, program: str, previous: str) -> None:
         old.call("show", "add", seat)
     assert Instance(stack, address, None).call("show", "read") == [0, 1, 2, 3], "a faulty snapshot was used"
     print(f"{len(expected)} changes and {len(snapshots)} snapshots are shared, and the read model agrees")
+    check_transfers(stack, address, previous)
 
 
 if __name__ == "__main__":

@@ -512,3 +512,25 @@ def test_the_entity_check_can_be_turned_off_but_some_check_has_to_run(cluster) -
     change(client.entities(DrawsIds, 1))
     with pytest.raises(AssertionError, match="no `Database`, and no entities to check"):
         client.close()
+
+
+def test_a_state_of_immutable_values_is_copied_with_its_slots_and_hooks(client) -> None:
+    class Plain(waltz.Entity):
+        kind = "thing"
+
+        def apply(self, change: Any) -> None:
+            self.total = change["total"]
+
+    class WithSlots(Plain):
+        __slots__ = ("total",)
+
+    class WithHook(Plain):
+        def __setstate__(self, state: dict[str, int]) -> None:
+            vars(self).update(state, is_copy=True)
+
+    plain = client.entities(Plain, 1)
+    change(plain, total=3)
+    plain.read("a").total = 4
+    assert vars(plain.read("a")) == {"total": 3}
+    assert client.entities(WithSlots, 1).read("a").total == 3
+    assert vars(client.entities(WithHook, 1).read("a")) == {"total": 3, "is_copy": True}

@@ -12,15 +12,15 @@ use waltz_protocol::query::Query;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::AppendRefusal;
 
-use super::cache::{Cache, Job, Queue};
+use super::cache::Cache;
 use super::deadline::{Deadline, within};
 use super::format::{self, Entry, Name};
 use super::model::{Model, try_out};
+use super::queue::Job;
 use super::registration::Registration;
 use super::snapshots::Snapshots;
 use super::staging::Staging;
 use super::{EntityError, round};
-use crate::connection::channel::call::Call;
 use crate::connection::client::Client;
 use crate::reading::history::HistoryOptions;
 use crate::values::context::AppendRequest;
@@ -266,10 +266,9 @@ impl<M: Model> Engine<M> {
         let engine = for_job.as_ref().unwrap_or(self);
         let deadline = deadline.map(|at| Arc::new(Deadline::new(at)));
         let (caller, decided) = oneshot::channel();
-        let job = Job { decision, staging, deadline: deadline.clone(), caller };
-        if let Some(queue) = Queue::join(&engine.cache, keys, job) {
-            let rounds = Box::pin(round::work(engine.clone(), partition, queue));
-            engine.client.calls.send(Call::Spawn(rounds)).map_err(|_| EntityError::Closed)?;
+        let job = Job { keys: keys.into(), decision, staging, deadline: deadline.clone(), caller };
+        if let Some(turn) = engine.cache.queue.join(job) {
+            round::start(engine, partition, turn)?;
         }
         let decided = async { decided.await.unwrap_or(Err(EntityError::Abandoned)) };
         match deadline {

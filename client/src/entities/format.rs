@@ -8,6 +8,7 @@
 //! | `waltz-snapshot` | appends to `waltz-snapshot=KIND/version/key` | `of`, `next`, `fields` | the state as JSON |
 //! | `waltz-layout` | appends to `waltz-layout=KIND` in partition 0 | `kind`, `partitions`, `key`, `home` | an empty batch |
 //!
+//! Changes in one atomic group also have the label `waltz-part`, and the last one may read further locks; see `changes.rs`.
 //! A snapshot's `of` is the key of its lock, and `next` is the first transaction that its state does not include.
 //! `fields` is a hash of the state's fields, which version 0.1.4 neither writes nor reads; see `snapshots.rs`.
 //! A repair's note is not JSON, so versions that don't know repairs stop there instead of applying it.

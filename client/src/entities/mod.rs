@@ -2,7 +2,7 @@
 //! further changes.
 //!
 //! ```text
-//!   decide ─▶ queue of its keys ─▶ round ─▶ one transaction for all decisions that waited
+//!   decide ─▶ queue of its keys ─▶ round ─▶ one append for all overlapping decisions that waited
 //!                                    │
 //!                 cache of entities ─┴─ history once, then the client's feed
 //! ```
@@ -14,8 +14,9 @@
 //! |---|---|
 //! | `format.rs` | what the log holds, and which changes belong to an entity |
 //! | `cursor.rs` | an entity's position in the log, its repairs, and when a snapshot is due |
-//! | `engine.rs`, `cache.rs` | the calls, their queues, and the entities in memory |
-//! | `known.rs`, `round.rs` | loading an entity; deciding and appending |
+//! | `engine.rs`, `queue.rs` | the calls, and which of them share a round |
+//! | `cache.rs`, `known.rs` | the entities in memory; loading an entity |
+//! | `round.rs`, `changes.rs` | deciding and appending; the transactions of a round |
 //! | `snapshots.rs` | which snapshots are written and used |
 //! | `deadline.rs` | timeouts of calls |
 //! | `attachments.rs`, `staging.rs` | what a decision carries besides changes; decisions that a job appends |
@@ -25,6 +26,7 @@
 
 mod attachments;
 mod cache;
+mod changes;
 mod checks;
 mod cursor;
 mod deadline;
@@ -34,6 +36,7 @@ pub(crate) mod format;
 mod known;
 mod model;
 mod outline;
+mod queue;
 mod read_model;
 mod registration;
 mod round;
@@ -65,7 +68,7 @@ pub mod untyped_entities {
     pub use super::attachments::Subject;
     pub use super::engine::Engine;
     pub use super::format::{json_of, keyed_changes};
-    pub use super::model::{Called, Change, Difference, Model, Proposal, Rejected};
+    pub use super::model::{Called, Change, Difference, Model, Proposal, Rejected, RoundTask};
     pub use super::read_model::{ChangeRun, changes_of_resolved, repairs_of_resolved};
     pub use super::staging::Staging;
 }
@@ -212,7 +215,7 @@ impl<E: Entity> Entities<E> {
     /// for the caller, or an error to decline. It runs again after a conflict, so it must have no side effects.
     ///
     /// Decisions that wait for the same entity run in call order, each seeing the changes of the earlier ones, and are
-    /// appended as one transaction. Dropping the future cancels a decision that has not been sent.
+    /// committed together. Dropping the future cancels a decision that has not been sent.
     ///
     /// # Errors
     /// [`DecideError::Declined`] with the closure's error, or [`DecideError::Failed`].

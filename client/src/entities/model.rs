@@ -1,6 +1,7 @@
 //! `Model`, the application's part of an entity type. It is all that differs between Rust, Python and Java.
 
 use std::fmt;
+use std::pin::Pin;
 
 use bytes::Bytes;
 
@@ -10,6 +11,9 @@ use crate::values::context::TransactionBuilder;
 
 /// A change as JSON, with the index of its entity among the keys of a decision.
 pub type Change = (usize, Bytes);
+
+/// A task that runs rounds of decisions. Any thread may poll it.
+pub type RoundTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// What one run of a decision wants to append.
 #[derive(Debug, Default)]
@@ -74,6 +78,11 @@ pub trait Model: Clone + Send + Sync + 'static {
 
     /// The name of the entity type in the log.
     fn kind(&self) -> &str;
+
+    /// Runs a task on an executor of the model's own, or returns it for the client's runtime.
+    fn try_spawn(&self, task: RoundTask) -> Option<RoundTask> {
+        Some(task)
+    }
 
     /// Returns the part of a key that selects the partition.
     fn home(&self, key: &str) -> impl Called<String>;

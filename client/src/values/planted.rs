@@ -20,6 +20,10 @@ waltz_protocol::planted_bugs! {
     EntityIgnoresRepair,
     /// A decision on an entity reports that nothing was appended, although its timeout has passed during its append.
     EntityTimeoutHidesAppend,
+    /// A decision without changes is answered before the changes that it has seen are committed.
+    EntityAnswersEarly,
+    /// A round's append does not check the entities that only its decisions without changes have read.
+    EntityReadsUnlocked,
     /// A read model does not look ahead for the repairs of the changes that it applies.
     ReadModelIgnoresRepairs,
     /// A read model passes a change that does not name its key, as if it belonged to another application.

@@ -1,4 +1,4 @@
-//! Tells apart the decisions of a trial, which the log stores as one atomic group.
+//! Tells apart the decisions of a trial, or of a round on entities, which the log stores as one atomic group.
 //!
 //! Each record of such a group has the label `waltz-part`. Its text is `INDEX/LENGTH`, the record's position among the
 //! records of its own decision. Readers see those records as the group, and don't see the label.

@@ -13,6 +13,7 @@ mod cron_syntax;
 mod deadlines;
 mod entities;
 mod entity_faults;
+mod entity_rounds;
 mod entity_snapshots;
 mod entity_timeouts;
 mod erasure_jobs;

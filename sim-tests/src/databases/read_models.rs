@@ -181,7 +181,12 @@ impl Instance {
             let decide =
                 move |_: [&Numbers; 2]| Ok::<_, Infallible>((numbers.map(|it| vec![it]), ()));
             let failovers = self.database.failovers();
-            match self.entities.decide_together(pair, decide).await {
+            let (decided, ()) = join(
+                self.entities.decide_together(pair, decide),
+                self.sometimes_decide_on(pair[1], &mut random),
+            )
+            .await;
+            match decided {
                 Ok(()) if random.bits().is_multiple_of(2) => {
                     let has_waited = self.entities.wait_until_applied(pair[0], PAUSE).await.is_ok();
                     let rows = self.database.changes(self.entities.partition(pair[0]));
@@ -193,6 +198,16 @@ impl Instance {
                 Ok(()) => {}
                 Err(DecideError::Failed(error)) => self.repair(&pair, &error, &mut random).await,
             }
+        }
+    }
+
+    /// Beside a decision on both keys of the pair, this one makes an atomic group.
+    async fn sometimes_decide_on(&self, key: &str, random: &mut Random) {
+        if random.bits().is_multiple_of(3) {
+            let number = random.bits() as u32;
+            // The decision on the pair repairs what blocks this one.
+            let _ =
+                self.entities.decide(key, move |_| Ok::<_, Infallible>((vec![number], ()))).await;
         }
     }
 

@@ -3,7 +3,8 @@
 //! Besides the cluster's faults, instances are killed, start with rival layouts, and have small caches, slow feeds or
 //! feeds without data. Two keys have the same hash, and servers trim all that they may. Half of the instances can't
 //! read one kind of change, and repair the entities that it blocks. Some decisions attach a receipt and a request name,
-//! and are made twice. Others have short timeouts. `oracle.rs` checks every result.
+//! and are made twice. Others have short timeouts, or come in bursts on overlapping keys. `oracle.rs` checks every
+//! result.
 
 mod oracle;
 
@@ -31,9 +32,12 @@ use crate::workloads::{Stage, TIMEOUT, service_host};
 const PARTITIONS: u32 = 3;
 const CALLERS: usize = 3;
 const PAUSE: Duration = Duration::from_millis(200);
-/// The keys of each pair have the same home. The locks of the first pair have the same hash.
-const KEYS: [[&str; 2]; 3] =
-    [["grZmANE-wUM2K08uPi1M", "grZmNED-9576N8sU9hx7"], ["b1", "b2"], ["c1", "c2"]];
+/// The keys of each row have the same home. The locks of the first two keys have the same hash.
+const KEYS: [[&str; 3]; 3] = [
+    ["grZmANE-wUM2K08uPi1M", "grZmNED-9576N8sU9hx7", "g3"],
+    ["b1", "b2", "b3"],
+    ["c1", "c2", "c3"],
+];
 /// A change of this size is followed by a snapshot.
 const LONG_CHANGE: usize = 260 << 10;
 
@@ -127,10 +131,16 @@ fn start(
                 .await;
         } else {
             let instance = Instance::<u64>::open(client, oracle, planted, &mut random).await;
-            let key = KEYS.as_flattened()[random.bits() as usize % (2 * KEYS.len())];
+            let key = KEYS.as_flattened()[random.bits() as usize % KEYS.as_flattened().len()];
             join(instance.work(is_last, random), instance.add_note(key)).await;
         }
     })
+}
+
+/// Draws two different keys.
+fn pair_of(mut row: [&'static str; 3], random: &mut Random) -> [&'static str; 2] {
+    row.rotate_left(random.bits() as usize % 3);
+    [row[0], row[1 + random.bits() as usize % 2]]
 }
 
 /// Callbacks that take this long for each transaction, so that cached entities fall behind the log.
@@ -176,8 +186,8 @@ impl<N: Note> Instance<N> {
         if !is_last {
             join_all((0..CALLERS).map(|_| self.keep_calling(Random::new(random.bits())))).await;
         }
-        for pair in KEYS {
-            while !self.call(pair, Some(0)).await && !self.oracle.has_violations() {
+        for keys in KEYS {
+            while !self.call(keys, Some(0)).await && !self.oracle.has_violations() {
                 sleep(PAUSE).await;
             }
         }
@@ -186,8 +196,8 @@ impl<N: Note> Instance<N> {
     async fn keep_calling(&self, mut random: Random) {
         loop {
             sleep(random.between(Duration::ZERO, PAUSE / 2)).await;
-            let mut pair = KEYS[random.bits() as usize % KEYS.len()];
-            pair.rotate_left(random.bits() as usize % 2);
+            let row = KEYS[random.bits() as usize % KEYS.len()];
+            let pair = pair_of(row, &mut random);
             match random.bits() % 200 {
                 0 => _ = self.call([pair[0]], Some(LONG_CHANGE)).await,
                 1..20 => {
@@ -212,9 +222,30 @@ impl<N: Note> Instance<N> {
                 // This one must not share the round of the call before it.
                 80..86 => _ = join(self.call([pair[0]], Some(0)), self.call_twice(pair[0])).await,
                 86..120 => _ = self.call([pair[0]], Some(0)).await,
+                120..150 => self.call_in_burst(row, &mut random).await,
                 _ => _ = self.call([pair[0]], None).await,
             }
         }
+    }
+
+    /// Makes calls that run on each other's uncommitted changes. Some only read, and some give up early.
+    async fn call_in_burst(&self, row: [&'static str; 3], random: &mut Random) {
+        let calls = (0..2 + random.bits() % 4).map(|_| {
+            let pair = pair_of(row, random);
+            let padding = (!random.bits().is_multiple_of(3)).then_some(0);
+            let is_single = random.bits().is_multiple_of(3);
+            let accounts = match random.bits() % 8 {
+                0 => self.accounts.with_timeout(random.between(Duration::ZERO, PAUSE / 10)),
+                _ => self.accounts.clone(),
+            };
+            async move {
+                match is_single {
+                    true => self.call_on(&accounts, [pair[0]], padding).await,
+                    false => self.call_on(&accounts, pair, padding).await,
+                }
+            }
+        });
+        join_all(calls).await;
     }
 
     /// Adds a step with so much padding to each entity, or only reads them. Returns whether that succeeded.

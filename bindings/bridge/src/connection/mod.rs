@@ -353,6 +353,7 @@ impl Target for Connection {
                 let timeout = self.config.request_timeout;
                 Entities::open(
                     client,
+                    &self.engine,
                     self.closing.listener(),
                     self.jobs.clone(),
                     timeout,

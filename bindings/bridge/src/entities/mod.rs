@@ -1,14 +1,19 @@
 //! The entities of one type, for Python and Java. The Rust client's engine makes all decisions about the log.
 //!
 //! The binding keeps states and decisions in tables, by number. One of its threads fetches the tasks of `remote.rs`
-//! with `next`, and replies to each with `answer` or `fail` before it fetches another.
+//! with `next`, and replies to each with `answer` or `fail`. A reply returns the next task if one is ready, and only
+//! otherwise does the thread call `next` again.
 
 mod remote;
+mod rounds;
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use remote::{Attached, Remote, Reply, Task};
+use rounds::continue_here;
 use tokio::sync::{mpsc, oneshot};
 use waltz_client::untyped_entities::{
     ChangeRun, Engine, Rejected, changes_of_resolved, keyed_changes,
@@ -18,7 +23,7 @@ use waltz_client::{
 };
 
 use crate::draft::{Draft, take_request_name};
-use crate::engine::{Listener, Signal, locked};
+use crate::engine::{self, Listener, Signal, locked};
 use crate::running_jobs::RunningJobs;
 use crate::value::call::Call;
 use crate::value::fault::Fault;
@@ -42,6 +47,7 @@ impl Entities {
     /// Takes the kind, the number of partitions, and optionally the cache's capacity and the snapshot version.
     pub(crate) fn open(
         client: &Client,
+        runtime: &engine::Engine,
         client_closing: Listener,
         jobs: RunningJobs,
         request_timeout: Duration,
@@ -54,7 +60,7 @@ impl Entities {
         }
         let closing = Signal::new();
         let (sender, tasks) = mpsc::unbounded_channel();
-        let remote = Remote::new(kind, sender, closing.listener(), client_closing);
+        let remote = Remote::new(kind, sender, closing.listener(), client_closing, runtime);
         let mut engine = Engine::new(client.clone(), remote.clone(), partitions);
         if let Some(capacity) = arguments.optional(|it| it.number("the capacity"))? {
             engine = engine.capacity(capacity);
@@ -76,9 +82,22 @@ impl Entities {
 
     /// Returns the next task, or nothing once these entities or their client are closed.
     async fn next(&self) -> Option<Value> {
-        let (task, asked) = self.remote.unless_closed(self.tasks.lock().await.recv()).await??;
+        let task = self.remote.unless_closed(self.tasks.lock().await.recv()).await??;
+        Some(self.hand_out(task))
+    }
+
+    /// Returns the next task if that needs no waiting.
+    fn try_next(&self) -> Option<Value> {
+        if self.remote.is_closed() {
+            return None;
+        }
+        let task = self.tasks.try_lock().ok()?.try_recv().ok()?;
+        Some(self.hand_out(task))
+    }
+
+    fn hand_out(&self, (task, asked): Task) -> Value {
         *locked(&self.asked) = asked;
-        Some(task)
+        task
     }
 
     /// Takes the timeout of a call, and returns an engine that applies it. Without a timeout, no engine is cloned.
@@ -89,11 +108,12 @@ impl Entities {
 
     fn reply(&self, reply: Result<Arguments, Rejected>) -> Call {
         let attached = std::mem::take(&mut *locked(&self.attached));
-        if let Some(asked) = locked(&self.asked).take() {
+        let asked = locked(&self.asked).take();
+        if let Some(asked) = asked {
             // The client may have been closed meanwhile.
-            let _ = asked.send(reply.map(|answer| (answer, attached)));
+            continue_here(|| _ = asked.send(reply.map(|answer| (answer, attached))));
         }
-        Call::answer(())
+        Call::answer(self.try_next())
     }
 }
 
@@ -137,7 +157,8 @@ impl Target for Entities {
                     let entities: Vec<_> =
                         entities.iter().map(|(key, home)| (&**key, &**home)).collect();
                     let engine = limited.as_ref().unwrap_or(&self.engine);
-                    match engine.decide(&entities, decision, staging).await {
+                    let mut deciding = pin!(engine.decide(&entities, decision, staging));
+                    match poll_fn(|cx| continue_here(|| deciding.as_mut().poll(cx))).await {
                         Err(EntityError::Repeated(id)) => Ok(id.into()),
                         decided => Ok(decided?.into()),
                     }

@@ -12,20 +12,25 @@
 //! | `compare`, state, other state | nothing, or a list of the path, the detail and whether the difference is certain |
 //! | `fields`, state | a list of texts |
 //! | `contents`, state | a list of pairs of a field and a text |
-//! | `drop`, state | |
+//! | `drop`, states | |
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
-use waltz_client::untyped_entities::{Difference, Model, Proposal, Rejected, Subject};
+use waltz_client::untyped_entities::{Difference, Model, Proposal, Rejected, RoundTask, Subject};
 use waltz_client::{EntityError, Mark, RequestName, TransactionBuilder};
 
+use super::rounds::Rounds;
 use crate::draft::Draft;
-use crate::engine::Listener;
+use crate::engine::{Engine, Listener};
 use crate::value::fault::Fault;
 use crate::value::{Arguments, Value, list};
+
+/// How long dropped states are collected. A task for each would wake the binding's thread after every commit.
+const DROP_DELAY: Duration = Duration::from_millis(10);
 
 pub(super) type Reply = Result<(Arguments, Attached), Rejected>;
 pub(super) type Task = (Value, Option<oneshot::Sender<Reply>>);
@@ -61,18 +66,34 @@ pub(super) struct Remote {
     entities_closing: Listener,
     client_closing: Listener,
     numbered: Arc<AtomicU64>,
+    rounds: Arc<Rounds>,
+    dropped: mpsc::UnboundedSender<u64>,
 }
 
-/// An entry in the binding's table of states, which is removed when this is dropped.
+/// An entry in the binding's table of states, which is removed after this is dropped.
 pub(super) struct RemoteState {
     number: u64,
-    tasks: mpsc::UnboundedSender<Task>,
+    dropped: mpsc::UnboundedSender<u64>,
 }
 
 impl Drop for RemoteState {
     fn drop(&mut self) {
         // Without a receiver, the whole table is gone.
-        let _ = self.tasks.send((list!["drop", self.number], None));
+        let _ = self.dropped.send(self.number);
+    }
+}
+
+async fn report_dropped(
+    mut dropped: mpsc::UnboundedReceiver<u64>,
+    tasks: mpsc::UnboundedSender<Task>,
+) {
+    while let Some(first) = dropped.recv().await {
+        tokio::time::sleep(DROP_DELAY).await;
+        let others = std::iter::from_fn(|| dropped.try_recv().ok());
+        let numbers: Value = [first].into_iter().chain(others).collect();
+        if tasks.send((list!["drop", numbers], None)).is_err() {
+            return;
+        }
     }
 }
 
@@ -82,13 +103,18 @@ impl Remote {
         tasks: mpsc::UnboundedSender<Task>,
         entities_closing: Listener,
         client_closing: Listener,
+        runtime: &Engine,
     ) -> Self {
+        let (dropped, numbers) = mpsc::unbounded_channel();
+        runtime.handle().spawn(report_dropped(numbers, tasks.clone()));
         Self {
             kind: kind.into(),
             tasks,
             entities_closing,
             client_closing,
             numbered: Arc::default(),
+            rounds: Rounds::new(runtime),
+            dropped,
         }
     }
 
@@ -129,7 +155,7 @@ impl Remote {
     async fn create(&self, task: impl FnOnce(u64) -> Value) -> Result<RemoteState, EntityError> {
         let number = self.numbered.fetch_add(1, Ordering::Relaxed);
         self.ask(task(number), |_| Ok(())).await?;
-        Ok(RemoteState { number, tasks: self.tasks.clone() })
+        Ok(RemoteState { number, dropped: self.dropped.clone() })
     }
 }
 
@@ -139,6 +165,10 @@ impl Model for Remote {
 
     fn kind(&self) -> &str {
         &self.kind
+    }
+
+    fn try_spawn(&self, task: RoundTask) -> Option<RoundTask> {
+        self.rounds.start(task)
     }
 
     async fn home(&self, key: &str) -> Result<String, EntityError> {

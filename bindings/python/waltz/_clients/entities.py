@@ -4,8 +4,7 @@ import copy
 import itertools
 import threading
 import weakref
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from typing import Any, Generic, TypeVar
 
 from .._errors import WouldDeadlock
@@ -90,17 +89,11 @@ class _Handle(Generic[E]):
             self._client._deadlocks.before_applied(self.partition(key))
         return key, self._type.home(key)
 
-    @contextmanager
-    def _registered(self, keys: Sequence[str], call: Call, timeout: float | None) -> Iterator[tuple[object, ...]]:
-        """Lets the worker find a call while it is in flight. Yields the arguments of the native `decide`."""
+    def _arguments(self, number: int, keys: Sequence[str], timeout: float | None) -> tuple[object, ...]:
+        """Returns the arguments of the native `decide`. The worker finds a call in flight by its number."""
         if isinstance(keys, str):
             raise TypeError("`keys` has to be a list of keys, not one string")
-        number = next(self._numbers)
-        self._worker.calls[number] = call
-        try:
-            yield number, [self._with_home(key) for key in keys], self._job, micros(timeout)
-        finally:
-            del self._worker.calls[number]
+        return number, [self._with_home(key) for key in keys], self._job, micros(timeout)
 
     def _result(self, keys: Sequence[str], call: Call, earlier: int | None) -> Any:
         """`earlier` is the transaction that already has the decision's request name, if any."""
@@ -126,7 +119,7 @@ class Entities(_Handle[E]):
         `decide` returns a list of changes, which are values for `json.dumps`, and a result for the caller. To decline,
         it returns no changes or raises an exception, which the caller gets. It runs on the thread of these entities,
         and again after a conflict, so it must not block or have side effects. Decisions that wait for the same entity
-        run in call order, and are appended as one transaction.
+        run in call order, and are committed together.
         """
         result: T = self._run([key], Call(decide, is_single=True), timeout)
         return result
@@ -176,8 +169,12 @@ class Entities(_Handle[E]):
         self._native.ask("wait_until_applied", *self._with_home(key), micros(timeout))
 
     def _run(self, keys: Sequence[str], call: Call, timeout: float | None) -> Any:
-        with self._registered(keys, call, timeout) as arguments:
-            earlier = self._native.ask("decide", *arguments)
+        number = next(self._numbers)
+        self._worker.calls[number] = call
+        try:
+            earlier = self._native.ask("decide", *self._arguments(number, keys, timeout))
+        finally:
+            del self._worker.calls[number]
         return self._result(keys, call, earlier)
 
 
@@ -226,6 +223,10 @@ class AsyncEntities(_Handle[E]):
         await self._calls.ask(self._native, "wait_until_applied", (*self._with_home(key), micros(timeout)))
 
     async def _run(self, keys: Sequence[str], call: Call, timeout: float | None) -> Any:
-        with self._registered(keys, call, timeout) as arguments:
-            earlier = await self._calls.ask(self._native, "decide", arguments)
+        number = next(self._numbers)
+        self._worker.calls[number] = call
+        try:
+            earlier = await self._calls.ask(self._native, "decide", self._arguments(number, keys, timeout))
+        finally:
+            del self._worker.calls[number]
         return self._result(keys, call, earlier)

@@ -70,8 +70,9 @@ class Call:
         attachments = Attachments(native) if self._attaches else None
         try:
             arguments = states if attachments is None else [*states, attachments]
-            result = finished(self._context.run(self._execute, *arguments), "decide")
+            result = self._context.run(self._execute, *arguments)
             if not (isinstance(result, tuple) and len(result) == 2):
+                finished(result, "decide")
                 raise TypeError("`decide` has to return a tuple of its changes and a value for the caller")
             lists = [result[0]] if self._is_single else result[0]
             if len(lists) != len(states):
@@ -111,13 +112,14 @@ class Worker:
 
     def run(self) -> None:
         try:
-            while (task := self._native.ask_in_background("next")) is not None:
+            task = None
+            while task := task or self._native.ask_in_background("next"):
                 self.running.add(caller := thread_or_greenlet())
                 try:
-                    self._native.ask("answer", self._perform(task))
+                    task = self._native.ask("answer", self._perform(task))
                 # No exception may end the thread, because decisions would wait for it.
                 except BaseException as error:
-                    self._native.ask("fail", failure_of(error)[1], self._applied)
+                    task = self._native.ask("fail", failure_of(error)[1], self._applied)
                 finally:
                     self.running.discard(caller)
                 let_others_run()
@@ -142,8 +144,9 @@ class Worker:
                         self._change_in_place(states[number], "apply", change)
             case ["copy", new, number]:
                 states[new] = self._factory.copy(states[number])
-            case ["drop", number]:
-                del states[number]
+            case ["drop", numbers]:
+                for number in numbers:
+                    del states[number]
             case ["initial", new]:
                 states[new] = self._factory.new()
             case ["restore", new, snapshot]:

@@ -15,7 +15,7 @@ def kind_of(entity_type: type) -> str:
 
 
 def encode(value: object) -> bytes:
-    return json.dumps(value, allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode()
+    return _ENCODER.encode(value).encode()
 
 
 def encode_changes(changes: object) -> list[bytes]:
@@ -26,8 +26,13 @@ def encode_changes(changes: object) -> list[bytes]:
 
 
 def decode(data: bytes) -> Any:
-    return json.loads(data.decode(), parse_constant=_refuse_constant)
+    return _DECODER.decode(data.decode())
 
 
 def _refuse_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not JSON")
+
+
+# With options, `json.dumps` and `json.loads` would create these anew for each change.
+_ENCODER = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":"))
+_DECODER = json.JSONDecoder(parse_constant=_refuse_constant)

@@ -82,7 +82,7 @@ public final class Entities<S, C> {
      * Runs a decision on a copy of the entity's latest state, appends its changes, and returns its value. To decline,
      * the decision returns no changes or throws an exception, which the caller gets. It runs on the thread of these
      * entities, and again after a conflict, so it must not block or have side effects. Decisions that wait for the same
-     * entity run in call order, and are appended as one transaction.
+     * entity run in call order, and are committed together.
      */
     public <T> T decide(String key, Function<S, Changes<C, T>> decision) {
         return decideTogether(List.of(key), states -> decision.apply(states.get(0)));

@@ -27,14 +27,17 @@ final class EntityWorker<S, C> implements Runnable {
     @Override
     public void run() {
         Request next = Request.of("next");
-        while (Completions.nextOf(entities, next) instanceof List<?> task) {
+        Object ready = null;
+        while ((ready == null ? Completions.nextOf(entities, next) : ready) instanceof List<?> task) {
+            // An interrupt of the application's code must not affect the next task.
+            Thread.interrupted();
             Request reply;
             try {
                 reply = Request.of("answer").put(perform(task));
             } catch (Throwable error) {
                 reply = Request.of("fail", error.toString(), applied);
             }
-            entities.ask(reply);
+            ready = entities.ask(reply);
         }
         states.clear();
         entities.release();
@@ -70,7 +73,7 @@ final class EntityWorker<S, C> implements Runnable {
             case "initial" -> put(subject, type.copy(Objects.requireNonNull(type.initial(), NOT_NULL)));
             case "copy" -> put(subject, type.copy(states.get(task.get(2))));
             case "restore" -> put(subject, snapshots().deserialize((byte[]) task.get(2)));
-            case "drop" -> states.remove(subject);
+            case "drop" -> ((List<?>) subject).forEach(states::remove);
             default -> throw new IllegalStateException("the jar and its native library are of different releases");
         }
         return null;
