@@ -62,8 +62,8 @@ DISTANCE_SECONDS = 0.001
 # A measured service is never closed in an instance, so the number of instances only grows.
 LOADS = {"1x1": Load(1, 1), "2x8": Load(2, CALLERS), "hot": Load(2, CALLERS, has_one_payer=True), "8x1": Load(8, 1)}
 WARM_UP_SECONDS = 0.3
-EARLY_COMPILATION = ["-XX:CompileThresholdScaling=0.1"]
-"""Has a JVM optimize a method after a tenth of the usual calls, which shortens the warm-up."""
+QUICK_WARM_UP = ["-XX:CompileThresholdScaling=0.1", "-Xmn32m"]
+"""Has a JVM optimize a method after a tenth of the usual calls, and touch all of its young generation early."""
 LITTLE_GARBAGE = ["-XX:+UseSerialGC", "-Xmn8m"]
 """Keeps a JVM's garbage out of its resident memory."""
 
@@ -118,7 +118,9 @@ class Comparison:
         for way, deployment in deployments.items() if self._given.details else ():
             with deployment.postgres.logging_statements() as texts:
                 transfers = len(run_round(deployment).micros)
-            cells[way] += f", {describe_costs(results[way])}, {len(texts) / transfers:.1f} round trips"
+            # PgJDBC sends the statements of one text together, but PostgreSQL logs each of them.
+            unit = "statements" if self._stack in JVM_STACKS else "round trips"
+            cells[way] += f", {describe_costs(results[way])}, {len(texts) / transfers:.1f} {unit}"
         lag = describe_lag(results["entities"]) if "entities" in results else "-"
         return [*(cells.get(way, "-") for way in self._given.ways), lag]
 
@@ -154,10 +156,12 @@ class Comparison:
         count = max(LOADS[name].instances for name in self._given.loads)
         for first in range(0, count, 2):
             deployment.add([self._process(number) for number in (first, first + 1)])
+            # Most methods run once for each database transaction, and concurrent callers would share those.
             transfers = 0
             while transfers < 2 * self._given.jvm_warm_up:
-                for callers, has_one_payer in (1, False), (CALLERS, True), (CALLERS, False), (CALLERS, False):
-                    transfers += len(deployment.run(callers, 0.5, has_one_payer=has_one_payer).micros)
+                transfers += len(deployment.run(callers=1, seconds=1).micros)
+            for has_one_payer in True, False:
+                deployment.run(CALLERS, seconds=1, has_one_payer=has_one_payer)
             deployment.close()
 
     @contextlib.contextmanager
@@ -207,7 +211,7 @@ class Comparison:
 
     def _process(self, key: object) -> Instance:
         if key not in self._processes:
-            command = [*command_of(self._stack, self._given.rust, EARLY_COMPILATION), self._servers.nodes]
+            command = [*command_of(self._stack, self._given.rust, QUICK_WARM_UP), self._servers.nodes]
             self._processes[key] = self._cleanup.enter_context(started(command))
         return self._processes[key]
 
@@ -243,7 +247,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--variants", nargs="+", choices=VARIANTS, default=["plain"])
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=2, help="of one way in one round")
-    parser.add_argument("--jvm-warm-up", type=int, default=2000, help="transfers of each JVM in each way")
+    parser.add_argument("--jvm-warm-up", type=int, default=1000, help="transfers of each JVM in each way")
     parser.add_argument("--writer-rate", type=float, default=200, help="writes a second of the second writer")
     parser.add_argument("--details", action="store_true", help="add p99, and decisions and round trips per transfer")
     parser.add_argument("--rebuild", action="store_true", help="print the speed of rebuilds")
