@@ -10,6 +10,7 @@ use metrics::Recorder;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::watch;
 use tracing::Dispatch;
+use tracing::dispatcher::WeakDispatch;
 
 use crate::value::Value;
 use crate::value::call::Call;
@@ -61,7 +62,8 @@ impl Listener {
 /// A runtime on a thread of its own. It stops when it is dropped.
 pub(crate) struct Engine {
     handle: Handle,
-    log: Dispatch,
+    /// It is weak because the log keeps the binding's task queue open, which has to close when the thread ends.
+    log: WeakDispatch,
     stop: Signal,
     stopped: Listener,
 }
@@ -79,7 +81,7 @@ impl Engine {
         let stopped = Signal::new();
         let handle = runtime.handle().clone();
         let stopping = stop.listener();
-        let engine = Self { handle, log: log.clone(), stop, stopped: stopped.listener() };
+        let engine = Self { handle, log: log.downgrade(), stop, stopped: stopped.listener() };
         let run = move || {
             let work = || runtime.block_on(stopping.happened());
             tracing::dispatcher::with_default(&log, || {
@@ -97,7 +99,7 @@ impl Engine {
         &self.handle
     }
 
-    pub(crate) fn log(&self) -> &Dispatch {
+    pub(crate) fn log(&self) -> &WeakDispatch {
         &self.log
     }
 

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Wake, Waker};
 
 use tokio::sync::mpsc;
-use tracing::Dispatch;
+use tracing::dispatcher::{self, WeakDispatch};
 use waltz_client::untyped_entities::RoundTask;
 
 use crate::engine::{Engine, locked};
@@ -29,7 +29,7 @@ pub(super) struct Rounds {
     numbered: AtomicU64,
     /// Takes the rounds that the runtime has to poll.
     woken: mpsc::UnboundedSender<Arc<Round>>,
-    log: Dispatch,
+    log: WeakDispatch,
 }
 
 impl Rounds {
@@ -88,7 +88,7 @@ impl Round {
     fn poll(self: Arc<Self>) {
         let mut slot = locked(&self.task);
         let Some(task) = &mut *slot else { return };
-        let _log = tracing::dispatcher::set_default(&self.rounds.log);
+        let _log = self.rounds.log.upgrade().map(|log| dispatcher::set_default(&log));
         let waker = Waker::from(self.clone());
         // A round that panics has told its callers, and must not end the thread that polls the other rounds.
         let poll = AssertUnwindSafe(|| task.as_mut().poll(&mut Context::from_waker(&waker)));
