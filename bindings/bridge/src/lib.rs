@@ -30,6 +30,7 @@ mod recorder;
 mod running_jobs;
 mod schedules;
 mod submitted;
+mod tasks;
 mod trial;
 mod value;
 mod vault;

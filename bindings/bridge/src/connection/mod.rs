@@ -5,7 +5,7 @@ pub(crate) mod cluster;
 
 use std::sync::{Arc, OnceLock};
 
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::mpsc;
 use tracing::Dispatch;
 use waltz_client::{
     AppendRequest, CatchUp, Client, ClientCallbacks, ClientConfig, ConnectError, FeedMode, Health,
@@ -26,6 +26,7 @@ use crate::rebuild::{Reports, Source};
 use crate::recorder::ClientRecorder;
 use crate::running_jobs::RunningJobs;
 use crate::submitted::{Reporter, Submitted};
+use crate::tasks::Tasks;
 use crate::value::call::Call;
 use crate::value::fault::{Fault, parse_attempt};
 use crate::value::{Arguments, Target, Value, list};
@@ -41,7 +42,7 @@ pub(crate) struct Connection {
     closing: Signal,
     /// Queues callback tasks. The client's thread owns the strong sender, so the queue closes when that thread ends.
     telling: mpsc::WeakUnboundedSender<Value>,
-    tasks: Mutex<mpsc::UnboundedReceiver<Value>>,
+    tasks: Tasks,
     recorder: Arc<ClientRecorder>,
     jobs: RunningJobs,
     pub(crate) engine: Engine,
@@ -74,7 +75,7 @@ impl Connection {
         let closing = Signal::new();
         let (sender, tasks) = mpsc::unbounded_channel();
         let telling = sender.downgrade();
-        let tasks = Mutex::new(tasks);
+        let tasks = Tasks::new(tasks);
         let client = OnceLock::new();
         let lines = Lines(Asking { tasks: sender, closing: closing.listener() });
         let recorder = Arc::<ClientRecorder>::default();
@@ -334,11 +335,7 @@ impl Target for Connection {
                 return Ok(Call::answer(()));
             }
             // Returns the next callback task, or nothing once the client has stopped.
-            "next" => {
-                return Ok(Call::polled(
-                    async move { Ok(self.tasks.lock().await.recv().await.into()) },
-                ));
-            }
+            "next" => return Ok(Call::polled(async move { Ok(self.tasks.next().await.into()) })),
             _ => {}
         }
         let client = self.client()?;
