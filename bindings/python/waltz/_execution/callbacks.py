@@ -221,8 +221,11 @@ class Worker:
         self._blocked_partition = None if task[0] in ("log", "feed_end") else task[1]
         caller = thread_or_greenlet()
         self._deadlocks.callbacks[caller] = self._blocked_partition
+        takes_turn = self._takes_turn(task)
         try:
-            with self._turn_for(task), hooked_task(), Caller(self._closer, decides=False):
+            if takes_turn:
+                self._turns.begin(self)
+            with hooked_task(), Caller(self._closer, decides=False):
                 self._do(task)
         # No exception may end the thread: partitions would wait for it.
         except BaseException:
@@ -232,12 +235,13 @@ class Worker:
                 logger.exception("a callback failed")
         finally:
             del self._deadlocks.callbacks[caller]
+            if takes_turn:
+                self._turns.end(self)
 
-    def _turn_for(self, task: list[Any]) -> contextlib.AbstractContextManager[None]:
+    def _takes_turn(self, task: list[Any]) -> bool:
         """Partitions with a backlog catch up in parallel."""
         is_exempt = task[0] in ("log", "feed_end", "trial") or (task[0] == "apply" and len(task[3]) >= _APPLIED_AT_ONCE)
-        takes_turns = not is_exempt and isinstance(self._callbacks, DatabaseCallbacks)
-        return self._turns.take() if takes_turns else contextlib.nullcontext()
+        return not is_exempt and isinstance(self._callbacks, DatabaseCallbacks)
 
     def _do(self, task: list[Any]) -> None:
         match task:

@@ -71,8 +71,9 @@ class Caller:
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         try:
-            for validate in self._validations(error):
-                discard(validate())
+            if self.open_snapshots:
+                for validate in self._validations(error):
+                    discard(validate())
         finally:
             self._end(error)
 

@@ -58,7 +58,7 @@ class Decision:
             self.append_group(group, unless=unless)
             return
         lists = write_locks, read_locks, append_locks, alternatives(unless), tags
-        self._lists = [(given, _copy(given)) for given in lists]
+        self._lists = [(given, None if given is None else _copy(given)) for given in lists]
         self._draft = (data, header, event)
         self._labels = labels
 
@@ -98,7 +98,7 @@ class Decision:
             unless = _with_additions(*self._lists[0])
             self._asker.ask("append", self._read_at, *group_arguments(self._draft, unless, trace))
         else:
-            lists = [_with_additions(given, copy) for given, copy in self._lists]
+            lists = [None if given is None else _with_additions(given, copy) for given, copy in self._lists]
             self._asker.ask("append", self._read_at, *self._draft, with_trace(self._labels, trace), *lists)
 
 

@@ -22,9 +22,9 @@ from .drivers import (
 from .lease import Applied, Lease, Mode, execute_on
 from .marks import Marks, MarksCallbacks, SkipRecords, dispatching
 from .pool import Limits, Pool, Pooled
-from .psycopg import discard_reply, end_snapshot, execute_directly
+from .psycopg import discard_reply, end_snapshot, execute_directly, is_idle, is_in_intact_transaction
 from .read_model import batch_handler, read_model_kinds
-from .statements import Statements
+from .statements import SpareCursors, Statements
 from .watchdog import bounded, connecting
 
 Apply = Callable[[Transaction, Statements], object]
@@ -79,19 +79,22 @@ class _Lease(Lease):
         self._pool = pool
         self._apply = apply
         self._pooled: Pooled[_Connection] | None = None
+        self._has_applied = False
 
     def bypass_pool(self) -> None:
         self._pool = self._pool.unpooled()
 
     def begin(self, mode: Mode) -> None:
         self._pooled = self._pool.take(for_snapshot=mode == "read")
-        self._connection = self._pooled.connection.outer
+        taken = self._pooled.connection
+        self._connection = taken.outer
         self._mode = mode
-        self.guard.watch.connection = self._pooled.connection.driver
-        self._is_psycopg = self._pooled.connection.is_psycopg
-        self.may_be_tied_to_thread = self._pooled.connection.dialect == "sqlite"
-        self.statements = Statements(self._connection, self.guard)
-        self._pooled.connection.read_reply()
+        self.guard.watch.connection = taken.driver
+        self._is_psycopg = taken.is_psycopg
+        self.may_be_tied_to_thread = taken.dialect == "sqlite"
+        self._spare_cursors = SpareCursors() if taken.is_psycopg and mode == "write" else None
+        self.statements = Statements(self._connection, self.guard, self._spare_cursors)
+        taken.read_reply()
 
     def execute(self, sql: str) -> tuple[int, Sequence[Any] | None]:
         if self._is_psycopg:
@@ -99,6 +102,7 @@ class _Lease(Lease):
         return execute_on(self._connection, sql, commit=self._mode == "autocommit")
 
     def apply(self, transaction: Applied) -> None:
+        self._has_applied = True
         finished(self._apply(transaction, self.statements), "apply")
 
     def borrow(self, guard: LoanGuard) -> "_Lease":
@@ -107,7 +111,7 @@ class _Lease(Lease):
         if self.may_be_tied_to_thread and not is_usable_here(connection, "sqlite"):
             guard.relay = guard.loan.relay
             connection = SimpleNamespace(cursor=lambda: guard.waiting(self._connection.cursor))
-        borrowed.guard, borrowed.statements = guard, Statements(connection, guard)
+        borrowed.guard, borrowed.statements = guard, Statements(connection, guard, self._spare_cursors)
         return borrowed
 
     def commit(self) -> None:
@@ -122,8 +126,11 @@ class _Lease(Lease):
 
     def roll_back(self) -> None:
         assert self._pooled is not None
-        if not self._pooled.connection.has_unread_reply:
-            self._connection.rollback()
+        if self._pooled.connection.has_unread_reply or (self._is_psycopg and is_idle(self._connection)):
+            return
+        if self._is_psycopg and not self._has_applied and is_in_intact_transaction(self._connection):
+            self.execute("ROLLBACK")
+        self._connection.rollback()
 
     def release(self, *, reusable: bool, clear_pool: bool) -> None:
         if self._pooled is not None:
@@ -209,8 +216,9 @@ class Database(MarksCallbacks[_Lease]):
             )
 
         pools = self._pools = PerProcess(new_pool)
+        handler = dispatching(apply, apply_together)
         self._marks = Marks(
-            lambda: _Lease(pools.get(), dispatching(apply, apply_together)),
+            lambda: _Lease(pools.get(), handler),
             applies_together=apply_together is not None,
             trials=trials,
             independent_partitions=independent_partitions,

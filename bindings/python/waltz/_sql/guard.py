@@ -41,7 +41,8 @@ class Guard:
         """Raises `DatabaseError` if the statement must not run."""
         self.require_open()
         self.watch.require_time_left()
-        if refusal := self._operation.ask("check", text_of(sql, cursor)):
+        text = sql if type(sql) is str and sql.isascii() else text_of(sql, cursor)
+        if refusal := self._operation.ask("check", text):
             raise DatabaseError(refusal[1])
 
     def fetches_lazily(self, cursor: Any) -> bool:

@@ -56,9 +56,9 @@ class Operation(Generic[L]):
             self.watch.raise_if_interrupted()
         step = self._native.ask(first)
         self.watch.require_time_left()
-        while step[0] not in ("done", "failed"):
-            step = self._advance(step, ready, errors)
-        if step[0] == "done":
+        while (name := step[0]) not in ("done", "failed"):
+            step = self._execute(step[1], errors) if name == "execute" else self._advance(step, ready, errors)
+        if name == "done":
             return step[1]
         _, kind, message, number = step
         cause = None if number is None else errors[number]
@@ -74,25 +74,41 @@ class Operation(Generic[L]):
         finally:
             self.watch.close()
 
+    def _execute(self, sql: str, errors: list[Exception]) -> Any:
+        """Like `_advance`, for the most frequent step."""
+        try:
+            with self.watch:
+                count, row = self.lease.execute(sql)
+        except Exception as error:
+            return self._fail("execute", error, errors)
+        except BaseException:
+            self.watch.is_unwinding = True
+            raise
+        return self._native.ask("next", count, row)
+
     def _advance(self, step: list[Any], ready: Sequence[Transaction], errors: list[Exception]) -> Any:
-        """Performs one step, and returns the next. The state machine knows each of the `errors` by its index."""
+        """Performs one step, and returns the next."""
         if step[0] == "apply_together" and not self._options.applies_together:
             return self._native.ask("decline")
         try:
             reply = self._perform(step, ready)
         except Exception as error:
-            if self.watch.is_interrupted:
-                self.watch.raise_if_interrupted()
-            if step[0] == "begin" and isinstance(error, TimedOut):
-                raise
-            # The driver's error says only that its socket was closed.
-            errors.append(self.watch.error or error)
-            failure = describe(errors[-1], from_driver=step[0] not in _APPLICATION_STEPS)
-            return self._native.ask("fail", len(errors) - 1, *failure)
+            return self._fail(step[0], error, errors)
         except BaseException:
             self.watch.is_unwinding = True
             raise
         return self._native.ask("next", *reply)
+
+    def _fail(self, name: str, error: Exception, errors: list[Exception]) -> Any:
+        """Reports the error of a step, and returns the next. The state machine knows the `errors` by their indexes."""
+        if self.watch.is_interrupted:
+            self.watch.raise_if_interrupted()
+        if name == "begin" and isinstance(error, TimedOut):
+            raise error
+        # The driver's error says only that its socket was closed.
+        errors.append(self.watch.error or error)
+        failure = describe(errors[-1], from_driver=name not in _APPLICATION_STEPS)
+        return self._native.ask("fail", len(errors) - 1, *failure)
 
     def _perform(self, step: list[Any], ready: Sequence[Transaction]) -> tuple[object, ...]:
         """Performs one step, and returns the reply to it."""
@@ -100,9 +116,6 @@ class Operation(Generic[L]):
             case ["apply", index, group_continues]:
                 with applying(ready[index]):
                     self.lease.apply(ready[index]._with_group_continues(bool(group_continues)))
-            case ["execute", sql]:
-                with self.watch:
-                    return self.lease.execute(sql)
             case ["begin", mode, statements, cleanup]:
                 self.watch.require_time_left()
                 self.lease = self._new_lease()
@@ -119,7 +132,8 @@ class Operation(Generic[L]):
             case ["commit"]:
                 with self.watch:
                     self.lease.commit()
-                    self._restore_session(roll_back=False)
+                    if self._cleanup is not None:
+                        self._restore_session(roll_back=False)
                 self.lease.run_hooks(is_broken=not self._is_usable, first=ready[0] if ready else None)
             case ["release", discard]:
                 self._release(bool(discard))

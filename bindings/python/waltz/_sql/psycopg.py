@@ -47,12 +47,28 @@ def _error_or_last(results: list[Any]) -> Any:
 
 
 def _rows_of(result: Any, connection: Any) -> tuple[int, Sequence[Any] | None]:
-    if result.status == _COMMAND_OK:
+    if (status := result.status) == _COMMAND_OK:
         return result.command_tuples or 0, None
-    if result.status != _TUPLES_OK:
+    if status != _TUPLES_OK:
         raise _error_of(result, connection)
     count = result.ntuples
     return count, [result.get_value(0, column) for column in range(result.nfields)] if count else None
+
+
+def is_idle(connection: Any) -> bool:
+    """Whether a rollback would have nothing to do."""
+    libpq = connection.pgconn
+    return libpq.transaction_status == _IDLE and not libpq.pipeline_status
+
+
+def is_in_intact_transaction(connection: Any) -> bool:
+    """Whether a transaction is open, has not failed, and can take a statement of `execute_directly`.
+
+    psycopg's `rollback` deallocates all prepared statements, in case the transaction has created what they use. If the
+    transaction has not called `apply` either, a direct ROLLBACK keeps them and saves a round trip.
+    """
+    libpq = connection.pgconn
+    return libpq.transaction_status == _IN_TRANSACTION and not libpq.pipeline_status
 
 
 def end_snapshot(connection: Any) -> bool:
@@ -60,10 +76,9 @@ def end_snapshot(connection: Any) -> bool:
 
     Call `discard_reply` before the connection is used again.
     """
-    libpq = connection.pgconn
-    if "gevent" in sys.modules or libpq.transaction_status != _IN_TRANSACTION or libpq.pipeline_status:
+    if "gevent" in sys.modules or not is_in_intact_transaction(connection):
         return False
-    libpq.send_query(b"COMMIT")
+    connection.pgconn.send_query(b"COMMIT")
     return True
 
 

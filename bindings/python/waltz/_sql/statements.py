@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import weakref
 from collections.abc import Callable, Generator, Iterable, Iterator
 from types import GeneratorType
 from typing import Any, NoReturn
@@ -23,31 +24,75 @@ _TRANSACTION_SETTINGS = frozenset({"autocommit", "isolation_level"})
 # These are guarded even if the object only passes them on to another one, as the wrappers of pools and tracers do.
 _BY_NAME = _RUN_SQL | _READ_RESULTS | _END_TRANSACTION | {"callproc", "cursor", "query"}
 _END = object()
+_MOST_SPARE_CURSORS = 16
+
+
+class SpareCursors:
+    """Reuses the cursors of psycopg within one database transaction, for statements with the same text.
+
+    A new cursor has to look up its adapters, which takes a quarter of the driver's time for a short statement. A cursor
+    is reused only if the application has dropped it, and has called nothing on it but `fetchone`. Any other attribute
+    could keep the driver's cursor reachable, or change how it behaves.
+    """
+
+    def __init__(self) -> None:
+        self._cursors: dict[str, tuple[Any, weakref.ref[_Cursor]]] = {}
+        self._capacity = _MOST_SPARE_CURSORS
+
+    def take(self, sql: str) -> Any:
+        """Returns a cursor of the driver, or `None`."""
+        spare = self._cursors.pop(sql, None)
+        return spare[0] if spare is not None and spare[1]() is None else None
+
+    def keep(self, sql: str, cursor: "_Cursor") -> None:
+        if len(self._cursors) < self._capacity:
+            self._cursors[sql] = cursor._target, weakref.ref(cursor)
+
+    def forget(self, target: Any) -> None:
+        for sql, (kept, _) in self._cursors.copy().items():
+            if kept is target:
+                self._cursors.pop(sql, None)
+
+    def close(self) -> None:
+        """Ends the reuse, because the application may change the connection's settings, which only new cursors get."""
+        self._capacity = 0
+        self._cursors.clear()
 
 
 class Statements:
     """Executes statements in a database transaction, and refuses those that would end it."""
 
-    def __init__(self, connection: Any, guard: Guard) -> None:
+    def __init__(self, connection: Any, guard: Guard, spare: SpareCursors | None = None) -> None:
         self._connection = connection
         self._guard = guard
+        self._spare = spare
 
     def execute(self, sql: Any, parameters: Any = None) -> Any:
         """Executes a statement and returns a guarded cursor. Use the driver's own parameter style."""
-        cursor = self._cursor()
-        self._guard.check(sql, target := cursor._target)
+        spare = self._spare if type(sql) is str else None
+        if spare is None or (target := spare.take(sql)) is None:
+            target = self._new_cursor()
+        self._guard.check(sql, target)
         self._guard.waiting(target.execute, *((sql,) if parameters is None else (sql, parameters)))
+        cursor = self._guarded(target)
+        if spare is not None:
+            spare.keep(sql, cursor)
         return cursor
 
     def executemany(self, sql: Any, parameters: Iterable[Any]) -> Any:
         """Executes a statement once for each set of parameters."""
-        cursor = self._cursor()
+        cursor = self._guarded(self._new_cursor())
         cursor.executemany(sql, list(parameters))
         return cursor
 
-    def _cursor(self) -> Any:
+    def _new_cursor(self) -> Any:
         self._guard.require_open()
-        return _Cursor(self._connection.cursor(), self._guard)
+        return self._connection.cursor()
+
+    def _guarded(self, target: Any) -> Any:
+        if self._spare is None:
+            return _Cursor(target, self._guard)
+        return _ReusableCursor(target, self._guard, self._spare)
 
 
 class _Proxy:
@@ -192,6 +237,39 @@ class _Cursor(_Proxy):
 
     def __exit__(self, *exception: object) -> Any:
         return self._watch(self._target.__exit__, *exception)
+
+
+class _ReusableCursor(_Cursor):
+    """Tells `SpareCursors` about each use after which it must not reuse the driver's cursor."""
+
+    __slots__ = ("_spare",)
+    _spare: SpareCursors
+
+    def __init__(self, target: Any, guard: Guard, spare: SpareCursors) -> None:
+        super().__init__(target, guard)
+        object.__setattr__(self, "_spare", spare)
+
+    @property
+    def connection(self) -> "_Connection | None":
+        self._spare.close()
+        return super().connection
+
+    def __getattr__(self, name: str) -> Any:
+        self._spare.forget(self._target)
+        return super().__getattr__(name)
+
+    def _require_settable(self, name: str) -> None:
+        self._spare.forget(self._target)
+        super()._require_settable(name)
+
+    def __iter__(self) -> Iterator[Any]:
+        # A spare cursor would keep a large result in memory.
+        self._spare.forget(self._target)
+        return super().__iter__()
+
+    def __exit__(self, *exception: object) -> Any:
+        self._spare.forget(self._target)
+        return super().__exit__(*exception)
 
 
 class _Connection(_Proxy):

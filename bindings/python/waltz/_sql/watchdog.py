@@ -86,8 +86,9 @@ class Watch:
     def call_during_waits(self, on_tick: Callable[[], None]) -> None:
         """Has the watchdog's thread call a function in each tick of a wait, even if the watch is not active."""
         self._on_tick = on_tick
-        self._watchdog = _watchdog.get()
-        self._watchdog.add(self)
+        if self._watchdog is None:
+            self._watchdog = _watchdog.get()
+            self._watchdog.add(self)
 
     def begin_wait(self) -> None:
         self.wait = self._waits = self._waits + 1
@@ -102,7 +103,7 @@ class Watch:
     def __enter__(self) -> None:
         """Unlike `begin_wait`, this also makes the watch known to `connecting` and to pools."""
         self._token = _current.set(self)
-        self.begin_wait()
+        self.wait = self._waits = self._waits + 1
 
     def __exit__(self, kind: object, *_: object) -> None:
         # The garbage collector closes a coroutine in another context.
@@ -250,7 +251,8 @@ class _Watchdog:
 
     def add(self, watch: Watch) -> None:
         self._watches.add(watch)
-        self._start()
+        if not self._running.locked():
+            self._start()
 
     def remove(self, watch: Watch) -> None:
         self._watches.discard(watch)

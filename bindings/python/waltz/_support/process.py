@@ -31,7 +31,7 @@ class PerProcess(Generic[T]):
 
     def get(self) -> T:
         """Returns this process's value. If creating it fails, the next call tries again."""
-        slot = self._slot()
+        slot = self._slots.get(forks()) or self._slot()
         if (value := slot.value) is None:
             with slot.lock:
                 if (value := slot.value) is None:

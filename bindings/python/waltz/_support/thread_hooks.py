@@ -20,10 +20,16 @@ class ThreadHooks(NamedTuple):
 
 active: ThreadHooks | None = None
 
+_UNHOOKED = contextlib.nullcontext()
+
+
+def hooked_task() -> contextlib.AbstractContextManager[None]:
+    """Wraps one job or callback."""
+    return _UNHOOKED if active is None else _hooked_task()
+
 
 @contextlib.contextmanager
-def hooked_task() -> Iterator[None]:
-    """Wraps one job or callback."""
+def _hooked_task() -> Iterator[None]:
     _call(active and active.between_tasks)
     try:
         yield

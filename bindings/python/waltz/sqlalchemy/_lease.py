@@ -23,7 +23,7 @@ from .._sql.drivers import NoConnection, disable_autocommit, is_autocommit, sqli
 from .._sql.guard import Streaming, refused_call
 from .._sql.lease import Applied, Lease, Mode, execute_on
 from .._sql.marks import Marks, SkipRecords
-from .._sql.psycopg import execute_directly, execute_directly_async
+from .._sql.psycopg import execute_directly, execute_directly_async, is_in_intact_transaction
 from .._sql.runtime import Runtime
 from .._support.process import PerProcess
 from ._pools import Pools, copy_pool
@@ -74,6 +74,7 @@ class SessionLease(Lease):
         self._pool: Pool | None = None
         self._is_lent = self._bypasses_pool = False
         self._awaits_first_statement = False
+        self._has_applied = False
         self._violation: DatabaseError | None = None
 
     def bypass_pool(self) -> None:
@@ -139,15 +140,20 @@ class SessionLease(Lease):
         if not hasattr(self._driver, "pgconn"):
             return execute_on(dbapi, sql, commit=commits)
         try:
-            if self._engine.dialect.is_async:
-                return await_only(execute_directly_async(self._driver, sql, in_transaction=not commits))
-            return execute_directly(self._driver, sql, in_transaction=not commits)
+            return self._execute_directly(sql)
         finally:
             # A listener for "begin" may have opened a transaction. After an error, this rolls it back.
             if commits and _has_begin_listeners(self.connection):
                 dbapi.commit()
 
+    def _execute_directly(self, sql: str) -> tuple[int, Sequence[Any] | None]:
+        in_transaction = self._mode != "autocommit"
+        if self._engine.dialect.is_async:
+            return await_only(execute_directly_async(self._driver, sql, in_transaction=in_transaction))
+        return execute_directly(self._driver, sql, in_transaction=in_transaction)
+
     def apply(self, transaction: Applied) -> None:
+        self._has_applied = True
         token = _applying.set(self)
         try:
             self._apply(transaction, self)
@@ -185,7 +191,11 @@ class SessionLease(Lease):
             raise DatabaseError("the SQLite driver ignores `commit()`: remove `autocommit` from `connect_args`")
 
     def roll_back(self) -> None:
-        self._dbapi().rollback()
+        dbapi = self._dbapi()
+        is_psycopg = hasattr(self._driver, "pgconn")
+        if is_psycopg and not self._has_applied and is_in_intact_transaction(self._driver):
+            self._execute_directly("ROLLBACK")
+        dbapi.rollback()
 
     def release(self, *, reusable: bool, clear_pool: bool) -> None:
         if self._pool is not None and not self.connection.closed:
