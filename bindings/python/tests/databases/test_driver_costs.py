@@ -83,6 +83,23 @@ def test_a_rollback_without_apply_keeps_prepared_statements(postgres):
             assert rows.execute(PREPARED).fetchone() == (1,)
 
 
+@pytest.mark.parametrize(("divisor", "kept"), [(1, 1), (0, 0)])
+def test_a_trial_that_appends_nothing_keeps_prepared_statements_unless_one_has_failed(postgres, cluster, divisor, kept):
+    def decline(decision):
+        with database.snapshot(decision) as rows, contextlib.suppress(psycopg.DataError):
+            rows.execute("SELECT 42")
+            rows.execute("SELECT 1 / %s", (divisor,))
+
+    def count(decision):
+        with database.snapshot(decision) as rows:
+            return rows.execute(PREPARED).fetchone()
+
+    database = waltz.Database(lambda: postgres.connect(prepare_threshold=0), print, trials="test")
+    with contextlib.closing(database), waltz.connect(cluster, callbacks=database, threads=1) as client:
+        client.submit(0, decline)
+        assert client.submit(0, count).value == (kept,)
+
+
 def test_a_snapshot_of_sqlalchemy_keeps_prepared_statements(postgres):
     engine = sqlalchemy.create_engine("postgresql+psycopg://", creator=lambda: postgres.connect(prepare_threshold=0))
     with contextlib.closing(waltz.sqlalchemy.Database(engine, print)) as database:

@@ -89,6 +89,8 @@ class LoanGuard(Guard):
 
     def failed(self, error: BaseException) -> None:
         if not self.loan.is_revoked:
+            # The trial rolls back to its savepoint, which hides the error from the driver.
+            self.loan.lease.may_keep_prepared = False
             super().failed(error)
 
 

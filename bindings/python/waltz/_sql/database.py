@@ -79,7 +79,6 @@ class _Lease(Lease):
         self._pool = pool
         self._apply = apply
         self._pooled: Pooled[_Connection] | None = None
-        self._has_applied = False
 
     def bypass_pool(self) -> None:
         self._pool = self._pool.unpooled()
@@ -102,7 +101,7 @@ class _Lease(Lease):
         return execute_on(self._connection, sql, commit=self._mode == "autocommit")
 
     def apply(self, transaction: Applied) -> None:
-        self._has_applied = True
+        self.may_keep_prepared = False
         finished(self._apply(transaction, self.statements), "apply")
 
     def borrow(self, guard: LoanGuard) -> "_Lease":
@@ -128,7 +127,7 @@ class _Lease(Lease):
         assert self._pooled is not None
         if self._pooled.connection.has_unread_reply or (self._is_psycopg and is_idle(self._connection)):
             return
-        if self._is_psycopg and not self._has_applied and is_in_intact_transaction(self._connection):
+        if self._is_psycopg and self.may_keep_prepared and is_in_intact_transaction(self._connection):
             self.execute("ROLLBACK")
         self._connection.rollback()
 

@@ -24,6 +24,12 @@ class Lease(ABC):
     """Checks the application's statements. It is set before `begin`."""
     may_be_tied_to_thread = False
     """Whether the driver may refuse all threads but the one that has called `begin`."""
+    may_keep_prepared = True
+    """Whether psycopg's prepared statements may outlast a rollback.
+
+    They must not after an `apply`, which may have created what they use, or after an error, which may show that they
+    are outdated.
+    """
 
     @abstractmethod
     def bypass_pool(self) -> None:

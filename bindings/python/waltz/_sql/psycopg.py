@@ -64,8 +64,7 @@ def is_idle(connection: Any) -> bool:
 def is_in_intact_transaction(connection: Any) -> bool:
     """Whether a transaction is open, has not failed, and can take a statement of `execute_directly`.
 
-    psycopg's `rollback` deallocates all prepared statements, in case the transaction has created what they use. If the
-    transaction has not called `apply` either, a direct ROLLBACK keeps them and saves a round trip.
+    psycopg's `rollback` deallocates all prepared statements, in a round trip of its own. A direct ROLLBACK keeps them.
     """
     libpq = connection.pgconn
     return libpq.transaction_status == _IN_TRANSACTION and not libpq.pipeline_status

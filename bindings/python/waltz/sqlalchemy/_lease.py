@@ -74,7 +74,6 @@ class SessionLease(Lease):
         self._pool: Pool | None = None
         self._is_lent = self._bypasses_pool = False
         self._awaits_first_statement = False
-        self._has_applied = False
         self._violation: DatabaseError | None = None
 
     def bypass_pool(self) -> None:
@@ -153,7 +152,7 @@ class SessionLease(Lease):
         return execute_directly(self._driver, sql, in_transaction=in_transaction)
 
     def apply(self, transaction: Applied) -> None:
-        self._has_applied = True
+        self.may_keep_prepared = False
         token = _applying.set(self)
         try:
             self._apply(transaction, self)
@@ -193,7 +192,7 @@ class SessionLease(Lease):
     def roll_back(self) -> None:
         dbapi = self._dbapi()
         is_psycopg = hasattr(self._driver, "pgconn")
-        if is_psycopg and not self._has_applied and is_in_intact_transaction(self._driver):
+        if is_psycopg and self.may_keep_prepared and is_in_intact_transaction(self._driver):
             self._execute_directly("ROLLBACK")
         dbapi.rollback()
 
