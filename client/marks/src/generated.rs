@@ -16,11 +16,15 @@ const POSTGRES_HAS_INSERTED: &str = "pg_stat_get_xact_tuples_inserted(relation) 
 /// Returns a number that grows whenever [`postgres_definitions`] may return more, because the transaction has taken a new
 /// lock or has begun to insert into another table. It costs much less than that query.
 pub(crate) fn postgres_footprint() -> String {
-    format!("SELECT sum(1 + ({POSTGRES_HAS_INSERTED})::int)::text AS footprint {OWN_LOCKS}")
+    format!("SELECT {} AS footprint {OWN_LOCKS}", footprint())
 }
 
-/// Returns the definitions that may have run in this transaction. Defaults count for the tables that it has inserted into,
-/// or for all written tables if its statements `may_use_defaults`.
+fn footprint() -> String {
+    format!("sum(1 + ({POSTGRES_HAS_INSERTED})::int)::text")
+}
+
+/// Returns the definitions that may have run in this transaction, and its [footprint](postgres_footprint). Defaults count
+/// for the tables that it has inserted into, or for all written tables if its statements `may_use_defaults`.
 pub(crate) fn postgres_definitions(may_use_defaults: bool) -> String {
     let has_trigger = "EXISTS (SELECT 1 FROM pg_trigger WHERE tgrelid = relation \
         AND tgfoid::regproc::text !~ '^\"RI_FKey_(check|noaction|restrict|cascade|setnull)_|^unique_key_recheck$')";
@@ -37,9 +41,10 @@ pub(crate) fn postgres_definitions(may_use_defaults: bool) -> String {
         (SELECT typdefault FROM pg_type WHERE oid = atttypid)) AS expression \
         FROM pg_attribute WHERE attrelid = relation AND attnum > 0 AND attgenerated = '' OFFSET 0) defaults \
         WHERE expression !~ '^nextval[(][^()]*[)]$'";
+    let footprint = footprint();
     format!(
         "SELECT string_agg(CASE WHEN {runs_unknown_code} THEN {UNKNOWN_CODE} WHEN relkind = 'v' THEN pg_get_viewdef(oid) \
-         WHEN {uses_defaults} THEN 'SELECT ' || ({defaults}) END, '; ') AS definitions \
+         WHEN {uses_defaults} THEN 'SELECT ' || ({defaults}) END, '; ') AS definitions, {footprint} \
          FROM (SELECT relation, mode IN ('RowExclusiveLock', 'AccessExclusiveLock') AS is_written {OWN_LOCKS}) used, \
          LATERAL (SELECT oid, relkind, relpersistence, relhasrules FROM pg_class WHERE oid = relation OFFSET 0) own"
     )

@@ -14,6 +14,8 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use waltz_protocol::id::CreationId;
+
 use crate::table::TableName;
 
 pub(crate) const LIST_FUNCTION: &str = "pg_prepared_statement";
@@ -27,11 +29,21 @@ const MOST_MISSES: u32 = 64;
 /// How many transactions then send only text.
 const TEXT_TRANSACTIONS: u32 = 1024;
 
-/// A query whose integers are the parameters `$1`, `$2` and so on.
+/// A query with the parameters `$1`, `$2` and so on. Whatever differs between partitions or batches must be a parameter,
+/// because a session keeps one statement for each template.
 #[derive(Debug, Clone)]
 pub(crate) struct Query {
     pub(crate) template: String,
-    values: Vec<i64>,
+    /// Replaces the template in the prepared statement. After the listing, that statement runs in a new savepoint which
+    /// contains only Waltz's own queries. If PostgreSQL refuses it, the template is sent as text.
+    pub(crate) in_savepoint: Option<String>,
+    parameters: Vec<Parameter>,
+}
+
+#[derive(Debug, Clone)]
+struct Parameter {
+    sql_type: &'static str,
+    literal: String,
 }
 
 /// One statement of a round trip.
@@ -43,15 +55,23 @@ pub(crate) enum Sql {
 }
 
 impl Query {
-    pub(crate) fn new(template: impl Into<String>, values: impl Into<Vec<i64>>) -> Self {
-        Self { template: template.into(), values: values.into() }
+    pub(crate) fn new(template: impl Into<String>, values: impl IntoIterator<Item = i64>) -> Self {
+        let parameter = |value: i64| Parameter { sql_type: "bigint", literal: value.to_string() };
+        let parameters = values.into_iter().map(parameter).collect();
+        Self { template: template.into(), in_savepoint: None, parameters }
+    }
+
+    /// Adds a parameter for the id of a log, and returns its placeholder.
+    pub(crate) fn bind_log(&mut self, log: CreationId) -> String {
+        self.parameters.push(Parameter { sql_type: "text", literal: format!("'{log}'") });
+        format!("${}", self.parameters.len())
     }
 
     /// The query with literals in the place of its parameters.
     pub(crate) fn text(&self) -> String {
         let mut text = self.template.clone();
-        for (index, value) in self.values.iter().enumerate().rev() {
-            text = text.replace(&format!("${}", index + 1), &value.to_string());
+        for (index, parameter) in self.parameters.iter().enumerate().rev() {
+            text = text.replace(&format!("${}", index + 1), &parameter.literal);
         }
         text
     }
@@ -60,22 +80,26 @@ impl Query {
     /// hid the one for which it has planned the statement.
     pub(crate) fn name(&self, table: u32) -> String {
         let mut hasher = DefaultHasher::new();
-        (&self.template, table).hash(&mut hasher);
+        (self.prepared_template(), table).hash(&mut hasher);
         format!("{NAME_PREFIX}{:016x}", hasher.finish())
     }
 
     pub(crate) fn prepare(&self, name: &str) -> String {
-        format!("PREPARE {name}{} AS {}", self.list(|_| "bigint".to_owned()), self.template)
+        format!("PREPARE {name}{} AS {}", self.list(|it| it.sql_type), self.prepared_template())
     }
 
     pub(crate) fn execute(&self, name: &str) -> String {
-        format!("EXECUTE {name}{}", self.list(i64::to_string))
+        format!("EXECUTE {name}{}", self.list(|it| &it.literal))
     }
 
-    fn list(&self, item: impl Fn(&i64) -> String) -> String {
-        match self.values.is_empty() {
+    fn prepared_template(&self) -> &str {
+        self.in_savepoint.as_deref().unwrap_or(&self.template)
+    }
+
+    fn list(&self, item: fn(&Parameter) -> &str) -> String {
+        match self.parameters.is_empty() {
             true => String::new(),
-            false => format!("({})", Vec::from_iter(self.values.iter().map(item)).join(", ")),
+            false => format!("({})", Vec::from_iter(self.parameters.iter().map(item)).join(", ")),
         }
     }
 }
@@ -134,15 +158,29 @@ impl Listing {
     }
 }
 
+/// How reliably the sessions have had a statement that opens transactions.
+#[derive(Debug, Default)]
+struct Streak {
+    /// How many listings in a row have shown the statement.
+    length: u32,
+    /// How often the instance has relied on it in vain.
+    mistakes: u32,
+}
+
+impl Streak {
+    fn is_reliable(&self) -> bool {
+        let needed = FIRST_STREAK.saturating_mul(4_u32.saturating_pow(self.mistakes));
+        self.length >= needed.min(LONGEST_STREAK)
+    }
+}
+
 /// What an instance has learned about how well its sessions keep prepared statements.
 #[derive(Debug, Default)]
 pub(crate) struct Retention {
     /// The OID of the marks table in the latest listing.
     table: u32,
-    /// How many listings in a row have shown each statement that opens transactions.
-    streaks: BTreeMap<String, u32>,
-    /// How often the instance has relied on a statement that was missing.
-    mistakes: u32,
+    /// The streak of each statement, by its name.
+    streaks: BTreeMap<String, Streak>,
     /// How many listings in a row have lacked a statement.
     misses: u32,
     /// How many transactions still send only text.
@@ -158,9 +196,8 @@ impl Retention {
 
     /// The name of a query's statement, if all sessions seem to have it.
     pub(crate) fn reliable_name(&self, query: &Query) -> Option<String> {
-        let needed = FIRST_STREAK.saturating_mul(8_u32.saturating_pow(self.mistakes));
-        let name = query.name(self.table);
-        (*self.streaks.get(&name)? >= needed.min(LONGEST_STREAK)).then_some(name)
+        Some(query.name(self.table))
+            .filter(|name| self.streaks.get(name).is_some_and(Streak::is_reliable))
     }
 
     /// Compares the queries that have opened a transaction with its listing, and adds the missing ones to the listing.
@@ -170,11 +207,10 @@ impl Retention {
         }
         for query in opening {
             let name = query.name(listing.table);
-            if listing.names.contains(&name) {
-                let streak = self.streaks.entry(name).or_default();
-                *streak = streak.saturating_add(1);
-            } else {
-                self.streaks.remove(&name);
+            let is_listed = listing.names.contains(&name);
+            let streak = self.streaks.entry(name).or_default();
+            streak.length = if is_listed { streak.length.saturating_add(1) } else { 0 };
+            if !is_listed {
                 listing.missing.push(query);
             }
         }
@@ -184,22 +220,19 @@ impl Retention {
         }
     }
 
-    /// Stops relying on any statement, until new listings have shown it.
-    pub(crate) fn doubt(&mut self) {
-        self.streaks.clear();
-    }
-
-    /// Records that a statement with a [`Self::reliable_name`] was missing.
-    pub(crate) fn mistaken(&mut self) {
-        // Transactions that fail at the same time count once.
-        self.mistakes = self.mistakes.saturating_add((!self.streaks.is_empty()).into());
-        self.doubt();
+    /// Stops relying on a statement, until new listings have shown it. It `was_missing` if PostgreSQL has said so.
+    pub(crate) fn doubt(&mut self, name: &str, was_missing: bool) {
+        if let Some(streak) = self.streaks.get_mut(name) {
+            // Transactions that fail at the same time count once.
+            streak.mistakes += u32::from(was_missing && streak.is_reliable());
+            streak.length = 0;
+        }
     }
 
     /// Has the next transactions send only text.
     pub(crate) fn give_up(&mut self) {
         self.misses = 0;
         self.text_transactions = TEXT_TRANSACTIONS;
-        self.doubt();
+        self.streaks.values_mut().for_each(|streak| streak.length = 0);
     }
 }

@@ -77,6 +77,25 @@ pub(crate) fn postgres_changed_object(locks: &str, examined: Examined, planted: 
     )
 }
 
+/// A condition for the `RETURNING` clause of an `UPDATE`: whether any transaction that the snapshot does not see may have
+/// committed. If none has, there was no migration either. Trials take turns, so that is their usual case.
+///
+/// The `UPDATE` must run in a savepoint that began after the application's last statement. The row's new `xmin` is then
+/// greater than the id of each transaction that those statements can have noticed.
+pub(crate) fn postgres_has_unseen_commit() -> String {
+    // Beyond this many transactions, the check for migrations is cheaper than asking for each.
+    const MOST: u32 = 256;
+    let snapshot = "txid_current_snapshot()";
+    let first = format!("txid_snapshot_xmax({snapshot})");
+    let count = format!("((xmin::text::bigint - {first}) & {})", u32::MAX);
+    let running = format!("SELECT txid_snapshot_xip({snapshot}) AS id");
+    let later = format!("SELECT generate_series({first}, {first} + {count} - 1)");
+    format!(
+        "CASE WHEN {count} > {MOST} THEN true ELSE EXISTS (SELECT FROM ({running} UNION ALL {later}) unseen \
+         WHERE coalesce(txid_status(id), 'committed') = 'committed') END"
+    )
+}
+
 /// An array with the `xmax` of each row of the catalog that defines `relation`. It has a null if the relation is new.
 fn definition_of_relation(planted: Planted) -> String {
     // Dropping or renaming a table uncovers one of the same name that follows it in the search path.

@@ -13,6 +13,8 @@ const LONGEST_IDLE_TIMEOUT: Duration = Duration::from_secs(14 * 24 * 3600);
 /// How long one attempt waits for the lock on a mark. It is shorter than the idle timeout, so the waiting batches of a
 /// frozen instance leave the queue before they could get the lock.
 pub(crate) const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for a trial that has the turn, whose wait holds up all partitions.
+pub(crate) const LOCK_TIMEOUT_IN_TURN: Duration = Duration::from_millis(5);
 
 /// The idle timeout for a batch whose steps have taken up to `longest_step`. A server can't tell a slow instance from
 /// a frozen one, so a slow instance loses its session once, and then asks for more time.
@@ -50,7 +52,7 @@ pub(crate) mod postgres {
         WHERE current_setting('waltz.role', true) <> ''";
 
     /// Saves the application's settings, and makes those for the claim.
-    pub(crate) fn before_claim(idle_timeout: Duration) -> Query {
+    pub(crate) fn before_claim(idle_timeout: Duration, lock_timeout: Duration) -> Query {
         // A server that is blocked while it sends a large result does not count as idle.
         let template = format!(
             "SELECT set_config('waltz.search_path', current_setting('search_path'), true), \
@@ -58,10 +60,11 @@ pub(crate) mod postgres {
              set_config('waltz.lock_timeout', current_setting('lock_timeout'), true), \
              {DISABLE_SEQSCAN}, {}, {}, CASE current_setting('tcp_user_timeout', true) \
              WHEN '0' THEN set_config('tcp_user_timeout', $1::text, true) END",
-            limit_lock_wait(),
+            lower("lock_timeout", "$2"),
             lower(IDLE, "$1")
         );
-        Query::new(template, [i64::try_from(idle_timeout.as_millis()).unwrap_or(i64::MAX)])
+        let millis = |timeout: Duration| i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
+        Query::new(template, [idle_timeout, lock_timeout].map(millis))
     }
 
     pub(crate) fn limit_lock_wait() -> String {

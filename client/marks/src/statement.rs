@@ -9,10 +9,8 @@ use crate::backend::postgres_micros;
 use crate::dialect::Dialect;
 use crate::options::Options;
 use crate::prepared::{Query, Sql};
-use crate::schema::{self, Examined, OWN_LOCKS};
 use crate::settings::postgres;
 use crate::table::TableName;
-use crate::triggers;
 
 /// The kind of transaction that [`Step::Begin`](crate::Step::Begin) opens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -157,18 +155,16 @@ pub(crate) fn text(options: &Options, layout: Layout, purpose: &Purpose) -> Stri
     }
 }
 
-/// Reads and locks a partition's row. If the statement `waits`, it does so for a session that has locked the row.
+/// Reads and locks a partition's row.
 pub(crate) fn read_and_lock(
     Options { dialect, table, .. }: &Options,
     layout: Layout,
     PartitionId(partition): PartitionId,
-    waits: bool,
 ) -> String {
     let log = if layout == Layout::Current { ", log_id" } else { "" };
     let mut sql =
         format!("SELECT {}{log} FROM {table} WHERE partition_id = {partition}", layout.column());
     sql.extend(dialect.has_server().then_some(" FOR UPDATE"));
-    sql.extend((!waits).then_some(" NOWAIT"));
     sql
 }
 
@@ -184,8 +180,12 @@ pub(crate) fn claim(
     let column = layout.column();
     let mut sql = format!("UPDATE {table} SET {column} = $2 WHERE partition_id = $1");
     sql.extend(from.map(|_| format!(" AND {column} = $3")));
-    sql.extend(log.map(|log| format!(" AND (log_id IS NULL OR log_id = '{log}')")));
-    Query::new(sql, Vec::from_iter([partition.into(), to].into_iter().chain(from)))
+    let mut query = Query::new(sql, [partition.into(), to].into_iter().chain(from));
+    if let Some(log) = log {
+        let log = query.bind_log(log);
+        query.template += &format!(" AND (log_id IS NULL OR log_id = {log})");
+    }
+    query
 }
 
 /// The query of a [`Purpose::Finish`].
@@ -198,24 +198,17 @@ pub(crate) fn finish(
 ) -> Query {
     let mut query = claim(options, layout, partition, Some(from), to, None);
     if options.dialect == Dialect::Postgres {
-        query.template += &format!(
-            " AND {} RETURNING current_setting('waltz.changed_object'), current_setting('waltz.triggers'), \
-             concat({}, {})",
-            postgres::HAS_NOT_ENDED,
-            postgres::RESTORE_SEQSCAN,
-            postgres::RESTORE_INDEXSCAN
-        );
+        query.template += &format!(" AND {}", postgres::HAS_NOT_ENDED);
     }
     query
 }
 
-/// Claims a partition's row on PostgreSQL at whatever mark it has, for [`read_claimed`]. If the claim `waits`, it does so
-/// for a session that has locked the row. Otherwise it fails at once. It also evaluates the `further` expressions.
+/// Claims a partition's row on PostgreSQL at whatever mark it has, for [`read_claimed`]. It also evaluates the `further`
+/// expressions.
 pub(crate) fn claim_any_mark(
     Options { table, .. }: &Options,
     layout: Layout,
     PartitionId(partition): PartitionId,
-    waits: bool,
     further: &str,
 ) -> Query {
     let column = layout.column();
@@ -225,10 +218,6 @@ pub(crate) fn claim_any_mark(
     let mut sql = format!(
         "UPDATE {table} SET {column} = {flipped} WHERE partition_id = $1 AND {column} >= {lowest}"
     );
-    if !waits {
-        sql +=
-            &format!(" AND EXISTS (SELECT FROM {table} WHERE partition_id = $1 FOR UPDATE NOWAIT)");
-    }
     sql += &format!(" RETURNING set_config('waltz.mark', ({flipped})::text, true), {further}");
     if layout == Layout::Current {
         // A setting can't be null, so the prefix tells an empty text from a null.
@@ -265,27 +254,6 @@ pub(crate) fn read(
     let condition = if is_postgres { NEWEST_VERSION } else { "= $1" };
     let sql = format!("SELECT {columns} FROM {table} WHERE partition_id {condition}");
     Query::new(sql, [partition.into()])
-}
-
-/// The statements before a [`Purpose::Finish`] on PostgreSQL, which returns the object that a migration has changed, and
-/// a scan of the [`triggers`]. Deferred triggers run first, because they use tables too.
-pub(crate) fn postgres_before_finish(options: &Options, examined: Examined) -> [Sql; 3] {
-    // Both checks need the transaction's locks, which are expensive to list.
-    let locks = "FROM own_locks";
-    let changed = schema::postgres_changed_object(locks, examined, options.planted);
-    let check = format!(
-        "WITH own_locks AS (SELECT relation, mode {OWN_LOCKS}) \
-         SELECT set_config('waltz.changed_object', concat({changed}), true), \
-         set_config('waltz.triggers', concat({}), true)",
-        triggers::scan(locks)
-    );
-    // A setting affects only the plans of later statements.
-    let settings = format!("SELECT {}, {}", postgres::DISABLE_SEQSCAN, postgres::ENABLE_INDEXSCAN);
-    [
-        "SET CONSTRAINTS ALL IMMEDIATE".into(),
-        Query::new(settings, []).into(),
-        Query::new(check, []).into(),
-    ]
 }
 
 /// The expression that takes the [`batch_lock`].

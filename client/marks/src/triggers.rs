@@ -59,6 +59,10 @@ impl<'a> Scan<'a> {
 }
 
 impl Irregularities {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Records the result of a [`scan`]. Returns whether it shows anything that was not known `before_snapshot`.
     pub(crate) fn update(&mut self, result: &str, before_snapshot: &Self) -> bool {
         let scans = Vec::from_iter(result.split(' ').filter_map(Scan::parse));

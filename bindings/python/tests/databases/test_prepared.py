@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -77,17 +78,17 @@ def warm_up(database, log):
         read(database)
 
 
-def test_a_warm_session_gets_no_query_as_text(sessions, log):
+def test_a_warm_session_gets_no_large_query_as_text(sessions, log):
     with started(sessions) as database:
         warm_up(database, log)
         sessions.texts.clear()
         database.apply(next(log))
         read(database)
     assert sessions.count("EXECUTE waltz_") == 4
-    assert [text for text in sessions.texts if "SELECT" in text or "UPDATE" in text] == [f"statement: {ROWS}"]
+    assert sessions.count("waltz_marks") + sessions.count("pg_") == 0
 
 
-def test_a_lone_trial_opens_in_two_round_trips_and_gets_no_query_as_text(sessions, cluster):
+def test_a_lone_trial_opens_in_two_round_trips_and_gets_no_large_query_as_text(sessions, cluster):
     database = waltz.Database(sessions, note, tables=TABLES, trials="test")
     with contextlib.closing(database), waltz.connect(cluster, callbacks=database, partitions="0") as client:
         for _ in range(WARM_UP):
@@ -95,7 +96,7 @@ def test_a_lone_trial_opens_in_two_round_trips_and_gets_no_query_as_text(session
             client.submit(0, lambda decision: decision.append("a"))
     # The others close the decision, insert the row, move the mark, and commit.
     assert len(sessions.texts) == 2 + 4
-    assert sessions.count("SELECT") == 0
+    assert sessions.count("UPDATE waltz_marks") + sessions.count("pg_") == 0
 
 
 @pytest.mark.parametrize("reset", ["DEALLOCATE ALL", "DISCARD ALL"])
@@ -245,3 +246,63 @@ def test_a_snapshot_reads_few_pages_of_the_marks_table_beside_a_long_reader(post
         postgres.execute(versions)
         counts = [pages_of_a_snapshot() for _ in range(4)]
     assert 1 in [after - before for before, after in itertools.pairwise(counts)]
+
+
+COPY = "INSERT INTO applied SELECT count(*) FROM source"
+REWRITE = "ALTER TABLE source ALTER id TYPE bigint"
+SOURCE = "CREATE TABLE source AS SELECT 1 AS id"
+
+
+@pytest.mark.parametrize("begins", ["before the snapshot", "after the snapshot", "before many others"])
+def test_a_batch_notices_a_migration_that_is_the_only_unseen_commit(postgres, transactions, begins):
+    postgres.execute(SOURCE)
+
+    def apply(_transaction, statements):
+        if not migration.closed:
+            if begins != "before the snapshot":
+                migration.execute(REWRITE)
+            migration.commit()
+            for _ in range(300 if begins == "before many others" else 0):
+                migration.execute("SELECT txid_current()")
+                migration.rollback()
+            migration.close()
+        statements.execute(COPY)
+
+    with started(postgres.connect, apply) as database, contextlib.closing(postgres.connect()) as migration:
+        if begins == "before the snapshot":
+            migration.execute(REWRITE)
+            # The snapshot lists a running transaction only if a later one has ended.
+            postgres.execute("SELECT txid_current()")
+        database.apply(transactions[0])
+    assert postgres.execute(ROWS) == [(1,)]
+
+
+def test_a_batch_notices_a_migration_that_begins_after_its_deferred_trigger_has_written(postgres, transactions, until):
+    function = f"BEGIN INSERT INTO applied VALUES (7); PERFORM pg_advisory_xact_lock(7); {COPY}; RETURN NULL; END"
+    postgres.execute(
+        SOURCE,
+        "CREATE TABLE watched (id INTEGER)",
+        f"CREATE FUNCTION copy_late() RETURNS trigger LANGUAGE plpgsql AS '{function}'",
+        "CREATE CONSTRAINT TRIGGER late AFTER INSERT ON watched INITIALLY DEFERRED "
+        "FOR EACH ROW EXECUTE FUNCTION copy_late()",
+    )
+
+    def apply(_transaction, statements):
+        statements.execute("INSERT INTO watched VALUES (1)")
+
+    with started(postgres.connect, apply) as database, ThreadPoolExecutor() as threads:
+        with postgres.connect() as migration:
+            migration.execute("SELECT pg_advisory_xact_lock(7)")
+            applied = threads.submit(database.apply, transactions[0])
+            until(lambda: ("advisory",) in postgres.sessions("wait_event"))
+            migration.execute(REWRITE)
+        applied.result()
+    assert postgres.execute(ROWS) == [(1,), (7,)]
+
+
+def test_a_marks_table_without_system_columns_is_checked_as_text(postgres, transactions):
+    with started(postgres.connect):
+        postgres.execute("ALTER TABLE waltz_marks RENAME TO marks", "CREATE VIEW waltz_marks AS TABLE marks")
+    with started(postgres.connect) as database:
+        assert database.apply_some(transactions) == 3
+    assert postgres.execute("SELECT next_id FROM marks WHERE partition_id = 0") == [(3,)]

@@ -20,7 +20,7 @@ use crate::session::migrations::migrated;
 use crate::session::skips::Units;
 use crate::session::{Session, Setback, bigint, retry};
 use crate::skipped::Selection;
-use crate::statement::{self, Layout, Mode, Purpose, claim_of};
+use crate::statement::{Layout, Mode, Purpose, claim_of};
 
 /// How many transactions a driver is asked to load at a time.
 const LOADS_AT_ONCE: usize = 32;
@@ -362,24 +362,18 @@ impl<E> Session<E> {
         {
             return Ok(Attempt::Rejected(offset, error));
         }
+        let is_rebuild = self.instance.known().is_rebuild;
+        let serving_table =
+            is_rebuild.then(|| search_path::written_serving_table(&self.options().table));
         let to = layout.encode(last + 1);
-        let mut finish = statement::finish(self.options(), layout, partition, claim, to);
-        if dialect == Dialect::Postgres {
-            if self.instance.known().is_rebuild {
-                finish.template +=
-                    &format!(", {}", search_path::written_serving_table(&self.options().table));
-            }
-            self.prepare_finish().await?;
-        }
-        let purpose = Purpose::Finish { partition, from: claim, to };
-        let finished = self.send(FINISH, layout, purpose, finish).await?;
+        let finished = self.check_and_finish(layout, partition, claim, to, serving_table).await?;
         if finished.count != 1 {
             return Ok(Attempt::Ended);
         }
         if !planted.has(MarksBug::ApplyToRewrittenTable) {
             self.refuse_migration(&finished).await?;
         }
-        if let Some(table) = finished.text(3) {
+        if let Some(table) = finished.text(1) {
             return Err(search_path::refusal(table).into());
         }
         self.check_for_sequence().await?;
@@ -437,7 +431,7 @@ impl<E> Session<E> {
             Some(0) => Err(self.claim_missed()),
             Some(count) => Ok(Attempt::AppliedElsewhere(count)),
             None => {
-                self.instance.known().retention.doubt();
+                self.doubt_opening();
                 self.release().await;
                 self.begin(Mode::Autocommit).await?;
                 self.read_or_insert(layout, batch.partition).await?;

@@ -12,7 +12,7 @@ use crate::dialect::Dialect;
 use crate::failure::Severity;
 use crate::planted::MarksBug;
 use crate::session::{Session, Setback, turn};
-use crate::settings::{self, LOCK_TIMEOUT, mysql, postgres};
+use crate::settings::{self, LOCK_TIMEOUT, LOCK_TIMEOUT_IN_TURN, mysql, postgres};
 use crate::statement::{self, Layout, Mode, Purpose};
 
 pub(super) const LOCK_MARK: &str = "lock the high-water mark";
@@ -71,7 +71,11 @@ impl<E> Session<E> {
         }
         if dialect == Dialect::Postgres {
             self.await_postgres_writers(partition, writer, is_exclusive).await?;
-            self.send_with_next(LOCK_MARK, postgres::before_claim(idle_timeout)).await?;
+            let has_turn =
+                writer == Writer::Trial && self.takes_turns() && self.uses_optional_locks;
+            let lock_timeout = if has_turn { LOCK_TIMEOUT_IN_TURN } else { LOCK_TIMEOUT };
+            self.send_with_next(LOCK_MARK, postgres::before_claim(idle_timeout, lock_timeout))
+                .await?;
         } else if dialect == Dialect::MySql && is_exclusive {
             self.query(LOCK_MARK, statement::lock_all_marks(self.options())).await?;
         }
@@ -139,8 +143,7 @@ impl<E> Session<E> {
 
     /// The setback of a claim that has found no row, although a later read finds a matching one.
     pub(super) fn claim_missed(&self) -> Setback<E> {
-        // A prepared statement may have been planned for another table of the same name.
-        self.instance.known().retention.doubt();
+        self.doubt_opening();
         Setback::transient("the high-water mark changed concurrently")
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::dialect::Dialect;
 use crate::generated;
 use crate::guard::{Traces, may_generate_value};
+use crate::operation::Rows;
 use crate::planted::MarksBug;
 use crate::prepared::Query;
 use crate::session::{Session, Setback};
@@ -74,7 +75,10 @@ impl<E> Session<E> {
             // Nearly every table has a `rowid`.
             Dialect::Sqlite if traces.may_use_defaults => Ok(true),
             Dialect::Sqlite if std::mem::replace(&mut ruled_out.has_stored_code, true) => Ok(false),
-            Dialect::Sqlite => self.may_definitions_generate(generated::sqlite_definitions()).await,
+            Dialect::Sqlite => {
+                let rows = self.query(ASK, generated::sqlite_definitions()).await?;
+                Ok(self.may_definitions_generate(&rows))
+            }
             Dialect::Other => Ok(true),
         }
     }
@@ -82,23 +86,21 @@ impl<E> Session<E> {
     async fn may_postgres_generate(
         &mut self,
         ruled_out: &mut RuledOut,
-        mut footprint: Option<u64>,
+        footprint: Option<u64>,
     ) -> Result<bool, Setback<E>> {
-        if footprint.is_none() {
-            footprint = self.footprint().await?;
-        }
         if footprint.is_some() && footprint == ruled_out.postgres_footprint {
             return Ok(false);
         }
-        ruled_out.postgres_footprint = footprint;
-        self.may_definitions_generate(generated::postgres_definitions(ruled_out.has_defaults)).await
+        let query = generated::postgres_definitions(ruled_out.has_defaults);
+        let rows = self.query(ASK, Query::new(query, [])).await?;
+        ruled_out.postgres_footprint = footprint.or(rows.number(1));
+        Ok(self.may_definitions_generate(&rows))
     }
 
-    async fn may_definitions_generate(&mut self, query: String) -> Result<bool, Setback<E>> {
-        let rows = self.query(ASK, Query::new(query, [])).await?;
+    fn may_definitions_generate(&self, rows: &Rows) -> bool {
         let options = self.options();
         let generates = rows.text(0).is_some_and(|sql| may_generate_value(options.dialect, sql));
-        Ok(generates && !options.planted.has(MarksBug::DecideOnGeneratedDefault))
+        generates && !options.planted.has(MarksBug::DecideOnGeneratedDefault)
     }
 
     async fn may_mysql_generate(

@@ -35,7 +35,7 @@ use crate::guard::Guard;
 use crate::instance::Instance;
 use crate::operation::{Port, Reply, Rows, Step};
 use crate::options::Options;
-use crate::prepared::{Query, Sql};
+use crate::prepared::Sql;
 use crate::session::prepared::Opening;
 use crate::session::watch::WATCH_AFTER;
 use crate::settings::postgres;
@@ -189,7 +189,7 @@ impl<E> Session<E> {
     /// transaction has ended. Returns `false` if the driver can't join statements.
     pub(crate) fn check_with_finish(&mut self) -> bool {
         if self.instance.joins_statements {
-            self.unsent.push(Query::new(postgres::RESTORE_ROLE, []).into());
+            self.unsent.push(postgres::RESTORE_ROLE.into());
         }
         self.instance.joins_statements
     }

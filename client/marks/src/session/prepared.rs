@@ -19,8 +19,8 @@ const MISSING_STATEMENT: &str = "26000";
 const NO_TRANSACTION: &str = "25P01";
 const ABORTED_TRANSACTION: &str = "25P02";
 const MISSING_SAVEPOINT: &str = "3B001";
-/// The class of a duplicate statement, and of a name that the application's `search_path` does not lead to.
-const INVALID_NAME: &str = "42";
+/// The class of a duplicate statement, of an unknown name, and of a missing privilege.
+const INVALID_ACCESS: &str = "42";
 
 /// The queries of a transaction that has not listed its prepared statements yet.
 #[derive(Debug, Default)]
@@ -63,6 +63,14 @@ impl<E> Session<E> {
         }
     }
 
+    /// Has the next attempt open as text, after this opening has found no row of the partition. Its statements may have
+    /// been planned for another table of the same name.
+    pub(super) fn doubt_opening(&self) {
+        for name in self.opening.iter().flat_map(|opening| &opening.assumed) {
+            self.instance.known().retention.doubt(name, false);
+        }
+    }
+
     /// Whether the opening has failed only because it uses prepared statements. The next attempt then does without them.
     pub(super) fn blames_preparing(&self, failure: &Failure) -> bool {
         let Some(opening) = &self.opening else { return false };
@@ -74,7 +82,7 @@ impl<E> Session<E> {
         let is_missing =
             !opening.assumed.is_empty() && failure.sqlstate.as_deref() == Some(MISSING_STATEMENT);
         if is_missing {
-            retention.mistaken();
+            opening.assumed.iter().for_each(|name| retention.doubt(name, true));
         }
         is_missing
     }
@@ -86,13 +94,15 @@ impl<E> Session<E> {
             let sql = self.opening_text(parts);
             return self.port.ask(execute(sql)).await;
         }
-        let first = parts.iter().position(|part| matches!(part, Sql::Preparable(_)));
-        // psycopg deallocates all statements after a rollback to a savepoint. After a failure it is unknown which
-        // statements the session has, so the listing is only put back after a success.
-        let listing = first
-            .filter(|_| !self.guard.has_lost_locks())
-            .and_then(|_| self.backend.lock().listing.take());
-        let (Some(first), Some(mut listing)) = (first, listing) else {
+        // Only the queries at the end are prepared, so no code of the application, such as a deferred trigger, runs in
+        // their savepoint.
+        let first =
+            parts.iter().rposition(|part| matches!(part, Sql::Text(_))).map_or(0, |last| last + 1);
+        // psycopg deallocates all statements after a rollback to a savepoint.
+        let may_prepare = first < parts.len() && !self.guard.has_lost_locks();
+        // After a failure it is unknown which statements the session has, so the listing is only put back after a success.
+        let listing = self.backend.lock().listing.take_if(|_| may_prepare);
+        let Some(mut listing) = listing else {
             return self.port.ask(execute(text_of(&parts))).await;
         };
         let reply = self.port.ask(execute(prepared_text(&parts, first, &mut listing))).await;
@@ -101,7 +111,7 @@ impl<E> Session<E> {
                 self.backend.lock().listing = Some(listing);
                 return reply;
             }
-            Some(state) if state == MISSING_STATEMENT || state.starts_with(INVALID_NAME) => {
+            Some(state) if state == MISSING_STATEMENT || state.starts_with(INVALID_ACCESS) => {
                 self.instance.known().retention.give_up();
             }
             // The application has ended the transaction, which the statements have to find out.
@@ -151,26 +161,18 @@ fn text_of(parts: &[Sql]) -> String {
     Vec::from_iter(parts.iter().map(Sql::text)).join("; ")
 }
 
-/// Joins `parts`, of which `first` is the first query, and adds the statements that it prepares to the listing.
+/// Joins `parts`, whose queries from `first` on are executed as prepared statements, and adds those to the listing.
 fn prepared_text(parts: &[Sql], first: usize, listing: &mut Listing) -> String {
-    let mut texts = Vec::new();
-    for (index, part) in parts.iter().enumerate() {
-        if index == first {
-            texts.push(SAVE.to_owned());
+    let mut texts = Vec::from_iter(parts[..first].iter().map(Sql::text));
+    texts.push(SAVE.to_owned());
+    for query in std::mem::take(&mut listing.missing) {
+        prepare_unless_listed(&query, listing, &mut texts);
+    }
+    for part in &parts[first..] {
+        if let Sql::Preparable(query) = part {
+            let name = prepare_unless_listed(query, listing, &mut texts);
+            texts.push(query.execute(&name));
         }
-        // A batch has restored its `search_path` before the last statement.
-        if index + 1 == parts.len() {
-            for query in std::mem::take(&mut listing.missing) {
-                prepare_unless_listed(&query, listing, &mut texts);
-            }
-        }
-        let text = match part {
-            Sql::Text(text) => text.clone(),
-            Sql::Preparable(query) => {
-                query.execute(&prepare_unless_listed(query, listing, &mut texts))
-            }
-        };
-        texts.push(text);
     }
     texts.join("; ")
 }

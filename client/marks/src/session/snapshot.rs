@@ -55,8 +55,7 @@ impl<E> Session<E> {
         let read = statement::read(self.options(), layout, partition, further);
         let mut rows = self.send(READ_MARK, layout, Purpose::Read { partition }, read).await?;
         if forces_index && rows.count == 0 {
-            // A prepared statement may have been planned for another table of the same name.
-            self.instance.known().retention.doubt();
+            self.doubt_opening();
             self.send_with_next(READ_MARK, format!("SELECT {}", postgres::RESTORE_SEQSCAN)).await?;
             rows = self.execute(READ_MARK, layout, Purpose::Read { partition }).await?;
         }

@@ -24,7 +24,6 @@ use crate::failure::Severity;
 use crate::guard::Phase;
 use crate::operation::{Rows, Step};
 use crate::planted::MarksBug;
-use crate::prepared::Query;
 use crate::session::apply::{Attempt, FINISH};
 use crate::session::claim::{LOCK_MARK, Writer};
 use crate::session::generated::RuledOut;
@@ -140,12 +139,10 @@ impl<E> Session<E> {
         let joins = self.instance.joins_statements;
         self.begin_batch(partition, Writer::Trial).await?;
         let dialect = self.options().dialect;
-        // While the trial has the turn, its wait would hold up all partitions.
-        let waits = !(self.takes_turns() && self.uses_optional_locks);
         let rows = if joins {
-            self.claim_and_open(layout, partition, waits).await?
+            self.claim_and_open(layout, partition).await?
         } else {
-            let read = statement::read_and_lock(self.options(), layout, partition, waits);
+            let read = statement::read_and_lock(self.options(), layout, partition);
             self.send(LOCK_MARK, layout, Purpose::Read { partition }, read).await?
         };
         self.awaits_turn = false;
@@ -191,10 +188,9 @@ impl<E> Session<E> {
         &mut self,
         layout: Layout,
         partition: PartitionId,
-        waits: bool,
     ) -> Result<Rows, Setback<E>> {
         let after = self.after_claim();
-        let claim = statement::claim_any_mark(self.options(), layout, partition, waits, &after);
+        let claim = statement::claim_any_mark(self.options(), layout, partition, &after);
         self.send_with_next(LOCK_MARK, claim).await?;
         self.send_all_with_next(&[SAVE_ALL, SAVE, READ_ONLY]).await?;
         let waited = if self.is_queued { statement::WAITED } else { "'0'" };
@@ -485,13 +481,11 @@ impl<E> Session<E> {
             let from = claim_of(bigint(partition, start.next())?);
             let to = layout.encode(bigint(partition, end.next())?);
             if self.options().dialect == Dialect::Postgres {
-                self.send_with_next(FINISH, RELEASE).await?;
-                self.send_with_next(FINISH, SAVE).await?;
-                self.send_with_next(FINISH, Query::new(postgres::RESTORE_ROLE, [])).await?;
-                self.prepare_finish().await?;
+                for sql in [RELEASE, SAVE, postgres::RESTORE_ROLE] {
+                    self.send_with_next(FINISH, sql).await?;
+                }
             }
-            let finish = statement::finish(self.options(), layout, partition, from, to);
-            self.send(FINISH, layout, Purpose::Finish { partition, from, to }, finish).await
+            self.check_and_finish(layout, partition, from, to, None).await
         };
         match finishing.await {
             Err(setback) => Err(self.check_failed(trial, setback).await),

@@ -131,26 +131,27 @@ impl Connection {
         Ok(())
     }
 
-    /// Returns the only value of a query about generated values, or `None` if the text is another statement.
+    /// Returns the row of a query about generated values, or `None` if the text is another statement.
     pub(super) fn describe_generated_values(
         &self,
         sql: &str,
-    ) -> Result<Option<Option<String>>, Failure> {
+    ) -> Result<Option<Vec<String>>, Failure> {
         let scope = self.database.lock().session(self.number)?.scope;
         let Scope { has_generated_key: has_key, has_random_default: has_default, .. } = scope;
+        let footprint = if has_key || has_default { "2" } else { "1" };
         let answer = if sql.contains("pg_sequence") || sql.contains("LAST_INSERT_ID()") {
-            has_key.then_some("1")
+            Vec::from_iter(has_key.then_some("1"))
         } else if sql.contains("AS footprint") {
-            Some(if has_key || has_default { "2" } else { "1" })
+            vec![footprint]
         } else if sql.contains("AS definitions") {
             let default = if has_default { "SELECT gen_random_uuid()" } else { "SELECT 0" };
-            Some(if has_key { "SELECT unknown_code()" } else { default })
+            vec![if has_key { "SELECT unknown_code()" } else { default }, footprint]
         } else if sql.contains("AS generating") {
-            sql.contains("'tokens'").then_some("1")
+            Vec::from_iter(sql.contains("'tokens'").then_some("1"))
         } else {
             return Ok(None);
         };
-        Ok(Some(answer.map(str::to_owned)))
+        Ok(Some(answer.into_iter().map(str::to_owned).collect()))
     }
 
     /// Whether this writing transaction sees a row of another table that was committed at `time`.

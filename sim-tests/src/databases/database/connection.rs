@@ -81,7 +81,6 @@ impl Connection {
             return Ok(row(self.sees_other_lock(sql).then(|| "1".to_owned())));
         }
         if sql.contains("pg_lock_status") {
-            self.database.lock().session(self.number)?.check_for_migrations = sql.to_owned();
             return Ok(row(self.changed_table(sql)?));
         }
         let mut state = self.database.lock();
@@ -162,9 +161,6 @@ impl Connection {
         let changed = match *purpose {
             Purpose::Define(ref sql) => return self.execute_text(sql).await,
             Purpose::Read { partition } => {
-                if sql.ends_with("NOWAIT") {
-                    self.refuse_locked_mark(partition)?;
-                }
                 if sql.contains("FOR UPDATE") {
                     self.lock_mark(partition).await?;
                 }
@@ -200,10 +196,9 @@ impl Connection {
             }
             Purpose::Finish { partition, from, to } => {
                 let changed = self.set_mark(partition, to, |row| row.next_id == Some(from)).await?;
-                let check = self.database.lock().session(self.number)?.check_for_migrations.clone();
-                let found = [self.changed_table(&check)?, self.scan_triggers()?];
-                let found =
-                    found.into_iter().filter(|_| is_postgres).map(Option::unwrap_or_default);
+                let scan = self.scan_triggers()?.unwrap_or_default();
+                let object = self.changed_table(sql)?.unwrap_or_default();
+                let found = is_postgres.then(|| format!("{scan}|{object}"));
                 return Ok(Rows { count: changed.into(), ..row(found) });
             }
             Purpose::Stop { partition, claim } => {

@@ -67,15 +67,6 @@ impl Connection {
         self.await_sessions(false, blocks).await
     }
 
-    /// Fails as `NOWAIT` does, if another session has locked the partition's row.
-    pub(super) fn refuse_locked_mark(&self, partition: PartitionId) -> Result<(), Failure> {
-        let mut state = self.database.lock();
-        if state.sessions.values().any(|other| other.has_locked(partition)) {
-            return state.abort(self.number, error("55P03", 3572, "could not obtain a lock"));
-        }
-        Ok(())
-    }
-
     /// Waits without a limit, as the application's statements do.
     pub(super) async fn await_account(
         &self,

@@ -96,8 +96,6 @@ struct Session {
     migrations: Option<usize>,
     /// Whether the transaction has used the application's table, even if it has released the lock since.
     has_used_table: bool,
-    /// The latest check for migrations, whose result the new mark's `UPDATE` returns.
-    check_for_migrations: String,
     is_aborted: bool,
     /// When the latest statement ends.
     busy_until: Instant,
@@ -222,7 +220,6 @@ impl Database {
             snapshot_time: Instant::now(),
             migrations: None,
             has_used_table: false,
-            check_for_migrations: String::new(),
             is_aborted: false,
             busy_until: Instant::now(),
             idle_timeout: Duration::MAX,
