@@ -6,9 +6,11 @@ import java.nio.charset.StandardCharsets;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Scanner;
-import java.util.TreeSet;
 import java.util.stream.IntStream;
+import org.pcollections.TreePMap;
+import org.pcollections.TreePSet;
 import waltz.client.Changes;
 import waltz.client.Entities;
 import waltz.client.EntityType;
@@ -19,6 +21,7 @@ import waltz.client.WaltzClientConfig;
 /**
  * The ticket service of {@code examples/src/tickets/} in Java. It has no database, and shares its log with Rust and
  * Python. It reads the commands of {@code examples/src/tickets/commands.rs} from standard input. Set WALTZ_SERVER.
+ * It needs Jackson and PCollections.
  */
 public final class Tickets {
     private static final ObjectMapper MAPPER = new ObjectMapper();
@@ -62,7 +65,8 @@ public final class Tickets {
     record Ticket(String customer, int seat, String stage) {
     }
 
-    record Show(long price, TreeSet<Integer> free, Map<Long, Ticket> tickets) {
+    /** A show is immutable. A change makes a new show, which shares most of its collections with this one. */
+    record Show(long price, TreePSet<Integer> free, TreePMap<Long, Ticket> tickets) {
         Ticket ticket(long order) {
             return tickets.getOrDefault(order, new Ticket("", 0, ""));
         }
@@ -82,6 +86,27 @@ public final class Tickets {
         }
     }
 
+    /** A snapshot of a show, with the collections that Jackson can read. */
+    record StoredShow(long price, List<Integer> free, Map<Long, Ticket> tickets) {
+        static final Serializer<Show> JSON = new Serializer<>() {
+            @Override
+            public byte[] serialize(Show show) {
+                StoredShow stored = new StoredShow(show.price, List.copyOf(show.free), show.tickets);
+                return UTF_8.serialize(MAPPER.valueToTree(stored).toString());
+            }
+
+            @Override
+            public Show deserialize(byte[] bytes) {
+                try {
+                    StoredShow stored = MAPPER.readValue(bytes, StoredShow.class);
+                    return new Show(stored.price, TreePSet.from(stored.free), TreePMap.from(stored.tickets));
+                } catch (IOException error) {
+                    throw new UncheckedIOException(error);
+                }
+            }
+        };
+    }
+
     static final class Shows implements EntityType<Show, Change> {
         @Override
         public String kind() {
@@ -90,37 +115,41 @@ public final class Tickets {
 
         @Override
         public Show initial() {
-            return new Show(0, new TreeSet<>(), new HashMap<>());
+            return new Show(0, TreePSet.empty(), TreePMap.empty());
         }
 
         @Override
         public Show apply(Show show, Change change) {
             JsonNode fields = change.value;
-            switch (change.name) {
+            return switch (change.name) {
                 case "Announced" -> {
                     var seats = IntStream.rangeClosed(1, fields.get(0).asInt()).boxed().toList();
-                    return new Show(fields.get(1).asLong(), new TreeSet<>(seats), show.tickets);
+                    yield new Show(fields.get(1).asLong(), TreePSet.from(seats), show.tickets);
                 }
                 case "Reserved" -> {
                     Ticket ticket = new Ticket(fields.get(1).asText(), fields.get(2).asInt(), "Reserved");
-                    show.free.remove(ticket.seat);
-                    show.tickets.put(fields.get(0).asLong(), ticket);
+                    long order = fields.get(0).asLong();
+                    yield new Show(show.price, show.free.minus(ticket.seat), show.tickets.plus(order, ticket));
                 }
                 case "Moved" -> {
-                    Ticket ticket = show.tickets.compute(fields.get(0).asLong(),
-                        (order, before) -> new Ticket(before.customer, before.seat, fields.get(1).asText()));
-                    if (ticket.stage.equals("Released")) {
-                        show.free.add(ticket.seat);
-                    }
+                    long order = fields.get(0).asLong();
+                    Ticket before = show.tickets.get(order);
+                    Ticket ticket = new Ticket(before.customer, before.seat, fields.get(1).asText());
+                    var free = ticket.stage.equals("Released") ? show.free.plus(ticket.seat) : show.free;
+                    yield new Show(show.price, free, show.tickets.plus(order, ticket));
                 }
                 default -> throw new IllegalArgumentException("unknown change " + change);
-            }
-            return show;
+            };
         }
 
         @Override
         public Show copy(Show show) {
-            return new Show(show.price, new TreeSet<>(show.free), new HashMap<>(show.tickets));
+            return show;
+        }
+
+        @Override
+        public Optional<Snapshots<Show>> snapshots() {
+            return Optional.of(new Snapshots<>(1, StoredShow.JSON));
         }
 
         @Override

@@ -1,10 +1,14 @@
 """The ticket service of `examples/src/tickets/` in Python. It has no database, and shares its log with Rust and Java.
 
-It reads the commands of `examples/src/tickets/commands.rs` from standard input. Set WALTZ_SERVER.
+It reads the commands of `examples/src/tickets/commands.rs` from standard input. Set WALTZ_SERVER. It needs the package
+`rpds-py`.
 """
 
+import copy
 import sys
 from typing import Any, NamedTuple
+
+from rpds import HashTrieMap, HashTrieSet
 
 import waltz
 
@@ -27,22 +31,39 @@ class Show(waltz.Entity):
 
     def __init__(self) -> None:
         self.price = 0
-        self.free: set[int] = set()
-        self.tickets: dict[int, Ticket] = {}
+        self.seats = 0
+        # A seat is free if it is above `highest_taken`, or in `released`.
+        self.highest_taken = 0
+        self.released: HashTrieSet[int] = HashTrieSet()
+        self.tickets: HashTrieMap[int, Ticket] = HashTrieMap()
+
+    def __deepcopy__(self, memo: object) -> "Show":
+        # All fields are immutable, so a copy can share them.
+        return copy.copy(self)
 
     def apply(self, change: Any) -> None:
         match change:
             case {"Announced": [seats, price]}:
-                self.free, self.price = set(range(1, seats + 1)), price
+                self.seats = seats
+                self.price = price
             case {"Reserved": [order, customer, seat]}:
-                self.free.discard(seat)
-                self.tickets[order] = Ticket(customer, seat, "Reserved")
+                self.highest_taken = max(self.highest_taken, seat)
+                self.released = self.released.discard(seat)
+                self.tickets = self.tickets.insert(order, Ticket(customer, seat, "Reserved"))
             case {"Moved": [order, stage]}:
-                self.tickets[order] = self.tickets[order]._replace(stage=stage)
+                self.tickets = self.tickets.insert(order, self.tickets[order]._replace(stage=stage))
                 if stage == "Released":
-                    self.free.add(self.tickets[order].seat)
+                    self.released = self.released.insert(self.tickets[order].seat)
             case _:
                 raise ValueError(f"unknown change {change}")
+
+    def snapshot(self) -> Any:
+        return [self.price, self.seats, self.highest_taken, list(self.released), list(self.tickets.items())]
+
+    def restore(self, snapshot: Any) -> None:
+        self.price, self.seats, self.highest_taken, released, tickets = snapshot
+        self.released = HashTrieSet(released)
+        self.tickets = HashTrieMap({order: Ticket(*ticket) for order, ticket in tickets})
 
     def ticket(self, order: int) -> Ticket:
         return self.tickets.get(order, NO_TICKET)
@@ -50,9 +71,10 @@ class Show(waltz.Entity):
     def reserve(self, order: int, customer: str) -> tuple[list[Any], None]:
         if order in self.tickets:
             return [], None
-        if not self.free:
+        seat = min(self.released, default=self.highest_taken + 1)
+        if seat > self.seats:
             raise Refusal("sold out")
-        return [{"Reserved": [order, customer, min(self.free)]}], None
+        return [{"Reserved": [order, customer, seat]}], None
 
     def move(self, order: int, before: str, after: str) -> tuple[list[Any], str]:
         """Moves an order on if it is at the stage `before`. The caller gets the stage that it was at."""
@@ -125,7 +147,8 @@ def answer(words: list[str]) -> str:
 
 
 with waltz.connect(log="tickets") as client:
-    shows, accounts = client.entities(Show, 4), client.entities(Account, 4)
+    shows = client.entities(Show, 4, snapshots=1)
+    accounts = client.entities(Account, 4)
     for line in sys.stdin:
         try:
             print(answer(line.rstrip("\n").split(",")), flush=True)

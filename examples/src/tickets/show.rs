@@ -1,7 +1,6 @@
 //! The show entity: its seats and the orders that hold them.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Serialize};
 use waltz_client::Entity;
 
@@ -58,13 +57,13 @@ pub enum ShowChange {
     Moved(Order, Stage),
 }
 
-/// A show.
+/// A show. Its collections are persistent, so a clone shares them instead of copying every seat.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Show {
     /// What a seat costs; 0 until it is announced.
     pub price: i64,
-    free: BTreeSet<u32>,
-    tickets: BTreeMap<Order, Ticket>,
+    free: RedBlackTreeSetSync<u32>,
+    tickets: RedBlackTreeMapSync<Order, Ticket>,
 }
 
 impl Entity for Show {
@@ -77,16 +76,16 @@ impl Entity for Show {
                 (self.free, self.price) = ((1..=seats).collect(), price)
             }
             ShowChange::Reserved(order, ref customer, seat) => {
-                self.free.remove(&seat);
+                self.free.remove_mut(&seat);
                 let customer = customer.clone();
                 let stage = Stage::Reserved;
-                self.tickets.insert(order, Ticket { customer, seat, stage });
+                self.tickets.insert_mut(order, Ticket { customer, seat, stage });
             }
             ShowChange::Moved(order, stage) => {
                 let Some(ticket) = self.tickets.get_mut(&order) else { return };
                 ticket.stage = stage;
                 if stage == Stage::Released {
-                    self.free.insert(ticket.seat);
+                    self.free.insert_mut(ticket.seat);
                 }
             }
         }
