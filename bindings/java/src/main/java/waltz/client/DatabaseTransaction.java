@@ -105,6 +105,10 @@ final class DatabaseTransaction {
 
     private Result lastResultOf(String sql) throws SQLException {
         try (Statement statement = connection.createStatement()) {
+            if (mayBeJoined) {
+                // The text has no JDBC escapes. Searching for them would cost the driver a second pass and a copy.
+                statement.setEscapeProcessing(false);
+            }
             Result result = resultOf(statement, statement.execute(sql));
             while (mayBeJoined) {
                 boolean hasRows = statement.getMoreResults();

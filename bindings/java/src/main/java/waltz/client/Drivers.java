@@ -6,12 +6,34 @@ import java.net.Socket;
 import java.sql.Connection;
 import java.sql.SQLException;
 
-/** Closes a connection on which another thread is blocked. The jar depends on no driver, so this uses reflection. */
+/** What JDBC has no portable call for. The jar depends on no driver, so this uses reflection. */
 final class Drivers {
+    private static final String PGJDBC = "PostgreSQL JDBC Driver";
+    private static final String PGJDBC_CONNECTION = "org.postgresql.PGConnection";
+
     private Drivers() {
     }
 
-    /** Makes the blocked call fail. This may block too. */
+    /** Whether the driver accepts several statements in one text, and runs them in order in one round trip. */
+    static boolean joinsStatements(Connection connection) throws SQLException {
+        return PGJDBC.equals(connection.getMetaData().getDriverName()) && !describesFirst(connection);
+    }
+
+    /**
+     * With {@code prepareThreshold=-1}, PgJDBC has the server parse all statements of a text before it executes the
+     * first. Parsing a query would fix the snapshot too early, and would miss a statement that the same text prepares.
+     */
+    private static boolean describesFirst(Connection connection) {
+        try {
+            Class<?> type = Class.forName(PGJDBC_CONNECTION, false, connection.getClass().getClassLoader());
+            return (Integer) invoke(connection.unwrap(type), "getPrepareThreshold") < 0;
+        } catch (SQLException | ReflectiveOperationException | RuntimeException error) {
+            Threads.LOG.log(System.Logger.Level.DEBUG, "can't read the driver's prepareThreshold", error);
+            return false;
+        }
+    }
+
+    /** Closes a connection on which another thread is blocked, which makes that call fail. This may block too. */
     static void abort(Connection pooled) {
         try {
             Connection physical = pooled.isWrapperFor(Connection.class) ? pooled.unwrap(Connection.class) : pooled;

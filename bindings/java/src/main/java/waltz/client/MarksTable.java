@@ -17,8 +17,6 @@ final class MarksTable {
     static final String OTHER = "other";
     static final String POSTGRESQL = "postgresql";
     static final String SQLITE = "sqlite";
-    /** It accepts several statements in one text, and sends them in one round trip. */
-    private static final String JOINING_DRIVER = "PostgreSQL JDBC Driver";
     /** Callbacks and key stores are never closed, so their native objects are released when they are collected. */
     static final Cleaner CLEANER = Cleaner.create();
 
@@ -97,7 +95,7 @@ final class MarksTable {
     }
 
     void learnDialect(Connection connection) throws SQLException {
-        setDialect(dialectOf(connection), JOINING_DRIVER.equals(connection.getMetaData().getDriverName()));
+        setDialect(dialectOf(connection), Drivers.joinsStatements(connection));
     }
 
     private synchronized void setDialect(String name, boolean joinsStatements) {

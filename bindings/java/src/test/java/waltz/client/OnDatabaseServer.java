@@ -20,7 +20,7 @@ abstract class OnDatabaseServer extends OnCluster {
     static final String COUNT = "SELECT COUNT(*) FROM account";
 
     /** The scheme of the JDBC URL. MySQL's driver uses the same server as MariaDB's. */
-    @Parameter
+    @Parameter(0)
     String driver;
 
     final HikariDataSource pool = new HikariDataSource();
@@ -37,7 +37,7 @@ abstract class OnDatabaseServer extends OnCluster {
         execute("INSERT INTO account VALUES (0)");
         int port = URI.create(directUrl.substring("jdbc:".length())).getPort();
         proxy = new SilencingProxy(port);
-        pool.setJdbcUrl(directUrl.replace(":" + port + "/", ":" + proxy.port() + "/"));
+        pool.setJdbcUrl(directUrl.replace(":" + port + "/", ":" + proxy.port() + "/") + urlSuffix());
         pool.setMaximumPoolSize(1);
         callbacks = new AbstractClientCallbacksForJDBC(pool, options()) {
             @Override
@@ -72,6 +72,11 @@ abstract class OnDatabaseServer extends OnCluster {
             execute(connection, "CREATE DATABASE " + name);
         }
         return template.formatted(name);
+    }
+
+    /** Further parameters of the pool's URL, each of which begins with an ampersand. */
+    String urlSuffix() {
+        return "";
     }
 
     JdbcOptions options() {
