@@ -1,6 +1,7 @@
 """What psycopg is spared: new cursors, and preparing the application's statements again."""
 
 import contextlib
+from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
@@ -79,6 +80,22 @@ def test_a_rollback_without_apply_keeps_prepared_statements(postgres):
         with pytest.raises(KeyError), database.snapshot() as rows:
             rows.execute("SELECT 42")
             raise KeyError
+        with database.snapshot() as rows:
+            assert rows.execute(PREPARED).fetchone() == (1,)
+
+
+def test_a_batch_that_loses_the_race_for_the_mark_keeps_prepared_statements(postgres, transactions, until):
+    waiting = "SELECT 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()"
+    database = waltz.Database(lambda: postgres.connect(prepare_threshold=0), print)
+    with contextlib.closing(database), postgres.connect() as winner, ThreadPoolExecutor() as threads:
+        database.position(0)
+        with database.snapshot() as rows:
+            rows.execute("SELECT 42")
+        winner.execute("UPDATE waltz_marks SET next_id = 1")
+        losing = threads.submit(database.apply, transactions[0])
+        until(lambda: postgres.execute(waiting))
+        winner.commit()
+        losing.result()
         with database.snapshot() as rows:
             assert rows.execute(PREPARED).fetchone() == (1,)
 

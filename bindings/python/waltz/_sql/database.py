@@ -22,7 +22,7 @@ from .drivers import (
 from .lease import Applied, Lease, Mode, execute_on
 from .marks import Marks, MarksCallbacks, SkipRecords, dispatching
 from .pool import Limits, Pool, Pooled
-from .psycopg import discard_reply, end_snapshot, execute_directly, is_idle, is_in_intact_transaction
+from .psycopg import can_roll_back_directly, discard_reply, end_snapshot, execute_directly, is_idle
 from .read_model import batch_handler, read_model_kinds
 from .statements import SpareCursors, Statements
 from .watchdog import bounded, connecting
@@ -127,7 +127,8 @@ class _Lease(Lease):
         assert self._pooled is not None
         if self._pooled.connection.has_unread_reply or (self._is_psycopg and is_idle(self._connection)):
             return
-        if self._is_psycopg and self.may_keep_prepared and is_in_intact_transaction(self._connection):
+        keeps_prepared = self._is_psycopg and self.may_keep_prepared
+        if keeps_prepared and can_roll_back_directly(self._connection, is_snapshot=self._mode == "read"):
             self.execute("ROLLBACK")
         self._connection.rollback()
 

@@ -27,8 +27,8 @@ class Lease(ABC):
     may_keep_prepared = True
     """Whether psycopg's prepared statements may outlast a rollback.
 
-    They must not after an `apply`, which may have created what they use, or after an error, which may show that they
-    are outdated.
+    They must not after an `apply`, which may have created what they use, or after a decision's error, which may show
+    that they are outdated.
     """
 
     @abstractmethod

@@ -12,6 +12,7 @@ from .._support.ctrl_c import is_main_thread
 # From libpq.
 _IDLE = 0
 _IN_TRANSACTION = 2
+_IN_FAILED_TRANSACTION = 3
 _COMMAND_OK = 1
 _TUPLES_OK = 2
 _FATAL_ERROR = 7
@@ -61,13 +62,16 @@ def is_idle(connection: Any) -> bool:
     return libpq.transaction_status == _IDLE and not libpq.pipeline_status
 
 
-def is_in_intact_transaction(connection: Any) -> bool:
-    """Whether a transaction is open, has not failed, and can take a statement of `execute_directly`.
+def can_roll_back_directly(connection: Any, *, is_snapshot: bool) -> bool:
+    """Whether `execute_directly` may send the ROLLBACK. psycopg's own would deallocate all prepared statements.
 
-    psycopg's `rollback` deallocates all prepared statements, in a round trip of its own. A direct ROLLBACK keeps them.
+    A failed snapshot is left to psycopg, because an outdated statement may be the cause. A batch that fails before
+    `apply` has usually lost its claim to another instance.
     """
     libpq = connection.pgconn
-    return libpq.transaction_status == _IN_TRANSACTION and not libpq.pipeline_status
+    status = libpq.transaction_status
+    is_open = status == _IN_TRANSACTION or (status == _IN_FAILED_TRANSACTION and not is_snapshot)
+    return is_open and not libpq.pipeline_status
 
 
 def end_snapshot(connection: Any) -> bool:
@@ -75,9 +79,10 @@ def end_snapshot(connection: Any) -> bool:
 
     Call `discard_reply` before the connection is used again.
     """
-    if "gevent" in sys.modules or not is_in_intact_transaction(connection):
+    libpq = connection.pgconn
+    if "gevent" in sys.modules or libpq.transaction_status != _IN_TRANSACTION or libpq.pipeline_status:
         return False
-    connection.pgconn.send_query(b"COMMIT")
+    libpq.send_query(b"COMMIT")
     return True
 
 

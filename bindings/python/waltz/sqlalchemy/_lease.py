@@ -23,7 +23,7 @@ from .._sql.drivers import NoConnection, disable_autocommit, is_autocommit, sqli
 from .._sql.guard import Streaming, refused_call
 from .._sql.lease import Applied, Lease, Mode, execute_on
 from .._sql.marks import Marks, SkipRecords
-from .._sql.psycopg import execute_directly, execute_directly_async, is_in_intact_transaction
+from .._sql.psycopg import can_roll_back_directly, execute_directly, execute_directly_async
 from .._sql.runtime import Runtime
 from .._support.process import PerProcess
 from ._pools import Pools, copy_pool
@@ -191,8 +191,8 @@ class SessionLease(Lease):
 
     def roll_back(self) -> None:
         dbapi = self._dbapi()
-        is_psycopg = hasattr(self._driver, "pgconn")
-        if is_psycopg and self.may_keep_prepared and is_in_intact_transaction(self._driver):
+        keeps_prepared = hasattr(self._driver, "pgconn") and self.may_keep_prepared
+        if keeps_prepared and can_roll_back_directly(self._driver, is_snapshot=self._mode == "read"):
             self._execute_directly("ROLLBACK")
         dbapi.rollback()
 
