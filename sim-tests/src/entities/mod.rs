@@ -38,6 +38,9 @@ const KEYS: [[&str; 3]; 3] = [
     ["b1", "b2", "b3"],
     ["c1", "c2", "c3"],
 ];
+/// A key with the home of each row, which only one of the instances changes.
+const PRIVATE_KEYS: [[&str; 3]; 4] =
+    [["g4", "b4", "c4"], ["g5", "b5", "c5"], ["g6", "b6", "c6"], ["g7", "b7", "c7"]];
 /// A change of this size is followed by a snapshot.
 const LONG_CHANGE: usize = 260 << 10;
 
@@ -125,12 +128,13 @@ fn start(
         let client = Client::connect_on(host.runtime(), config, lag).await;
         let client = client.expect("nobody gives up");
         if instance.is_multiple_of(2) {
-            Instance::<bool>::open(client, oracle, planted, &mut random)
+            Instance::<bool>::open(instance, client, oracle, planted, &mut random)
                 .await
                 .work(is_last, random)
                 .await;
         } else {
-            let instance = Instance::<u64>::open(client, oracle, planted, &mut random).await;
+            let instance =
+                Instance::<u64>::open(instance, client, oracle, planted, &mut random).await;
             let key = KEYS.as_flattened()[random.bits() as usize % KEYS.as_flattened().len()];
             join(instance.work(is_last, random), instance.add_note(key)).await;
         }
@@ -162,6 +166,7 @@ impl ClientCallbacks for Lag {
 }
 
 struct Instance<N: Note> {
+    private_keys: [&'static str; 3],
     client: Client,
     accounts: Entities<Account<N>>,
     oracle: Oracle,
@@ -169,12 +174,20 @@ struct Instance<N: Note> {
 
 impl<N: Note> Instance<N> {
     /// Tries layouts until a decision succeeds.
-    async fn open(client: Client, oracle: Oracle, planted: Planted, random: &mut Random) -> Self {
+    async fn open(
+        number: u32,
+        client: Client,
+        oracle: Oracle,
+        planted: Planted,
+        random: &mut Random,
+    ) -> Self {
+        let private_keys = PRIVATE_KEYS[number as usize % PRIVATE_KEYS.len()];
         loop {
             let accounts = client.entities(1 + (random.bits() % u64::from(PARTITIONS)) as u32);
             let accounts = accounts.capacity(1 + random.bits() as usize % 12).planted(planted);
             let accounts = accounts.snapshots(size_of::<N>() as u32);
-            let instance = Self { client: client.clone(), accounts, oracle: oracle.clone() };
+            let instance =
+                Self { private_keys, client: client.clone(), accounts, oracle: oracle.clone() };
             if instance.call([KEYS[1][0]], Some(0)).await || oracle.has_violations() {
                 return instance;
             }
@@ -196,7 +209,8 @@ impl<N: Note> Instance<N> {
     async fn keep_calling(&self, mut random: Random) {
         loop {
             sleep(random.between(Duration::ZERO, PAUSE / 2)).await;
-            let row = KEYS[random.bits() as usize % KEYS.len()];
+            let home = random.bits() as usize % KEYS.len();
+            let row = KEYS[home];
             let pair = pair_of(row, &mut random);
             match random.bits() % 200 {
                 0 => _ = self.call([pair[0]], Some(LONG_CHANGE)).await,
@@ -223,6 +237,11 @@ impl<N: Note> Instance<N> {
                 80..86 => _ = join(self.call([pair[0]], Some(0)), self.call_twice(pair[0])).await,
                 86..120 => _ = self.call([pair[0]], Some(0)).await,
                 120..150 => self.call_in_burst(row, &mut random).await,
+                // The change has no conflict, so only the read's own lock shows that its state is outdated.
+                150..175 => {
+                    let private = self.private_keys[home];
+                    join(self.call([private], Some(0)), self.call([private, pair[0]], None)).await;
+                }
                 _ => _ = self.call([pair[0]], None).await,
             }
         }
