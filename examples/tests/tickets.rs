@@ -13,7 +13,8 @@ const ORDERS: u64 = 600;
 async fn no_seat_is_sold_twice_while_nodes_and_instances_are_killed() {
     let nodes = 3;
     let replicas = 3;
-    let latency = Duration::from_millis(1);
+    // The latency makes the sales outlast most of the kills.
+    let latency = Duration::from_millis(4);
     let config = TestClusterConfig { nodes, replicas, latency, ..TestClusterConfig::default() };
     let cluster = TestCluster::start_with(config).expect("it can be");
     let start = async || {
