@@ -48,7 +48,7 @@
 //! # Sharing a database
 //!
 //! An instance whose claim fails stops racing for the partition's batches. It reads the mark instead, and claims again
-//! only if the mark stands still for 16 ms.
+//! only if the mark stands still for 16 to 24 ms.
 //!
 //! If batches conflict repeatedly, the next 64 begin by locking the whole marks table, so that no other partition can
 //! abort them.
