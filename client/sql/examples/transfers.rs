@@ -116,10 +116,7 @@ async fn with_entities(accounts: &Entities<Account>, payer: i32, payee: i32) -> 
 
 async fn read_all(accounts: &Entities<Account>, highest: u32) -> Outcome<()> {
     let read = async |id: u32| accounts.read(&id.to_string(), |_| ()).await;
-    Ok(stream::iter(0..=highest)
-        .map(Ok)
-        .try_for_each_concurrent(CONCURRENT_READS, |id| read(id))
-        .await?)
+    Ok(stream::iter(0..=highest).map(Ok).try_for_each_concurrent(CONCURRENT_READS, read).await?)
 }
 
 async fn with_outbox(pool: &PgPool, payer: i32, payee: i32) -> Outcome<()> {

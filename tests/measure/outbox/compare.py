@@ -61,7 +61,8 @@ DISTANCE_SECONDS = 0.001
 """What the variant `distant` adds to each round trip to the database."""
 # A measured service is never closed in an instance, so the number of instances only grows.
 LOADS = {"1x1": Load(1, 1), "2x8": Load(2, CALLERS), "hot": Load(2, CALLERS, has_one_payer=True), "8x1": Load(8, 1)}
-WARM_UP_SECONDS = 0.3
+WARM_UP_SECONDS = 2
+"""Lets new instances open their connections, and prepare their statements."""
 QUICK_WARM_UP = ["-XX:CompileThresholdScaling=0.1", "-Xmn32m"]
 """Has a JVM optimize a method after a tenth of the usual calls, and touch all of its young generation early."""
 LITTLE_GARBAGE = ["-XX:+UseSerialGC", "-Xmn8m"]
@@ -247,7 +248,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--variants", nargs="+", choices=VARIANTS, default=["plain"])
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=2, help="of one way in one round")
-    parser.add_argument("--jvm-warm-up", type=int, default=1000, help="transfers of each JVM in each way")
+    parser.add_argument("--jvm-warm-up", type=int, default=1500, help="transfers of each JVM in each way")
     parser.add_argument("--writer-rate", type=float, default=200, help="writes a second of the second writer")
     parser.add_argument("--details", action="store_true", help="add p99, and decisions and round trips per transfer")
     parser.add_argument("--rebuild", action="store_true", help="print the speed of rebuilds")
