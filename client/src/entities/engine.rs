@@ -192,7 +192,8 @@ impl<M: Model> Engine<M> {
         let later = HistoryOptions::new().after(id.mark());
         let repairs = self.owner.history_with(partition, &name.repairs(), later).await?;
         let replaces_it = |repair: &Transaction| matches!(name.entry(repair, Planted::NONE), Ok(Entry::Repair(replaced, _)) if replaced == id);
-        if repairs.transactions.iter().any(replaces_it) {
+        let is_repaired = repairs.transactions.iter().any(replaces_it);
+        if is_repaired && !self.planted.has(ClientBug::EntityRepairsTwice) {
             return Ok(false);
         }
         Ok(match transaction.matches(&Query::new().lock(name.lock())) {

@@ -24,6 +24,8 @@ waltz_protocol::planted_bugs! {
     EntityAnswersEarly,
     /// A round's append does not check the entities that only its decisions without changes have read.
     EntityReadsUnlocked,
+    /// A change without a key is repaired again while the read model still reports its stall.
+    EntityRepairsTwice,
     /// A read model does not look ahead for the repairs of the changes that it applies.
     ReadModelIgnoresRepairs,
     /// A read model passes a change that does not name its key, as if it belonged to another application.

@@ -134,6 +134,7 @@ fn start<F: Future<Output = ()> + Send + 'static>(
     job: impl FnOnce(Instance, Random) -> F + Send + 'static,
 ) -> madsim::task::JoinHandle<()> {
     let config = stage.client_config();
+    let planted = config.planted;
     let database = database.clone();
     database.disconnect(number);
     stage.world.start(&service_host(number), move |host: SimHost| async move {
@@ -141,7 +142,7 @@ fn start<F: Future<Output = ()> + Send + 'static>(
         let options = Options {
             timeout: Duration::from_millis(20),
             seed: random.bits(),
-            planted: config.planted,
+            planted,
             ..Options::new(database.dialect())
         };
         let config =
@@ -149,7 +150,7 @@ fn start<F: Future<Output = ()> + Send + 'static>(
         let service = Service::running(Application::ReadModel, database.clone(), number, options);
         let client =
             Client::connect_on(host.runtime(), config, service).await.expect("nobody gives up");
-        let entities = client.entities(PARTITIONS).with_timeout(5 * PAUSE);
+        let entities = client.entities(PARTITIONS).planted(planted).with_timeout(5 * PAUSE);
         job(Instance { client, entities, database }, random).await;
     })
 }
@@ -235,7 +236,8 @@ impl Instance {
     /// Replaces the change that an error names by up to two numbers. Only the entity that it blocks accepts that.
     async fn repair(&self, keys: &[&str], error: &EntityError, random: &mut Random) {
         let &EntityError::Unreadable { id, .. } = error else { return };
-        for key in keys {
+        // The second attempt is that of an instance which has lost the race for the repair. It has to be refused.
+        for key in keys.iter().flat_map(|key| [key; 2]) {
             let changes = (0..random.bits() % 3).map(|_| random.bits() as u32).collect();
             let _ = self.entities.repair(key, id, changes, "a mistake").await;
         }

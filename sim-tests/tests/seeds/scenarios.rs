@@ -173,11 +173,6 @@ fn a_read_model_equals_its_entities_or_stops_at_a_late_repair() {
 }
 
 #[test]
-fn a_change_without_a_key_is_repaired_only_once_while_the_read_model_is_stalled_at_it() {
-    assert_passes("read-models", 2, 303_395_493..303_395_495);
-}
-
-#[test]
 fn a_database_skips_exactly_the_named_transactions_beside_instances_without_the_setting() {
     let runs = assert_passes("skips", 1, 0..15);
     runs.assert_commit_more_than(300);
