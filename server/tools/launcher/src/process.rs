@@ -9,7 +9,8 @@ use std::sync::mpsc::{self, Receiver};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::io::retry_on_intr;
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::account::Account;
 use crate::error::ServerError;
@@ -88,8 +89,16 @@ impl ServerProcess {
     }
 
     pub fn signal(&self, signal: Signal) -> Result<(), ServerError> {
-        kill_process(Pid::from_child(&self.child), signal)
-            .map_err(|error| ServerError::system("signal a server")(error.into()))
+        let pid = Pid::from_child(&self.child);
+        kill_process(pid, signal)
+            .map_err(|error| ServerError::system("signal a server")(error.into()))?;
+        if signal == Signal::STOP {
+            // The server's threads stop one by one, and may answer until then.
+            let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            retry_on_intr(|| waitid(WaitId::Pid(pid), options))
+                .map_err(|error| ServerError::system("wait until a server stops")(error.into()))?;
+        }
+        Ok(())
     }
 
     /// Before the server is waited for: its process id may be another's then.
