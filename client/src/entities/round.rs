@@ -168,7 +168,7 @@ impl<'a, M: Model> Round<'a, M> {
         has_grown
     }
 
-    /// Runs decisions until they count. Those that don't fit in the append are deferred.
+    /// Runs the decisions until their results are final. Decisions that do not fit in the append are deferred.
     async fn decide(&mut self) -> Result<(), EntityError> {
         let engine = self.engine;
         let client = &engine.client;

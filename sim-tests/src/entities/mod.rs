@@ -3,8 +3,8 @@
 //! Besides the cluster's faults, instances are killed, start with rival layouts, and have small caches, slow feeds or
 //! feeds without data. Two keys have the same hash, and servers trim all that they may. Half of the instances can't
 //! read one kind of change, and repair the entities that it blocks. Some decisions attach a receipt and a request name,
-//! and are made twice. Others have short timeouts, or come in bursts on overlapping keys. `oracle.rs` checks every
-//! result.
+//! and are made twice. Other decisions have short timeouts, or come in bursts on overlapping keys. `oracle.rs`
+//! checks every result.
 
 mod oracle;
 
