@@ -35,4 +35,6 @@ waltz_protocol::planted_bugs! {
     ExecuteHopelessCalls,
     /// An instance reads the mark for each batch that another one applies, although nothing waits for it.
     ObserveEachBatch,
+    /// A decision does not wait for the transactions that a resting feed has held back.
+    DecideBehindRest,
 }

@@ -154,6 +154,11 @@ fn decisions_end_in_time_under_stalls_outages_and_overload() {
 }
 
 #[test]
+fn an_observer_that_has_just_read_an_old_mark_does_not_decide_on_it() {
+    assert_passes("trial-waiting,nodes=1", 1, 806_294_992..806_294_993);
+}
+
+#[test]
 fn trials_keep_a_serial_order_see_through_migrations_and_do_not_affect_each_other() {
     assert_passes("trial-rules,nodes=1", 16, 0..64);
 }

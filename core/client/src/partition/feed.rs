@@ -33,8 +33,6 @@ use super::rest::{Next, Rest};
 /// The first pause before a transaction that failed to apply is retried. The pause doubles with each failure.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// For this long after a batch, a feed that rests is about as current as one that is applying its next batch.
-const FRESH: Duration = Duration::from_millis(10);
 /// The step by which the credit is raised to complete a group, in bytes.
 const GROUP_CREDIT: usize = 64 << 10;
 
@@ -204,10 +202,7 @@ impl Feed {
             && self.held < base.config.batch_bytes.min(base.config.credit_bytes) as usize / 2
         {
             match self.rest.next(base.now, self.applied, complete) {
-                Next::RestUntil(end) => {
-                    self.rest.has_backlog = true;
-                    return base.wake_by(end);
-                }
+                Next::RestUntil(end) => return base.wake_by(end),
                 Next::ApplyUpto(mark) => complete = mark,
             }
         }
@@ -236,9 +231,10 @@ impl Feed {
         base.push(ClientEffect::Apply { attachment: self.attachment, runs: batch, owned });
     }
 
-    /// Whether a rest has left the applied mark so old that a decision should wait for the next batch.
+    /// Whether a rest has left the applied mark so old that a decision should wait for the next batch. A
+    /// decision does not wait for a transaction that fails to apply, since it may not depend on it.
     pub(super) fn is_outdated(&self, now: Time) -> bool {
-        self.rest.has_backlog && now.since(self.applied_at) > FRESH
+        self.failing.is_none() && self.rest.has_old_backlog(now, self.applied)
     }
 
     /// When the application last applied a batch, or `now` if it is applying one.
@@ -289,7 +285,6 @@ impl Feed {
             self.received
         );
         self.applying = false;
-        self.rest.has_backlog = false;
         let was_left = self.is_left_to_newer();
         if mark > self.applied {
             self.failures = 0;

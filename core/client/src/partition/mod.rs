@@ -261,7 +261,9 @@ impl Partition {
     fn pump(&mut self, base: &mut Base) {
         let gate = self.gate();
         // A trial takes its mark from the database.
-        let is_current = !self.feed.is_outdated(base.now) || base.trial_lock.is_some();
+        let is_current = !self.feed.is_outdated(base.now)
+            || base.trial_lock.is_some()
+            || base.config.planted.has(ClientMachineBug::DecideBehindRest);
         self.window.pump(base, gate.as_ref(), is_current.then_some(self.feed.applied));
     }
 

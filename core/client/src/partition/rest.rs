@@ -14,8 +14,11 @@ use waltz_protocol::time::Time;
 const LONGEST: Duration = Duration::from_secs(1);
 /// How long an observer leaves a batch to the other instance. That instance may first wait for its batch interval.
 const HEAD_START: Duration = Duration::from_millis(100);
+/// A decision does not wait for transactions that were held back for less than this. Applying them may take as long.
+const FRESH: Duration = Duration::from_millis(10);
 
 /// What a feed that may rest does next.
+#[derive(PartialEq, Eq)]
 pub(super) enum Next {
     RestUntil(Time),
     ApplyUpto(Mark),
@@ -33,8 +36,8 @@ pub(super) struct Rest {
     wanted: Mark,
     /// The last result of [`Self::take_newly_wanted`].
     announced: Mark,
-    /// Whether transactions are being held back.
-    pub(super) has_backlog: bool,
+    /// The end of the transactions that were last held back, and since when there has been such a backlog.
+    backlog: Option<(Mark, Time)>,
 }
 
 impl Rest {
@@ -59,8 +62,25 @@ impl Rest {
         is_new.then_some(self.wanted)
     }
 
+    /// Whether `applied` lacks transactions that were held back for so long that a decision should wait for them.
+    pub(super) fn has_old_backlog(&self, now: Time, applied: Mark) -> bool {
+        self.backlog_since(applied).is_some_and(|since| now.since(since) > FRESH)
+    }
+
+    fn backlog_since(&self, applied: Mark) -> Option<Time> {
+        self.backlog.filter(|(end, _)| *end > applied).map(|(_, since)| since)
+    }
+
     /// Decides about the transactions after `applied`, which were received up to `complete`.
     pub(super) fn next(&mut self, now: Time, applied: Mark, complete: Mark) -> Next {
+        let next = self.choose(now, applied, complete);
+        if next != Next::ApplyUpto(complete) {
+            self.backlog = Some((complete, self.backlog_since(applied).unwrap_or(now)));
+        }
+        next
+    }
+
+    fn choose(&mut self, now: Time, applied: Mark, complete: Mark) -> Next {
         if applied < self.wanted {
             return Next::ApplyUpto(complete);
         }

@@ -77,7 +77,7 @@ fn a_submission_ends_the_rest_and_decides_on_the_newest_state() {
 }
 
 #[test]
-fn a_submission_right_after_a_batch_does_not_wait_for_another_one() {
+fn a_submission_does_not_wait_for_a_transaction_that_has_just_arrived() {
     let mut rig = resting();
     let submission = rig.submit();
     assert_eq!(rig.turn([submission]), ["execute c1 at 0"]);
@@ -119,4 +119,16 @@ fn a_caller_of_an_observer_does_not_wait_for_the_other_instance() {
     rig.after(INTERVAL);
     receive(&mut rig, 2);
     assert_eq!(hurry(&mut rig, 3), ["hurry to 2", "apply 1..=2 own []"]);
+}
+
+#[test]
+fn a_submission_waits_for_what_arrived_after_an_observer_had_set_its_batch_aside() {
+    let mut rig = observing();
+    rig.after(INTERVAL);
+    receive(&mut rig, 2);
+    assert_eq!(rig.after(Duration::from_millis(100)), ["apply 1..=1 own []"]);
+    assert_eq!(rig.turn([applied(2)]), NOTHING);
+    let submission = rig.submit();
+    assert_eq!(rig.turn([submission]), ["apply 2..=2 own []"]);
+    assert_eq!(rig.turn([applied(3)]), ["execute c1 at 2"]);
 }
