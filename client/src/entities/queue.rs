@@ -19,6 +19,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot;
+use waltz_protocol::codec::by_number::ByNumber;
 
 use super::EntityError;
 use super::deadline::Deadline;
@@ -46,6 +47,8 @@ pub(super) struct Job<M: Model> {
 pub(super) struct Queued<M: Model> {
     pub(super) job: Job<M>,
     number: u64,
+    /// The line of each of its keys.
+    lines: Arc<[LineId]>,
     /// Set once a round with other keys has failed. The decision then shares a round only with those on the same keys.
     pub(super) is_isolated: bool,
     /// The index of each of its keys among those of its round.
@@ -62,36 +65,66 @@ impl<M: Model> Queued<M> {
 /// Decisions in an order that keeps the call order of each entity.
 pub(super) type Jobs<M> = VecDeque<Queued<M>>;
 
+/// Stands for a key while that has a line. A decision looks its lines up many times, and a number is cheaper to hash.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct LineId(u64);
+
+/// The unfinished decisions on one key. There is at least one.
+struct Line {
+    key: String,
+    numbers: VecDeque<u64>,
+}
+
 struct State<M: Model> {
-    /// The numbers of each key's unfinished decisions. No line is empty.
-    lines: HashMap<String, VecDeque<u64>>,
+    line_ids: HashMap<String, LineId>,
+    lines: ByNumber<LineId, Line>,
     /// The decisions that no round has.
-    waiting: HashMap<u64, Queued<M>>,
+    waiting: ByNumber<u64, Queued<M>>,
+    /// The latest number that a decision or a line has got.
     numbered: u64,
 }
 
 impl<M: Model> State<M> {
+    fn next_number(&mut self) -> u64 {
+        self.numbered += 1;
+        self.numbered
+    }
+
+    fn enter_line(&mut self, number: u64, key: &str) -> LineId {
+        let id = self.line_ids.get(key).copied().unwrap_or_else(|| self.open_line(key));
+        self.lines.get_mut(&id).expect("an id has its line").numbers.push_back(number);
+        id
+    }
+
+    fn open_line(&mut self, key: &str) -> LineId {
+        let id = LineId(self.next_number());
+        self.line_ids.insert(key.to_owned(), id);
+        self.lines.insert(id, Line { key: key.to_owned(), numbers: VecDeque::new() });
+        id
+    }
+
     /// Takes a waiting decision if it is first in all of its lines.
     fn take_if_first(&mut self, number: u64) -> Option<Queued<M>> {
-        let keys = &self.waiting.get(&number)?.job.keys;
-        let is_first = keys.iter().all(|key| self.lines[key][0] == number);
+        let lines = &self.waiting.get(&number)?.lines;
+        let is_first = lines.iter().all(|id| self.lines[id].numbers[0] == number);
         is_first.then(|| self.waiting.remove(&number))?
     }
 
-    fn leave_lines(&mut self, number: u64, keys: &[String]) {
-        for key in keys {
-            let line = self.lines.get_mut(key).expect("an unfinished decision has its lines");
-            let position = line.iter().position(|other| *other == number);
-            line.remove(position.expect("an unfinished decision is in its lines"));
-            if line.is_empty() {
-                self.lines.remove(key);
+    fn leave_lines(&mut self, number: u64, lines: &[LineId]) {
+        for id in lines {
+            let line = self.lines.get_mut(id).expect("an unfinished decision has its lines");
+            let position = line.numbers.iter().position(|other| *other == number);
+            line.numbers.remove(position.expect("an unfinished decision is in its lines"));
+            if line.numbers.is_empty() {
+                self.line_ids.remove(&line.key);
+                self.lines.remove(id);
             }
         }
     }
 
-    /// Takes the decisions that can start a round, now that these keys are free.
-    fn take_successors(&mut self, keys: &[String]) -> Vec<Queued<M>> {
-        keys.iter().filter_map(|key| self.take_if_first(self.lines.get(key)?[0])).collect()
+    /// Takes the decisions that can start a round, now that no round has these lines.
+    fn take_successors(&mut self, lines: &[LineId]) -> Vec<Queued<M>> {
+        lines.iter().filter_map(|id| self.take_if_first(self.lines.get(id)?.numbers[0])).collect()
     }
 }
 
@@ -99,7 +132,12 @@ pub(super) struct Queue<M: Model>(Mutex<State<M>>);
 
 impl<M: Model> Queue<M> {
     pub(super) fn new() -> Self {
-        Self(Mutex::new(State { lines: HashMap::new(), waiting: HashMap::new(), numbered: 0 }))
+        Self(Mutex::new(State {
+            line_ids: HashMap::new(),
+            lines: ByNumber::default(),
+            waiting: ByNumber::default(),
+            numbered: 0,
+        }))
     }
 
     fn state(&self) -> MutexGuard<'_, State<M>> {
@@ -109,15 +147,9 @@ impl<M: Model> Queue<M> {
     /// Queues a decision. If it waits for no other, the caller has to start its round.
     pub(super) fn join(self: &Arc<Self>, job: Job<M>) -> Option<Turn<M>> {
         let mut state = self.state();
-        state.numbered += 1;
-        let number = state.numbered;
-        for key in &*job.keys {
-            match state.lines.get_mut(key) {
-                Some(line) => line.push_back(number),
-                None => _ = state.lines.insert(key.clone(), VecDeque::from([number])),
-            }
-        }
-        let queued = Queued { job, number, is_isolated: false, entities: Vec::new() };
+        let number = state.next_number();
+        let lines = job.keys.iter().map(|key| state.enter_line(number, key)).collect();
+        let queued = Queued { job, number, lines, is_isolated: false, entities: Vec::new() };
         state.waiting.insert(number, queued);
         let first = state.take_if_first(number);
         drop(state);
@@ -135,10 +167,12 @@ pub(super) struct Turn<M: Model> {
     pub(super) jobs: Jobs<M>,
     /// The decisions that wait for a later round.
     pub(super) deferred: Jobs<M>,
-    /// The number and the keys of each decision that was gathered.
-    gathered: Vec<(u64, Arc<[String]>)>,
-    /// The index of each key in `keys`.
-    indexes: HashMap<String, usize>,
+    /// The number and the lines of each decision that was gathered.
+    gathered: Vec<(u64, Arc<[LineId]>)>,
+    /// The line of each key.
+    lines: Vec<LineId>,
+    /// The index of each line in `lines`.
+    indexes: ByNumber<LineId, usize>,
     /// How many decisions were gathered from the line of each key.
     depths: Vec<usize>,
     is_isolated: bool,
@@ -153,7 +187,8 @@ impl<M: Model> Turn<M> {
             jobs: Jobs::new(),
             deferred: Jobs::new(),
             gathered: Vec::new(),
-            indexes: HashMap::new(),
+            lines: Vec::new(),
+            indexes: ByNumber::default(),
             depths: Vec::new(),
             is_isolated: first.is_isolated,
             is_staged: first.job.staging.is_some(),
@@ -164,17 +199,17 @@ impl<M: Model> Turn<M> {
 
     fn add(&mut self, mut queued: Queued<M>) {
         queued.entities.clear();
-        for key in &*queued.job.keys {
-            let index = self.indexes.get(key).copied().unwrap_or(self.keys.len());
+        for (key, line) in queued.job.keys.iter().zip(&*queued.lines) {
+            let index = *self.indexes.entry(*line).or_insert(self.keys.len());
             if index == self.keys.len() {
-                self.indexes.insert(key.clone(), index);
+                self.lines.push(*line);
                 self.keys.push(key.clone());
                 self.depths.push(0);
             }
             self.depths[index] += 1;
             queued.entities.push(index);
         }
-        self.gathered.push((queued.number, queued.job.keys.clone()));
+        self.gathered.push((queued.number, queued.lines.clone()));
         self.jobs.push_back(queued);
     }
 
@@ -188,7 +223,7 @@ impl<M: Model> Turn<M> {
         let before = self.gathered.len();
         let mut unexamined = VecDeque::from_iter(0..self.keys.len());
         while let Some(index) = unexamined.pop_front() {
-            let next = state.lines[&self.keys[index]].get(self.depths[index]).copied();
+            let next = state.lines[&self.lines[index]].numbers.get(self.depths[index]).copied();
             if let Some(number) = next.filter(|number| self.accepts(&state, *number)) {
                 self.add(state.waiting.remove(&number).expect("it was accepted"));
                 unexamined.extend(self.jobs.back().iter().flat_map(|added| &added.entities));
@@ -198,11 +233,11 @@ impl<M: Model> Turn<M> {
     }
 
     fn accepts(&self, state: &State<M>, number: u64) -> bool {
-        let Queued { job, is_isolated, .. } = &state.waiting[&number];
+        let Queued { job, lines, is_isolated, .. } = &state.waiting[&number];
         let mut keys = self.keys.len();
-        for key in &*job.keys {
-            let depth = self.indexes.get(key).map(|index| self.depths[*index]);
-            if state.lines[key][depth.unwrap_or(0)] != number {
+        for line in &**lines {
+            let depth = self.indexes.get(line).map(|index| self.depths[*index]);
+            if state.lines[line].numbers[depth.unwrap_or(0)] != number {
                 return false;
             }
             keys += usize::from(depth.is_none());
@@ -210,12 +245,12 @@ impl<M: Model> Turn<M> {
         let may_mix = !self.is_isolated && !is_isolated && keys <= MAX_KEYS;
         job.staging.is_none()
             && self.gathered.len() < MAX_DECISIONS
-            && (may_mix || job.keys == self.gathered[0].1)
+            && (may_mix || *lines == self.gathered[0].1)
     }
 
     /// Whether the round has gathered decisions on different keys.
     pub(super) fn is_mixed(&self) -> bool {
-        self.gathered.iter().any(|(_, keys)| *keys != self.gathered[0].1)
+        self.gathered.iter().any(|(_, lines)| *lines != self.gathered[0].1)
     }
 
     /// Leaves the decisions from `index` on to a later round.
@@ -233,12 +268,12 @@ impl<M: Model> Turn<M> {
 
     fn release(&mut self, state: &mut State<M>) -> Vec<Queued<M>> {
         state.waiting.extend(self.deferred.drain(..).map(|queued| (queued.number, queued)));
-        for (number, keys) in self.gathered.drain(..) {
+        for (number, lines) in self.gathered.drain(..) {
             if !state.waiting.contains_key(&number) {
-                state.leave_lines(number, &keys);
+                state.leave_lines(number, &lines);
             }
         }
-        state.take_successors(&self.keys)
+        state.take_successors(&self.lines)
     }
 }
 
@@ -252,8 +287,8 @@ impl<M: Model> Drop for Turn<M> {
         let mut successors = self.release(&mut state);
         let mut abandoned = Vec::new();
         while let Some(queued) = successors.pop() {
-            state.leave_lines(queued.number, &queued.job.keys);
-            successors.extend(state.take_successors(&queued.job.keys));
+            state.leave_lines(queued.number, &queued.lines);
+            successors.extend(state.take_successors(&queued.lines));
             abandoned.push(queued);
         }
         // The decisions are dropped after the lock, because their closures may own anything.
