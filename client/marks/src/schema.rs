@@ -13,6 +13,7 @@
 use waltz_protocol::planted::Planted;
 
 use crate::planted::MarksBug;
+use crate::table::TableName;
 
 /// The oldest transaction that PostgreSQL's snapshot may not see.
 pub(crate) const POSTGRES_XMIN: &str = "txid_snapshot_xmin(txid_current_snapshot())";
@@ -93,6 +94,26 @@ pub(crate) fn postgres_has_unseen_commit() -> String {
     format!(
         "CASE WHEN {count} > {MOST} THEN true ELSE EXISTS (SELECT FROM ({running} UNION ALL {later}) unseen \
          WHERE coalesce(txid_status(id), 'committed') = 'committed') END"
+    )
+}
+
+/// A condition: whether this session may have loaded the definition of a relation since its snapshot. If it has not, all
+/// relations that the transaction has used had their definitions before the snapshot, and their locks need no listing.
+///
+/// A session caches definitions. It has to read the catalog to learn of a new or changed relation, and counts the pages
+/// that it reads there. Up to PostgreSQL 18, it resets its counters only between transactions. The condition is true in
+/// each case of doubt, including a server that has not counted the transaction's read of the `marks` table.
+///
+/// Functions, schemas and enums are not covered, because a parallel worker loads those by itself.
+pub(crate) fn postgres_may_have_loaded_relation(marks: &TableName) -> String {
+    // A parent's cached definition does not list the tables that inherit from it.
+    let catalogs = ["pg_class", "pg_attribute", "pg_depend", "pg_inherits"];
+    let pages = catalogs
+        .map(|name| format!("pg_stat_get_xact_blocks_fetched('pg_catalog.{name}'::regclass)"))
+        .join(" + ");
+    format!(
+        "(SELECT (current_setting('server_version_num')::int < 190000 AND current_setting('track_counts')::bool \
+         AND pg_stat_get_xact_blocks_fetched(to_regclass('{marks}')) > 0 AND {pages} = 0) IS NOT TRUE)"
     )
 }
 

@@ -115,8 +115,15 @@ impl<E> Session<E> {
     }
 
     async fn examine(&mut self, examined: Examined) -> Result<Rows, Setback<E>> {
-        let changed = schema::postgres_changed_object(OWN_LOCKS, examined, self.options().planted);
-        self.query(CHECK, Query::new(format!("SELECT {changed}"), [])).await
+        let options = self.options();
+        let select = |locks: &str| {
+            format!("SELECT {}", schema::postgres_changed_object(locks, examined, options.planted))
+        };
+        let mut query = Query::new(select(OWN_LOCKS), []);
+        // As text, planning the condition would take most of the time that it saves.
+        let is_needed = schema::postgres_may_have_loaded_relation(&options.table);
+        query.in_savepoint = Some(select(&format!("{OWN_LOCKS} AND {is_needed}")));
+        self.query(CHECK, query).await
     }
 
     /// Returns the object that a check has `found`, unless it has only found that it must examine more.
