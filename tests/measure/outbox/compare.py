@@ -63,8 +63,13 @@ DISTANCE_SECONDS = 0.001
 LOADS = {"1x1": Load(1, 1), "2x8": Load(2, CALLERS), "hot": Load(2, CALLERS, has_one_payer=True), "8x1": Load(8, 1)}
 WARM_UP_SECONDS = 2
 """Lets new instances open their connections, and prepare their statements."""
+LEAD_IN_SECONDS = 0.5
+"""Precedes each measured run. While the other ways had their turns, a pool may have closed its idle connections."""
 QUICK_WARM_UP = ["-XX:CompileThresholdScaling=0.1", "-Xmn32m"]
 """Has a JVM optimize a method after a tenth of the usual calls, and touch all of its young generation early."""
+WARM = 0.05
+"""JVMs count as warm once all of them together compile for less than this share of a round."""
+MOST_WARM_UP_ROUNDS = 20
 LITTLE_GARBAGE = ["-XX:+UseSerialGC", "-Xmn8m"]
 """Keeps a JVM's garbage out of its resident memory."""
 
@@ -108,17 +113,21 @@ class Comparison:
         for deployment in deployments.values():
             self._grow(deployment, load)
 
-        def run_round(deployment: Deployment) -> Result:
-            with writing(deployment, self._given.writer_rate) if variant == "writer" else contextlib.nullcontext():
-                return deployment.run(load.callers, self._given.seconds, has_one_payer=load.has_one_payer)
+        def run_round() -> dict[str, Result]:
+            return {way: self._run(deployment, load, variant) for way, deployment in deployments.items()}
 
-        with self._noting_compilation(name):
-            rounds = [{way: run_round(it) for way, it in deployments.items()} for _ in range(self._given.rounds)]
+        for _ in range(MOST_WARM_UP_ROUNDS if self._stack in JVM_STACKS else 0):
+            if compiling_in([run_round()]) < WARM:
+                break
+        rounds = [run_round() for _ in range(self._given.rounds)]
+        if self._stack in JVM_STACKS:
+            share = compiling_in(rounds)
+            self.notes.append(f"{self._stack}, {name}: the JVMs together were compiling for {share:.0%} of the time.")
         results = {way: [one[way] for one in rounds] for way in ways}
         cells = {way: describe_rate(results[way], None if way == "quorum" else results.get("quorum")) for way in ways}
         for way, deployment in deployments.items() if self._given.details else ():
             with deployment.postgres.logging_statements() as texts:
-                transfers = len(run_round(deployment).micros)
+                transfers = len(self._run(deployment, load, variant).micros)
             # PgJDBC sends the statements of one text together, but PostgreSQL logs each of them.
             unit = "statements" if self._stack in JVM_STACKS else "round trips"
             cells[way] += f", {describe_costs(results[way])}, {len(texts) / transfers:.1f} {unit}"
@@ -165,21 +174,27 @@ class Comparison:
                 deployment.run(CALLERS, seconds=1, has_one_payer=has_one_payer)
             deployment.close()
 
-    @contextlib.contextmanager
-    def _noting_compilation(self, load: str) -> Iterator[None]:
-        """Notes how warm the JVMs were: a warm one hardly compiles."""
-        if self._stack not in JVM_STACKS:
-            yield
-            return
+    def _run(self, deployment: Deployment, load: Load, variant: str) -> Result:
+        if deployment.service.kind == "unread":
+            deployment.reopen()
+        else:
+            deployment.run(load.callers, LEAD_IN_SECONDS, has_one_payer=load.has_one_payer)
+        before = self._await_idle_compilers()
+        with writing(deployment, self._given.writer_rate) if variant == "writer" else contextlib.nullcontext():
+            result = deployment.run(load.callers, self._given.seconds, has_one_payer=load.has_one_payer)
+        return replace(result, compiling=(self._compiled_seconds() - before) / self._given.seconds)
 
-        def compiled_seconds() -> float:
-            return sum(int(millis) for [millis] in ask_all(list(self._processes.values()), "compiled")) / 1000
+    def _await_idle_compilers(self) -> float:
+        """Keeps the compilations that one way has caused from slowing down the next. Returns `_compiled_seconds`."""
+        earlier = 0.0
+        while (seconds := self._compiled_seconds()) > earlier:
+            earlier = seconds
+            time.sleep(0.2)
+        return seconds
 
-        before = compiled_seconds()
-        began = time.monotonic()
-        yield
-        share = (compiled_seconds() - before) / (time.monotonic() - began)
-        self.notes.append(f"{self._stack}, {load}: the JVMs together were compiling for {share:.0%} of the time.")
+    def _compiled_seconds(self) -> float:
+        jvms = list(self._processes.values()) if self._stack in JVM_STACKS else []
+        return sum(int(millis) for [millis] in ask_all(jvms, "compiled")) / 1000
 
     def _deployment(self, way: str, *, is_distant: bool = False) -> Deployment:
         if (way, is_distant) not in self._deployments:
@@ -215,6 +230,10 @@ class Comparison:
             command = [*command_of(self._stack, self._given.rust, QUICK_WARM_UP), self._servers.nodes]
             self._processes[key] = self._cleanup.enter_context(started(command))
         return self._processes[key]
+
+
+def compiling_in(rounds: list[dict[str, Result]]) -> float:
+    return statistics.mean(result.compiling for one in rounds for result in one.values())
 
 
 def p99_of(ordered: Sequence[float]) -> float:

@@ -37,6 +37,11 @@ class Deployment(abc.ABC):
         close_service(self.instances, self.service)
         self.instances = []
 
+    def reopen(self) -> None:
+        """Gives each instance a new client, with an empty cache."""
+        close_service(self.instances, self.service)
+        open_service(self.instances, self.service)
+
     def run(self, callers: int, seconds: float, *, has_one_payer: bool = False) -> Result:
         result = run(self.instances, self.service, callers, 1 if has_one_payer else self.service.accounts, seconds)
         self._acknowledged += len(result.micros)
@@ -117,9 +122,6 @@ class OnEntities(Deployment):
         close_service([self._applier], self._read_model)
 
     def run(self, callers: int, seconds: float, *, has_one_payer: bool = False) -> Result:
-        if self.service.kind == "unread":
-            close_service(self.instances, self.service)
-            open_service(self.instances, self.service)
         transfers = super().run
         with self._connect() as client:
             result, lags = with_lags(

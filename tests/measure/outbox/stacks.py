@@ -62,6 +62,8 @@ class Result:
     micros: list[int]
     lags: list[float] = field(default_factory=list)
     """With a read model, the seconds from the commit of each record until its rows were seen."""
+    compiling: float = 0
+    """The time that all JVMs together spent compiling, as a share of the run's duration."""
 
 
 @contextlib.contextmanager
