@@ -23,6 +23,8 @@ class Driver:
     """Whether an application can reach the connection behind the guard."""
     aborts_on_error: bool = False
     """Whether a failed statement fails the transaction even where the database would go on."""
+    prepares_strings: bool = False
+    """Whether a statement without arguments is prepared too."""
     pgbouncer_mode: str = "transaction"
     """The most demanding `pool_mode` that the driver supports."""
     hooks: tuple[str, ...] = ()
@@ -59,6 +61,7 @@ DRIVERS = [
         _ALL,
         has_raw_connection=False,
         aborts_on_error=True,
+        prepares_strings=True,
         pgbouncer_mode="session",
     ),
     _python("sqlite3", ("sqlite",), "dbapi_consumer.py", "sqlite3"),

@@ -29,8 +29,10 @@ def mysql_reads(scenario: Scenario, balance: str) -> dict[str, list[Read]]:
         "call": [Read("call", "read_balance")],
         "do": [statement(f"DO @balance := ({balance})"), query("SELECT CAST(@balance AS SIGNED)")],
         "checksum": [statement("CHECKSUM TABLE counters"), query(balance)],
-        "diagnostics": [statement("GET DIAGNOSTICS @warnings = NUMBER"), query(balance)],
     }
+    # Unlike MariaDB, MySQL can't prepare this statement.
+    if IS_MARIADB or not scenario.driver.prepares_strings:
+        reads["diagnostics"] = [statement("GET DIAGNOSTICS @warnings = NUMBER"), query(balance)]
     if IS_MARIADB:
         reads["analyze"] = [statement(f"ANALYZE {balance}"), query(balance)]
     return reads

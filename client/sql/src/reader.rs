@@ -20,6 +20,9 @@ use crate::snapshot::Snapshot;
 /// It executes one statement at a time. A statement that could end the database transaction, or that writes in a trial,
 /// fails with [`sqlx::Error::InvalidArgument`]. After a statement has failed in the database, only
 /// `ROLLBACK TO SAVEPOINT` is accepted.
+///
+/// Strings are prepared like other queries, except for the statements about savepoints. MySQL therefore refuses the
+/// statements that it can't prepare, such as `GET DIAGNOSTICS`, with its error 1295.
 pub struct Reader<DB: SqlDatabase>(Source<DB>);
 
 enum Source<DB: SqlDatabase> {
