@@ -18,6 +18,9 @@ impl Client {
     /// means that the request is recorded; [`Self::status`] and [`Self::inspect`] show its progress.
     /// [`OperatorRequest::DeleteLog`] is [`Self::delete_log`] with a timeout of two minutes.
     ///
+    /// The request is retried if a connection breaks or the coordinator changes. It can then be refused because its
+    /// first attempt has taken effect: for example, the log that it was to create exists already.
+    ///
     /// # Errors
     /// When the cluster refuses the request or does not answer in time, or the node's version does not support it.
     pub async fn operate(&self, request: OperatorRequest) -> Result<(), OperateError> {

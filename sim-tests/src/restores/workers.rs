@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use madsim::time::{sleep, timeout};
 use tokio::sync::oneshot;
-use waltz_admin::operate::logs::{NewLog, create_log};
+use waltz_admin::operate::logs::NewLog;
 use waltz_client::workers::{Job, Worker, WorkerOptions};
 use waltz_client::{
     AppendRequest, Client, LogSettings, NoDatabase, PartitionId, Partitions, Query,
@@ -85,7 +85,7 @@ pub(super) async fn open_partition_late(scene: &Scene) -> anyhow::Result<()> {
     let late = PartitionId(1);
     let settings = LogSettings::default();
     let log = NewLog { name: name.to_owned(), partitions: 2, replicas: None, settings };
-    site.terminal().run("admin log create", async |it, _| create_log(it, log).await).await?;
+    site.terminal().create_log(log).await?;
     let client = site.connect(name).await?;
     let newer = || options().event("refund");
     client.set_partitions(Partitions::from_iter([PARTITION])).await?;

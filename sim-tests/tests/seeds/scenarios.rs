@@ -270,6 +270,11 @@ fn no_vault_decrypts_after_an_erasure_or_loses_a_key() {
 }
 
 #[test]
+fn a_log_exists_as_requested_if_the_coordinator_changes_during_its_creation() {
+    assert_passes("vault", 1, 232_228_317..232_228_318);
+}
+
+#[test]
 fn clients_never_mix_up_histories_after_forced_recoveries_and_restores() {
     assert_passes("disasters", 1, 0..40);
 }

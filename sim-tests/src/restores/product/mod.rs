@@ -20,7 +20,7 @@ use people::People;
 use shop::Shop;
 use waltz_admin::checks::{Outcome, Tolerances, verify};
 use waltz_admin::command::exit::Exit;
-use waltz_admin::operate::logs::{NewLog, create_log};
+use waltz_admin::operate::logs::NewLog;
 use waltz_client::{AppendRequest, Client, LogSettings, PartitionId, Partitions};
 use waltz_core::cluster::DEFAULT_LOG;
 
@@ -178,7 +178,7 @@ impl Product {
     ) -> anyhow::Result<()> {
         let settings = LogSettings { retain_age: age, ..LogSettings::default() };
         let log = NewLog { name: name.to_owned(), partitions, replicas: None, settings };
-        self.terminal().run("admin log create", async |it, _| create_log(it, log).await).await
+        self.terminal().create_log(log).await
     }
 
     /// Waits for a restore point that has all that was committed before this call.

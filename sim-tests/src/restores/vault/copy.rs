@@ -1,7 +1,7 @@
 //! Appends a log's values to a new log, as the restore of a partition's backup does, and erases a person there.
 
 use anyhow::{Context, ensure};
-use waltz_admin::operate::logs::{NewLog, create_log};
+use waltz_admin::operate::logs::NewLog;
 use waltz_client::erasure::{KeyStore, VaultError};
 use waltz_client::{AppendRequest, LogSettings, PartitionId, Partitions};
 
@@ -15,7 +15,7 @@ pub(super) async fn check(site: &Site, original: &Process<'_>) -> anyhow::Result
     let scene = original.scene;
     let settings = LogSettings::default();
     let log = NewLog { name: LOG.to_owned(), partitions: 2, replicas: None, settings };
-    site.terminal().run("admin log create", async |it, _| create_log(it, log).await).await?;
+    site.terminal().create_log(log).await?;
     let (secret, person) = scene.pick(&original.people.secrets.borrow()).context("no value")?;
     // The ciphertext does not follow from the seed, and would make the trace differ between runs.
     let (scope_and_person, sealed) = secret.rsplit_once('.').context("not an encrypted value")?;

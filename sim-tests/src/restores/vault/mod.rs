@@ -18,7 +18,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use futures_util::future::{join, try_join_all};
 use store::{Connection, WithoutBulk};
-use waltz_admin::operate::logs::{NewLog, create_log};
+use waltz_admin::operate::logs::NewLog;
 use waltz_client::erasure::{KeyStore, Vault, VaultError};
 use waltz_client::{Client, LogSettings, Partitions};
 use waltz_core::cluster::DEFAULT_LOG;
@@ -196,7 +196,7 @@ pub(super) async fn perform(scene: &Scene) -> anyhow::Result<()> {
     let name = SECOND_LOG.to_owned();
     let settings = LogSettings::default();
     let second = NewLog { name, partitions: 2, replicas: None, settings };
-    site.terminal().run("admin log create", async |it, _| create_log(it, second).await).await?;
+    site.terminal().create_log(second).await?;
 
     let keys = Keys::new(Random::new(scene.runtime.random()));
     let logs = [DEFAULT_LOG, SECOND_LOG].map(People::new);
