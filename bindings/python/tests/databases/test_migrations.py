@@ -5,7 +5,10 @@ import contextlib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pymysql
 import pytest
+import sqlalchemy
+from pymysql.cursors import SSCursor
 
 import waltz
 
@@ -20,6 +23,9 @@ REWRITE = {
 
 all_layers = pytest.mark.parametrize(("name", "store"), POSTGRES + MARIADB, indirect=["store"])
 postgres_layers = pytest.mark.parametrize(("name", "store"), POSTGRES, indirect=["store"])
+streaming_layers = pytest.mark.parametrize(
+    ("name", "store"), [("dbapi", "mariadb"), ("sqlalchemy", "mariadb")], indirect=["store"]
+)
 
 
 @pytest.fixture
@@ -221,3 +227,47 @@ def test_a_migration_that_already_waits_for_its_lock_repeats_the_decision(layer,
         waits = "db = DATABASE() AND state LIKE '%metadata lock'"
         until(lambda: store.execute(f"SELECT 1 FROM information_schema.processlist WHERE {waits}"))
         assert layer.submit(decide).value == [(7, 8)]
+
+
+@contextlib.contextmanager
+def before_second_row(session, subquery):
+    """Yields an unbuffered cursor of PyMySQL whose next row evaluates the subquery."""
+    query = f"SELECT IF(n = 1, 0, ({subquery})) FROM (SELECT 1 AS n UNION ALL SELECT 2) AS numbers"
+    if type(session) is waltz.Statements:
+        with session.execute("SELECT 1").connection.cursor(SSCursor) as cursor:
+            cursor.execute(query)
+            cursor.fetchone()
+            yield cursor
+    else:
+        with session.execute(sqlalchemy.text(query), execution_options={"stream_results": True}) as result:
+            result.fetchone()
+            yield result.cursor
+
+
+@streaming_layers
+def test_the_guard_sees_an_error_that_only_an_iterator_reports(layer):
+    with layer.database.snapshot() as session, before_second_row(session, "SELECT 1 UNION SELECT n") as cursor:
+        with pytest.raises(pymysql.Error, match="more than 1 row") as raised:
+            list(cursor.fetchall_unbuffered())
+        assert cursor._guard.last_error is raised.value
+
+
+@streaming_layers
+@pytest.mark.parametrize("catches", [(), Exception], ids=["raises", "catches"])
+def test_a_decision_runs_again_if_only_an_iterator_reports_the_rewrite(layer, store, until, catches):
+    """The `ALTER` begins before the snapshot. On MySQL, the iterator's error 1412 is then the only sign of it."""
+
+    def decide(decision):
+        with layer.database.snapshot(decision) as session:
+            blocker.rollback()
+            altered.result()
+            # `RAND` keeps the server from reading the table earlier.
+            with contextlib.suppress(catches), before_second_row(session, f"{READ} WHERE balance > RAND()") as cursor:
+                return list(cursor.fetchall_unbuffered())
+
+    waiting = f"SELECT 1 FROM information_schema.processlist WHERE db = '{store.name}' AND state LIKE '%metadata lock'"
+    with ThreadPoolExecutor() as threads, store.connect() as blocker:
+        blocker.cursor().execute(READ)
+        altered = threads.submit(store.execute, REWRITE["mariadb"])
+        until(lambda: store.execute(waiting))
+        assert layer.client.submit(0, decide).value == [(7,)]

@@ -6,6 +6,7 @@ import functools
 import operator
 import os
 from collections.abc import Iterator, Sequence
+from types import GeneratorType
 from typing import Any, NamedTuple
 
 from .._errors import DatabaseError, DatabaseWentBack, NotYetKnown
@@ -97,6 +98,14 @@ def is_server_side(cursor: Any) -> bool:
 @functools.lru_cache(maxsize=64)
 def _is_unbuffered(kind: type) -> bool:
     return any(base.__name__ in ("SSCursor", "CursorUseResultMixIn") for base in kind.__mro__)
+
+
+def is_plain_iterator(result: object) -> bool:
+    """Whether a driver's result is a generator or another iterator that, unlike a cursor, can only be advanced.
+
+    Each step may wait for the server and fail, as with PyMySQL's `fetchall_unbuffered`.
+    """
+    return isinstance(result, Iterator) and (type(result) is GeneratorType or not hasattr(result, "close"))
 
 
 def shut_down(connection: Any) -> None:

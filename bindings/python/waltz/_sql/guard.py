@@ -2,12 +2,11 @@
 
 from collections.abc import Callable, Iterator
 from functools import partial
-from types import GeneratorType
 from typing import Any
 
 from .._errors import DatabaseError
 from .._native import Object
-from .drivers import describe, is_server_side, text_of
+from .drivers import describe, is_plain_iterator, is_server_side, text_of
 from .watchdog import Watch
 
 _END = object()
@@ -124,7 +123,7 @@ class Streaming:
 
     def _call(self, method: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
         result = self._guard.waiting(method, *arguments, **named)
-        return iter(Streaming(result, self._guard)) if type(result) is GeneratorType else result
+        return iter(Streaming(result, self._guard)) if is_plain_iterator(result) else result
 
 
 def refused_call(call: str) -> DatabaseError:

@@ -1,13 +1,12 @@
 """Wrappers of DB-API connections and cursors, which refuse statements that would end Waltz's transaction."""
 
-import contextlib
 import functools
 import weakref
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from types import GeneratorType
 from typing import Any, NoReturn
 
-from .drivers import is_server_side
+from .drivers import is_plain_iterator, is_server_side
 from .guard import Guard, Streaming, refused_call
 
 # The cursor methods that run SQL, and the names that drivers give to the argument that holds it.
@@ -158,15 +157,18 @@ class _Proxy:
 
     def _watch(self, method: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
         result = self._guard.waiting(method, *arguments, **named)
-        if type(result) is GeneratorType:
+        if is_plain_iterator(result):
             return self._stream(result)
         return self if result is self._target else result
 
-    def _stream(self, rows: Generator[Any, Any, Any]) -> Iterator[Any]:
-        """Guards a generator of the driver, which uses the connection only when it is advanced."""
-        with contextlib.closing(rows):
+    def _stream(self, rows: Iterator[Any]) -> Iterator[Any]:
+        """Guards an iterator of the driver, which uses the connection only when it is advanced."""
+        try:
             while (row := self._while_open(next, rows, _END)) is not _END:
                 yield row
+        finally:
+            if isinstance(rows, GeneratorType):
+                rows.close()
 
 
 class _Cursor(_Proxy):
