@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>waltz</groupId>
   <artifactId>kafka-client-tests</artifactId>
-  <version>0.1.5</version>
+  <version>0.2.0</version>
   <properties>
     <kafka.version>4.4.0</kafka.version>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>

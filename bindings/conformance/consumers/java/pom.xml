@@ -10,7 +10,7 @@
 
   <groupId>waltz</groupId>
   <artifactId>waltz-conformance</artifactId>
-  <version>0.1.5</version>
+  <version>0.2.0</version>
   <description>The Java consumers of the conformance suite</description>
 
   <dependencies>
