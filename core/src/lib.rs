@@ -9,10 +9,6 @@
 
 #![allow(missing_docs, reason = "only this workspace reads it, but for what waltz-client exports")]
 
-mod compat;
-
-#[doc(hidden)]
-pub use compat::*;
 pub use waltz_core_node::{metadata_quorum, node};
 #[cfg(feature = "planted-bugs")]
 pub use waltz_explorer as explorer;
@@ -25,9 +21,6 @@ pub use waltz_replica::{journal, storage};
 /// The client's state machine.
 pub mod client {
     pub use waltz_core_client::*;
-
-    #[doc(hidden)]
-    pub use crate::compat::old_client::*;
 }
 
 /// The cluster metadata, placement and admin requests.
@@ -119,7 +112,4 @@ pub mod query {
 /// Frames, the handshake and all messages.
 pub mod wire {
     pub use waltz_protocol::wire::*;
-
-    #[doc(hidden)]
-    pub use crate::compat::old_wire::*;
 }

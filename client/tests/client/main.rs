@@ -39,7 +39,6 @@ mod other_log;
 mod purses;
 mod readme;
 mod rebuild;
-mod released;
 mod request_names;
 mod schedules;
 mod stale_snapshots;

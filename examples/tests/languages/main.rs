@@ -15,10 +15,9 @@ use waltz_client::{PartitionLocalLock, partition_of};
 use waltz_databases::{Kind, Server};
 use waltz_test_proxy::Proxy;
 
-/// The repository, or the earlier release whose tests `.ci/release released` runs.
+/// The repository.
 fn root() -> PathBuf {
-    let repository = || Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    std::env::var_os("WALTZ_TEST_SOURCES").map_or_else(repository, PathBuf::from)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
 /// The program `waltz`.

@@ -21,7 +21,6 @@
 //! | `prune.rs`, `expiry.rs` | the removal of deleted logs, and of old restore points and transactions |
 
 pub mod backup;
-mod compat;
 mod config;
 mod error;
 mod expiry;
@@ -43,8 +42,6 @@ mod verify;
 mod write;
 
 pub use backup::BACKUP_CONSUMER;
-#[doc(hidden)]
-pub use compat::*;
 pub use config::ArchiverConfig;
 pub use error::ArchiveError;
 pub use expiry::{Expiry, Shortened};
@@ -73,7 +70,6 @@ pub use verify::finding::{Finding, Gap, GapCause};
 pub use verify::inventory::{Inventory, LogLine};
 pub use write::archiver::Archiver;
 pub use write::claim;
-pub use write::deletion::{awaits_claim, wait_for_archive};
 pub use write::service::ArchiveService;
 pub use write::upload::{Archived, Upload};
 

@@ -19,15 +19,9 @@ use tokio::runtime::Builder;
 use waltz_admin::command::exit::Exit;
 use waltz_bench::{bench, demo};
 #[cfg(feature = "replay")]
-#[doc(hidden)]
-pub use waltz_cli::replay;
-
+use waltz_cli::replay;
 use waltz_cli::signals::{RUN_AGAIN, advising, interruptible, until_stopped};
-// The paths that these modules had in 0.1.1.
-#[doc(hidden)]
-pub use waltz_cli::{
-    admin, append, archive, backup, consumer, disk, feed, progress, restore, status, token,
-};
+use waltz_cli::{admin, append, archive, backup, consumer, disk, feed, restore, status, token};
 
 use crate::serve;
 use crate::serve::Conflict;

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use waltz_archive::claim::progress_of;
-use waltz_archive::{Archive, ObjectSource, awaits_claim};
+use waltz_archive::{Archive, ObjectSource};
+use waltz_client::PartitionId;
+use waltz_client::operator::{ConsumerLag, LogId, RetentionHolds};
 use waltz_client::tools::survey::Survey;
-use waltz_client::{ConsumerLag, LogId, PartitionId, RetentionHolds};
 
 use super::Check;
 
@@ -18,7 +19,7 @@ pub fn archives_keep_up(
     max_lag: Duration,
 ) -> Check {
     let mut check = Check::new("archives keep up");
-    if survey.served().values().any(|status| awaits_claim(holds, status)) {
+    if survey.served().values().any(|status| status.awaits_claim(holds)) {
         check.fail(
             "nodes are configured with an archive that they have not claimed; their logs say why"
                 .to_owned(),

@@ -54,30 +54,11 @@ pub fn filter_by(filter: &str) {
 
 /// The filter, which may still name what is quiet without it.
 fn quieted(filter: &str) -> EnvFilter {
-    let filter = with_moved_targets(filter);
-    let parsed = EnvFilter::new(&filter);
+    let parsed = EnvFilter::new(filter);
     match parsed.max_level_hint() {
         Some(level) if level <= LevelFilter::WARN => parsed,
         _ => EnvFilter::new(format!("{QUIET},{filter}")),
     }
-}
-
-/// Extends directives that name a crate of 0.1.1 to the crates that now have its code.
-fn with_moved_targets(filter: &str) -> String {
-    const MOVED: [(&str, &str); 5] = [
-        ("waltz_node", "waltz_server"),
-        ("waltz_node", "waltz_admin"),
-        ("waltz_server::cli", "waltz_cli"),
-        ("waltz_server=", "waltz_cli="),
-        ("waltz_lab", "waltz_bench"),
-    ];
-    let mut added = String::new();
-    for directive in filter.split(',') {
-        for (old, new) in MOVED {
-            added.extend(directive.strip_prefix(old).map(|rest| format!("{new}{rest},")));
-        }
-    }
-    added + filter
 }
 
 #[cfg(test)]
@@ -89,7 +70,7 @@ mod tests {
         for (filter, effective) in [
             ("off", "off"),
             ("warn", "warn"),
-            ("waltz_node=warn", "waltz_server=warn,waltz_admin=warn,waltz_node=warn"),
+            ("waltz_server=warn", "waltz_server=warn"),
             ("info", "object_store=warn,info"),
             ("info,object_store=debug", "object_store=debug,info"),
         ] {

@@ -4,7 +4,6 @@
 pub(crate) mod archiver;
 pub mod claim;
 pub(crate) mod compaction;
-pub(crate) mod deletion;
 mod identity;
 pub(crate) mod service;
 mod tail;

@@ -65,8 +65,6 @@ mod record_limit;
 mod recording;
 mod recover;
 mod recover_survivors;
-mod released_paths;
-mod released_types;
 mod removed_journal;
 mod replicas;
 mod rereading;

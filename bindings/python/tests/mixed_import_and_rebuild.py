@@ -1,6 +1,6 @@
 """Checks that this release continues an import and a rebuild that the previous release's Python package has begun.
 
-Usage: continued.py PROGRAM FOLDER, with the node's program and a folder that has the previous package `waltz`.
+Usage: mixed_import_and_rebuild.py PROGRAM FOLDER, with the node's program and a folder that has the previous package `waltz`.
 """
 
 import contextlib
@@ -31,7 +31,7 @@ def database(file: Path, *skip_imports: str) -> waltz.Database:
 
 
 def rows(count: int) -> Iterator[waltz.Row]:
-    """The first run reaches only two partitions. The times have no zone, which 0.1.3 has accepted."""
+    """The first run reaches only two partitions."""
     for id, name in PEOPLE[:count]:
         yield waltz.Row(id, name, partition=id // 150, event="registered", header=id, time=datetime(2020, 1, 1))
 
