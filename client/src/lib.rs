@@ -183,6 +183,11 @@ pub use connection::standard_error;
 pub use entities::untyped_entities;
 #[cfg(feature = "json")]
 pub use entities::{Entities, Entity};
+#[cfg(feature = "json")]
+#[doc(no_inline)]
+pub use errors::DecideError;
+#[doc(no_inline)]
+pub use errors::{CallbackError, NotYetKnown};
 #[cfg(feature = "tools")]
 #[doc(hidden)]
 pub use operator::tools;
@@ -246,13 +251,3 @@ pub use writing::conditional::AppendedOnce;
 #[doc(hidden)]
 pub use writing::conditional::{ConditionalAppend, window::NameHolds};
 pub use writing::submission::{Append, Submission};
-
-// These items are documented in their modules, and keep their released paths at the root.
-#[doc(hidden)]
-pub use self::{errors::*, legacy::*, operator::*};
-// The names that released versions had.
-#[doc(hidden)]
-pub use crate::{
-    ArchiveHold as ArchiveTerms, HoldsChange as TermsChange, LogHolds as LogTerms,
-    NodeInfo as NodeStanding, RetentionHolds as Terms,
-};

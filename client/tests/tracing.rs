@@ -10,11 +10,12 @@ use tracing::span::{Attributes, Id};
 use tracing::{Event, Instrument, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
+use waltz_client::errors::AppendError;
 use waltz_client::testing::TestCluster;
 use waltz_client::workers::WorkerOptions;
 use waltz_client::{
-    AppendError, AppendRequest, CallbackError, ClientCallbacks, Mark, Outcome, PartitionId,
-    PartitionLocalLock, Transaction, TransactionBuilder, TransactionContext, TransactionId,
+    AppendRequest, CallbackError, ClientCallbacks, Mark, Outcome, PartitionId, PartitionLocalLock,
+    Transaction, TransactionBuilder, TransactionContext, TransactionId,
 };
 
 const P: PartitionId = PartitionId(2);

@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
+use waltz_client::errors::SubmitError;
 use waltz_client::testing::{TestCluster, TestClusterConfig};
-use waltz_client::{Client, Outcome, SubmitError, SubmitOptions};
+use waltz_client::{Client, Outcome, SubmitOptions};
 use waltz_examples::reservations::{Reserve, Seating};
 
 /// An instance of the service.

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
+use waltz_client::NoDatabase;
+use waltz_client::operator::NodeId;
 use waltz_client::testing::{TestCluster, TestClusterConfig};
-use waltz_client::{NoDatabase, NodeId};
 use waltz_examples::tickets::{BoxOffice, rush};
 
 const ORDERS: u64 = 600;

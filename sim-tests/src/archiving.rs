@@ -13,7 +13,8 @@ use madsim::time::{Instant, sleep};
 use waltz_archive::{
     ArchiveObject, Archiver, ArchiverConfig, LogName, ObjectSource, Packer, run_indexer,
 };
-use waltz_client::{Client, ClientConfig, NoDatabase, PartitionStatus, Partitions};
+use waltz_client::operator::PartitionStatus;
+use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
 use waltz_core::cluster::ALL_LOGS;
 use waltz_core::id::{NodeId, TransactionId};
 use waltz_core::io::{Address, Report};

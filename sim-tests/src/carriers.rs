@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use madsim::time::sleep;
+use waltz_client::legacy::{Delivery, Origin, Recipient};
 use waltz_client::{
-    AppendRequest, CallbackError, Client, ClientCallbacks, Delivery, Mark, Origin, PartitionId,
-    Recipient, Transaction, TransactionBuilder, TransactionId,
+    AppendRequest, CallbackError, Client, ClientCallbacks, Mark, PartitionId, Transaction,
+    TransactionBuilder, TransactionId,
 };
 
 use crate::plan::Plan;

@@ -8,10 +8,13 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::{join_all, select};
 use madsim::time::sleep;
+use waltz_client::operator::{
+    ArchiveId, CopyStep, Generation, Limits, Lineage, OperateError, OperatorRefusal,
+    OperatorRequest,
+};
 use waltz_client::{
-    AppendRequest, ArchiveId, Client, ClientId, CopyStep, CreationId, FeedOptions, Generation,
-    Limits, Lineage, LockId, LockKind, Mark, NoDatabase, OperateError, OperatorRefusal,
-    OperatorRequest, PartitionId, Partitions, ReqId, TransactionId,
+    AppendRequest, Client, ClientId, CreationId, FeedOptions, LockId, LockKind, Mark, NoDatabase,
+    PartitionId, Partitions, ReqId, TransactionId,
 };
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::record::{Labels, NewRecord, RecordView, append_with_id};
@@ -123,7 +126,7 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     (u64::from(PARTITIONS) * RECORDS, work.await.expect("nobody kills it"))
 }
 
-fn has_ended(told: &waltz_client::Lineages) -> bool {
+fn has_ended(told: &waltz_client::operator::Lineages) -> bool {
     let knows = |(_, lineage): &(_, Lineage)| lineage.forked_after(ORIGINAL).is_some();
     told.source.is_none()
         && told.partitions.iter().filter(|one| knows(one)).count() == PARTITIONS as usize

@@ -15,10 +15,11 @@ use anyhow::{Context, ensure};
 use futures_util::future::{join3, select};
 use madsim::time::{sleep, timeout};
 use waltz_client::import::{ImportError, ImportOptions, ImportProgress, ImportRow};
+use waltz_client::operator::OperatorRequest;
 use waltz_client::workers::WorkerOptions;
 use waltz_client::{
     AppendRequest, CallbackError, Client, ClientCallbacks, ClientConfig, Mark, NoDatabase,
-    OperatorRequest, PartitionId, Query, Transaction, partition_of,
+    PartitionId, Query, Transaction, partition_of,
 };
 use waltz_core::io::Address;
 use waltz_core::time::{Random, Time};

@@ -11,7 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use waltz_client::classify::ErrorKind;
-use waltz_client::{Conflict, Mark, PartitionId, Query, Resolution, SubmitError, TransactionId};
+use waltz_client::errors::{Conflict, SubmitError};
+use waltz_client::{Mark, PartitionId, Query, Resolution, TransactionId};
 use waltz_core::query::Search;
 use waltz_core::time::Time;
 use waltz_runtime_sim::{Event, SimWorld};

@@ -12,10 +12,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use madsim::time::sleep;
-use waltz_client::{
-    Client, ClientConfig, Mark, NoDatabase, OperateError, OperatorRefusal, OperatorRequest,
-    Partitions,
-};
+use waltz_client::operator::{OperateError, OperatorRefusal, OperatorRequest};
+use waltz_client::{Client, ClientConfig, Mark, NoDatabase, Partitions};
 use waltz_core::id::{Member, NodeId, PartitionId, ReplicaSet, TransactionId};
 use waltz_core::io::Address;
 use waltz_core::journal::Place;

@@ -11,9 +11,10 @@ use anyhow::{Context, ensure};
 use madsim::time::{sleep, timeout};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::request_names::set_name_window;
+use waltz_client::errors::{FeedError, OnceError};
+use waltz_client::operator::OperatorRequest;
 use waltz_client::{
-    AppendRequest, Client, ClientConfig, FeedError, NoDatabase, OnceError, OperatorRequest,
-    PartitionId, RequestName, TransactionId,
+    AppendRequest, Client, ClientConfig, NoDatabase, PartitionId, RequestName, TransactionId,
 };
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::io::Address;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use madsim::time::{sleep, timeout};
+use waltz_client::operator::{Log, LogChange, LogSettings, OperatorRequest};
 use waltz_client::{
-    AppendRequest, Client, ClientConfig, Log, LogChange, LogSettings, Mark, NoDatabase,
-    OperatorRequest, PartitionId, Partitions, TransactionId,
+    AppendRequest, Client, ClientConfig, Mark, NoDatabase, PartitionId, Partitions, TransactionId,
 };
 use waltz_core::coordinator::LEASE_GRACE;
 use waltz_core::io::Address;

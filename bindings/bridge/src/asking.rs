@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::{Either, select};
 use tokio::sync::{mpsc, oneshot};
+use waltz_client::errors::{DatabaseWentBack, StaleSnapshot};
 use waltz_client::workers::FinalFailure;
 use waltz_client::{
-    CallbackError, DatabaseWentBack, FeedStart, Mark, NotYetKnown, RequestName, StaleSnapshot,
-    Start, StoredFact, TransactionBuilder,
+    CallbackError, FeedStart, Mark, NotYetKnown, RequestName, Start, StoredFact, TransactionBuilder,
 };
 
 use crate::draft::{Draft, take_request_name};

@@ -4,10 +4,11 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use waltz_client::errors::FeedError;
 use waltz_client::trial::{Trial, TrialSettings};
 use waltz_client::{
-    CallbackError, ClientCallbacks, CreationId, DatabaseFact, FeedError, FeedStart, ImportStep,
-    LogFork, Mark, PartitionId, Start, StoredFact, Transaction, TransactionId,
+    CallbackError, ClientCallbacks, CreationId, DatabaseFact, FeedStart, ImportStep, LogFork, Mark,
+    PartitionId, Start, StoredFact, Transaction, TransactionId,
 };
 
 use crate::asking::{Answer, Asking};

@@ -4,9 +4,10 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use waltz_client::errors::{EmptyCondition, ReservedLabel};
 use waltz_client::{
-    AppendRequest, EmptyCondition, LockKind, LockNames, NumericLock, PartitionLocalLock, Query,
-    RequestName, ReservedLabel, SubmitOptions, Tag, TransactionBuilder,
+    AppendRequest, LockKind, LockNames, NumericLock, PartitionLocalLock, Query, RequestName,
+    SubmitOptions, Tag, TransactionBuilder,
 };
 
 use crate::value::fault::Fault;

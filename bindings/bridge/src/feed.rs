@@ -6,9 +6,8 @@ use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
 use futures_util::StreamExt;
-use waltz_client::{
-    Client, Feed, FeedAll, FeedError, FeedOptions, Mark, Marks, PartitionId, Transaction,
-};
+use waltz_client::errors::FeedError;
+use waltz_client::{Client, Feed, FeedAll, FeedOptions, Mark, Marks, PartitionId, Transaction};
 
 use crate::draft::take_query;
 use crate::engine::{Listener, Signal, locked};

@@ -7,10 +7,9 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use waltz_client::erasure::KeyTable;
 use waltz_client::erasure::sql::KeyRules;
+use waltz_client::legacy::{Batch, BatchRecord};
 use waltz_client::untyped_entities::json_of;
-use waltz_client::{
-    AppendRequest, Batch, BatchRecord, Layout, Layouts, Transaction, TransactionId, partition_of,
-};
+use waltz_client::{AppendRequest, Layout, Layouts, Transaction, TransactionId, partition_of};
 
 use crate::connection::Connection;
 use crate::connection::cluster::Cluster;

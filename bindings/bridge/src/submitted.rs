@@ -9,9 +9,10 @@ use std::task::{Context, Poll, Waker};
 
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
+use waltz_client::errors::{Conflict, SubmitError};
 use waltz_client::{
-    CallbackError, Client, Conflict, LockNames, Mark, Outcome, PartitionId, SubmitError,
-    SubmitOptions, TransactionBuilder, TransactionContext, TransactionId,
+    CallbackError, Client, LockNames, Mark, Outcome, PartitionId, SubmitOptions,
+    TransactionBuilder, TransactionContext, TransactionId,
 };
 
 use crate::asking::Asking;

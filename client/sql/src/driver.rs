@@ -6,7 +6,8 @@ use futures_util::future::join_all;
 use sqlx::pool::PoolConnection;
 use sqlx::{AssertSqlSafe, Connection as _, SqlSafeStr, SqlStr};
 use tokio::time::{Instant, sleep};
-use waltz_client::{CallbackError, FetchError, Transaction, TransactionId};
+use waltz_client::errors::FetchError;
+use waltz_client::{CallbackError, Transaction, TransactionId};
 use waltz_marks::{Backend, Failure, FailureKind, Guard, Mode, Next, Operation, Reply, Step};
 use waltz_protocol::time::Time;
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use thiserror::Error;
-use waltz_client::{CallbackError, CreationId, DatabaseWentBack, Mark, PartitionId, TransactionId};
+use waltz_client::errors::DatabaseWentBack;
+use waltz_client::{CallbackError, CreationId, Mark, PartitionId, TransactionId};
 use waltz_marks::{Refusal, describe_invalid_mark};
 
 /// Why a database could not be brought up to date. Like the application's own errors, it is passed unchanged to

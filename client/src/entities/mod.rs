@@ -255,7 +255,7 @@ impl<E: Entity> Entities<E> {
     ///
     /// A conflict runs the closure again. If a lock or condition protects something that the caller has read earlier,
     /// pass the mark of that read to [`TransactionBuilder::computed_at`]. A match after that mark then fails the
-    /// decision with [`AppendError::Conflict`](crate::AppendError::Conflict).
+    /// decision with [`AppendError::Conflict`](crate::errors::AppendError::Conflict).
     ///
     /// # Errors
     /// As for [`Self::decide_together`]. [`EntityError::Repeated`] if the request name is already in the log, and

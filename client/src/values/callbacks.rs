@@ -102,7 +102,7 @@ pub trait ClientCallbacks: Send + Sync + 'static {
     /// retried.
     ///
     /// Two errors are handled differently and are not passed on: [`NotYetKnown`](crate::NotYetKnown) leaves the
-    /// transaction to a newer version of the application, and [`DatabaseWentBack`](crate::DatabaseWentBack) restarts
+    /// transaction to a newer version of the application, and [`DatabaseWentBack`](crate::errors::DatabaseWentBack) restarts
     /// the feed from [`Self::feed_start`].
     fn apply_transaction(
         &self,
@@ -131,7 +131,7 @@ pub trait ClientCallbacks: Send + Sync + 'static {
     /// a job. Calls are coalesced.
     ///
     /// The default returns `None`, which turns the check off. The client then notices a loss only when an apply
-    /// returns [`DatabaseWentBack`](crate::DatabaseWentBack).
+    /// returns [`DatabaseWentBack`](crate::errors::DatabaseWentBack).
     fn stored_mark(
         &self,
         partition: PartitionId,

@@ -1,13 +1,16 @@
 //! Classifies the client's errors by how a caller should react. HTTP statuses, exit codes, and the exceptions of
 //! Python and Java are derived from these kinds.
 
+use waltz_protocol::wire::OperatorRefusal;
+
+use crate::errors::{
+    AccessRefusal, AppendError, AppendRefusal, ClientError, Conflict, ConnectError, FeedError,
+    FetchError, OnceError, RecordError, Refusal, RefusedAppend, SubmitError,
+};
+use crate::values::error::OperateError;
 use crate::values::stall::StaleUntilDeadline;
 use crate::values::trial::{Overloaded, TrialError};
-use crate::{
-    AccessRefusal, AppendError, AppendRefusal, ClientError, Conflict, ConnectError, FeedError,
-    FetchError, InDoubt, Mark, OnceError, OperateError, OperatorRefusal, PartitionId, RecordError,
-    Refusal, RefusedAppend, SubmitError, TransactionId,
-};
+use crate::{InDoubt, Mark, PartitionId, TransactionId};
 
 /// What an error means to the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

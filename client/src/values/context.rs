@@ -34,8 +34,8 @@ pub trait TransactionContext: Send + 'static {
     /// gives [`Outcome::Ignored`](crate::Outcome::Ignored).
     ///
     /// # Errors
-    /// An error fails the submission, except for [`DatabaseWentBack`](crate::DatabaseWentBack) and
-    /// [`StaleSnapshot`](crate::StaleSnapshot).
+    /// An error fails the submission, except for [`DatabaseWentBack`](crate::errors::DatabaseWentBack) and
+    /// [`StaleSnapshot`](crate::errors::StaleSnapshot).
     fn execute(
         &mut self,
         builder: &mut TransactionBuilder,
@@ -240,7 +240,7 @@ impl TransactionBuilder {
     ///
     /// The state may be older than [`Self::high_water_mark`], for example on a lagging read replica. But if the
     /// database that this client applies to is older, it has lost transactions. The context should then return
-    /// [`DatabaseWentBack`](crate::DatabaseWentBack) from [`TransactionContext::execute`].
+    /// [`DatabaseWentBack`](crate::errors::DatabaseWentBack) from [`TransactionContext::execute`].
     pub fn computed_at(&mut self, mark: Mark) -> &mut Self {
         self.computed_at = self.computed_at.into_iter().chain([mark]).min();
         self
@@ -248,7 +248,7 @@ impl TransactionBuilder {
 
     /// Adds a check that the client awaits after this execution, whether the context builds a transaction, declines or
     /// fails. The check gets the context's error, if there is one. All checks run, in order, and the first error of a
-    /// check replaces the context's outcome. A database integration returns [`StaleSnapshot`](crate::StaleSnapshot)
+    /// check replaces the context's outcome. A database integration returns [`StaleSnapshot`](crate::errors::StaleSnapshot)
     /// here if the context's reads can't be trusted.
     ///
     /// A decision on entities reads no database, and fails if it adds a check.

@@ -24,7 +24,7 @@ impl RequestName {
 
     /// Looks for earlier attempts only after this mark, and not in the whole log. It must have been read before the
     /// **first** attempt, so store it with the name. A mark beyond the end of the log is refused with
-    /// [`AppendRefusal::Ahead`](crate::AppendRefusal::Ahead).
+    /// [`AppendRefusal::Ahead`](crate::errors::AppendRefusal::Ahead).
     #[must_use]
     pub fn since(self, since: Mark) -> Self {
         Self { since, ..self }

@@ -143,7 +143,7 @@ pub enum JobError {
     /// failed attempt.
     #[error("the job's result conflicts with transaction {0}; the job will run again")]
     Conflict(TransactionId),
-    /// The handler has failed with [`StaleSnapshot`](crate::StaleSnapshot), which counts like a conflict.
+    /// The handler has failed with [`StaleSnapshot`](crate::errors::StaleSnapshot), which counts like a conflict.
     #[error("the job's snapshot was stale, so the job will run again: {0}")]
     Stale(String),
     /// The result can't be appended, for example because it is too large, the database has refused it in a trial, or the

@@ -21,7 +21,7 @@ const CALLS_PER_STEP: u64 = 4;
 /// A future for the [`Outcome`] of a submitted context.
 ///
 /// Dropping it cancels the context. If the transaction was not sent, the context gets `on_exception` with
-/// [`SubmitError::Cancelled`](crate::SubmitError::Cancelled). Otherwise it gets `on_in_doubt`, and may still commit.
+/// [`SubmitError::Cancelled`](crate::errors::SubmitError::Cancelled). Otherwise it gets `on_in_doubt`, and may still commit.
 #[derive(Debug)]
 #[must_use = "dropping it cancels the context; await it, or detach it"]
 pub struct Submission(Handle);

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use tokio::time::{Instant, sleep};
+use waltz_client::errors::{FeedError, WaitError};
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
-    CallbackError, ClientCallbacks, Entity, FeedError, Mark, NoDatabase, PartitionId, Partitions,
-    Transaction, TransactionId, WaitError,
+    CallbackError, ClientCallbacks, Entity, Mark, NoDatabase, PartitionId, Partitions, Transaction,
+    TransactionId,
 };
 
 use crate::gated::{Gated, Mode, P, SECOND, append};

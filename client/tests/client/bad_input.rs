@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use waltz_client::errors::{
+    AppendError, ClientError, Conflict, DataError, FeedError, FormatError, RefusedAppend,
+    SubmitError,
+};
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendError, AppendRequest, CallbackError, ClientCallbacks, ClientConfig, ClientError,
-    Conflict, DataError, FeedError, FormatError, Json, Mark, NoDatabase, Outcome, PartitionId,
-    PartitionLocalLock, Partitions, RefusedAppend, SubmitError, SubmitOptions, Transaction,
-    TransactionBuilder, TransactionContext, TransactionId,
+    AppendRequest, CallbackError, ClientCallbacks, ClientConfig, Json, Mark, NoDatabase, Outcome,
+    PartitionId, PartitionLocalLock, Partitions, SubmitOptions, Transaction, TransactionBuilder,
+    TransactionContext, TransactionId,
 };
 
 const P: PartitionId = PartitionId(3);

@@ -3,11 +3,11 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use waltz_client::errors::DatabaseWentBack;
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendRequest, CallbackError, ClientCallbacks, DatabaseWentBack, Mark, NotYetKnown, Outcome,
-    PartitionId, PartitionLocalLock, SubmitOptions, Transaction, TransactionBuilder,
-    TransactionContext,
+    AppendRequest, CallbackError, ClientCallbacks, Mark, NotYetKnown, Outcome, PartitionId,
+    PartitionLocalLock, SubmitOptions, Transaction, TransactionBuilder, TransactionContext,
 };
 
 const P: PartitionId = PartitionId(0);

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use tokio::runtime::Builder;
 use waltz_client::blocking::{Client, ConnectError};
+use waltz_client::errors::ClientError;
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendRequest, CallbackError, ClientConfig, ClientError, Decided, FeedOptions, Mark, Marks,
-    NoDatabase, Outcome, PartitionId, TransactionBuilder, TransactionContext, TransactionId,
+    AppendRequest, CallbackError, ClientConfig, Decided, FeedOptions, Mark, Marks, NoDatabase,
+    Outcome, PartitionId, TransactionBuilder, TransactionContext, TransactionId,
 };
 
 const P: PartitionId = PartitionId(0);

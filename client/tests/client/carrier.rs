@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use waltz_client::errors::FeedError;
+use waltz_client::legacy::{CarrierError, Delivery, Origin, Recipient};
+use waltz_client::operator::{Log, LogId, LogSettings, OperatorRequest};
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
-    CallbackError, CarrierError, Client, Delivery, FeedError, Log, LogId, LogSettings, Mark,
-    OperatorRequest, Origin, PartitionId, Recipient, Transaction, TransactionBuilder,
-    TransactionId,
+    CallbackError, Client, Mark, PartitionId, Transaction, TransactionBuilder, TransactionId,
 };
 
 use crate::purses::{OPENING, Purses};

@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Notify;
+use waltz_client::errors::{OutcomeError, SubmitError};
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    CallbackError, Client, ClientCallbacks, Decided, FeedOptions, Mark, NoDatabase, OutcomeError,
-    PartitionId, PartitionLocalLock, SubmitError, SubmitOptions, Transaction, TransactionId,
+    CallbackError, Client, ClientCallbacks, Decided, FeedOptions, Mark, NoDatabase, PartitionId,
+    PartitionLocalLock, SubmitOptions, Transaction, TransactionId,
 };
 
 const P: PartitionId = PartitionId(0);

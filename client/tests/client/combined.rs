@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use waltz_client::errors::{AppendError, EntityError, OutcomeError};
 use waltz_client::testing::TestCluster;
 use waltz_client::workers::{Timer, message};
 use waltz_client::{
-    AppendError, AppendRequest, Client, DecideError, Entities, Entity, EntityError, LockKind,
-    NoDatabase, OutcomeError, PartitionId, PartitionLocalLock, Query, RequestName, Tag,
-    Transaction, TransactionBuilder,
+    AppendRequest, Client, DecideError, Entities, Entity, LockKind, NoDatabase, PartitionId,
+    PartitionLocalLock, Query, RequestName, Tag, Transaction, TransactionBuilder,
 };
 
 use crate::workers::{P, expect, options, start};

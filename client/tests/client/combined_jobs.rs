@@ -1,10 +1,9 @@
 //! Tests jobs that decide on entities, name their result, or are caused by an entity's changes.
 
 use serde_json::{Value, json};
+use waltz_client::errors::EntityError;
 use waltz_client::workers::{Job, JobError, WorkerOptions};
-use waltz_client::{
-    DecideError, EntityError, LockKind, NoDatabase, PartitionId, Query, RequestName,
-};
+use waltz_client::{DecideError, LockKind, NoDatabase, PartitionId, Query, RequestName};
 
 use crate::combined::{
     Account, Accounts, balance, book, event, find, followers, tag, tagged_group,

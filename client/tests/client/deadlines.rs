@@ -4,10 +4,11 @@ use std::future::pending;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+use waltz_client::errors::SubmitError;
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    CallbackError, Client, ClientConfig, Mark, NoDatabase, Outcome, PartitionId, SubmitError,
-    SubmitOptions, TransactionBuilder, TransactionContext, TransactionId,
+    CallbackError, Client, ClientConfig, Mark, NoDatabase, Outcome, PartitionId, SubmitOptions,
+    TransactionBuilder, TransactionContext, TransactionId,
 };
 
 use crate::gated::{Gated, Mode, P, SECOND};

@@ -7,10 +7,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
+use waltz_client::errors::{ClientEnd, EntityError};
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
-    AppendRequest, Client, ClientEnd, DecideError, Entities, Entity, EntityError, FeedMode, LockId,
-    NoDatabase, PartitionId, Partitions, Query,
+    AppendRequest, Client, DecideError, Entities, Entity, FeedMode, LockId, NoDatabase,
+    PartitionId, Partitions, Query,
 };
 
 const P: PartitionId = PartitionId(0);

@@ -1,10 +1,13 @@
 //! Tests what entities meet over time: trims, other layouts, other writers, colliding keys and unreadable changes.
 
 use serde::{Deserialize, Serialize};
+use waltz_client::errors::EntityError;
+use waltz_client::legacy::Batch;
+use waltz_client::operator::OperatorRequest;
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendRequest, Batch, Client, DecideError, Entities, Entity, EntityError, LockId, NoDatabase,
-    OperatorRequest, PartitionId, Partitions, Query, TransactionId, partition_of,
+    AppendRequest, Client, DecideError, Entities, Entity, LockId, NoDatabase, PartitionId,
+    Partitions, Query, TransactionId, partition_of,
 };
 
 const P: PartitionId = PartitionId(0);

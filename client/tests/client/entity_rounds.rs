@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
+use waltz_client::errors::EntityError;
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
-    AppendRequest, Client, DecideError, Entities, Entity, EntityError, LockId, NoDatabase,
-    PartitionId, Query,
+    AppendRequest, Client, DecideError, Entities, Entity, LockId, NoDatabase, PartitionId, Query,
 };
 
 const P: PartitionId = PartitionId(0);

@@ -8,10 +8,12 @@ use std::sync::{Arc, LazyLock, Mutex};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
+use waltz_client::errors::{EntityError, FeedError};
+use waltz_client::operator::OperatorRequest;
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendRequest, Client, Entities, Entity, EntityError, FeedError, LockId, Mark, NoDatabase,
-    OperatorRequest, PartitionId, Query, Transaction,
+    AppendRequest, Client, Entities, Entity, LockId, Mark, NoDatabase, PartitionId, Query,
+    Transaction,
 };
 
 const P: PartitionId = PartitionId(0);

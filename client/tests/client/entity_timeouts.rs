@@ -4,10 +4,11 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use waltz_client::errors::{AppendError, EntityError};
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendError, AppendRequest, Client, DecideError, Entities, Entity, EntityError, LockId,
-    NoDatabase, PartitionId, Partitions,
+    AppendRequest, Client, DecideError, Entities, Entity, LockId, NoDatabase, PartitionId,
+    Partitions,
 };
 
 const P: PartitionId = PartitionId(0);

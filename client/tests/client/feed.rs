@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use tokio::time::timeout;
+use waltz_client::errors::{FeedError, FetchError};
+use waltz_client::operator::OperatorRequest;
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendRequest, Client, FeedError, FeedOptions, FetchError, Mark, NoDatabase, OperatorRequest,
-    PartitionId, Partitions, Start, TransactionId,
+    AppendRequest, Client, FeedOptions, Mark, NoDatabase, PartitionId, Partitions, Start,
+    TransactionId,
 };
 
 const P: PartitionId = PartitionId(1);

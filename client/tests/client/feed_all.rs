@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt};
 use tokio::time::timeout;
+use waltz_client::errors::FeedError;
+use waltz_client::operator::{Log, LogId, LogSettings, NodeId, OperatorRequest, PartitionView};
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
-    AppendRequest, Client, FeedAll, FeedError, FeedOptions, Log, LogId, LogSettings, Mark, Marks,
-    NoDatabase, NodeId, OperatorRequest, PartitionId, PartitionView, Transaction, TransactionId,
+    AppendRequest, Client, FeedAll, FeedOptions, Mark, Marks, NoDatabase, PartitionId, Transaction,
+    TransactionId,
 };
 
 const SOON: Duration = Duration::from_millis(50);

@@ -5,11 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
+use waltz_client::errors::FeedError;
+use waltz_client::operator::{NodeId, OperatorRequest};
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
-    AppendRequest, CallbackError, Client, ClientCallbacks, CreationId, FeedError, FeedOptions,
-    FeedStart, LogFork, Mark, NoDatabase, NodeId, OperatorRequest, PartitionId, Transaction,
-    TransactionId,
+    AppendRequest, CallbackError, Client, ClientCallbacks, CreationId, FeedOptions, FeedStart,
+    LogFork, Mark, NoDatabase, PartitionId, Transaction, TransactionId,
 };
 
 const P: PartitionId = PartitionId(0);

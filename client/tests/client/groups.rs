@@ -1,9 +1,11 @@
 //! Tests atomic groups: several transactions that are appended together or not at all.
 
+use waltz_client::errors::AppendError;
+use waltz_client::operator::OperatorRequest;
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendError, AppendRequest, FeedOptions, Mark, NoDatabase, OperatorRequest, PartitionId,
-    PartitionLocalLock, Transaction, TransactionId,
+    AppendRequest, FeedOptions, Mark, NoDatabase, PartitionId, PartitionLocalLock, Transaction,
+    TransactionId,
 };
 
 const P: PartitionId = PartitionId(0);

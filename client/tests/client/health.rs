@@ -1,10 +1,10 @@
 //! Tests the connection state and the lag that health checks read.
 
 use tokio::time::sleep;
+use waltz_client::errors::ClientEnd;
+use waltz_client::operator::NodeId;
 use waltz_client::testing::TestCluster;
-use waltz_client::{
-    ClientConfig, ClientEnd, Mark, NoDatabase, NodeId, PartitionState, Partitions, TransactionId,
-};
+use waltz_client::{ClientConfig, Mark, NoDatabase, PartitionState, Partitions, TransactionId};
 
 use crate::gated::{Gated, Mode, P, SECOND, append};
 

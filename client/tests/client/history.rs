@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use waltz_client::errors::{AppendError, FeedError};
+use waltz_client::operator::{NodeId, OperatorRequest};
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
-    AppendError, AppendRequest, Client, CreationId, FeedError, FeedOptions, HistoryOptions, LockId,
-    Mark, Marks, NoDatabase, NodeId, OperatorRequest, PartitionId, Query, Transaction,
-    TransactionId,
+    AppendRequest, Client, CreationId, FeedOptions, HistoryOptions, LockId, Mark, Marks,
+    NoDatabase, PartitionId, Query, Transaction, TransactionId,
 };
 
 const P: PartitionId = PartitionId(0);

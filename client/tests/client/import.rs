@@ -7,10 +7,11 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::join;
 use tokio::time::{sleep, timeout};
 use waltz_client::import::{ImportError, ImportOptions, ImportProgress, ImportRow};
+use waltz_client::operator::OperatorRequest;
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
     AppendRequest, CallbackError, Client, ClientCallbacks, LockId, LockKind, Mark, NoDatabase,
-    OperatorRequest, PartitionId, PartitionLocalLock, Query, Tag, Transaction, TransactionId, Utf8,
+    PartitionId, PartitionLocalLock, Query, Tag, Transaction, TransactionId, Utf8,
 };
 
 use crate::workers::{P, SECOND, expect, expect_none, options, order};

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use waltz_client::errors::{AppendError, ClientError};
+use waltz_client::operator::NodeId;
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
-    AppendError, AppendRequest, Client, ClientError, ClusterKey, InDoubt, Mark, NoDatabase, NodeId,
-    PartitionId, Partitions, Resolution, TransactionId,
+    AppendRequest, Client, ClusterKey, InDoubt, Mark, NoDatabase, PartitionId, Partitions,
+    Resolution, TransactionId,
 };
 
 const P: PartitionId = PartitionId(2);

@@ -1,10 +1,11 @@
 //! Tests that keys with the same lock id stay apart, request names, tags, and queries of many locks.
 
+use waltz_client::errors::{AppendError, FeedError, OnceError};
+use waltz_client::operator::{Limits, OperatorRequest};
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendError, AppendRequest, Client, FeedError, FeedOptions, HistoryOptions, Limits, LockKind,
-    Mark, NoDatabase, OnceError, OperatorRequest, PartitionId, PartitionLocalLock, Query,
-    RequestName, TransactionId,
+    AppendRequest, Client, FeedOptions, HistoryOptions, LockKind, Mark, NoDatabase, PartitionId,
+    PartitionLocalLock, Query, RequestName, TransactionId,
 };
 
 const P: PartitionId = PartitionId(0);

@@ -1,9 +1,9 @@
 //! Tests that no way to append lets a label replace the event or the condition.
 
+use waltz_client::errors::{OutcomeError, SubmitError};
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendRequest, Mark, NoDatabase, OutcomeError, PartitionId, Query, SubmitError, Transaction,
-    TransactionId,
+    AppendRequest, Mark, NoDatabase, PartitionId, Query, Transaction, TransactionId,
 };
 
 const P: PartitionId = PartitionId(0);

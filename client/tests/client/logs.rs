@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use waltz_client::errors::{AppendError, FeedError};
+use waltz_client::operator::{
+    Log, LogChange, LogId, LogSettings, OperateError, OperatorRefusal, OperatorRequest,
+};
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
-    AppendError, AppendRequest, Client, FeedError, InDoubt, Log, LogChange, LogId, LogSettings,
-    Mark, NoDatabase, OperateError, OperatorRefusal, OperatorRequest, PartitionId,
-    PartitionLocalLock, TransactionId,
+    AppendRequest, Client, InDoubt, Mark, NoDatabase, PartitionId, PartitionLocalLock,
+    TransactionId,
 };
 
 const P: PartitionId = PartitionId(0);

@@ -4,10 +4,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::future::try_join_all;
 use tokio::time::sleep;
+use waltz_client::errors::DatabaseWentBack;
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
-    AppendRequest, CallbackError, Client, ClientCallbacks, DatabaseWentBack, Mark, PartitionId,
-    Transaction, TransactionId,
+    AppendRequest, CallbackError, Client, ClientCallbacks, Mark, PartitionId, Transaction,
+    TransactionId,
 };
 
 use crate::gated::{P, SECOND};

@@ -10,11 +10,12 @@ use metrics::{
     Counter, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
     with_local_recorder,
 };
+use waltz_client::errors::AppendError;
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendError, AppendRequest, CallbackError, Client, ClientCallbacks, Mark, NoDatabase, Outcome,
-    PartitionId, PartitionLocalLock, SubmitOptions, Transaction, TransactionBuilder,
-    TransactionContext, TransactionId,
+    AppendRequest, CallbackError, Client, ClientCallbacks, Mark, NoDatabase, Outcome, PartitionId,
+    PartitionLocalLock, SubmitOptions, Transaction, TransactionBuilder, TransactionContext,
+    TransactionId,
 };
 
 const P: PartitionId = PartitionId(2);

@@ -4,11 +4,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
+use waltz_client::errors::{FeedError, FetchError};
+use waltz_client::operator::OperatorRequest;
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
-    AppendRequest, AtOnce, CallbackError, Client, ClientCallbacks, ClusterKey, FeedError,
-    FeedOptions, FetchError, Mark, NoDatabase, OperatorRequest, PartitionId, Partitions, Start,
-    Transaction, TransactionId,
+    AppendRequest, AtOnce, CallbackError, Client, ClientCallbacks, ClusterKey, FeedOptions, Mark,
+    NoDatabase, PartitionId, Partitions, Start, Transaction, TransactionId,
 };
 
 const P: PartitionId = PartitionId(0);

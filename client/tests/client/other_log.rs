@@ -2,11 +2,12 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use waltz_client::errors::{AppendError, ClientError, FeedError, SubmitError};
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendError, AppendRequest, CallbackError, ClientCallbacks, ClientError, CreationId, FeedError,
-    FeedOptions, FeedStart, Mark, NoDatabase, Outcome, PartitionId, SubmitError, Transaction,
-    TransactionBuilder, TransactionContext, TransactionId,
+    AppendRequest, CallbackError, ClientCallbacks, CreationId, FeedOptions, FeedStart, Mark,
+    NoDatabase, Outcome, PartitionId, Transaction, TransactionBuilder, TransactionContext,
+    TransactionId,
 };
 
 const P: PartitionId = PartitionId(0);

@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
+use waltz_client::legacy::{Delivery, Origin, Recipient};
 use waltz_client::{
-    CallbackError, Client, ClientCallbacks, Decided, Delivery, Json, Mark, Origin, PartitionId,
-    PartitionLocalLock, Recipient, Transaction, TransactionBuilder,
+    CallbackError, Client, ClientCallbacks, Decided, Json, Mark, PartitionId, PartitionLocalLock,
+    Transaction, TransactionBuilder,
 };
 
 pub(crate) const OPENING: i64 = 1000;

@@ -5,11 +5,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::sleep;
+use waltz_client::errors::{FeedError, RebuildError};
+use waltz_client::operator::{NodeId, OperatorRequest};
 use waltz_client::testing::TestCluster;
 use waltz_client::{
     AppendRequest, CallbackError, Client, ClientCallbacks, ClientConfig, CreationId, DatabaseFact,
-    FeedError, FeedStart, Mark, NoDatabase, NodeId, OperatorRequest, PartitionId, Partitions,
-    Rebuild, RebuildError, RebuildOptions, RebuildProgress, StoredFact, Transaction, TransactionId,
+    FeedStart, Mark, NoDatabase, PartitionId, Partitions, Rebuild, RebuildOptions, RebuildProgress,
+    StoredFact, Transaction, TransactionId,
 };
 
 use crate::gated::{Gated, Mode, P, SECOND, append};

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use waltz_client::classify::{Classify, ErrorKind};
+use waltz_client::errors::{AppendError, OnceError};
+use waltz_client::operator::{Log, LogChange, LogSettings, OperatorRequest};
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendError, AppendRequest, AppendedOnce, Client, LockId, Log, LogChange, LogSettings, Mark,
-    NoDatabase, OnceError, OperatorRequest, PartitionId, RequestName, TransactionId,
+    AppendRequest, AppendedOnce, Client, LockId, Mark, NoDatabase, PartitionId, RequestName,
+    TransactionId,
 };
 use waltz_core::cluster::name_hold;
 

@@ -6,12 +6,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures_util::future::join_all;
 use jiff::Timestamp;
 use tokio::time::sleep;
+use waltz_client::errors::AppendError;
+use waltz_client::operator::OperatorRequest;
 use waltz_client::schedules::{ScheduleAction, ScheduleOptions, ScheduleState, ScheduleStatus};
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::workers::{Timer, Unpark, WorkerError, WorkerOptions, WorkerStart};
 use waltz_client::{
-    AppendError, AppendRequest, Client, Mark, NoDatabase, OperatorRequest, PartitionId,
-    PartitionLocalLock, Query,
+    AppendRequest, Client, Mark, NoDatabase, PartitionId, PartitionLocalLock, Query,
 };
 
 use crate::workers::{P, SECOND};

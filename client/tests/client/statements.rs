@@ -4,11 +4,11 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::Notify;
+use waltz_client::errors::AppendError;
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendError, AppendRequest, CallbackError, ClientCallbacks, Mark, NoDatabase, Outcome,
-    PartitionId, PartitionLocalLock, Transaction, TransactionBuilder, TransactionContext,
-    TransactionId,
+    AppendRequest, CallbackError, ClientCallbacks, Mark, NoDatabase, Outcome, PartitionId,
+    PartitionLocalLock, Transaction, TransactionBuilder, TransactionContext, TransactionId,
 };
 
 const P: PartitionId = PartitionId(0);

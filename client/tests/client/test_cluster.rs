@@ -4,11 +4,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
+use waltz_client::errors::AppendError;
+use waltz_client::operator::NodeId;
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
-    AppendError, AppendRequest, CallbackError, Client, Mark, NoDatabase, NodeId, Outcome,
-    PartitionId, PartitionLocalLock, Partitions, TransactionBuilder, TransactionContext,
-    TransactionId,
+    AppendRequest, CallbackError, Client, Mark, NoDatabase, Outcome, PartitionId,
+    PartitionLocalLock, Partitions, TransactionBuilder, TransactionContext, TransactionId,
 };
 
 const P: PartitionId = PartitionId(2);

@@ -2,10 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
+use waltz_client::errors::{AppendError, EntityError};
+use waltz_client::operator::OperatorRequest;
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendError, AppendRequest, Client, DecideError, Entities, Entity, EntityError, Mark,
-    NoDatabase, OperatorRequest, PartitionId, Partitions, TransactionId,
+    AppendRequest, Client, DecideError, Entities, Entity, Mark, NoDatabase, PartitionId,
+    Partitions, TransactionId,
 };
 
 use crate::gated::SECOND;

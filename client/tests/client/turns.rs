@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use waltz_client::errors::Conflict;
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
-    CallbackError, Conflict, NoDatabase, PartitionId, PartitionLocalLock, TransactionBuilder,
+    CallbackError, NoDatabase, PartitionId, PartitionLocalLock, TransactionBuilder,
     TransactionContext,
 };
 

@@ -5,11 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use waltz_client::erasure::{ERASED_EVENT, KeyStore, VaultError};
+use waltz_client::operator::{Log, LogChange, LogSettings, OperatorRequest};
 use waltz_client::testing::TestCluster;
-use waltz_client::{
-    AppendRequest, CallbackError, Client, Log, LogChange, LogSettings, Mark, NoDatabase,
-    OperatorRequest, PartitionId, Query,
-};
+use waltz_client::{AppendRequest, CallbackError, Client, Mark, NoDatabase, PartitionId, Query};
 
 const P: PartitionId = PartitionId(0);
 const GOLDEN: &str = include_str!("../../src/erasure/golden.txt");

@@ -4,10 +4,9 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::RwLock;
 use tokio::time::{sleep, timeout};
+use waltz_client::errors::DatabaseWentBack;
 use waltz_client::workers::JobError;
-use waltz_client::{
-    CallbackError, ClientCallbacks, DatabaseWentBack, Mark, PartitionId, Transaction,
-};
+use waltz_client::{CallbackError, ClientCallbacks, Mark, PartitionId, Transaction};
 
 use crate::workers::{P, SECOND, done, expect, options, order, results, start};
 

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use waltz_client::operator::NodeId;
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::workers::{
     Bookkeeping, FinalFailure, JobError, JobFailures, JobState, Worker, WorkerError, WorkerOptions,
     WorkerStart,
 };
-use waltz_client::{AppendRequest, Client, NoDatabase, NodeId, PartitionId};
+use waltz_client::{AppendRequest, Client, NoDatabase, PartitionId};
 
 use crate::workers::{P, SECOND, done, expect, expect_none, options, order, results, start};
 

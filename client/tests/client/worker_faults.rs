@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
+use waltz_client::operator::OperatorRequest;
 use waltz_client::workers::{JobError, JobState, Timer, Unpark, message};
-use waltz_client::{AppendRequest, LockId, NoDatabase, OperatorRequest, PartitionId};
+use waltz_client::{AppendRequest, LockId, NoDatabase, PartitionId};
 
 use crate::workers::{P, SECOND, done, expect, expect_none, options, order, results, start};
 

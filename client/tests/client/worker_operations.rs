@@ -1,12 +1,12 @@
 //! Tests deployments that change a worker, and what operators see of its jobs and do to them.
 
 use tokio::time::{Instant, sleep};
+use waltz_client::operator::{NodeId, OperatorRequest};
 use waltz_client::workers::{
     Job, JobError, JobState, Timer, Unpark, WorkerError, WorkerOptions, message,
 };
 use waltz_client::{
-    AppendRequest, Client, NoDatabase, NodeId, OperatorRequest, PartitionId, PartitionLocalLock,
-    Partitions,
+    AppendRequest, Client, NoDatabase, PartitionId, PartitionLocalLock, Partitions,
 };
 
 use crate::workers::{P, SECOND, done, expect, expect_none, options, order, results, start};

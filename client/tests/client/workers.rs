@@ -3,13 +3,14 @@
 use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, sleep, timeout};
+use waltz_client::errors::AppendError;
+use waltz_client::operator::OperatorRequest;
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::workers::{
     Job, JobError, Timer, Unpark, Worker, WorkerError, WorkerOptions, WorkerStart, message,
 };
 use waltz_client::{
-    AppendError, AppendRequest, Client, LockId, Mark, NoDatabase, OperatorRequest, PartitionId,
-    Query, TransactionId,
+    AppendRequest, Client, LockId, Mark, NoDatabase, PartitionId, Query, TransactionId,
 };
 
 pub(crate) const P: PartitionId = PartitionId(0);

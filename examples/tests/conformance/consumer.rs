@@ -9,9 +9,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use waltz_client::errors::OutcomeError;
 use waltz_client::{
-    CallbackError, Client, Decided, OutcomeError, PartitionId, PartitionLocalLock, Partitions,
-    SubmitOptions, Transaction, TransactionBuilder, Utf8, read_settings,
+    CallbackError, Client, Decided, PartitionId, PartitionLocalLock, Partitions, SubmitOptions,
+    Transaction, TransactionBuilder, Utf8, read_settings,
 };
 use waltz_sql::sqlx::{
     self, AssertSqlSafe, Encode, FromRow, IntoArguments, MySql, Pool, Postgres, Sqlite, Type,

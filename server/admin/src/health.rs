@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
+use waltz_client::errors::ClientError;
+use waltz_client::operator::NodeId;
 use waltz_client::tools::survey::{Survey, ask_all};
-use waltz_client::{Client, ClientError, NodeId, PartitionId};
+use waltz_client::{Client, PartitionId};
 use waltz_core::cluster::Sickness;
 use waltz_core::diagnostics::measure::HealthMeasurements;
 use waltz_core::node::attachment;

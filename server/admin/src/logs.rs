@@ -2,7 +2,8 @@
 
 use anyhow::Context;
 use serde::Serialize;
-use waltz_client::{Client, Log, LogId, LogSettings, NodeInspection};
+use waltz_client::Client;
+use waltz_client::operator::{Log, LogId, LogSettings, NodeInspection};
 use waltz_core::cluster::{Cluster, DEFAULT_LOG};
 
 /// A log and its settings, as JSON.

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use waltz_client::tools::survey::{Survey, consumer_lags};
-use waltz_client::{
-    Client, ClusterView, Mark, NodeId, NodeView, PartitionId, PartitionStatus, PartitionView,
-    ReplicaStatus,
+use waltz_client::operator::{
+    ClusterView, NodeId, NodeView, PartitionStatus, PartitionView, ReplicaStatus,
 };
+use waltz_client::tools::survey::{Survey, consumer_lags};
+use waltz_client::{Client, Mark, PartitionId};
 use waltz_core::id::{Member, ReplicaSet};
 use waltz_core::wire::AppendRefusal;
 

@@ -28,10 +28,11 @@ use waltz_admin::command::exit::{Exit, is_denied_append};
 use waltz_admin::command::output::{Output, complain, complain_in_lines};
 use waltz_admin::command::window::Window;
 use waltz_admin::values::log_mark::{LogMark, reach};
+use waltz_client::errors::{AppendError, RefusedAppend, ReservedLabel};
 use waltz_client::tools::silence::unanswered;
 use waltz_client::{
-    Append, AppendError, AppendRequest, Client, CreationId, LockId, LockKind, NoDatabase,
-    PartitionId, Partitions, RefusedAppend, ReservedLabel, Tag, TransactionId,
+    Append, AppendRequest, Client, CreationId, LockId, LockKind, NoDatabase, PartitionId,
+    Partitions, Tag, TransactionId,
 };
 use waltz_core::limits::Limits;
 use waltz_core::record::{HEADER_BYTES, RecordError};

@@ -12,10 +12,9 @@ use waltz_admin::command::output::Output;
 use waltz_admin::status::{ClusterStatus, ConsumerLine, PartitionLine, date_consumers};
 use waltz_admin::values::log_mark::LogMark;
 use waltz_admin::values::ranges::PartitionRanges;
+use waltz_client::operator::{OperateError, OperatorRefusal, OperatorRequest};
 use waltz_client::tools::survey::{Survey, describe, names};
-use waltz_client::{
-    Client, Mark, NoDatabase, OperateError, OperatorRefusal, OperatorRequest, PartitionId,
-};
+use waltz_client::{Client, Mark, NoDatabase, PartitionId};
 use waltz_core::cluster::MAX_CONSUMER_NAME;
 use waltz_core::cluster::kafka::{GROUP_HOLD_PREFIX, GROUP_PREFIX};
 

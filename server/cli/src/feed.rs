@@ -13,11 +13,11 @@ use waltz_admin::command::output::{Output, reader_gone};
 use waltz_admin::values::lock_name::key_or_hash;
 use waltz_admin::values::log_mark::{FeedFailure, LogMark};
 use waltz_admin::values::parse_moment;
+use waltz_client::errors::FeedError;
 use waltz_client::tools::silence::silence;
 use waltz_client::{
-    BackwardSearch, Client, Feed, FeedAll, FeedError, FeedOptions, FeedStart, Mark, Marks,
-    NoDatabase, PartitionId, PartitionLocalLock, Partitions, Query, Start, Transaction,
-    TransactionId,
+    BackwardSearch, Client, Feed, FeedAll, FeedOptions, FeedStart, Mark, Marks, NoDatabase,
+    PartitionId, PartitionLocalLock, Partitions, Query, Start, Transaction, TransactionId,
 };
 
 use crate::row::Row;

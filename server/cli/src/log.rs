@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use waltz_client::errors::FeedError;
 use waltz_client::tools::silence::silence;
-use waltz_client::{Client, Feed, FeedError, FeedOptions, Mark, PartitionId, Transaction};
+use waltz_client::{Client, Feed, FeedOptions, Mark, PartitionId, Transaction};
 
 /// Reads a log.
 #[derive(Debug)]

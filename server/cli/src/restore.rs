@@ -18,7 +18,8 @@ use waltz_admin::values::{parse_moment, shown_moment, wall_time};
 use waltz_archive::{
     Archive, FollowRound, LogRestore, Omitted, Restore, RestoreOptions, RestoreTime, Restored,
 };
-use waltz_client::{Limits, NoDatabase};
+use waltz_client::NoDatabase;
+use waltz_client::operator::Limits;
 use waltz_core::cluster::{ALL_LOGS, ALL_LOGS_OF_COPY};
 use waltz_core::text::duration::parse_duration;
 

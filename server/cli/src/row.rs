@@ -7,7 +7,8 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use humantime::format_rfc3339_micros;
 use serde::Serialize;
-use waltz_client::{Batch, Transaction};
+use waltz_client::Transaction;
+use waltz_client::legacy::Batch;
 use waltz_core::text::escape::Quoted;
 
 /// One transaction.

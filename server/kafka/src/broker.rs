@@ -5,7 +5,9 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use waltz_client::{Address, Client, ClientConfig, ConnectError, NodeId};
+use waltz_client::errors::ConnectError;
+use waltz_client::operator::NodeId;
+use waltz_client::{Address, Client, ClientConfig};
 use waltz_core::text::secret::Secret;
 use waltz_runtime::{Clock, Runtime};
 

@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
 use tokio::sync::Semaphore;
-use waltz_client::{Client, ClientConfig, ClientError, ConnectError, CreationId, LogId};
+use waltz_client::errors::{ClientError, ConnectError};
+use waltz_client::operator::LogId;
+use waltz_client::{Client, ClientConfig, CreationId};
 use waltz_core::cluster::kafka::{KafkaQuestion, KafkaView, NO_LOG, Selection, Topic};
 
 use crate::epoch::Epochs;

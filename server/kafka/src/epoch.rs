@@ -11,7 +11,8 @@
 
 use std::cmp::Ordering;
 
-use waltz_client::{CreationId, Lineage, LogId, Mark};
+use waltz_client::operator::{Lineage, LogId};
+use waltz_client::{CreationId, Mark};
 
 use crate::error::{ErrorCode, Result};
 

@@ -1,7 +1,7 @@
 //! Kafka's error codes, and the reasons for closing a connection.
 
 use thiserror::Error;
-use waltz_client::{ClientError, ConnectError};
+use waltz_client::errors::{ClientError, ConnectError};
 
 /// The error codes that the listener returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,7 +81,7 @@ pub(crate) enum Disconnect {
 impl From<ConnectError> for Disconnect {
     fn from(error: ConnectError) -> Self {
         match error {
-            ConnectError::Refused(waltz_client::Refusal::Access(_)) => Self::Denied(error),
+            ConnectError::Refused(waltz_client::errors::Refusal::Access(_)) => Self::Denied(error),
             _ => Self::Unreachable(error),
         }
     }

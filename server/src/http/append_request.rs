@@ -8,9 +8,11 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer};
 use waltz_admin::values::log_mark::LogMark;
+use waltz_client::legacy::Batch;
+use waltz_client::operator::Limits;
 use waltz_client::{
-    AppendRequest, Batch, Limits, LockId, LockKind, PartitionId, PartitionLocalLock,
-    Query as LogQuery, Tag, Transaction,
+    AppendRequest, LockId, LockKind, PartitionId, PartitionLocalLock, Query as LogQuery, Tag,
+    Transaction,
 };
 
 use super::bounds::{ADDRESS_BYTES, REPEATS, REQUEST_NAME_BYTES};
@@ -343,7 +345,8 @@ fn bytes(text: Option<String>, base64: Option<String>) -> Result<Bytes, Refusal>
 #[cfg(test)]
 mod tests {
     use axum::http::header::CONTENT_TYPE;
-    use waltz_client::{BatchRecord, Mark, TransactionId};
+    use waltz_client::legacy::BatchRecord;
+    use waltz_client::{Mark, TransactionId};
 
     use super::*;
 

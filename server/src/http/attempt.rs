@@ -5,9 +5,10 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use serde::Serialize;
 use tokio::time::Instant;
+use waltz_client::errors::{AppendError, ClientError, FetchError, OnceError};
 use waltz_client::{
-    AppendError, AppendRequest, AppendedOnce, ClientError, ConditionalAppend, FetchError, LockId,
-    OnceError, PartitionId, Query, Resolution, TransactionId,
+    AppendRequest, AppendedOnce, ConditionalAppend, LockId, PartitionId, Query, Resolution,
+    TransactionId,
 };
 
 use super::append_request::Wanted;

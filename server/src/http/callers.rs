@@ -10,10 +10,11 @@ use axum::http::StatusCode;
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, sleep, timeout};
 use waltz_admin::values::log_mark::{AmbiguousMark, LogMark, had_others};
+use waltz_client::errors::{FeedError, FetchError};
 use waltz_client::tools::survey::describe;
 use waltz_client::{
-    CallbackError, Client, ClientCallbacks, ClientConfig, CreationId, FeedError, FeedOptions,
-    FeedStart, FetchError, Mark, NoDatabase, PartitionId, Partitions, Start, Transaction,
+    CallbackError, Client, ClientCallbacks, ClientConfig, CreationId, FeedOptions, FeedStart, Mark,
+    NoDatabase, PartitionId, Partitions, Start, Transaction,
 };
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
 use waltz_core::text::secret::Secret;

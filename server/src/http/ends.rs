@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::time::Instant;
-use waltz_client::{Client, FetchError, Mark, PartitionId};
+use waltz_client::errors::FetchError;
+use waltz_client::{Client, Mark, PartitionId};
 
 /// When the last read began, and its result. Requests queue for this lock while a read is in flight.
 type LastRead = tokio::sync::Mutex<Option<(Instant, Result<Mark, FetchError>)>>;

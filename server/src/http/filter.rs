@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use waltz_admin::values::lock_name::key_or_hash;
-use waltz_client::{PartitionLocalLock, Query as LogQuery, QueryError, Transaction};
+use waltz_client::errors::QueryError;
+use waltz_client::{PartitionLocalLock, Query as LogQuery, Transaction};
 
 use super::bounds::{ADDRESS_BYTES, REPEATS, WORD_BYTES};
 use super::parse;

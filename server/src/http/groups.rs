@@ -1,7 +1,8 @@
 //! Completes atomic groups for the pages and feeds that ask for `groups=whole`.
 
 use futures_util::TryStreamExt;
-use waltz_client::{Client, FetchError, Mark, Transaction};
+use waltz_client::errors::FetchError;
+use waltz_client::{Client, Mark, Transaction};
 
 use super::log::stretch;
 

@@ -9,8 +9,9 @@ use axum::response::Response;
 use serde::Serialize;
 use tokio::task::yield_now;
 use waltz_admin::logs::{cluster_of, list};
+use waltz_client::operator::HotLock;
 use waltz_client::tools::survey::ask_all;
-use waltz_client::{Client, HotLock, LockId, PartitionId};
+use waltz_client::{Client, LockId, PartitionId};
 
 use super::answer::json;
 use super::bounds::ADDRESS_BYTES;

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use futures_util::stream::{self, Stream, StreamExt};
 use tokio::time::timeout;
-use waltz_client::{
-    Client, FeedOptions, FetchError, Mark, PartitionId, Transaction, TransactionId,
-};
+use waltz_client::errors::FetchError;
+use waltz_client::{Client, FeedOptions, Mark, PartitionId, Transaction, TransactionId};
 
 /// Transactions that are asked for at once.
 pub(super) const AT_ONCE: usize = 16;

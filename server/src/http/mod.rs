@@ -57,7 +57,8 @@ use std::time::Duration;
 use callers::Callers;
 use guard::Guard;
 use routes::{Front, router};
-use waltz_client::{ClientConfig, FeedMode, Limits};
+use waltz_client::operator::Limits;
+use waltz_client::{ClientConfig, FeedMode};
 use waltz_runtime_tokio::Tls;
 
 use crate::config::Settings;

@@ -8,7 +8,8 @@ use axum::response::Response;
 use serde::Serialize;
 use waltz_admin::command::exit::explain;
 use waltz_admin::operate::operation::{Operation, Outcome};
-use waltz_client::{ClientError, OperateError};
+use waltz_client::errors::ClientError;
+use waltz_client::operator::OperateError;
 use waltz_core::cluster::ALL_LOGS;
 
 use super::answer::json;

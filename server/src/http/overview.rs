@@ -18,8 +18,9 @@ use waltz_admin::stalls::StalledService;
 use waltz_admin::status::{
     ClusterStatus, ConsumerLine, PartitionLine, ReplicaLine, date_consumers,
 };
+use waltz_client::PartitionId;
+use waltz_client::operator::{Log, LogId, NodeId, NodeInspection, NodeRegistration};
 use waltz_client::tools::survey::Survey;
-use waltz_client::{Log, LogId, NodeId, NodeInspection, NodeRegistration, PartitionId};
 
 use super::answer::{JSON, bytes, json};
 use super::callers::Caller;

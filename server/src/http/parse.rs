@@ -81,7 +81,7 @@ pub(super) fn label(text: &str) -> Result<(&str, &str), Refusal> {
 
 /// Refuses the names under which the log keeps a transaction's event and condition.
 pub(super) fn check_label_name(name: &str) -> Result<(), Refusal> {
-    waltz_client::ReservedLabel::check(name).map_err(Refusal::wrong)
+    waltz_client::errors::ReservedLabel::check(name).map_err(Refusal::wrong)
 }
 
 #[cfg(test)]

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Deserializer};
 use waltz_admin::values::lock_name::{key_or_hash, lock_or_hash};
-use waltz_client::{LockId, Query, QueryError};
+use waltz_client::errors::QueryError;
+use waltz_client::{LockId, Query};
 
 use super::lists::{List, for_each_item};
 use super::refusal::Refusal;

@@ -8,11 +8,13 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use waltz_admin::command::exit::explain;
 use waltz_admin::values::log_mark::{AmbiguousMark, FeedFailure};
+use waltz_client::Mark;
 use waltz_client::classify::{Classify, ErrorKind};
-use waltz_client::{
+use waltz_client::errors::{
     AccessRefusal, AppendError, AppendRefusal, ClientError, ConnectError, FeedError, FetchError,
-    Mark, OnceError, OperateError, Refusal as Greeting, RefusedAppend,
+    OnceError, Refusal as Greeting, RefusedAppend,
 };
+use waltz_client::operator::OperateError;
 
 /// Seconds after which to ask again what can't be answered now.
 const SOON: &str = "1";
@@ -298,7 +300,7 @@ impl From<OperateError> for Refusal {
 
 #[cfg(test)]
 mod tests {
-    use waltz_client::RecordError;
+    use waltz_client::errors::RecordError;
     use waltz_core::wire::Version;
 
     use super::*;

@@ -6,7 +6,8 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use tokio::time::timeout;
 use waltz_admin::timeline::{DEFAULT_SCAN, DEFAULT_TRANSACTIONS, Limits, Subject, timeline};
-use waltz_client::{FetchError, PartitionId};
+use waltz_client::PartitionId;
+use waltz_client::errors::FetchError;
 
 use super::answer::json;
 use super::bounds::ADDRESS_BYTES;

@@ -8,7 +8,9 @@ use base64::prelude::BASE64_STANDARD;
 use humantime::format_rfc3339_micros;
 use serde::Serialize;
 use waltz_admin::timeline::describe_bookkeeping;
-use waltz_client::{Batch, FetchError, LockId, LockKind, PartitionLocalLock, Transaction};
+use waltz_client::errors::FetchError;
+use waltz_client::legacy::Batch;
+use waltz_client::{LockId, LockKind, PartitionLocalLock, Transaction};
 
 /// How data is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -100,7 +102,7 @@ impl<'a> Shown<'a> {
 
 fn readable(data: &bytes::Bytes) -> Content<'_> {
     if let Ok(records) = Batch::read(data) {
-        let record = |record: waltz_client::BatchRecord| {
+        let record = |record: waltz_client::legacy::BatchRecord| {
             let text = std::str::from_utf8(&record.data);
             let header = record.header;
             match text {

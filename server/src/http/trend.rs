@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use axum::response::Response;
 use serde::Serialize;
+use waltz_client::Client;
+use waltz_client::operator::{NodeTrend, TrendStep};
 use waltz_client::tools::survey::ask_all;
-use waltz_client::{Client, NodeTrend, TrendStep};
 
 use super::answer::json;
 use super::callers::Caller;

@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::time::sleep;
-use waltz_client::{Client, OperateError, PartitionId};
+use waltz_client::operator::OperateError;
+use waltz_client::{Client, PartitionId};
 
 use super::refusal::Refusal;
 

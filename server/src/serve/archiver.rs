@@ -10,7 +10,8 @@ use tokio::runtime::Builder;
 use waltz_archive::{
     Archive, ArchiveService, ArchiveStatistics, ArchiverConfig, Packer, index_on_demand,
 };
-use waltz_client::{ClientConfig, Limits};
+use waltz_client::ClientConfig;
+use waltz_client::operator::Limits;
 use waltz_core::cluster::ALL_LOGS;
 use waltz_core::id::NodeId;
 use waltz_core::wire::Version;

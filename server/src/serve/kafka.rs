@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use axum::serve::Listener;
 use tokio::task::JoinSet;
-use waltz_client::{Address, Client, ClientConfig, Limits, NoDatabase, NodeId, Version};
+use waltz_client::operator::{Limits, NodeId, Version};
+use waltz_client::{Address, Client, ClientConfig, NoDatabase};
 use waltz_kafka::{Broker, BrokerConfig};
 use waltz_runtime_tokio::{Tls, TokioRuntime};
 

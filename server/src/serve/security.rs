@@ -5,7 +5,8 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use anyhow::{Context, anyhow};
-use waltz_client::{ClientConfig, Limits};
+use waltz_client::ClientConfig;
+use waltz_client::operator::Limits;
 use waltz_core::access::{AccessConfig, Bearer, LogPattern, Role, TokenHash};
 use waltz_core::io::tls::TlsFiles;
 use waltz_core::text;

@@ -17,9 +17,10 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use madsim::time::{sleep, timeout};
+use waltz_client::errors::EntityError;
 use waltz_client::untyped_entities::changes_of_resolved;
 use waltz_client::{
-    AppendRequest, Client, DecideError, Entities, Entity, EntityError, FeedMode, Mark, PartitionId,
+    AppendRequest, Client, DecideError, Entities, Entity, FeedMode, Mark, PartitionId,
     PartitionLocalLock, Transaction, TransactionId, partition_of,
 };
 use waltz_core::time::Random;

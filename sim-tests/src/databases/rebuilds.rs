@@ -19,9 +19,8 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use futures_util::future::join;
 use madsim::time::{Instant, sleep, timeout};
-use waltz_client::{
-    AppendRequest, Client, ClientConfig, PartitionId, Rebuild, RebuildError, RebuildOptions,
-};
+use waltz_client::errors::RebuildError;
+use waltz_client::{AppendRequest, Client, ClientConfig, PartitionId, Rebuild, RebuildOptions};
 use waltz_core::time::Random;
 use waltz_marks::Dialect;
 use waltz_runtime_sim::{Crash, SimHost};

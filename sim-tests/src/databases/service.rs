@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Either, select};
 use madsim::time::{Instant, sleep};
-use waltz_client::errors::{NotYetKnown, StaleSnapshot};
+use waltz_client::errors::{DatabaseWentBack, NotYetKnown, StaleSnapshot};
 use waltz_client::trial::{Trial, TrialRequest, TrialSettings};
 use waltz_client::untyped_entities::repairs_of_resolved;
 use waltz_client::{
-    CallbackError, ClientCallbacks, CreationId, DatabaseWentBack, Entity, FeedStart, ImportStep,
-    LockKind, LogFork, Mark, PartitionId, Planted, SkipRecords, SkipRule, Transaction,
-    TransactionBuilder, TransactionContext, TransactionId,
+    CallbackError, ClientCallbacks, CreationId, Entity, FeedStart, ImportStep, LockKind, LogFork,
+    Mark, PartitionId, Planted, SkipRecords, SkipRule, Transaction, TransactionBuilder,
+    TransactionContext, TransactionId,
 };
 use waltz_core::time::Time;
 use waltz_marks::rows::{Comparison, ReadStep, Scope};

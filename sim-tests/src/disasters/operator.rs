@@ -17,11 +17,11 @@ use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::logs::{NewLog, create_log, delete_log};
 use waltz_admin::operate::trim::Trim;
 use waltz_admin::values::ranges::PartitionRanges;
-use waltz_client::tools::survey::{Survey, describe};
-use waltz_client::{
-    Client, ClientConfig, LogChange, LogId, LogSettings, Mark, Member, NodeId, OperatorRequest,
-    PartitionId, PartitionStatus, PartitionView,
+use waltz_client::operator::{
+    LogChange, LogId, LogSettings, Member, NodeId, OperatorRequest, PartitionStatus, PartitionView,
 };
+use waltz_client::tools::survey::{Survey, describe};
+use waltz_client::{Client, ClientConfig, Mark, PartitionId};
 use waltz_core::id::SHARD_NUMBERS;
 use waltz_core::io::Address;
 use waltz_core::time::Random;

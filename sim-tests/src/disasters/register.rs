@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use waltz_client::{CreationId, LogId, Mark, PartitionId, TransactionId};
+use waltz_client::operator::LogId;
+use waltz_client::{CreationId, Mark, PartitionId, TransactionId};
 
 use super::database::Decision;
 use crate::history::Identity;

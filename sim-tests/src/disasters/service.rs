@@ -9,10 +9,11 @@ use std::time::Duration;
 use madsim::task::JoinHandle;
 use madsim::time::{sleep, timeout};
 use tokio::sync::watch;
+use waltz_client::errors::FeedError;
 use waltz_client::{
-    CallbackError, Client, ClientCallbacks, ClientConfig, CreationId, FeedError, FeedStart,
-    HistoryOptions, LockId, LogFork, Mark, Outcome, PartitionId, PartitionLocalLock, Query,
-    SubmitOptions, Transaction, TransactionBuilder, TransactionContext,
+    CallbackError, Client, ClientCallbacks, ClientConfig, CreationId, FeedStart, HistoryOptions,
+    LockId, LogFork, Mark, Outcome, PartitionId, PartitionLocalLock, Query, SubmitOptions,
+    Transaction, TransactionBuilder, TransactionContext,
 };
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::io::Address;

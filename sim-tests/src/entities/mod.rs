@@ -16,10 +16,11 @@ use madsim::time::{sleep, timeout};
 use oracle::{Oracle, Step};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use waltz_client::errors::{EntityError, FeedError};
 use waltz_client::{
-    AppendRequest, CallbackError, Client, ClientCallbacks, DecideError, Entities, Entity,
-    EntityError, FeedError, FeedMode, FeedStart, HistoryOptions, Mark, PartitionId,
-    PartitionLocalLock, Query, RequestName, Start, Transaction, TransactionBuilder,
+    AppendRequest, CallbackError, Client, ClientCallbacks, DecideError, Entities, Entity, FeedMode,
+    FeedStart, HistoryOptions, Mark, PartitionId, PartitionLocalLock, Query, RequestName, Start,
+    Transaction, TransactionBuilder,
 };
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::planted::Planted;

@@ -4,9 +4,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use madsim::time::sleep;
-use waltz_client::{
-    CallbackError, ClientCallbacks, DatabaseWentBack, Mark, PartitionId, Transaction, TransactionId,
-};
+use waltz_client::errors::DatabaseWentBack;
+use waltz_client::{CallbackError, ClientCallbacks, Mark, PartitionId, Transaction, TransactionId};
 use waltz_core::time::Random;
 
 use super::PARTITIONS;

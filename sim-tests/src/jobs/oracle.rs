@@ -5,9 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail, ensure};
 use madsim::time::sleep;
-use waltz_client::{
-    AppendRequest, Client, FeedError, HistoryOptions, Mark, PartitionId, Query, Transaction,
-};
+use waltz_client::errors::FeedError;
+use waltz_client::{AppendRequest, Client, HistoryOptions, Mark, PartitionId, Query, Transaction};
 
 use super::{PARTITIONS, PAUSE};
 

@@ -4,8 +4,9 @@ use std::convert::Infallible;
 
 use anyhow::ensure;
 use madsim::time::timeout;
+use waltz_client::legacy::Batch;
 use waltz_client::workers::Job;
-use waltz_client::{Batch, Entities, Entity, Transaction};
+use waltz_client::{Entities, Entity, Transaction};
 
 use super::{PARTITIONS, PAUSE};
 

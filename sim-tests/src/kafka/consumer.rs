@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use madsim::time::sleep;
-use waltz_client::NodeId;
+use waltz_client::operator::NodeId;
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::time::Random;
 use waltz_kafka::ErrorCode;

@@ -15,7 +15,8 @@ use consumer::Consumer;
 use listeners::Listeners;
 use madsim::time::{sleep, timeout};
 use oracle::Oracle;
-use waltz_client::{Address, Client, Log, LogSettings, NoDatabase, OperatorRequest, Partitions};
+use waltz_client::operator::{Log, LogSettings, OperatorRequest};
+use waltz_client::{Address, Client, NoDatabase, Partitions};
 use waltz_kafka::ErrorCode;
 use waltz_kafka::group::{MemberName, Membership};
 

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use madsim::time::sleep;
-use waltz_client::{Mark, OperatorRequest, PartitionId};
+use waltz_client::operator::OperatorRequest;
+use waltz_client::{Mark, PartitionId};
 
 use super::Operator;
 

@@ -1,6 +1,6 @@
 //! The simulated operator's node and cluster operations: draining, preferred servers, and adding partitions.
 
-use waltz_client::OperatorRequest;
+use waltz_client::operator::OperatorRequest;
 use waltz_core::id::{NodeId, PartitionId};
 use waltz_core::time::Random;
 

@@ -2,7 +2,8 @@
 //! has that transaction, so the conflict must be reported as exact.
 
 use anyhow::ensure;
-use waltz_client::{AppendError, AppendRequest, LockId, Mark, PartitionId, Partitions, Query};
+use waltz_client::errors::AppendError;
+use waltz_client::{AppendRequest, LockId, Mark, PartitionId, Partitions, Query};
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_runtime_sim::Chance;
 

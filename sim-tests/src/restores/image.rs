@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use anyhow::Context;
 use waltz_archive::State;
 use waltz_archive::backup::Source;
-use waltz_client::{
-    Client, FeedError, FeedOptions, LogId, LogSettings, Mark, PartitionId, TransactionId,
-};
+use waltz_client::errors::FeedError;
+use waltz_client::operator::{LogId, LogSettings};
+use waltz_client::{Client, FeedOptions, Mark, PartitionId, TransactionId};
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
 use waltz_core::record::RecordView;
 use waltz_core::time::WallTime;

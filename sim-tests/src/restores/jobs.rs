@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::Context;
 use madsim::time::sleep;
 use waltz_archive::RestoreTime;
-use waltz_client::{Log, OperatorRequest, Partitions};
+use waltz_client::Partitions;
+use waltz_client::operator::{Log, OperatorRequest};
 use waltz_core::cluster::{ALL_LOGS, ALL_LOGS_OF_COPY};
 
 use super::site::Site;

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use anyhow::{Context, ensure};
-use waltz_client::{LogId, Mark, PartitionId, TransactionId};
+use waltz_client::operator::LogId;
+use waltz_client::{Mark, PartitionId, TransactionId};
 use waltz_core::time::WallTime;
 
 use super::image::{Entry, Image, LogImage, PartitionImage, Shape};

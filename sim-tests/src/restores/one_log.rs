@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use madsim::time::{sleep, timeout};
 use waltz_archive::{LogRestore, RestoreTime, State};
-use waltz_client::LogId;
+use waltz_client::operator::LogId;
 use waltz_core::time::WallTime;
 
 use super::image::{Image, LogImage, Shape};

@@ -9,11 +9,11 @@ use anyhow::{Context, ensure};
 use madsim::time::sleep;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::logs::delete_log;
-use waltz_client::tools::survey::Survey;
-use waltz_client::{
-    Client, HoldsChange, Log, LogChange, LogId, LogSettings, Mark, NodeId, OperatorRequest,
-    PartitionId,
+use waltz_client::operator::{
+    HoldsChange, Log, LogChange, LogId, LogSettings, NodeId, OperatorRequest,
 };
+use waltz_client::tools::survey::Survey;
+use waltz_client::{Client, Mark, PartitionId};
 use waltz_core::cluster::ALL_LOGS;
 use waltz_runtime_sim::Latency;
 

@@ -8,10 +8,9 @@ use anyhow::{Context, ensure};
 use madsim::time::{sleep, timeout};
 use tokio::sync::oneshot;
 use waltz_admin::operate::logs::NewLog;
+use waltz_client::operator::LogSettings;
 use waltz_client::workers::{Job, Worker, WorkerOptions};
-use waltz_client::{
-    AppendRequest, Client, LogSettings, NoDatabase, PartitionId, Partitions, Query,
-};
+use waltz_client::{AppendRequest, Client, NoDatabase, PartitionId, Partitions, Query};
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::io::Address;
 

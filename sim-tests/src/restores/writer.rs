@@ -4,9 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use madsim::task::{JoinHandle, spawn_local};
-use waltz_client::{
-    AppendRequest, Client, LogId, NoDatabase, PartitionId, Partitions, TransactionId,
-};
+use waltz_client::operator::LogId;
+use waltz_client::{AppendRequest, Client, NoDatabase, PartitionId, Partitions, TransactionId};
 
 use super::ledger::{Append, Ledger, NEVER, NOT_FIRST, NOT_LAST};
 use super::site::Site;

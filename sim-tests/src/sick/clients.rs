@@ -7,10 +7,9 @@ use std::time::Duration;
 use anyhow::ensure;
 use futures_util::future::{join, join_all};
 use madsim::time::sleep;
+use waltz_client::errors::AppendError;
 use waltz_client::workers::{Timer, WorkerOptions};
-use waltz_client::{
-    AppendError, AppendRequest, Client, ClientConfig, NoDatabase, PartitionId, TransactionId,
-};
+use waltz_client::{AppendRequest, Client, ClientConfig, NoDatabase, PartitionId, TransactionId};
 use waltz_core::io::Address;
 use waltz_core::query::Query;
 use waltz_core::time::Time;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use madsim::time::{sleep, timeout};
-use waltz_client::{AppendRefusal, ClientConfig, PartitionId};
+use waltz_client::errors::AppendRefusal;
+use waltz_client::{ClientConfig, PartitionId};
 use waltz_core::io::Address;
 use waltz_core::time::Random;
 

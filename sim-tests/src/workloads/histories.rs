@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use madsim::time::sleep;
-use waltz_client::{Alternative, FeedError, History, LockId, LockKind, Mark, PartitionId, Query};
+use waltz_client::errors::FeedError;
+use waltz_client::{Alternative, History, LockId, LockKind, Mark, PartitionId, Query};
 use waltz_core::id::TransactionId;
 use waltz_core::query::{Order, Search};
 

@@ -7,9 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use madsim::time::{sleep, timeout};
 use tokio::sync::oneshot;
+use waltz_client::errors::{AppendError, Conflict, FeedError, FetchError};
 use waltz_client::{
-    AppendError, Client, ClientConfig, Conflict, FeedError, FetchError, History, HistoryOptions,
-    Mark, NoDatabase, Outcome, PartitionId, Partitions, RequestName, SubmitOptions, TransactionId,
+    Client, ClientConfig, History, HistoryOptions, Mark, NoDatabase, Outcome, PartitionId,
+    Partitions, RequestName, SubmitOptions, TransactionId,
 };
 use waltz_core::io::Address;
 use waltz_core::query::{Order, Search};

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use madsim::time::{Instant, sleep, timeout};
 use tokio::sync::oneshot;
+use waltz_client::errors::ConnectError;
+use waltz_client::operator::{
+    Log, LogChange, LogId, LogSettings, OperateError, OperatorRefusal, OperatorRequest,
+};
 use waltz_client::{
-    AppendRequest, Client, ClientConfig, ConnectError, FeedOptions, Log, LogChange, LogId,
-    LogSettings, Mark, NoDatabase, OperateError, OperatorRefusal, OperatorRequest, PartitionId,
-    Partitions,
+    AppendRequest, Client, ClientConfig, FeedOptions, Mark, NoDatabase, PartitionId, Partitions,
 };
 use waltz_core::io::Address;
 use waltz_core::time::Random;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use madsim::time::{sleep, timeout};
-use waltz_client::{NodeId, PartitionId};
+use waltz_client::PartitionId;
+use waltz_client::operator::NodeId;
 use waltz_core::io::Address;
 use waltz_runtime_sim::{Crash, Event};
 

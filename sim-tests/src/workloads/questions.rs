@@ -1,7 +1,8 @@
 //! Resolves in-doubt operations in the background, through the instance's current client.
 
 use tokio::sync::{mpsc, oneshot};
-use waltz_client::{ClientError, InDoubt};
+use waltz_client::InDoubt;
+use waltz_client::errors::ClientError;
 
 use super::calls::Calls;
 use super::succession::Succession;

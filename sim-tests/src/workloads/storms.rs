@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use waltz_client::{FetchError, Mark, Partitions, TransactionId};
+use waltz_client::errors::FetchError;
+use waltz_client::{Mark, Partitions, TransactionId};
 
 use super::app::{Applied, State};
 use super::drive::{Step, Workload};

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use madsim::time::sleep;
+use waltz_client::errors::{Conflict, SubmitError};
 use waltz_client::{
-    CallbackError, Conflict, InDoubt, Mark, PartitionId, Query, SubmitError, TransactionBuilder,
-    TransactionContext,
+    CallbackError, InDoubt, Mark, PartitionId, Query, TransactionBuilder, TransactionContext,
 };
 
 use super::app::{App, State};

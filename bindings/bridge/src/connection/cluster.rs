@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use metrics::NoopRecorder;
 use tracing::Dispatch;
-use waltz_client::NodeId;
+use waltz_client::operator::NodeId;
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 
 use crate::connection::Connection;

@@ -7,8 +7,9 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::sync::mpsc;
 use tracing::Dispatch;
+use waltz_client::errors::ConnectError;
 use waltz_client::{
-    AppendRequest, CatchUp, Client, ClientCallbacks, ClientConfig, ConnectError, FeedMode, Health,
+    AppendRequest, CatchUp, Client, ClientCallbacks, ClientConfig, FeedMode, Health,
     HistoryOptions, NoDatabase, Partitions, Rebuild, RebuildOptions, RequestName, Resolution,
     SubmitOptions, TransactionId, read_settings,
 };

@@ -15,12 +15,11 @@ use std::time::Duration;
 use remote::{Attached, Remote, Reply, Task};
 use rounds::continue_here;
 use tokio::sync::{mpsc, oneshot};
+use waltz_client::errors::EntityError;
 use waltz_client::untyped_entities::{
     ChangeRun, Engine, Rejected, changes_of_resolved, keyed_changes,
 };
-use waltz_client::{
-    AppendRequest, Client, EntityError, LockId, LockKind, Transaction, TransactionId,
-};
+use waltz_client::{AppendRequest, Client, LockId, LockKind, Transaction, TransactionId};
 
 use crate::draft::{Draft, take_request_name};
 use crate::engine::{self, Listener, Signal, locked};

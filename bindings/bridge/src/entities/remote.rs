@@ -20,8 +20,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
+use waltz_client::errors::EntityError;
 use waltz_client::untyped_entities::{Difference, Model, Proposal, Rejected, RoundTask, Subject};
-use waltz_client::{EntityError, Mark, RequestName, TransactionBuilder};
+use waltz_client::{Mark, RequestName, TransactionBuilder};
 
 use super::rounds::Rounds;
 use crate::draft::Draft;

@@ -5,13 +5,14 @@ use std::fmt;
 use tokio::task::JoinError;
 use waltz_client::classify::{Classify, ErrorKind as Kind};
 use waltz_client::erasure::VaultError;
-use waltz_client::import::ImportError;
-use waltz_client::workers::{FinalFailure, WorkerError};
-use waltz_client::{
-    AppendError, ClientError, ClientId, ClusterKey, Conflict, ConnectError, EntityError, FeedError,
-    FetchError, Generation, InDoubt, Mark, OnceError, OperateError, PartitionId, RebuildError,
-    ReqId, SubmitError, TransactionId, WaitError,
+use waltz_client::errors::{
+    AppendError, ClientError, Conflict, ConnectError, EntityError, FeedError, FetchError,
+    OnceError, RebuildError, SubmitError, WaitError,
 };
+use waltz_client::import::ImportError;
+use waltz_client::operator::{Generation, OperateError};
+use waltz_client::workers::{FinalFailure, WorkerError};
+use waltz_client::{ClientId, ClusterKey, InDoubt, Mark, PartitionId, ReqId, TransactionId};
 
 use crate::value::{Value, list};
 
@@ -246,7 +247,8 @@ impl From<JoinError> for Fault {
 
 #[cfg(test)]
 mod tests {
-    use waltz_client::{AccessRefusal, OperatorRefusal, Refusal};
+    use waltz_client::errors::{AccessRefusal, Refusal};
+    use waltz_client::operator::OperatorRefusal;
 
     use super::*;
 

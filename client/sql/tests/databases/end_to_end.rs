@@ -2,10 +2,11 @@
 
 use futures_util::TryStreamExt;
 use sqlx::Pool;
+use waltz_client::errors::FetchError;
 use waltz_client::{
-    AppendRequest, CallbackError, Client, ClientCallbacks, FeedMode, FeedOptions, FetchError, Mark,
-    NoDatabase, Outcome, PartitionId, PartitionLocalLock, Transaction, TransactionBuilder,
-    TransactionContext, TransactionId,
+    AppendRequest, CallbackError, Client, ClientCallbacks, FeedMode, FeedOptions, Mark, NoDatabase,
+    Outcome, PartitionId, PartitionLocalLock, Transaction, TransactionBuilder, TransactionContext,
+    TransactionId,
 };
 use waltz_sql::{Connection, SqlApply, SqlCallbacks};
 use waltz_test_node::TestNode;

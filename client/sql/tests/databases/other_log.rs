@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use waltz_client::errors::AppendError;
 use waltz_client::{
-    AppendError, AppendRequest, Client, ClientCallbacks, CreationId, FeedStart, LogFork, Mark,
-    NoDatabase, PartitionId, TransactionId,
+    AppendRequest, Client, ClientCallbacks, CreationId, FeedStart, LogFork, Mark, NoDatabase,
+    PartitionId, TransactionId,
 };
 use waltz_sql::{SqlError, SqlOptions};
 use waltz_test_node::TestNode;

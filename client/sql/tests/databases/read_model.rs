@@ -4,9 +4,9 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use sqlx::{AssertSqlSafe, Pool};
+use waltz_client::errors::EntityError;
 use waltz_client::{
-    AppendRequest, CallbackError, Client, Entities, Entity, EntityError, LockId, PartitionId,
-    TransactionId,
+    AppendRequest, CallbackError, Client, Entities, Entity, LockId, PartitionId, TransactionId,
 };
 use waltz_sql::testing::Checks;
 use waltz_sql::{ApplyChange, Connection, ReadModel, SqlCallbacks, SqlDatabase};

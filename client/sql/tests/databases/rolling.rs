@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use sqlx::AssertSqlSafe;
+use waltz_client::errors::AppendError;
 use waltz_client::{
-    AppendError, AppendRequest, CallbackError, Client, NoDatabase, NotYetKnown, PartitionId,
-    Transaction,
+    AppendRequest, CallbackError, Client, NoDatabase, NotYetKnown, PartitionId, Transaction,
 };
 use waltz_sql::{Connection, SqlApply, SqlCallbacks};
 use waltz_test_node::TestNode;

@@ -3,7 +3,8 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use waltz_client::{ClientCallbacks, DatabaseWentBack, Mark, PartitionId};
+use waltz_client::errors::DatabaseWentBack;
+use waltz_client::{ClientCallbacks, Mark, PartitionId};
 use waltz_sql::{SqlError, SqlOptions, StatementError};
 
 use crate::ledger::{Books, follow};

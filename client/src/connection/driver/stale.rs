@@ -1,4 +1,4 @@
-//! Decides when a context that has failed with [`StaleSnapshot`](crate::StaleSnapshot) is executed again. The state
+//! Decides when a context that has failed with [`StaleSnapshot`](crate::errors::StaleSnapshot) is executed again. The state
 //! machine does not learn of these executions: for it, the first one is still running.
 
 use std::time::Duration;

@@ -9,11 +9,12 @@ use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::wire::FeedMode;
 
 use super::loopback::{Loopback, P};
+use crate::errors::{AppendError, FetchError, SubmitError};
+use crate::legacy::{Batch, BatchRecord, Batches};
+use crate::operator::{OperateError, OperatorRefusal};
 use crate::{
-    AppendError, AppendRequest, Batch, BatchRecord, Batches, CallbackError, Client,
-    ClientCallbacks, ClientConfig, FetchError, NoDatabase, OperateError, OperatorRefusal, Outcome,
-    PartitionLocalLock, RawBytes, SubmitError, Transaction, TransactionBuilder, TransactionContext,
-    Utf8,
+    AppendRequest, CallbackError, Client, ClientCallbacks, ClientConfig, NoDatabase, Outcome,
+    PartitionLocalLock, RawBytes, Transaction, TransactionBuilder, TransactionContext, Utf8,
 };
 
 /// What happened, in order.
@@ -381,7 +382,7 @@ async fn callbacks_that_panic_close_the_client() {
     let (_, client) = connected(Broken).await;
     let append = client.append(P, AppendRequest::new("x")).await;
     assert_eq!(append, Ok(TransactionId(0)), "the commit is told all the same");
-    assert_eq!(client.flush().await, Err(crate::ClientError::Closed));
+    assert_eq!(client.flush().await, Err(crate::errors::ClientError::Closed));
 }
 
 #[tokio::test]

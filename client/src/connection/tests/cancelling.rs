@@ -7,9 +7,8 @@ use waltz_protocol::id::{PartitionId, TransactionId};
 
 use super::api::{Journal, Telling, connected};
 use super::loopback::P;
-use crate::{
-    AppendRequest, CallbackError, NoDatabase, SubmitError, TransactionBuilder, TransactionContext,
-};
+use crate::errors::SubmitError;
+use crate::{AppendRequest, CallbackError, NoDatabase, TransactionBuilder, TransactionContext};
 
 /// A context that never finishes executing, and records its outcome.
 struct Endless {

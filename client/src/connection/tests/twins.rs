@@ -8,10 +8,11 @@ use std::time::Duration;
 use waltz_protocol::id::{Mark, PartitionId, ReqId, TransactionId};
 use waltz_runtime::Runtime;
 
+use crate::errors::AppendError;
 use crate::testing::{TestCluster, TestClusterConfig};
 use crate::{
-    AppendError, AppendRequest, CallbackError, Client, FeedOptions, NoDatabase, Outcome,
-    TransactionBuilder, TransactionContext, Utf8,
+    AppendRequest, CallbackError, Client, FeedOptions, NoDatabase, Outcome, TransactionBuilder,
+    TransactionContext, Utf8,
 };
 
 const P: PartitionId = PartitionId(0);

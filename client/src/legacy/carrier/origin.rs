@@ -9,7 +9,7 @@ use thiserror::Error;
 use waltz_protocol::id::{CreationId, PartitionId, TransactionId};
 use waltz_protocol::locks::PartitionLocalLock;
 
-/// Identifies the source transaction of a [`Delivery`](crate::Delivery), permanently and across logs. It is displayed
+/// Identifies the source transaction of a [`Delivery`](crate::legacy::Delivery), permanently and across logs. It is displayed
 /// and serialized as a string:
 ///
 /// ```

@@ -13,7 +13,7 @@ use crate::values::error::CallbackError;
 use crate::values::planted::ClientBug;
 use crate::values::transaction::Transaction;
 
-/// The application's logic for a [`Carrier`](crate::Carrier): it routes source transactions and builds the transactions
+/// The application's logic for a [`Carrier`](crate::legacy::Carrier): it routes source transactions and builds the transactions
 /// for their destinations. It must read the state that the [`ClientCallbacks`](crate::ClientCallbacks) of the
 /// destination's client maintain.
 pub trait Recipient: Send + Sync + 'static {

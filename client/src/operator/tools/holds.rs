@@ -10,8 +10,10 @@ use waltz_workers::queue::format::PROGRESS;
 
 use crate::entities::format::{LAYOUT, Layout};
 use crate::erasure::{self, ERASED_EVENT};
+use crate::errors::FeedError;
+use crate::operator::LogId;
 use crate::values::envelope::{MESSAGE, STATE_CONSUMER, TIMER, is_valid_name};
-use crate::{Client, FeedError, HistoryOptions, LogId, PartitionId, Query};
+use crate::{Client, HistoryOptions, PartitionId, Query};
 
 /// Returns the partition and the consumer name of each hold that a log needs in its `partitions`.
 ///

@@ -5,7 +5,8 @@ use std::time::Duration;
 use futures_util::future::join;
 
 use super::survey::names;
-use crate::{Client, NodeId, PartitionId};
+use crate::operator::NodeId;
+use crate::{Client, PartitionId};
 
 /// Waits until the partition has no server, or its server does not answer within `timeout`, and returns a message that
 /// says which. A server that is only slow to deliver data still counts as answering.

@@ -12,10 +12,12 @@ use waltz_protocol::text::lists::LogNames;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::Version;
 
-use crate::{
-    Client, ClientError, ClusterView, ConsumerLag, LogId, NodeId, NodeInfo, NodeInspection,
-    NodeStatus, PartitionId, PartitionStatus, RetentionHolds,
+use crate::errors::ClientError;
+use crate::operator::{
+    ClusterView, ConsumerLag, LogId, NodeId, NodeInfo, NodeInspection, NodeStatus, PartitionStatus,
+    RetentionHolds,
 };
+use crate::{Client, PartitionId};
 
 /// How long a node that has just started may take to load the cluster metadata.
 const HEARING: Duration = Duration::from_secs(2);

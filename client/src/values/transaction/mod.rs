@@ -92,7 +92,7 @@ impl Transaction {
     ///
     /// # Errors
     /// When the request is over the default [`Limits`], or has a label with a
-    /// [reserved name](crate::ReservedLabel).
+    /// [reserved name](crate::errors::ReservedLabel).
     pub fn new(
         partition: PartitionId,
         id: TransactionId,

@@ -6,8 +6,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, anyhow, bail, ensure};
 use serde_json::Value;
 use tokio::time::sleep;
+use waltz_client::errors::AppendError;
 use waltz_client::workers::{JobState, Timer, WorkerStatus};
-use waltz_client::{AppendError, Client, EventKind, PartitionId};
+use waltz_client::{Client, EventKind, PartitionId};
 use waltz_sql::SqlKeyStore;
 use waltz_sql::sqlx::{self, PgPool};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use waltz_client::NodeId;
+use waltz_client::operator::NodeId;
 use waltz_client::tools::survey::Survey;
 
 use super::Check;

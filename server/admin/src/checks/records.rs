@@ -3,8 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use waltz_client::PartitionId;
+use waltz_client::errors::ClientError;
+use waltz_client::operator::{ClusterView, NodeId, NodeInspection};
 use waltz_client::tools::survey::Survey;
-use waltz_client::{ClientError, ClusterView, NodeId, NodeInspection, PartitionId};
 use waltz_core::cluster::{Processes, USUAL_REPLICAS};
 use waltz_core::id::{LogId, Member};
 

@@ -1,7 +1,7 @@
 //! Checks replicas as their servers see them: quorum, membership, replaced disks, corruption, lag and protocol version.
 
+use waltz_client::operator::{PartitionStatus, ReplicaStatus};
 use waltz_client::tools::survey::Survey;
-use waltz_client::{PartitionStatus, ReplicaStatus};
 use waltz_core::wire::Version;
 
 use super::Check;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use waltz_client::{
-    Address, ClientError, ClusterView, Mark, NodeId, NodeInspection, NodeRegistration, NodeStatus,
-    NodeView, PartitionId, PartitionStatus, PartitionView, ReplicaInspection, ReplicaStatus,
-    TransactionId,
+use waltz_client::errors::ClientError;
+use waltz_client::operator::{
+    ClusterView, NodeId, NodeInspection, NodeRegistration, NodeStatus, NodeView, PartitionStatus,
+    PartitionView, ReplicaInspection, ReplicaStatus,
 };
+use waltz_client::{Address, Mark, PartitionId, TransactionId};
 use waltz_core::cluster::{Cluster, Locality, Operations};
 use waltz_core::id::{CreationId, Generation, Member, ReplicaSet, SetVersion, StorageId};
 use waltz_core::text::lists::LogNames;

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
+use waltz_client::errors::ConnectError;
 use waltz_client::tools::survey::describe;
 use waltz_client::{
-    Client, ClientCallbacks, ClientConfig, ConnectError, PartitionId, Partitions, TlsFiles, Token,
+    Client, ClientCallbacks, ClientConfig, PartitionId, Partitions, TlsFiles, Token,
 };
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::io::address::Address;

@@ -3,8 +3,9 @@
 use std::process::ExitCode;
 
 use waltz_client::classify::{Classify, ErrorKind};
+use waltz_client::errors::{AppendError, ClientError, ConnectError};
+use waltz_client::operator::OperateError;
 pub use waltz_client::tools::explain;
-use waltz_client::{AppendError, ClientError, ConnectError, OperateError};
 
 use crate::command::output::{ReaderGone, complain, complain_in_lines};
 use crate::node::config_problem::Problems;

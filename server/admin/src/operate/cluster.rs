@@ -1,6 +1,6 @@
 //! Seals the cluster, and deletes its metadata.
 
-use waltz_client::OperatorRequest;
+use waltz_client::operator::OperatorRequest;
 use waltz_client::tools::survey::Survey;
 
 use super::operator::Operator;

@@ -8,8 +8,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use waltz_client::operator::NodeId;
 use waltz_client::tools::survey::Survey;
-use waltz_client::{Address, Client, NodeId};
+use waltz_client::{Address, Client};
 use waltz_core::cluster::{ALL_LOGS, Processes};
 
 type Open = dyn Fn(&[String], &str) -> BoxFuture<'static, anyhow::Result<Client>> + Send + Sync;

@@ -7,9 +7,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::Context;
+use waltz_client::Mark;
+use waltz_client::operator::{LogId, OperatorRequest};
 use waltz_client::tools::holds::required_holds;
 use waltz_client::tools::survey::{Survey, terms};
-use waltz_client::{LogId, Mark, OperatorRequest};
 use waltz_core::wire::Version;
 
 use super::operator::Operator;

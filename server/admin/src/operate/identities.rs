@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
 use waltz_archive::{LogName, ObjectFormat};
+use waltz_client::errors::FeedError;
+use waltz_client::operator::{Member, NodeInspection, PartitionStatus};
 use waltz_client::tools::survey::{Survey, inspect_all};
-use waltz_client::{
-    Client, CreationId, FeedError, FeedOptions, Member, NodeInspection, PartitionId,
-    PartitionStatus, Start,
-};
+use waltz_client::{Client, CreationId, FeedOptions, PartitionId, Start};
 use waltz_core::wire::Version;
 
 /// The status of each partition of a client's log, by the partition's number within that log.

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use waltz_client::operator::{
+    HoldsChange, Log, LogId, LogSettings, OperatorRefusal, OperatorRequest,
+};
 use waltz_client::tools::survey::terms;
-use waltz_client::{HoldsChange, Log, LogId, LogSettings, OperatorRefusal, OperatorRequest};
 use waltz_core::cluster::{DEFAULT_LOG, replicas_beside};
 
 use super::connector::Connector;

@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use waltz_client::PartitionId;
+use waltz_client::operator::NodeId;
 use waltz_client::tools::survey::Survey;
-use waltz_client::{NodeId, PartitionId};
 
 use super::operator::Operator;
 use super::plan::{Layout, Move};

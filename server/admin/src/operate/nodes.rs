@@ -2,8 +2,8 @@
 
 use std::ops::ControlFlow;
 
+use waltz_client::operator::{NodeId, OperatorRequest};
 use waltz_client::tools::survey::Survey;
-use waltz_client::{NodeId, OperatorRequest};
 
 use super::majority::warn_if_needed;
 use super::moves::{Pace, carry_out};
@@ -39,7 +39,7 @@ async fn wait_until_idle(operator: &mut Operator, node: NodeId) -> anyhow::Resul
     let polling = operator.polling();
     loop {
         let roster = Roster::take(&operator.client).await?;
-        let can_serve = |other: &waltz_client::NodeRegistration| {
+        let can_serve = |other: &waltz_client::operator::NodeRegistration| {
             other.live && other.server && !other.operations.server_drained
         };
         let survey = Survey::take(&operator.client).await?;

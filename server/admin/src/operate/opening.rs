@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
 use serde::Serialize;
+use waltz_client::PartitionId;
+use waltz_client::operator::{LogId, Member, NodeId, PartitionView};
 use waltz_client::tools::survey::Survey;
-use waltz_client::{LogId, Member, NodeId, PartitionId, PartitionView};
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::text::lists::{nodes, ranges};
 
@@ -162,7 +163,8 @@ fn what_to_do(
 
 #[cfg(test)]
 mod tests {
-    use waltz_client::{Address, ClusterView, NodeView};
+    use waltz_client::Address;
+    use waltz_client::operator::{ClusterView, NodeView};
     use waltz_core::id::{Generation, Member, ReplicaSet, SetVersion, StorageId};
     use waltz_core::text::lists::LogNames;
 

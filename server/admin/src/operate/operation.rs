@@ -5,7 +5,8 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
-use waltz_client::{Client, NodeId, TransactionId};
+use waltz_client::operator::NodeId;
+use waltz_client::{Client, TransactionId};
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::text::lists::LogNames;
 

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use serde::Serialize;
+use waltz_client::Client;
+use waltz_client::operator::{OperateError, OperatorRefusal, OperatorRequest};
 use waltz_client::tools::silence::unanswered;
 use waltz_client::tools::survey::{Survey, describe, names};
-use waltz_client::{Client, OperateError, OperatorRefusal, OperatorRequest};
 use waltz_core::cluster::Cluster;
 use waltz_core::text::escape::Escaped;
 use waltz_core::text::lists::{LogNames, listed, number};

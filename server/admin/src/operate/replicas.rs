@@ -5,8 +5,8 @@ use std::iter::repeat;
 use std::ops::ControlFlow;
 
 use anyhow::bail;
+use waltz_client::operator::{NodeId, OperatorRequest};
 use waltz_client::tools::survey::Survey;
-use waltz_client::{NodeId, OperatorRequest};
 
 use super::majority::warn_if_needed;
 use super::operator::Operator;
@@ -178,7 +178,7 @@ pub async fn request(operator: &mut Operator, moves: Vec<Move>) -> anyhow::Resul
 
 #[cfg(test)]
 mod tests {
-    use waltz_client::NodeRegistration;
+    use waltz_client::operator::NodeRegistration;
     use waltz_core::cluster::{Locality, Operations};
     use waltz_core::id::StorageId;
 

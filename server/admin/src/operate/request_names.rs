@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use serde::Serialize;
-use waltz_client::{Mark, NameHolds, OperatorRequest, PartitionId};
+use waltz_client::operator::OperatorRequest;
+use waltz_client::{Mark, NameHolds, PartitionId};
 use waltz_core::cluster::{name_hold, name_window};
 use waltz_core::text::duration::format_duration;
 

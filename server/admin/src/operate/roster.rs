@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
-use waltz_client::{Client, NodeId, NodeRegistration};
+use waltz_client::Client;
+use waltz_client::operator::{NodeId, NodeRegistration};
 use waltz_core::cluster::Processes;
 
 /// Every node that is registered, or was.

@@ -10,8 +10,9 @@ use anyhow::{Context, ensure};
 use serde::Serialize;
 use waltz_archive::claim::check;
 use waltz_archive::{Archive, Archived, LogName, ObjectFormat, Progress, Upload};
+use waltz_client::operator::{OperatorRequest, PartitionStatus};
 use waltz_client::tools::survey::{Survey, describe};
-use waltz_client::{Mark, OperatorRequest, PartitionId, PartitionStatus, TransactionId};
+use waltz_client::{Mark, PartitionId, TransactionId};
 use waltz_core::cluster::ENTITY_HOLD;
 
 use super::holds::restore_holds;

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use serde::Serialize;
+use waltz_client::Client;
+use waltz_client::operator::{NodeId, OperateError, OperatorRefusal, OperatorRequest};
 use waltz_client::tools::survey::{Survey, describe};
-use waltz_client::{Client, NodeId, OperateError, OperatorRefusal, OperatorRequest};
 use waltz_core::wire::Version;
 
 use super::connector::Connector;

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Context;
-use waltz_client::{
-    Client, FeedError, FetchError, History, HistoryOptions, Mark, PartitionId, Query, Transaction,
-};
+use waltz_client::errors::{FeedError, FetchError};
+use waltz_client::{Client, History, HistoryOptions, Mark, PartitionId, Query, Transaction};
 
 use crate::workers::JobId;
 

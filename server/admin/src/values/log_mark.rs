@@ -4,9 +4,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use thiserror::Error;
+use waltz_client::errors::{ClientError, FeedError};
 use waltz_client::{
-    Client, ClientError, CreationId, Feed, FeedError, FeedOptions, LogFork, Mark, PartitionId,
-    TransactionId,
+    Client, CreationId, Feed, FeedOptions, LogFork, Mark, PartitionId, TransactionId,
 };
 
 /// A mark, `17` or `none`, or the same with the id of its log: `17@00000000000000c5`.

@@ -6,7 +6,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer};
 use thiserror::Error;
-use waltz_client::{ClusterView, LogId, PartitionId};
+use waltz_client::PartitionId;
+use waltz_client::operator::{ClusterView, LogId};
 use waltz_core::cluster::MAX_PARTITIONS;
 use waltz_core::text::lists::ranges as written;
 
@@ -112,7 +113,7 @@ impl FromStr for PartitionRanges {
 
 #[cfg(test)]
 mod tests {
-    use waltz_client::PartitionView;
+    use waltz_client::operator::PartitionView;
     use waltz_core::id::{Generation, ReplicaSet, SetVersion};
 
     use super::*;

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 pub use source::{Source, while_held};
+use waltz_client::errors::FeedError;
 use waltz_client::tools::survey::describe;
-use waltz_client::{Client, FeedError, Mark, PartitionId};
+use waltz_client::{Client, Mark, PartitionId};
 
 use crate::census::{Census, HoldSearch};
 use crate::planted::ArchiveBug;

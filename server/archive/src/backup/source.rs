@@ -6,10 +6,9 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use futures_util::future::{Either, select};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use waltz_client::{
-    Client, FeedError, FeedOptions, Mark, OperateError, OperatorRefusal, OperatorRequest,
-    PartitionId, TransactionId,
-};
+use waltz_client::errors::FeedError;
+use waltz_client::operator::{OperateError, OperatorRefusal, OperatorRequest};
+use waltz_client::{Client, FeedOptions, Mark, PartitionId, TransactionId};
 
 use crate::BACKUP_CONSUMER;
 

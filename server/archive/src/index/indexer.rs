@@ -9,8 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
+use waltz_client::operator::PartitionStatus;
 use waltz_client::tools::explain;
-use waltz_client::{Client, ClientConfig, NoDatabase, PartitionStatus};
+use waltz_client::{Client, ClientConfig, NoDatabase};
 use waltz_core::cluster::listed_archive_hold;
 use waltz_core::id::{Mark, PartitionId, TransactionId};
 use waltz_core::index::{

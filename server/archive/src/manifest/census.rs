@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail, ensure};
+use waltz_client::operator::{ConsumerStatus, LogId, LogSettings, RetentionHolds};
 use waltz_client::tools::holds::required_holds_with;
 use waltz_client::tools::survey::{Survey, ask_all};
-use waltz_client::{
-    Client, ConsumerStatus, HistoryOptions, LogId, LogSettings, Mark, PartitionId, RetentionHolds,
-};
+use waltz_client::{Client, HistoryOptions, Mark, PartitionId};
 use waltz_core::cluster::kafka::GROUP_PREFIX;
 use waltz_core::cluster::{
     DEFAULT_LOG, ENTITY_HOLD, is_system_consumer, listed_archive_hold, name_window,

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use waltz_client::operator::{Lineage, NodeId};
 use waltz_client::tools::explain;
-use waltz_client::{Client, Lineage, Mark, NodeId, PartitionId, TransactionId};
+use waltz_client::{Client, Mark, PartitionId, TransactionId};
 use waltz_core::id::SessionId;
 use waltz_core::time::WallTime;
 
@@ -276,8 +277,9 @@ fn is_complete(manifest: &Manifest, now: &Census) -> bool {
 #[cfg(test)]
 mod tests {
     use tokio::time::sleep;
+    use waltz_client::NoDatabase;
+    use waltz_client::operator::OperatorRequest;
     use waltz_client::testing::{TestCluster, TestClusterConfig};
-    use waltz_client::{NoDatabase, OperatorRequest};
     use waltz_core::cluster::{ALL_LOGS, LogSettings};
     use waltz_core::id::{CreationId, LogId};
 

@@ -1,7 +1,8 @@
 //! Tests of two followers that copy into one cluster.
 
+use waltz_client::operator::{Lineage, LogId, LogSettings};
 use waltz_client::testing::{TestCluster, TestClusterConfig};
-use waltz_client::{Lineage, LogId, LogSettings, Mark, NoDatabase, Partitions};
+use waltz_client::{Mark, NoDatabase, Partitions};
 use waltz_core::cluster::ALL_LOGS_OF_COPY;
 use waltz_core::id::CreationId;
 

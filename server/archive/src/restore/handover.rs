@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use waltz_client::Client;
+use waltz_client::operator::OperatorRequest;
 use waltz_client::tools::survey::Survey;
-use waltz_client::{Client, OperatorRequest};
 
 use super::records::end_of;
 use super::target::Asker;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
-use waltz_client::{CopyStep, HoldsChange, Log, LogChange, LogId, OperatorRequest};
+use waltz_client::operator::{CopyStep, HoldsChange, Log, LogChange, LogId, OperatorRequest};
 use waltz_core::planted::NodeBug;
 use waltz_core::time::WallTime;
 

@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
+use waltz_client::PartitionId;
+use waltz_client::operator::{CopyStep, LogId, OperateError, OperatorRefusal};
 use waltz_client::tools::shown_moment;
-use waltz_client::{CopyStep, LogId, OperateError, OperatorRefusal, PartitionId};
 use waltz_core::cluster::{DEFAULT_LOG, MAX_LOG_NAME, STAGING_PREFIX, is_log_name};
 use waltz_core::codec::hash::stable_hash;
 

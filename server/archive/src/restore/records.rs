@@ -7,10 +7,9 @@ use anyhow::{Context, ensure};
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt, StreamExt, TryFutureExt};
-use waltz_client::{
-    CopyStep, FeedError, HistoryOptions, Mark, OperateError, OperatorRefusal, PartitionId, Query,
-    ReqId, TransactionId,
-};
+use waltz_client::errors::FeedError;
+use waltz_client::operator::{CopyStep, OperateError, OperatorRefusal};
+use waltz_client::{HistoryOptions, Mark, PartitionId, Query, ReqId, TransactionId};
 use waltz_core::record::{known_to, said_extent};
 use waltz_core::wire::Version;
 

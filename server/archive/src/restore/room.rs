@@ -9,11 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use thiserror::Error;
-use waltz_client::tools::survey::{Survey, terms};
-use waltz_client::{
-    CopyStep, HistoryOptions, Mark, OperateError, OperatorRefusal, OperatorRequest, PartitionId,
-    PartitionStatus, Query, ReplicaStatus, RetentionHolds,
+use waltz_client::operator::{
+    CopyStep, OperateError, OperatorRefusal, OperatorRequest, PartitionStatus, ReplicaStatus,
+    RetentionHolds,
 };
+use waltz_client::tools::survey::{Survey, terms};
+use waltz_client::{HistoryOptions, Mark, PartitionId, Query};
 use waltz_core::cluster::kafka::GROUP_PREFIX;
 use waltz_core::cluster::{ENTITY_HOLD, listed_archive_hold};
 use waltz_core::log::archiving::ARCHIVE_HOLD;

@@ -7,11 +7,12 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use futures_util::future::select;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use waltz_client::tools::survey::describe;
-use waltz_client::{
-    ArchiveId, Client, CopyStep, HoldsChange, Lineage, LogId, Mark, OperateError, OperatorRefusal,
-    OperatorRequest, PartitionId,
+use waltz_client::operator::{
+    ArchiveId, CopyStep, HoldsChange, Lineage, LogId, OperateError, OperatorRefusal,
+    OperatorRequest,
 };
+use waltz_client::tools::survey::describe;
+use waltz_client::{Client, Mark, PartitionId};
 use waltz_core::planted::{NodeBug, Planted};
 use waltz_runtime::Clock;
 

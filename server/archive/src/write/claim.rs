@@ -2,11 +2,13 @@
 //! cluster metadata. Without the check, an empty mount point or a different archive would pass for the right one.
 
 use anyhow::{Context, anyhow, bail};
-use waltz_client::tools::survey::terms;
-use waltz_client::{
-    ArchiveHold, ArchiveId, Client, ClientError, HoldsChange, LogId, Mark, OperateError,
-    OperatorRefusal, OperatorRequest, PartitionStatus,
+use waltz_client::errors::ClientError;
+use waltz_client::operator::{
+    ArchiveHold, ArchiveId, HoldsChange, LogId, OperateError, OperatorRefusal, OperatorRequest,
+    PartitionStatus,
 };
+use waltz_client::tools::survey::terms;
+use waltz_client::{Client, Mark};
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG, SYSTEM_PREFIX};
 use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 

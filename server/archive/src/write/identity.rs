@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use waltz_client::operator::LogId;
 use waltz_client::tools::explain;
 use waltz_client::tools::survey::{Survey, terms};
-use waltz_client::{Client, LogId, NoDatabase};
+use waltz_client::{Client, NoDatabase};
 use waltz_core::log::archiving::ARCHIVE_CONSUMER;
 use waltz_runtime::{Clock, Runtime};
 

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use futures_util::future::{join, join4, select};
+use waltz_client::operator::{ArchiveId, HoldsChange, LogId, OperatorRequest};
 use waltz_client::tools::explain;
 use waltz_client::tools::survey::terms;
-use waltz_client::{
-    ArchiveId, Client, ClientConfig, HoldsChange, LogId, NoDatabase, OperatorRequest,
-};
+use waltz_client::{Client, ClientConfig, NoDatabase};
 use waltz_core::cluster::ALL_LOGS;
 use waltz_core::io::Report;
 use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};

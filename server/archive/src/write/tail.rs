@@ -5,7 +5,8 @@
 
 use std::collections::VecDeque;
 
-use waltz_client::{Feed, FeedError};
+use waltz_client::Feed;
+use waltz_client::errors::FeedError;
 use waltz_core::id::{Mark, TransactionId};
 use waltz_core::record::Run;
 

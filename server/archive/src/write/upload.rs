@@ -7,8 +7,9 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use futures_util::future::{Either, select};
 use serde::Serialize;
+use waltz_client::errors::FeedError;
 use waltz_client::tools::silence::silence;
-use waltz_client::{Client, FeedError, FeedOptions, Mark, TransactionId};
+use waltz_client::{Client, FeedOptions, Mark, TransactionId};
 
 use super::tail::Tail;
 use super::writer::{check_own, store, wait_until_listed};

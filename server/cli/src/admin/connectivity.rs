@@ -10,8 +10,9 @@ use waltz_admin::command::connect::{ServerArgs, connect};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Table;
 use waltz_admin::operate::connector::is_one_process;
+use waltz_client::NoDatabase;
+use waltz_client::operator::{ClusterView, NodeId, NodeStatus, NodeView};
 use waltz_client::tools::survey::describe;
-use waltz_client::{ClusterView, NoDatabase, NodeId, NodeStatus, NodeView};
 
 /// How many answers the round-trip time is the least of.
 const ROUNDS: usize = 5;

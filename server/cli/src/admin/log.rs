@@ -17,8 +17,9 @@ use waltz_admin::operate::request_names::{
     forget_trimmed_names, set_name_window, show_name_window,
 };
 use waltz_admin::values::parse_bytes;
+use waltz_client::Client;
+use waltz_client::operator::{LogChange, LogId, LogSettings, OperatorRequest, RetentionHolds};
 use waltz_client::tools::survey::terms;
-use waltz_client::{Client, LogChange, LogId, LogSettings, OperatorRequest, RetentionHolds};
 use waltz_core::cluster::{DEFAULT_LOG, MAX_PARTITIONS, MAX_REPLICAS};
 use waltz_core::text::duration::{format_duration, parse_duration};
 

@@ -18,10 +18,9 @@ use waltz_admin::command::output::Output;
 use waltz_admin::values::ranges::PartitionRanges;
 use waltz_archive::claim::{Claim, logs_of};
 use waltz_archive::{Archive, Archived, LogName, ObjectFormat, Upload};
+use waltz_client::operator::{ArchiveId, LogId, PartitionStatus};
 use waltz_client::tools::survey::describe;
-use waltz_client::{
-    ArchiveId, Client, LogId, Mark, NoDatabase, PartitionId, PartitionStatus, Partitions,
-};
+use waltz_client::{Client, Mark, NoDatabase, PartitionId, Partitions};
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
 use waltz_core::text::duration::parse_duration;
 

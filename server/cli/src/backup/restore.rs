@@ -9,9 +9,10 @@ use tokio::time::sleep;
 use waltz_admin::command::connect::{ServerArgs, connect, require_partition};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Output;
+use waltz_client::errors::{AppendError, AppendRefusal, RefusedAppend};
 use waltz_client::{
-    AppendError, AppendRefusal, AppendRequest, Client, EventKind, Mark, NoDatabase, PartitionId,
-    Partitions, RefusedAppend, Transaction, TransactionId,
+    AppendRequest, Client, EventKind, Mark, NoDatabase, PartitionId, Partitions, Transaction,
+    TransactionId,
 };
 use waltz_core::limits::Limits;
 

@@ -1,7 +1,8 @@
 //! Answers Fetch, ListOffsets and OffsetForLeaderEpoch.
 
 use futures_util::future::join_all;
-use waltz_client::{Client, ClientError, PartitionId};
+use waltz_client::errors::ClientError;
+use waltz_client::{Client, PartitionId};
 
 use crate::caller::{Topics, including};
 use crate::epoch::Epochs;

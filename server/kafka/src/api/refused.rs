@@ -1,6 +1,6 @@
 //! Refuses writes, with error codes that clients do not retry.
 
-use waltz_client::ClientError;
+use waltz_client::errors::ClientError;
 
 use crate::Caller;
 use crate::caller::including;

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use waltz_client::{Address, ClientError, NodeId};
+use waltz_client::Address;
+use waltz_client::errors::ClientError;
+use waltz_client::operator::NodeId;
 use waltz_core::cluster::kafka::{Selection, Topic, TopicPartition};
 use waltz_core::id::SHARD_NUMBERS;
 

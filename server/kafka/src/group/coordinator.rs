@@ -8,7 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use waltz_client::{CreationId, LogId};
+use waltz_client::CreationId;
+use waltz_client::operator::LogId;
 use waltz_core::cluster::kafka::{FencingToken, GroupAction};
 use waltz_core::codec::hash::stable_hash;
 use waltz_core::time::{Time, WallTime};

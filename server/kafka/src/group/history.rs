@@ -1,6 +1,7 @@
 //! Decides whether committed offsets belong to the current history of their partitions.
 
-use waltz_client::{CreationId, LogId, Mark, TransactionId};
+use waltz_client::operator::LogId;
+use waltz_client::{CreationId, Mark, TransactionId};
 use waltz_core::cluster::kafka::{
     CommittedOffset, FencingToken, GroupOffsets, KafkaView, MAX_OFFSET_METADATA,
 };

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use waltz_client::{OperateError, OperatorRefusal, OperatorRequest};
+use waltz_client::operator::{OperateError, OperatorRefusal, OperatorRequest};
 use waltz_core::cluster::kafka::{CommittedOffset, GroupAction, GroupChange, Selection};
 use waltz_core::time::WallTime;
 

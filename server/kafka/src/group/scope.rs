@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use waltz_client::LogId;
+use waltz_client::operator::LogId;
 
 use super::coordinator::Group;
 use super::{GroupHandle, Join, MemberName};

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
-use waltz_client::{Address, LogId, NodeId, Planted};
+use waltz_client::operator::{LogId, NodeId};
+use waltz_client::{Address, Planted};
 use waltz_core::cluster::kafka::{GroupOffsets, KafkaView, MAX_GROUP_NAME, Selection};
 use waltz_core::codec::hash::stable_hash;
 use waltz_core::time::Time;

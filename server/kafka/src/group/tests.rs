@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use waltz_client::{CreationId, LogId, Planted};
+use waltz_client::operator::LogId;
+use waltz_client::{CreationId, Planted};
 use waltz_core::cluster::kafka::{FencingToken, GroupAction};
 use waltz_core::time::{Random, Time};
 

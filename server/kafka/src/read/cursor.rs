@@ -9,7 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
-use waltz_client::{Client, CreationId, FeedError, Mark, SharedFeed};
+use waltz_client::errors::FeedError;
+use waltz_client::{Client, CreationId, Mark, SharedFeed};
 use waltz_core::record::{RecordView, Run};
 
 use super::SharedReads;

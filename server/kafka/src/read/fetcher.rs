@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use waltz_client::{ClientError, CreationId, FeedOptions, Mark, PartitionId, TransactionId};
+use waltz_client::errors::ClientError;
+use waltz_client::{CreationId, FeedOptions, Mark, PartitionId, TransactionId};
 use waltz_core::cluster::MAX_PARTITIONS;
 use waltz_core::time::Time;
 

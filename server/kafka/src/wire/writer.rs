@@ -1,7 +1,8 @@
 //! Encodes a response. Record batches are linked into it, not copied.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use waltz_client::{Address, NodeId};
+use waltz_client::Address;
+use waltz_client::operator::NodeId;
 
 use super::request::Header;
 use super::{Api, ByTopic};

@@ -28,7 +28,8 @@ use marks::{After, Marks};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout, timeout_at};
 use waltz_admin::values::log_mark::{FeedFailure, LogMark};
-use waltz_client::{Feed, FeedError, FeedOptions, FetchError, PartitionId, Transaction};
+use waltz_client::errors::{FeedError, FetchError};
+use waltz_client::{Feed, FeedOptions, PartitionId, Transaction};
 use writer::Writer;
 
 use super::callers::Caller;

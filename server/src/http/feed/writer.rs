@@ -14,7 +14,8 @@ use bytes::Bytes;
 use serde::Serialize;
 use waltz_admin::command::output::push_json_line;
 use waltz_admin::values::log_mark::{AmbiguousMark, FeedFailure};
-use waltz_client::{FeedError, Mark, PartitionId, Transaction, TransactionId};
+use waltz_client::errors::FeedError;
+use waltz_client::{Mark, PartitionId, Transaction, TransactionId};
 use waltz_core::text::escape::Escaped;
 
 use super::marks::Marks;

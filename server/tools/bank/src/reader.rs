@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use thiserror::Error;
+use waltz_client::errors::{ClientError, ConnectError};
 use waltz_client::{
-    CallbackError, Client, ClientCallbacks, ClientConfig, ClientError, ConnectError, FeedMode,
-    Mark, PartitionId, Transaction,
+    CallbackError, Client, ClientCallbacks, ClientConfig, FeedMode, Mark, PartitionId, Transaction,
 };
 use waltz_runtime::Runtime;
 

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Mutex, mpsc};
+use waltz_client::errors::{Conflict, ConnectError, SubmitError};
 use waltz_client::{
-    CallbackError, Client, ClientCallbacks, ClientConfig, Conflict, ConnectError, InDoubt, Mark,
-    Outcome, PartitionId, PartitionLocalLock, SubmitError, Transaction, TransactionBuilder,
-    TransactionContext, TransactionId,
+    CallbackError, Client, ClientCallbacks, ClientConfig, InDoubt, Mark, Outcome, PartitionId,
+    PartitionLocalLock, Transaction, TransactionBuilder, TransactionContext, TransactionId,
 };
 use waltz_runtime::{Runtime, Timer};
 

@@ -27,7 +27,8 @@ use instance::Deployment;
 use madsim::time::sleep;
 use oracle::Oracle;
 pub(super) use posting::{Posting, UNKNOWN_EVENT};
-use waltz_client::{Client, FeedError, NoDatabase, PartitionId, Partitions, Query, Transaction};
+use waltz_client::errors::FeedError;
+use waltz_client::{Client, NoDatabase, PartitionId, Partitions, Query, Transaction};
 use waltz_marks::SkipTransactions;
 use waltz_runtime_sim::{Crash, SimHost};
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use waltz_client::classify::{Classify, ErrorKind};
-use waltz_client::{PartitionId, PartitionLocalLock, SubmitError};
+use waltz_client::errors::SubmitError;
+use waltz_client::{PartitionId, PartitionLocalLock};
 use waltz_core::time::Random;
 use waltz_marks::Dialect;
 

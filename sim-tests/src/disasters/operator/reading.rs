@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Error, bail};
 use waltz_archive::{LogName, ObjectFormat, ObjectWriter};
-use waltz_client::{CreationId, FeedOptions, LogId, Mark, PartitionId, TransactionId};
+use waltz_client::operator::LogId;
+use waltz_client::{CreationId, FeedOptions, Mark, PartitionId, TransactionId};
 use waltz_core::cluster::DEFAULT_LOG;
 
 use super::{NAMED, Operator, number_of};

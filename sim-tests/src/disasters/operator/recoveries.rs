@@ -3,8 +3,8 @@
 use madsim::time::sleep;
 use waltz_admin::operate::cluster::delete_cluster;
 use waltz_admin::operate::recovery::{PartitionRecovery, recover_cluster};
+use waltz_client::operator::{NodeId, PartitionView};
 use waltz_client::tools::survey::describe;
-use waltz_client::{NodeId, PartitionView};
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_runtime_sim::Crash;
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use madsim::time::{sleep, timeout};
 use waltz_archive::{LogName, ObjectFormat, ObjectWriter};
-use waltz_client::{
-    FeedError, Mark, NodeId, OperatorRequest, PartitionId, Transaction, TransactionId,
-};
+use waltz_client::errors::FeedError;
+use waltz_client::operator::{NodeId, OperatorRequest};
+use waltz_client::{Mark, PartitionId, Transaction, TransactionId};
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_kafka::ErrorCode;
 

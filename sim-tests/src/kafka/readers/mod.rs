@@ -14,10 +14,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use madsim::time::{sleep, timeout};
 use reader::Reader;
-use waltz_client::{
-    AppendRequest, Client, Log, LogSettings, NoDatabase, NodeId, OperatorRequest, PartitionId,
-    Partitions,
-};
+use waltz_client::operator::{Log, LogSettings, NodeId, OperatorRequest};
+use waltz_client::{AppendRequest, Client, NoDatabase, PartitionId, Partitions};
 use waltz_core::access::{AccessConfig, Bearer, Role, TokenHash};
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_runtime_sim::SimRuntime;

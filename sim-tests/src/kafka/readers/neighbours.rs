@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use madsim::time::sleep;
-use waltz_client::NodeId;
+use waltz_client::operator::NodeId;
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::cluster::kafka::{KafkaQuestion, Selection};
 

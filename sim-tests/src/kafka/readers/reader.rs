@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use madsim::time::sleep;
-use waltz_client::NodeId;
+use waltz_client::operator::NodeId;
 use waltz_core::time::Random;
 use waltz_kafka::ErrorCode;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes};
 use madsim::time::timeout;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
-use waltz_client::NodeId;
+use waltz_client::operator::NodeId;
 
 use crate::kafka::listeners::{ListenerId, Listeners, REQUEST_TIMEOUT};
 

@@ -21,7 +21,8 @@ use shop::Shop;
 use waltz_admin::checks::{Outcome, Tolerances, verify};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::logs::NewLog;
-use waltz_client::{AppendRequest, Client, LogSettings, PartitionId, Partitions};
+use waltz_client::operator::LogSettings;
+use waltz_client::{AppendRequest, Client, PartitionId, Partitions};
 use waltz_core::cluster::DEFAULT_LOG;
 
 use super::bucket::Folder;

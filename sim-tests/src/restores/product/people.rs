@@ -7,7 +7,8 @@ use madsim::time::sleep;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::logs::delete_log;
 use waltz_client::erasure::KeyStore;
-use waltz_client::{AppendRequest, Client, LogChange, LogSettings, OperatorRequest, PartitionId};
+use waltz_client::operator::{LogChange, LogSettings, OperatorRequest};
+use waltz_client::{AppendRequest, Client, PartitionId};
 use waltz_core::time::Random;
 use waltz_runtime::Runtime;
 

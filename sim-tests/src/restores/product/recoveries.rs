@@ -6,7 +6,8 @@ use waltz_admin::operate::cluster::delete_cluster;
 use waltz_admin::operate::logs::confirm_log;
 use waltz_admin::values::ranges::PartitionRanges;
 use waltz_archive::RestoreTime;
-use waltz_client::{AppendRequest, CreationId, Lineage, PartitionId};
+use waltz_client::operator::Lineage;
+use waltz_client::{AppendRequest, CreationId, PartitionId};
 use waltz_core::cluster::{ALL_LOGS_OF_COPY, DEFAULT_LOG};
 use waltz_runtime_sim::Crash;
 

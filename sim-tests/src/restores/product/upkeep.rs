@@ -11,8 +11,10 @@ use waltz_admin::operate::nodes::drain_server;
 use waltz_admin::operate::recovery::{Diagnosis, Problem};
 use waltz_admin::operate::trim::Trim;
 use waltz_admin::values::ranges::PartitionRanges;
+use waltz_client::errors::FeedError;
+use waltz_client::operator::NodeId;
 use waltz_client::tools::survey::Survey;
-use waltz_client::{AppendRequest, FeedError, FeedOptions, Mark, NodeId, PartitionId};
+use waltz_client::{AppendRequest, FeedOptions, Mark, PartitionId};
 use waltz_core::cluster::ALL_LOGS;
 use waltz_runtime::Clock;
 

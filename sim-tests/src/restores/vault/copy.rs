@@ -3,7 +3,8 @@
 use anyhow::{Context, ensure};
 use waltz_admin::operate::logs::NewLog;
 use waltz_client::erasure::{KeyStore, VaultError};
-use waltz_client::{AppendRequest, LogSettings, PartitionId, Partitions};
+use waltz_client::operator::LogSettings;
+use waltz_client::{AppendRequest, PartitionId, Partitions};
 
 use super::Process;
 use crate::restores::retry;

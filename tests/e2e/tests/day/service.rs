@@ -8,9 +8,9 @@ use anyhow::{Context, ensure};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use waltz_bench::checked::{Lane, Ledger, Load, Name, Told};
+use waltz_client::errors::FeedError;
 use waltz_client::{
-    Client, ClientConfig, FeedError, FeedOptions, HistoryOptions, Mark, PartitionId, Query,
-    Transaction,
+    Client, ClientConfig, FeedOptions, HistoryOptions, Mark, PartitionId, Query, Transaction,
 };
 
 use crate::database::Database;

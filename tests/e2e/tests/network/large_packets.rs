@@ -11,7 +11,8 @@ use anyhow::{Context, ensure};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use waltz_bench::cluster::{ClusterPlan, NodeProcess, Place};
-use waltz_client::{AppendRequest, Client, ClientConfig, NoDatabase, NodeId, PartitionId};
+use waltz_client::operator::NodeId;
+use waltz_client::{AppendRequest, Client, ClientConfig, NoDatabase, PartitionId};
 
 use super::links::{Links, Machine};
 use super::machines::{Machines, host};

@@ -3,9 +3,9 @@
 
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
+use waltz_client::errors::AppendError;
 use waltz_client::{
-    Alternative, AppendError, AppendRequest, Client, ClientConfig, LockId, Mark, NoDatabase,
-    PartitionId, Query,
+    Alternative, AppendRequest, Client, ClientConfig, LockId, Mark, NoDatabase, PartitionId, Query,
 };
 
 use crate::http::asking::{get, post};

@@ -3,9 +3,8 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use waltz_client::{
-    AppendRequest, Client, ClientConfig, LogId, NoDatabase, OperatorRequest, PartitionId,
-};
+use waltz_client::operator::{LogId, OperatorRequest};
+use waltz_client::{AppendRequest, Client, ClientConfig, NoDatabase, PartitionId};
 
 use super::archive_follow::wait_until;
 use super::restore::{Site, assert_refuses_appends, done, order, orders};

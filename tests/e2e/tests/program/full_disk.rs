@@ -12,10 +12,8 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use waltz_bench::cluster::LocalCluster;
-use waltz_client::{
-    AppendError, AppendRefusal, AppendRequest, Client, ClientConfig, NoDatabase, PartitionId,
-    RefusedAppend, TransactionId,
-};
+use waltz_client::errors::{AppendError, AppendRefusal, RefusedAppend};
+use waltz_client::{AppendRequest, Client, ClientConfig, NoDatabase, PartitionId, TransactionId};
 
 use super::load;
 use crate::small_disk::SmallDisk;

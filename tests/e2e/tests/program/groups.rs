@@ -1,9 +1,10 @@
 //! Tests atomic groups, colliding keys and tags with the commands, over HTTP, and through backups and archives.
 
 use serde_json::{Value, json};
+use waltz_client::errors::AppendError;
 use waltz_client::{
-    AppendError, AppendRequest, Client, ClientConfig, FeedOptions, LockKind, Mark, NoDatabase,
-    PartitionId, Query, Tag,
+    AppendRequest, Client, ClientConfig, FeedOptions, LockKind, Mark, NoDatabase, PartitionId,
+    Query, Tag,
 };
 
 use super::http::asking::{ask, get, post};

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use waltz_client::errors::{AppendError, FeedError};
 use waltz_client::{
-    AppendError, AppendRequest, CallbackError, Client, ClientConfig, CreationId, FeedError,
-    FeedOptions, Mark, PartitionId, Partitions, Transaction, TransactionId,
+    AppendRequest, CallbackError, Client, ClientConfig, CreationId, FeedOptions, Mark, PartitionId,
+    Partitions, Transaction, TransactionId,
 };
 use waltz_sql::sqlx::sqlite::SqliteConnectOptions;
 use waltz_sql::sqlx::{self, Row, Sqlite, SqlitePool};

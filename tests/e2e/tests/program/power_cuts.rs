@@ -10,9 +10,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use waltz_bench::cluster::{ClusterPlan, LocalCluster, Place};
+use waltz_client::operator::{NodeId, OperatorRequest};
 use waltz_client::{
-    AppendRequest, Client, ClientConfig, HistoryOptions, LockId, Mark, NoDatabase, NodeId,
-    OperatorRequest, PartitionId, Partitions, Query, TransactionId,
+    AppendRequest, Client, ClientConfig, HistoryOptions, LockId, Mark, NoDatabase, PartitionId,
+    Partitions, Query, TransactionId,
 };
 use waltz_core::index::TableFile;
 use waltz_core::journal::DEFAULT_SEGMENT_BYTES;

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use waltz_bench::cluster::{ClusterPlan, LocalCluster};
+use waltz_client::errors::{AppendError, AppendRefusal, RefusedAppend};
+use waltz_client::operator::OperatorRequest;
 use waltz_client::{
-    AppendError, AppendRefusal, AppendRequest, Client, ClientConfig, Mark, NoDatabase,
-    OperatorRequest, PartitionId, RefusedAppend, TransactionId,
+    AppendRequest, Client, ClientConfig, Mark, NoDatabase, PartitionId, TransactionId,
 };
 
 use super::load;

@@ -1,9 +1,7 @@
 //! Tests that a client without a limit of its own follows the nodes' limit for records.
 
-use waltz_client::{
-    AppendError, AppendRequest, Client, ClientConfig, NoDatabase, PartitionId, RecordError,
-    RefusedAppend,
-};
+use waltz_client::errors::{AppendError, RecordError, RefusedAppend};
+use waltz_client::{AppendRequest, Client, ClientConfig, NoDatabase, PartitionId};
 
 use super::support::Node;
 

@@ -3,10 +3,10 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use waltz_client::{
-    ArchiveId, Client, ClientConfig, CopyStep, LogId, NoDatabase, OperateError, OperatorRefusal,
-    OperatorRequest, Partitions,
+use waltz_client::operator::{
+    ArchiveId, CopyStep, LogId, OperateError, OperatorRefusal, OperatorRequest,
 };
+use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
 use waltz_core::cluster::{ALL_LOGS, ALL_LOGS_OF_COPY};
 
 use super::archive::objects;

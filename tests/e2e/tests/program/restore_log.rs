@@ -1,6 +1,7 @@
 //! Tests the restore of one log into a running cluster.
 
-use waltz_client::{Client, ClientConfig, CopyStep, NoDatabase, OperatorRequest};
+use waltz_client::operator::{CopyStep, OperatorRequest};
+use waltz_client::{Client, ClientConfig, NoDatabase};
 
 use super::archive_follow::{append, log, wait_until};
 use super::restore::{Site, assert_refuses_appends, done, identity, now, order, orders};

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use waltz_client::operator::{Log, LogSettings, OperateError, OperatorRefusal, OperatorRequest};
 use waltz_client::{
-    AppendRequest, CallbackError, Client, ClientCallbacks, ClientConfig, FeedOptions, Log,
-    LogSettings, Mark, Marks, NoDatabase, OperateError, OperatorRefusal, OperatorRequest,
-    PartitionId, Partitions, Transaction, TransactionId,
+    AppendRequest, CallbackError, Client, ClientCallbacks, ClientConfig, FeedOptions, Mark, Marks,
+    NoDatabase, PartitionId, Partitions, Transaction, TransactionId,
 };
 use waltz_core::text::duration::parse_duration;
 

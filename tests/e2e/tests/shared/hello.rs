@@ -5,7 +5,7 @@ use std::io;
 use bytes::BytesMut;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
-use waltz_client::Limits;
+use waltz_client::operator::Limits;
 use waltz_core::wire::{Hello, Message, PREFACE_BYTES, Who, may_be_preface, split_frame};
 
 /// Reads the first message. Returns its bytes, and whether a client has sent it.

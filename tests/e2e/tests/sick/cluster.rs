@@ -10,7 +10,8 @@ use clap::ValueEnum;
 use rustix::process::Pid;
 use tokio::process::Command;
 use waltz_bench::cluster::{ClusterPlan, NodeProcess};
-use waltz_client::{Client, ClientConfig, NoDatabase, NodeId};
+use waltz_client::operator::NodeId;
+use waltz_client::{Client, ClientConfig, NoDatabase};
 use waltz_databases::Held;
 
 use crate::disk::Disk;

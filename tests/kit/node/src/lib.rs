@@ -8,7 +8,8 @@ use std::thread::JoinHandle;
 
 use tempfile::TempDir;
 use tokio::sync::oneshot;
-use waltz_client::{Address, ClientConfig, ClusterKey, NodeId};
+use waltz_client::operator::NodeId;
+use waltz_client::{Address, ClientConfig, ClusterKey};
 use waltz_core::cluster::ControllerConfig;
 use waltz_core::limits::Limits;
 use waltz_core::node::{CoordinatorAt, Node, NodeConfig, Recovered};

@@ -10,9 +10,9 @@ use futures_util::future::{join_all, try_join_all};
 use sqlx::Sqlite;
 use tokio::time::timeout;
 use waltz_client::erasure::KeyStore;
+use waltz_client::errors::{OutcomeError, SubmitError};
 use waltz_client::{
-    CallbackError, Client, ClientCallbacks, Mark, OutcomeError, PartitionId, SubmitError,
-    Transaction, TransactionBuilder,
+    CallbackError, Client, ClientCallbacks, Mark, PartitionId, Transaction, TransactionBuilder,
 };
 use waltz_sql::{SqlCallbacks, SqlKeyStore, StatementError};
 

@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use anyhow::bail;
 pub use progress::{Lines, Progress};
+use waltz_client::PartitionId;
+use waltz_client::operator::{Member, ReplicaSet};
 use waltz_client::tools::survey::Survey;
-use waltz_client::{Member, PartitionId, ReplicaSet};
 use waltz_core::cluster::Processes;
 
 use super::operator::Operator;

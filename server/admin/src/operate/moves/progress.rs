@@ -143,7 +143,8 @@ fn tell(progress: &Progress, output: &mut Output) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use waltz_client::{NodeId, PartitionId};
+    use waltz_client::PartitionId;
+    use waltz_client::operator::NodeId;
     use waltz_core::id::{Member, StorageId};
 
     use super::*;

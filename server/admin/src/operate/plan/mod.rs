@@ -9,8 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use placing::Placing;
 use thiserror::Error;
+use waltz_client::PartitionId;
+use waltz_client::operator::{NodeId, OperatorRequest};
 use waltz_client::tools::survey::Survey;
-use waltz_client::{NodeId, OperatorRequest, PartitionId};
 use waltz_core::cluster::{PlacementError, Processes};
 use waltz_core::id::{Member, ReplicaSet, StorageId};
 use waltz_core::text::lists::LogNames;

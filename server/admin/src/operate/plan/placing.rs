@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use waltz_client::{NodeId, PartitionId};
+use waltz_client::PartitionId;
+use waltz_client::operator::NodeId;
 use waltz_core::cluster::{PlacementRequest, PlacementStorage, place, relieve};
 use waltz_core::id::ReplicaSet;
 
@@ -97,7 +98,7 @@ impl<'a> Placing<'a> {
 
 #[cfg(test)]
 mod tests {
-    use waltz_client::NodeRegistration;
+    use waltz_client::operator::NodeRegistration;
     use waltz_core::cluster::{Locality, Operations};
     use waltz_core::id::StorageId;
 

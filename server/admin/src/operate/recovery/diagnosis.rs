@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
+use waltz_client::PartitionId;
+use waltz_client::operator::NodeId;
 use waltz_client::tools::survey::Survey;
-use waltz_client::{NodeId, PartitionId};
 use waltz_core::text::lists::{LogNames, nodes};
 
 use crate::operate::opening::is_there;

@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 
 use serde::Serialize;
-use waltz_client::{Mark, NodeInspection, PartitionId};
+use waltz_client::operator::NodeInspection;
+use waltz_client::{Mark, PartitionId};
 
 use crate::command::output::Output;
 use crate::status::{MemberLine, PartitionLine, ReplicaLine};
@@ -121,7 +122,8 @@ pub(super) fn tell(partition: &str, loss: &Loss, output: &mut Output) -> std::io
 
 #[cfg(test)]
 mod tests {
-    use waltz_client::{NodeId, ReplicaInspection, TransactionId};
+    use waltz_client::TransactionId;
+    use waltz_client::operator::{NodeId, ReplicaInspection};
     use waltz_core::id::{CreationId, ReplicaSet, SetVersion, StorageId};
 
     use super::*;

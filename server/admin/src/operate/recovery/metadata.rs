@@ -4,8 +4,8 @@ use std::sync::Once;
 
 use anyhow::Context;
 use serde::Serialize;
+use waltz_client::operator::{KnownPartition, NodeId, OperatorRequest};
 use waltz_client::tools::survey::inspect_all;
-use waltz_client::{KnownPartition, NodeId, OperatorRequest};
 use waltz_core::id::SetVersion;
 use waltz_core::metadata_quorum::{Restoration, RestorationError, restoration};
 

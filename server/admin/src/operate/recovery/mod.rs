@@ -19,7 +19,8 @@ pub use metadata::{recover_cluster, restore_cluster};
 pub use partition::PartitionRecovery;
 use partition::recover_all;
 use recall::recall;
-use waltz_client::{ClientError, NodeId, NodeInspection};
+use waltz_client::errors::ClientError;
+use waltz_client::operator::{NodeId, NodeInspection};
 use waltz_core::cluster::Processes;
 use waltz_core::text::lists::LogNames;
 

@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail};
+use waltz_client::operator::{LogId, NodeId, OperatorRequest};
 use waltz_client::tools::survey::{Survey, describe, inspect_all, terms};
-use waltz_client::{Client, LogId, NodeId, OperatorRequest, PartitionId};
+use waltz_client::{Client, PartitionId};
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::id::{SHARD_NUMBERS, SetVersion};
 

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::ensure;
+use waltz_client::operator::{ClusterView, OperatorRequest};
 use waltz_client::tools::survey::{Survey, ask_all, describe, inspect_all};
-use waltz_client::{ClusterView, OperatorRequest};
 use waltz_core::cluster::{DEFAULT_LOG, MetadataCopy};
 use waltz_core::metadata_quorum::lacking;
 
@@ -102,7 +102,8 @@ async fn tell_held(operator: &mut Operator) -> anyhow::Result<()> {
     let holds = operator.client.terms().await?;
     let logs = operator.client.logs().await?;
     let named = logs.into_iter().map(|(id, log)| (id, log.name));
-    let all = [(waltz_client::LogId::DEFAULT, DEFAULT_LOG.to_owned())].into_iter().chain(named);
+    let all =
+        [(waltz_client::operator::LogId::DEFAULT, DEFAULT_LOG.to_owned())].into_iter().chain(named);
     let held = all.filter(|(id, _)| holds.of(*id).is_some_and(|holds| holds.is_held));
     let held: Vec<_> = held.map(|(_, name)| name).collect();
     if !held.is_empty() {

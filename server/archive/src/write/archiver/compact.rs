@@ -136,8 +136,9 @@ fn agree(log: LogName, one: &VerifiedObject, other: &VerifiedObject) -> Result<(
 mod tests {
     use std::time::Duration;
 
+    use waltz_client::NoDatabase;
+    use waltz_client::operator::NodeId;
     use waltz_client::testing::TestCluster;
-    use waltz_client::{NoDatabase, NodeId};
     use waltz_core::time::Time;
     use waltz_runtime_tokio::TokioRuntime;
 

@@ -4,7 +4,9 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use waltz_client::{ClientError, Feed, FeedError, FeedOptions, Lineage, Start};
+use waltz_client::errors::{ClientError, FeedError};
+use waltz_client::operator::Lineage;
+use waltz_client::{Feed, FeedOptions, Start};
 use waltz_core::id::{IdRange, Mark, PartitionId, TransactionId};
 use waltz_core::io::{Level, Report};
 use waltz_core::log::archiving::{ARCHIVE_HOLD, Listing};

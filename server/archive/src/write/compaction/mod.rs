@@ -18,8 +18,9 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use plan::Plan;
+use waltz_client::Client;
+use waltz_client::operator::NodeId;
 use waltz_client::tools::explain;
-use waltz_client::{Client, NodeId};
 use waltz_runtime::Clock;
 
 use super::writer::{store, store_batch, wait_until_listed};

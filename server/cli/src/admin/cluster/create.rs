@@ -3,7 +3,7 @@
 use clap::Args;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::opening::wait_until_open;
-use waltz_client::OperatorRequest;
+use waltz_client::operator::OperatorRequest;
 use waltz_core::cluster::{MAX_PARTITIONS, MAX_REPLICAS};
 
 use super::super::operator::ChangeArgs;

@@ -3,8 +3,8 @@
 use clap::Args;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::opening::wait_until_open;
+use waltz_client::operator::{LogChange, OperatorRequest};
 use waltz_client::tools::survey::describe;
-use waltz_client::{LogChange, OperatorRequest};
 use waltz_core::cluster::{DEFAULT_LOG, MAX_PARTITIONS};
 
 use super::super::operator::ChangeArgs;

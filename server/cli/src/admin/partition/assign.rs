@@ -7,7 +7,7 @@ use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::moves::carry_out;
 use waltz_admin::operate::replicas::{assigned, exchange, spread};
 use waltz_admin::values::ranges::PartitionRanges;
-use waltz_client::NodeId;
+use waltz_client::operator::NodeId;
 use waltz_core::cluster::MAX_REPLICAS;
 
 use super::super::moves::MovesArgs;

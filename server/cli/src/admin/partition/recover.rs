@@ -4,7 +4,8 @@
 use clap::Args;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::recovery::PartitionRecovery;
-use waltz_client::{NodeId, PartitionId};
+use waltz_client::PartitionId;
+use waltz_client::operator::NodeId;
 use waltz_core::cluster::DEFAULT_LOG;
 
 use super::super::operator::ChangeArgs;

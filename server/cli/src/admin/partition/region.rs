@@ -3,7 +3,7 @@
 use clap::Args;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::values::ranges::PartitionRanges;
-use waltz_client::OperatorRequest;
+use waltz_client::operator::OperatorRequest;
 use waltz_client::tools::survey::describe;
 
 use super::super::operator::ChangeArgs;

@@ -10,8 +10,9 @@ use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::trim::{Keeping, Trim};
 use waltz_admin::values::ranges::PartitionRanges;
 use waltz_archive::Archive;
+use waltz_client::operator::LogId;
 use waltz_client::tools::survey::{Survey, terms};
-use waltz_client::{Client, LogId, TransactionId};
+use waltz_client::{Client, TransactionId};
 use waltz_core::cluster::lags_by_design;
 
 use super::super::operator::ChangeArgs;

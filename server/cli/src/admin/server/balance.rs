@@ -9,8 +9,9 @@ use serde::Serialize;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Table;
 use waltz_admin::operate::operator::Operator;
+use waltz_client::PartitionId;
+use waltz_client::operator::{NodeId, OperatorRequest};
 use waltz_client::tools::survey::Survey;
-use waltz_client::{NodeId, OperatorRequest, PartitionId};
 use waltz_core::text::duration::parse_duration;
 
 use super::super::operator::ChangeArgs;

@@ -3,7 +3,7 @@
 use clap::Args;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::nodes::drain_server;
-use waltz_client::NodeId;
+use waltz_client::operator::NodeId;
 
 use super::super::operator::ChangeArgs;
 

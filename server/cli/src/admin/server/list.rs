@@ -8,8 +8,9 @@ use waltz_admin::command::connect::ServerArgs;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Table;
 use waltz_admin::operate::roster::Roster;
+use waltz_client::PartitionId;
+use waltz_client::operator::NodeRegistration;
 use waltz_client::tools::survey::Survey;
-use waltz_client::{NodeRegistration, PartitionId};
 use waltz_core::text::lists::LogNames;
 
 #[derive(Debug, Args)]

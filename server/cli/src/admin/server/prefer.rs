@@ -3,8 +3,8 @@
 use clap::Args;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::values::ranges::PartitionRanges;
+use waltz_client::operator::{NodeId, OperatorRequest};
 use waltz_client::tools::survey::describe;
-use waltz_client::{NodeId, OperatorRequest};
 
 use super::super::operator::ChangeArgs;
 

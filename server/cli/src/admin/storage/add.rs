@@ -8,7 +8,7 @@ use waltz_admin::operate::moves::carry_out;
 use waltz_admin::operate::operator::Operator;
 use waltz_admin::operate::plan::{Layout, Placing, PlanError};
 use waltz_admin::operate::roster::Roster;
-use waltz_client::NodeId;
+use waltz_client::operator::NodeId;
 use waltz_client::tools::survey::Survey;
 
 use super::super::moves::MovesArgs;

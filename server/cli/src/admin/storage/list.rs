@@ -7,7 +7,7 @@ use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Table;
 use waltz_admin::operate::roster::Roster;
 use waltz_admin::status::{ClusterStatus, PartitionLine};
-use waltz_client::NodeRegistration;
+use waltz_client::operator::NodeRegistration;
 use waltz_client::tools::survey::Survey;
 
 #[derive(Debug, Args)]

@@ -3,7 +3,7 @@
 use clap::Args;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::nodes::remove_node;
-use waltz_client::NodeId;
+use waltz_client::operator::NodeId;
 
 use super::super::operator::ChangeArgs;
 

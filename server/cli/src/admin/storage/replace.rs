@@ -4,7 +4,7 @@ use clap::Args;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::moves::carry_out;
 use waltz_admin::operate::replicas::replace;
-use waltz_client::NodeId;
+use waltz_client::operator::NodeId;
 
 use super::super::moves::MovesArgs;
 use super::super::operator::ChangeArgs;

@@ -14,9 +14,10 @@ use tokio::task::JoinSet;
 use waltz_admin::command::connect::connect;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Output;
+use waltz_client::errors::AppendError;
 use waltz_client::{
-    AppendError, AppendRequest, Client, Entity, History, HistoryOptions, LockId, Mark, NoDatabase,
-    PartitionId, Query,
+    AppendRequest, Client, Entity, History, HistoryOptions, LockId, Mark, NoDatabase, PartitionId,
+    Query,
 };
 use waltz_core::time::Random;
 

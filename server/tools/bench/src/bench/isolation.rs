@@ -18,9 +18,9 @@ use tokio::time::{sleep, timeout};
 use waltz_admin::command::connect::connect;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Output;
+use waltz_client::operator::{Log, LogId, LogSettings, NodeId, OperatorRequest};
 use waltz_client::{
-    AppendRequest, Client, HistoryOptions, LockId, Log, LogId, LogSettings, NoDatabase, NodeId,
-    OperatorRequest, PartitionId, Partitions, Query,
+    AppendRequest, Client, HistoryOptions, LockId, NoDatabase, PartitionId, Partitions, Query,
 };
 use waltz_core::cluster::ALL_LOGS;
 

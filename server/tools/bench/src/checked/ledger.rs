@@ -4,9 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::Context;
-use waltz_client::{
-    Client, FeedOptions, FetchError, Mark, PartitionId, Transaction, TransactionId,
-};
+use waltz_client::errors::FetchError;
+use waltz_client::{Client, FeedOptions, Mark, PartitionId, Transaction, TransactionId};
 
 use super::step::{Name, Step};
 

@@ -26,10 +26,10 @@ pub use client::{Prefix, Progress};
 pub use diary::read_all;
 pub use ledger::{Findings, Ledger, Told};
 pub use step::{Name, Step};
+use waltz_client::errors::{AppendError, Conflict};
 use waltz_client::{
-    AppendError, AppendRequest, CallbackError, Client, ClientCallbacks, Conflict, Mark, Outcome,
-    PartitionId, PartitionLocalLock, Start, SubmitOptions, Transaction, TransactionBuilder,
-    TransactionContext,
+    AppendRequest, CallbackError, Client, ClientCallbacks, Mark, Outcome, PartitionId,
+    PartitionLocalLock, Start, SubmitOptions, Transaction, TransactionBuilder, TransactionContext,
 };
 use waltz_core::time::Random;
 

@@ -6,7 +6,8 @@ use anyhow::Context;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
-use waltz_client::{Client, NodeId};
+use waltz_client::Client;
+use waltz_client::operator::NodeId;
 use waltz_core::time::Random;
 
 use crate::cluster::LocalCluster;

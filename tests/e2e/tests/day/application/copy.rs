@@ -4,9 +4,8 @@ use std::path::Path;
 
 use anyhow::Context;
 use waltz_client::erasure::ERASED_EVENT;
-use waltz_client::{
-    CallbackError, ClientCallbacks, Lineage, Mark, PartitionId, Query, Transaction, Utf8,
-};
+use waltz_client::operator::Lineage;
+use waltz_client::{CallbackError, ClientCallbacks, Mark, PartitionId, Query, Transaction, Utf8};
 use waltz_sql::sqlx::sqlite::{SqliteConnectOptions, SqliteSynchronous};
 use waltz_sql::sqlx::{self, Sqlite, SqlitePool};
 use waltz_sql::{Connection, SqlApply, SqlCallbacks};

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use waltz_client::erasure::ERASED_EVENT;
+use waltz_client::errors::FeedError;
 use waltz_client::workers::{JobState, Timer};
 use waltz_client::{
-    Client, ClientConfig, CreationId, FeedError, History, HistoryOptions, Mark, NoDatabase,
-    PartitionId, TransactionId,
+    Client, ClientConfig, CreationId, History, HistoryOptions, Mark, NoDatabase, PartitionId,
+    TransactionId,
 };
 use waltz_core::cluster::ENTITY_HOLD;
 

@@ -2,7 +2,8 @@
 
 use anyhow::{Context, ensure};
 use waltz_admin::status::ClusterStatus;
-use waltz_client::{NodeId, PartitionId};
+use waltz_client::PartitionId;
+use waltz_client::operator::NodeId;
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::id::SHARD_NUMBERS;
 

@@ -7,9 +7,8 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::timeout;
-use waltz_client::{
-    AppendError, AppendRefusal, AppendRequest, Client, Mark, NoDatabase, PartitionId, RefusedAppend,
-};
+use waltz_client::errors::{AppendError, AppendRefusal, RefusedAppend};
+use waltz_client::{AppendRequest, Client, Mark, NoDatabase, PartitionId};
 
 use super::set_of;
 use crate::site::DISK_MEBIBYTES;

@@ -13,9 +13,9 @@ use serde::Serialize;
 use waltz_admin::command::connect::connect;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Output;
-use waltz_client::{
-    AppendError, ClientConfig, Mark, NoDatabase, OperatorRequest, PartitionId, Query, TransactionId,
-};
+use waltz_client::errors::AppendError;
+use waltz_client::operator::OperatorRequest;
+use waltz_client::{ClientConfig, Mark, NoDatabase, PartitionId, Query, TransactionId};
 use waltz_core::index::TableFile;
 use waltz_launcher::Held;
 

@@ -5,9 +5,10 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use waltz_client::errors::{AppendError, SubmitError};
 use waltz_client::{
-    Append, AppendError, AppendRequest, CallbackError, Client, Outcome, PartitionId,
-    PartitionLocalLock, Submission, SubmitError, TransactionBuilder, TransactionContext,
+    Append, AppendRequest, CallbackError, Client, Outcome, PartitionId, PartitionLocalLock,
+    Submission, TransactionBuilder, TransactionContext,
 };
 
 /// A call in flight.
