@@ -16,16 +16,13 @@ const LINE_WIDTH: usize = 110;
 
 /// Returns the text that describes all scenarios, settings, faults, sicknesses and cases.
 pub fn listing() -> String {
-    let scenarios = Scenario::ALL.iter().map(|scenario| {
-        let older = scenario.number().map(|number| format!(" [{}={number}]", scenario.family()));
-        row(scenario.name(), &format!("{}{}", scenario.about(), older.unwrap_or_default()))
-    });
+    let scenarios = Scenario::ALL.iter().map(|scenario| row(scenario.name(), scenario.about()));
     let numbers = NUMBERS.iter().map(|number| row(&format!("{}=N", number.name), number.about));
     let faults = FaultKind::ALL.iter().map(|fault| row(fault.name(), fault.about()));
     format!(
         "A seed draws a workload, a cluster and faults. --set changes them, with a list such as\n\
          `--set trials,nodes=3,without=power`.\n\n\
-         Scenarios. The older spellings, in brackets, work too.\n{scenarios}\n\
+         Scenarios\n{scenarios}\n\
          Settings\n{numbers}\n\
          Faults. `with=kill.50+loss.500` adds faults, and `without=kill+loss` removes them. `skip=kill.2` leaves out\n\
          the third kill. In `with`, the number is the average pause in milliseconds. For loss, duplication,\n\
@@ -76,7 +73,6 @@ mod tests {
         for name in ["rebuilds", "nodes=N", "one-way", "hung-disk", "rival-rename"] {
             assert!(rows.iter().any(|row| row.starts_with(name)), "{name} is missing");
         }
-        assert!(listing.contains("[databases=5]"));
         for row in rows {
             assert!(!row[NAME_WIDTH..].trim().is_empty(), "{row:?} needs a doc comment");
         }

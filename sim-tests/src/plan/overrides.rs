@@ -252,9 +252,6 @@ impl Overrides {
         if self.has(Scenario::Rollouts) {
             crate::jobs::rollouts::prepare(plan);
         }
-        if self.has(Scenario::Carriers) {
-            crate::carriers::prepare(plan);
-        }
         let databases = self.choose(&[
             (Scenario::Databases, databases::Scenario::Apply),
             (Scenario::Refill, databases::Scenario::Refill),
@@ -325,7 +322,7 @@ impl Overrides {
         };
         match name {
             "case" => self.case = Some(value_named("case", value)?),
-            "sickness" => self.sickness = Some(sickness_named(value)?),
+            "sickness" => self.sickness = Some(value_named("sickness", value)?),
             "with" => {
                 for fault in value.split('+') {
                     self.with.extend([fault_and_number(fault)?]);
@@ -345,22 +342,9 @@ impl Overrides {
     }
 
     fn set_number(&mut self, name: &str, value: &str) -> Result<(), String> {
-        let parse = || value.parse::<u32>().map_err(|error| format!("{name}={value}: {error}"));
-        if let Some(number) = NUMBERS.iter().find(|number| number.name == name) {
-            (number.write)(self, parse()?);
-            return Ok(());
-        }
-        // The remaining names are older spellings, which saved commands may still use.
-        match name {
-            "rot_ms" => self.with.extend([(FaultKind::Rot, parse()?)]),
-            "misdirect_ms" => self.with.extend([(FaultKind::Misdirect, parse()?)]),
-            "upheaval" => self.set_number("disasters", value)?,
-            family if Scenario::is_family(family) => {
-                self.scenarios.retain(|scenario| scenario.family() != family);
-                self.scenarios.extend(Scenario::numbered(family, parse()?)?);
-            }
-            _ => return Err(format!("no setting is called {name:?}")),
-        }
+        let number = NUMBERS.iter().find(|number| number.name == name);
+        let number = number.ok_or(format!("no setting is called {name:?}"))?;
+        (number.write)(self, value.parse().map_err(|error| format!("{name}={value}: {error}"))?);
         Ok(())
     }
 
@@ -414,14 +398,6 @@ impl FromStr for Overrides {
 
 fn value_named<T: ValueEnum>(kind: &str, name: &str) -> Result<T, String> {
     T::from_str(name, false).map_err(|_| format!("no {kind} is called {name:?}"))
-}
-
-/// Also accepts the older spelling, which is the position in [`sick::Fault::ALL`].
-fn sickness_named(name: &str) -> Result<sick::Fault, String> {
-    match name.parse::<usize>() {
-        Ok(position) => Ok(sick::Fault::ALL[position % sick::Fault::ALL.len()]),
-        Err(_) => value_named("sickness", name),
-    }
 }
 
 fn fault_named(name: &str) -> Result<FaultKind, String> {
@@ -485,33 +461,13 @@ mod tests {
     }
 
     #[test]
-    fn older_names_are_still_understood() {
-        for (older, name) in [
-            ("upheaval=1,rot_ms=5,misdirect_ms=7", "disasters,with=rot.5+misdirect.7"),
-            ("databases=5", "rebuilds"),
-            ("databases=6,nodes=1", "trial-rules,nodes=1"),
-            ("jobs=3", "rollouts"),
-            ("jobs=1,restores=1", "restores,jobs"),
-            ("logs=2,calm=0", "reused-names,never-calm"),
-            ("sick=1,sickness=11", "sick-minority,sickness=relapsing"),
-            ("jobs=1,jobs=2", "awkward-jobs"),
-            ("story=7", "lost-replicas"),
-            ("jobs=0,retention=1", ""),
-        ] {
-            let parsed = older.parse::<Overrides>();
-            assert_eq!(parsed, name.parse());
-            assert_eq!(parsed.map(|overrides| overrides.to_string()).as_deref(), Ok(name));
-        }
-    }
-
-    #[test]
     fn what_is_unknown_is_refused() {
         for text in [
             "nodes",
             "nodes=x",
             "colour=3",
             "rain",
-            "databases=9",
+            "databases=1",
             "trials,rebuilds",
             "sickness=rain",
             "case=rain",

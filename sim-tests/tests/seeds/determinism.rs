@@ -47,15 +47,12 @@ fn recording_does_not_change_a_run_and_recordings_replay_exactly() {
 }
 
 #[test]
-fn an_older_spelling_runs_the_same_trace_and_is_replayed_by_its_name() {
-    let output = |scenario| {
-        let program = env!("CARGO_BIN_EXE_waltz-sim");
-        let arguments = ["--seed", "0", "--planted", "try-without-turn", "--set", scenario];
-        let output = Command::new(program).args(arguments).output().expect("the simulator runs");
-        String::from_utf8(output.stdout).expect("it prints text")
-    };
-    let older = output("databases=6,nodes=1");
-    assert_eq!(older, output("trial-rules,nodes=1"));
-    assert!(older.contains(", trace "), "{older}");
-    assert!(older.contains("--seed 0 --set trial-rules,nodes=1 --planted"), "{older}");
+fn a_failed_run_prints_the_command_that_repeats_it() {
+    let program = env!("CARGO_BIN_EXE_waltz-sim");
+    let arguments =
+        ["--seed", "0", "--planted", "try-without-turn", "--set", "trial-rules,nodes=1"];
+    let output = Command::new(program).args(arguments).output().expect("the simulator runs");
+    let printed = String::from_utf8(output.stdout).expect("it prints text");
+    assert!(printed.contains(", trace "), "{printed}");
+    assert!(printed.contains("--seed 0 --set trial-rules,nodes=1 --planted"), "{printed}");
 }
