@@ -147,7 +147,7 @@ async fn a_caller_that_holds_the_only_connection_does_not_hang() {
     assert_eq!(client.health().problem(), None);
     client.wait_until_applied(P, LAST, SECOND).await.unwrap();
     let error = client.flush().await.unwrap_err().to_string();
-    assert!(error.contains("WALTZ_MARK_CHECKS=background"), "{error}");
+    assert!(error.contains("needs a free database connection"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

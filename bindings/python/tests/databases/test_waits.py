@@ -117,22 +117,6 @@ def test_the_timeout_ends_a_wait_for_the_pool(cluster, postgres, name):
         client.submit(0, decide)
 
 
-def test_with_mark_checks_in_the_background_a_flush_needs_no_connection(cluster, postgres, monkeypatch, until):
-    monkeypatch.setenv("WALTZ_MARK_CHECKS", "background")
-    applied = []
-    engine = sqlalchemy.create_engine("postgresql+psycopg://", creator=postgres.connect, pool_size=1, max_overflow=0)
-    database = waltz.sqlalchemy.Database(engine, lambda transaction, _: applied.append(transaction.id))
-    with contextlib.closing(database), waltz.connect(cluster, callbacks=database, partitions=[0]) as client:
-        client.wait_applied(0, client.append(0, "a"))
-        with engine.connect():
-            client.flush()
-
-        # The periodic check still notices a database that has lost a transaction.
-        applied.clear()
-        postgres.execute("UPDATE waltz_marks SET next_id = 0")
-        until(lambda: applied)
-
-
 @layers([layer for layer in POSTGRES + MARIADB if not layer[0].startswith("async")])
 @pytest.mark.parametrize("trigger", [b"silenced", b"REPEATABLE READ"], ids=["statement", "begin"])
 def test_ctrl_c_ends_a_wait(no_probes, layer, relay, trigger):

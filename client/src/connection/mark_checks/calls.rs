@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use waltz_protocol::id::PartitionId;
 
-use super::{Access, Checked, Settings, VARIABLE, request};
+use super::{Access, Checked, Settings, request};
 use crate::connection::channel::call::{Question, ask};
 use crate::connection::client::Client;
 use crate::values::error::ClientError;
@@ -21,10 +21,6 @@ const RETRY: Duration = Duration::from_millis(50);
 const BRIEF_WAIT: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 
 impl Client {
-    fn checks_in_calls(&self) -> Option<&Settings> {
-        self.shared.mark_checks.settings.get().filter(|settings| settings.in_calls)
-    }
-
     /// Awaits a check for at most `limit`. The driver measures the time, because the caller may be outside its runtime.
     async fn await_check(
         &self,
@@ -51,7 +47,7 @@ impl Client {
     /// may hold the connection or the thread that the check needs.
     pub(crate) async fn check_briefly(&self, partition: PartitionId, timeout: Duration) {
         let checks = &self.shared.mark_checks;
-        if self.checks_in_calls().is_some()
+        if checks.settings.get().is_some()
             && checks.is_checked_and(partition, |entry| entry.access != Some(Access::Apply))
         {
             let wait = timeout.clamp(BRIEF_WAIT.0, BRIEF_WAIT.1);
@@ -61,7 +57,7 @@ impl Client {
 
     /// Flushes, and repeats that until the database confirms that it has what was applied.
     pub(crate) async fn flush_and_check(&self) -> Result<(), ClientError> {
-        let Some(&Settings { timeout, .. }) = self.checks_in_calls() else {
+        let Some(&Settings { timeout, .. }) = self.shared.mark_checks.settings.get() else {
             return Ok(ask(&self.calls, Question::Flush).await.map(drop)?);
         };
         let mut deadline = None;
@@ -76,8 +72,8 @@ impl Client {
                 let doubt = self.shared.mark_checks.doubt(partition);
                 let reason = doubt.as_deref().unwrap_or("the database does not confirm its mark");
                 return Err(ClientError::TimedOut(format!(
-                    "partition {partition}: {reason}. A flush needs a free database connection; to flush without \
-                     reading the marks, set the environment variable {VARIABLE}=background"
+                    "partition {partition}: {reason}. A flush needs a free database connection, so return \
+                     yours to the pool before you flush, or enlarge the pool"
                 )));
             }
             self.pause(RETRY).await?;

@@ -20,9 +20,6 @@ use waltz_runtime::Clock;
 use crate::connection::channel::call::Call;
 use crate::connection::channel::queue::CallSender;
 
-/// With the value `background`, this environment variable keeps calls from reading marks.
-const VARIABLE: &str = "WALTZ_MARK_CHECKS";
-
 /// A logical time, which orders requests and the starts of database accesses.
 pub(crate) type Stamp = u64;
 
@@ -91,7 +88,6 @@ struct Settings {
     clock: Clock,
     /// How long a check may take.
     timeout: Duration,
-    in_calls: bool,
 }
 
 #[derive(Debug, Default)]
@@ -104,8 +100,7 @@ pub(crate) struct MarkChecks {
 
 impl MarkChecks {
     pub(crate) fn enable(&self, clock: Clock, timeout: Duration) {
-        let in_calls = std::env::var_os(VARIABLE).is_none_or(|value| value != "background");
-        self.settings.get_or_init(|| Settings { clock, timeout, in_calls });
+        self.settings.get_or_init(|| Settings { clock, timeout });
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -165,7 +160,7 @@ impl MarkChecks {
 
     /// Returns why the database may lack transactions that were applied, if there is a reason to think so.
     pub(crate) fn doubt(&self, partition: PartitionId) -> Option<String> {
-        let Settings { clock, timeout, .. } = self.settings.get()?;
+        let Settings { clock, timeout } = self.settings.get()?;
         let state = self.state();
         match state.partitions.get(&partition).filter(|entry| !entry.is_unsupported)? {
             Entry { failure: Some(reason), .. } => {
