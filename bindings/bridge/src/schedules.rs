@@ -38,9 +38,6 @@ fn take_options(
     let mut given = given.list("a schedule")?;
     let name = given.text("the schedule's name")?;
     let rule = (given.value(), given.flag("the dialect")?);
-    // Tests that were written for version 0.1.3 rely on its kinds of schedules beginning at the system's date, even if
-    // the test cluster's clock is ahead.
-    let first_after = (!matches!(rule, (Value::Text(_), false))).then(SystemTime::now);
     let options = match rule {
         (Value::Number(micros), _) => {
             ScheduleOptions::every(name, Duration::from_micros(micros.max(0).cast_unsigned()))
@@ -49,7 +46,6 @@ fn take_options(
         (Value::Text(expression), true) => ScheduleOptions::spring_cron(name, &expression),
         _ => with_function(name),
     };
-    let options = first_after.into_iter().fold(options, ScheduleOptions::first_after);
     let zone = given.optional(|it| it.text("the time zone"))?;
     let options = zone
         .into_iter()

@@ -33,7 +33,6 @@ pub struct ScheduleOptions {
     pub(super) definition: Definition,
     pub(super) partition: PartitionId,
     pub(super) time_format: TimeFormat,
-    first_after: Option<WallTime>,
     function: Option<Arc<dyn Fn(SystemTime) -> Answer + Send + Sync>>,
     has_unused_zone: bool,
 }
@@ -45,7 +44,6 @@ impl ScheduleOptions {
             definition: Definition { rule, skips_missed: false },
             partition: PartitionId(0),
             time_format: TimeFormat::Zulu,
-            first_after: None,
             function: None,
             has_unused_zone: false,
         }
@@ -119,12 +117,6 @@ impl ScheduleOptions {
         Self { time_format, ..self }
     }
 
-    /// Computes the first deadline of a new schedule from this time, and not from the client's clock.
-    #[doc(hidden)]
-    pub fn first_after(self, time: SystemTime) -> Self {
-        Self { first_after: Some(wall_time_of(time)), ..self }
-    }
-
     /// Returns the first deadline after a time. It needs no cluster.
     ///
     /// # Errors
@@ -161,7 +153,6 @@ impl ScheduleOptions {
             name: self.name.clone(),
             definition: self.definition.clone(),
             time_format: self.time_format,
-            first_after: self.first_after,
         }
     }
 

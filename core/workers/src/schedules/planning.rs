@@ -17,8 +17,8 @@ use crate::queue::format::LONGEST_DELAY;
 const REMEMBERED_DEFINITIONS: usize = 8;
 /// How far back a function is probed to see whether it reads the clock: ten years, in microseconds.
 const PROBE_DISTANCE: u64 = 3652 * 86_400 * 1_000_000;
-/// Version 0.1.3 computed a first deadline by its own clock, which may be ahead of the commit time. That must not look like
-/// a change of the rule, which would drop missed runs. Five minutes, in microseconds.
+/// A first timer that 0.1.3 wrote follows its process's clock, which may be ahead of the commit time. That must not look
+/// like a change of the rule, which would drop missed runs. Five minutes, in microseconds.
 const CLOCK_SKEW: u64 = 300_000_000;
 
 /// The circumstances in which a process compares its declaration with the log.
@@ -48,8 +48,6 @@ pub struct Declaration {
     pub name: String,
     pub definition: Definition,
     pub time_format: TimeFormat,
-    /// A new schedule's first deadline follows this time. By default it follows the process's start.
-    pub first_after: Option<WallTime>,
 }
 
 impl Declaration {
@@ -112,8 +110,7 @@ impl Planner<'_> {
             }
             let mut plan = Plan { state: State::default(), deadline: NEVER };
             self.record_definition(&mut plan.state);
-            let first_after = self.declaration.first_after.filter(|_| stored.is_none());
-            self.advance(&mut plan, first_after.unwrap_or(now))?;
+            self.advance(&mut plan, now)?;
             return Ok(Review { change: Some(plan), is_overruled: false });
         };
         let (mut plan, agrees) = self.reconcile(stored, occasion)?;
@@ -170,6 +167,7 @@ impl Planner<'_> {
             self.align(&mut plan, self.started)?;
         } else if !is_function {
             // Recorded deadlines are not checked again, or processes with different time zone data would take turns.
+            // A timer that 0.1.3 wrote ignores the definition, and protocol 14 still admits processes of that release.
             let is_unchecked = !stored.is_recorded || occasion.is_starting;
             if is_unchecked && !self.planted.has(WorkerBug::TrustOldScheduler) {
                 self.align(&mut plan, self.started)?;

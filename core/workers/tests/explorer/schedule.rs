@@ -156,7 +156,6 @@ impl World {
             name: WORKER.to_owned(),
             definition: Definition { rule, skips_missed: false },
             time_format: TimeFormat::Zulu,
-            first_after: None,
         };
         let snapshot = self.load_schedule();
         let watcher = ScheduleMachine::new(declaration, &snapshot, self.planted);
@@ -256,7 +255,7 @@ impl World {
         }
     }
 
-    /// A process of version 0.1.3 appends the run that is due, and sets the timer by another rule and without a state.
+    /// Appends the run that is due as 0.1.3 wrote it: with a timer that follows another rule, and has no state.
     /// The next process has to start at once. It corrects the timer, and makes up no runs from before its start.
     pub(crate) fn run_old_scheduler(&mut self, delay: Duration) {
         let due = self.schedule.next_run().expect("the schedule is active");
