@@ -52,6 +52,16 @@ pub enum Error<E> {
     /// gets this error for a write to another copy's table.
     #[error("nothing was applied, as a statement failed: {0}")]
     StatementFailed(String),
+    /// A read model has reached a repair after it has applied the change that the repair replaces.
+    #[error(
+        "the marks table has no row for the repair in transaction {repair} of partition {partition}. So this read model has already applied the change that the repair replaces, and it can't undo that. Rebuild the read model from empty tables, which applies the repair in that change's place. The entities themselves keep working"
+    )]
+    LateRepair {
+        /// The partition.
+        partition: PartitionId,
+        /// The transaction that holds the repair.
+        repair: TransactionId,
+    },
     /// A commit or rollback got past the guard. The partition is stopped.
     #[error(
         "the application ended the database transaction while it applied transactions {first} to {last} of partition {partition}, so some of them may be applied in part. {REPAIR}"

@@ -31,6 +31,14 @@ pub enum SqlError {
     /// A statement failed, and the application ignored the error.
     #[error("nothing was applied, as a statement failed: {0}")]
     StatementFailed(String),
+    /// A read model has reached a repair after it has applied the change that the repair replaces. It has to be rebuilt.
+    #[error("{}", waltz_marks::Error::<()>::LateRepair { partition: *partition, repair: *repair })]
+    LateRepair {
+        /// The partition.
+        partition: PartitionId,
+        /// The transaction that holds the repair.
+        repair: TransactionId,
+    },
     /// The application ended the database transaction. The partition is stopped, for all instances,
     /// until an operator has repaired its row in the marks table.
     #[error(
@@ -127,6 +135,7 @@ pub(crate) fn sql_error(error: MarksError) -> SqlError {
             SqlError::Unavailable { patience: timeout, reason }
         }
         MarksError::StatementFailed(reason) => SqlError::StatementFailed(reason),
+        MarksError::LateRepair { partition, repair } => SqlError::LateRepair { partition, repair },
         MarksError::TransactionEnded { partition, first, last } => {
             SqlError::TransactionEnded { partition, first, last }
         }

@@ -157,7 +157,8 @@ impl Classify for ClientError {
             Self::UnknownNode(_) | Self::UnknownPartition(_) => ErrorKind::NotFound,
             Self::Trimmed { start, .. } => ErrorKind::Trimmed(*start),
             Self::AheadOfLog { .. } | Self::OtherCluster { .. } => ErrorKind::OtherLog,
-            Self::Refused(_) => self.access_refusal().map_or(ErrorKind::Refused, ErrorKind::Denied),
+            Self::Denied(refusal) => ErrorKind::Denied(*refusal),
+            Self::Refused(_) => ErrorKind::Refused,
             Self::Closed => ErrorKind::Closed,
         }
     }

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 use waltz_core_client::{Conflict, Failure, InDoubt, LogFork, Unanswered};
-use waltz_protocol::access::{AccessRefusal, Role};
+use waltz_protocol::access::AccessRefusal;
 use waltz_protocol::id::{ClusterKey, CreationId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_protocol::locks::LockId;
 use waltz_protocol::net::Address;
@@ -419,24 +419,15 @@ pub enum ClientError {
         /// The cluster that this client is connected to.
         client: ClusterKey,
     },
+    /// Access control has denied the request. Retrying does not help.
+    #[error("access denied: {0}")]
+    Denied(AccessRefusal),
     /// The request was refused for this reason.
     #[error("{0}")]
     Refused(String),
     /// The client was closed.
     #[error("the client was closed")]
     Closed,
-}
-
-impl ClientError {
-    /// Returns the reason if the request was denied by access control. Retrying does not help in that case.
-    pub fn access_refusal(&self) -> Option<AccessRefusal> {
-        let Self::Refused(text) = self else { return None };
-        // `Refused` carries only a text, and neither a field nor a variant can be added compatibly.
-        let roles =
-            [Role::Reader, Role::Writer, Role::Admin].map(|needed| AccessRefusal::Role { needed });
-        let mut all = roles.into_iter().chain([AccessRefusal::Unknown, AccessRefusal::Token]);
-        all.find(|refusal| text.ends_with(&refusal.to_string()))
-    }
 }
 
 impl From<Unanswered> for ClientError {
@@ -452,6 +443,9 @@ impl From<Unanswered> for ClientError {
                 Self::AheadOfLog { partition, client, log }
             }
             Unanswered::OtherCluster { attempt, client } => Self::OtherCluster { attempt, client },
+            Unanswered::Denied(refusal)
+            | Unanswered::Hello(Refusal::Access(refusal))
+            | Unanswered::Broken(_, Failure::TurnedAway(refusal)) => Self::Denied(refusal),
             Unanswered::Closed => Self::Closed,
             other => Self::Refused(other.to_string()),
         }

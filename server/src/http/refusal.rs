@@ -324,7 +324,7 @@ mod tests {
         let no_labels = AppendError::Refused(RefusedAppend::Record(RecordError::LabelsUnknown));
         let too_old = OperateError::TooOld { spoken: Version::LABELS, needed: Version::NEWEST };
         let survey = |error: ClientError| anyhow::Error::from(error).context("no node answered");
-        let revoked = ClientError::Refused(Greeting::Access(AccessRefusal::Token).to_string());
+        let revoked = ClientError::Denied(AccessRefusal::Token);
         for (refusal, status) in [
             (Refusal::from(by_server("2000 locks; the server takes 1024")), 413),
             (by_server("a replica's node does not support labels; upgrade it first").into(), 422),

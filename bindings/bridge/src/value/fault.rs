@@ -139,6 +139,7 @@ from_classified!(
     FeedError,
     FetchError,
     OnceError,
+    OperateError,
     RebuildError,
     WaitError
 );
@@ -152,16 +153,6 @@ impl From<SubmitError> for Fault {
             return fault.clone();
         }
         Self::new(error.kind(), error)
-    }
-}
-
-impl From<OperateError> for Fault {
-    fn from(error: OperateError) -> Self {
-        match error.kind() {
-            // Applications written for version 0.1.1 catch these temporary refusals as `Refused`.
-            Kind::Unavailable => Self::new(Kind::Refused, error),
-            kind => Self::new(kind, error),
-        }
     }
 }
 
@@ -247,22 +238,22 @@ impl From<JoinError> for Fault {
 
 #[cfg(test)]
 mod tests {
-    use waltz_client::errors::{AccessRefusal, Refusal};
+    use waltz_client::errors::AccessRefusal;
     use waltz_client::operator::OperatorRefusal;
 
     use super::*;
 
     #[test]
     fn a_revoked_token_is_reported_as_denied() {
-        let error = ClientError::Refused(Refusal::Access(AccessRefusal::Token).to_string());
+        let error = ClientError::Denied(AccessRefusal::Token);
         assert!(matches!(Fault::from(error).kind, Kind::Denied { .. }));
     }
 
     #[test]
-    fn a_metadata_outage_is_temporary_except_in_released_calls() {
+    fn a_metadata_outage_is_temporary() {
         let outage = || OperateError::Refused(OperatorRefusal::NoCoordinator);
         assert!(matches!(Fault::from(WorkerError::Hold(outage())).kind, Kind::Unavailable));
         assert!(matches!(Fault::from(VaultError::Hold(outage())).kind, Kind::Unavailable));
-        assert!(matches!(Fault::from(outage()).kind, Kind::Refused));
+        assert!(matches!(Fault::from(outage()).kind, Kind::Unavailable));
     }
 }

@@ -23,10 +23,7 @@ pub(super) fn literal(dialect: Dialect, text: &str) -> String {
             };
             format!("E'{}'", String::from_iter(text.chars().map(escape)))
         }
-        Dialect::MySql => {
-            let digits = text.bytes().map(|byte| format!("{byte:02x}"));
-            format!("_utf8mb4 x'{}'", String::from_iter(digits))
-        }
+        Dialect::MySql => format!("_utf8mb4 x'{}'", hex::encode(text)),
         Dialect::Sqlite | Dialect::Other => format!("'{}'", text.replace('\'', "''")),
     }
 }

@@ -44,18 +44,9 @@ impl<E> Session<E> {
                 self.execute("record a repair", layout, Purpose::Insert { partition: row, mark })
                     .await?;
             } else if !self.options().planted.has(MarksBug::PassLateRepair) {
-                return Ok(Some((offset, too_late(partition, repair))));
+                return Ok(Some((offset, Error::LateRepair { partition, repair })));
             }
         }
         Ok(None)
     }
-}
-
-/// `Error` is a released enum, so this has no variant of its own.
-fn too_late<E>(partition: PartitionId, repair: TransactionId) -> Error<E> {
-    Error::StatementFailed(format!(
-        "the marks table has no row for the repair in transaction {repair} of partition {partition}. So this read model \
-         has already applied the change that the repair replaces, and it can't undo that. Rebuild the read model from \
-         empty tables, which applies the repair in that change's place. The entities themselves keep working"
-    ))
 }
