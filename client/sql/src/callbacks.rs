@@ -91,8 +91,9 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
         }
     }
 
-    /// Creates the marks table if it is missing, or upgrades a table from an older version without disturbing running
-    /// instances of that version. Call it before connecting the client. Several instances may call it concurrently.
+    /// Creates the marks table if it is missing, or adds the column `log_id` to a table that 0.1.0 (01b2313) created,
+    /// without disturbing running instances. Call it before connecting the client. Several instances may call it
+    /// concurrently.
     ///
     /// # Errors
     /// When the database is unavailable for longer than [`SqlOptions::patience`], the user may not create tables, a

@@ -202,7 +202,7 @@ pub use database::SqlDatabase;
 pub use error::SqlError;
 pub use error::StatementError;
 #[cfg(feature = "erasure")]
-pub use keys::SqlKeyStore;
+pub use keys::{KeyDatabase, SqlKeyStore};
 pub use options::SqlOptions;
 pub use query::ReadQuery;
 #[cfg(feature = "entities")]

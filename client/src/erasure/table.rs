@@ -10,8 +10,6 @@ pub struct KeyTable;
 impl KeyTable {
     /// Creates the table.
     pub const CREATE: &str = "CREATE TABLE IF NOT EXISTS waltz_keys (name VARCHAR(80) PRIMARY KEY, content VARCHAR(80) NOT NULL)";
-    /// Takes the name. Only `waltz-sql` 0.1.3 and older use it.
-    pub const GET: &str = "SELECT content FROM waltz_keys WHERE name = $1";
     /// Takes the value and the name.
     pub const INSERT: &str = "INSERT INTO waltz_keys (content, name) VALUES ($1, $2)";
     /// Takes the value and the name.

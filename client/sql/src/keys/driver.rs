@@ -15,9 +15,11 @@ use crate::database::{SqlDatabase, describe};
 /// A database that can store keys. Not implemented outside of this crate.
 pub trait KeyDatabase: SqlDatabase {
     /// The kind of database.
+    #[doc(hidden)]
     const KEY_DIALECT: KeyDialect;
 
     /// Executes a statement.
+    #[doc(hidden)]
     fn execute(
         connection: &mut Self::Connection,
         statement: KeyStatement,

@@ -9,7 +9,8 @@ mod driver;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use driver::{Driver, KeyDatabase};
+use driver::Driver;
+pub use driver::KeyDatabase;
 use sqlx::Pool;
 use waltz_client::CallbackError;
 use waltz_client::erasure::KeyStore;
@@ -27,24 +28,18 @@ use crate::pools::{empty_copy, is_exhausted};
 pub struct SqlKeyStore<DB: sqlx::Database> {
     pool: Pool<DB>,
     rules: Arc<KeyRules>,
-    /// Makes [`KeyStore::get`] create the table first. It is set only during [`Self::open`], which says why.
-    creates_table: bool,
 }
 
-impl<DB: sqlx::Database> SqlKeyStore<DB> {
+impl<DB: KeyDatabase> SqlKeyStore<DB> {
     /// Uses a pool of connections to the primary database, and creates the table if it is missing.
     ///
     /// # Errors
     /// When the table can't be created or read.
-    pub async fn open(pool: Pool<DB>) -> Result<Self, CallbackError>
-    where
-        Self: KeyStore,
-    {
-        // Creating the table needs the bound `DB: KeyDatabase`. Adding that to this released signature would break
-        // generic callers, so the request travels through `KeyStore::get`, whose implementation has the bound.
-        let mut store = Self { pool, rules: Arc::default(), creates_table: true };
+    pub async fn open(pool: Pool<DB>) -> Result<Self, CallbackError> {
+        let store = Self { pool, rules: Arc::default() };
+        perform(&store, KeyOperation::Create).await?;
+        // Fails now if the table has other columns, or this user may not read it.
         store.get("").await?;
-        store.creates_table = false;
         Ok(store)
     }
 }
@@ -52,19 +47,12 @@ impl<DB: sqlx::Database> SqlKeyStore<DB> {
 // A derived implementation would demand `DB: Clone`, which the database types of `sqlx` are not.
 impl<DB: sqlx::Database> Clone for SqlKeyStore<DB> {
     fn clone(&self) -> Self {
-        Self {
-            pool: self.pool.clone(),
-            rules: self.rules.clone(),
-            creates_table: self.creates_table,
-        }
+        Self { pool: self.pool.clone(), rules: self.rules.clone() }
     }
 }
 
 impl<DB: KeyDatabase> KeyStore for SqlKeyStore<DB> {
     async fn get(&self, name: &str) -> Result<Option<String>, CallbackError> {
-        if self.creates_table {
-            perform(self, KeyOperation::Create).await?;
-        }
         let entries = self.get_entries(&[name.to_owned()]).await?;
         Ok(entries.into_values().next())
     }

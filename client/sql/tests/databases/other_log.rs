@@ -67,7 +67,7 @@ async fn a_table_of_a_former_release_is_migrated_while_its_instances_go_on<DB: T
     books.execute("DROP TABLE waltz_marks").await;
     books.execute(DB::FORMER_TABLE).await;
     let all = transactions(P, 0..9);
-    // Like older versions, this instance does not use the column.
+    // This instance starts before the table has the column, so it does not use it.
     let former = books.instance(1).await;
     assert_eq!(former.feed_start(P).await.expect("it is read"), position(Mark::NONE, None));
     former.follow(P, LOG).await.expect("there is nothing to store it in");

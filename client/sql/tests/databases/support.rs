@@ -25,7 +25,7 @@ pub(crate) const P: PartitionId = PartitionId(3);
 pub(crate) trait TestDatabase: SqlDatabase {
     /// What keeps it alive.
     type Place: Clone + Send + Sync;
-    /// The table of marks as releases made it whose tables did not say which log they follow.
+    /// The marks table as 0.1.0 (01b2313) created it, without the column `log_id`.
     const FORMER_TABLE: &str;
 
     async fn place() -> Self::Place;

@@ -5,7 +5,7 @@ mod operations;
 use futures_util::future::try_join_all;
 use waltz_client::erasure::{KeyStore, VaultError};
 use waltz_client::{Client, NoDatabase};
-use waltz_sql::SqlKeyStore;
+use waltz_sql::{KeyDatabase, SqlKeyStore};
 use waltz_test_node::TestNode;
 
 use crate::ledger::Books;
@@ -13,9 +13,8 @@ use crate::support::TestDatabase;
 
 crate::on_every_database!(racing_callers_share_one_key_until_it_is_erased);
 
-async fn racing_callers_share_one_key_until_it_is_erased<DB: TestDatabase>()
+async fn racing_callers_share_one_key_until_it_is_erased<DB: TestDatabase + KeyDatabase>()
 where
-    SqlKeyStore<DB>: KeyStore,
     for<'c> &'c sqlx::Pool<DB>: sqlx::Executor<'c, Database = DB>,
 {
     let books = Books::<DB>::new().await;

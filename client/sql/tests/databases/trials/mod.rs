@@ -9,12 +9,11 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use sqlx::Sqlite;
 use tokio::time::timeout;
-use waltz_client::erasure::KeyStore;
 use waltz_client::errors::{OutcomeError, SubmitError};
 use waltz_client::{
     CallbackError, Client, ClientCallbacks, Mark, PartitionId, Transaction, TransactionBuilder,
 };
-use waltz_sql::{SqlCallbacks, SqlKeyStore, StatementError};
+use waltz_sql::{KeyDatabase, SqlCallbacks, SqlKeyStore, StatementError};
 
 use crate::scripted::{Scripts, Service, callbacks, with_trials};
 use crate::support::TestDatabase;
@@ -89,10 +88,7 @@ async fn a_decision_in_an_endless_query_is_evicted<DB: TestDatabase>() {
 }
 
 /// The trial holds the pool's only connection, and SQLite's write lock.
-async fn decisions_create_vault_keys_in_the_same_database<DB: TestDatabase>()
-where
-    SqlKeyStore<DB>: KeyStore,
-{
+async fn decisions_create_vault_keys_in_the_same_database<DB: TestDatabase + KeyDatabase>() {
     let service = Service::<DB>::start(with_trials(), 1).await;
     let keys = SqlKeyStore::<DB>::open(service.database.pool().clone()).await.unwrap();
     let vault = Arc::new(service.client.vault(keys));
