@@ -14,14 +14,14 @@ use super::node::Conflict;
 use crate::config::{CoordinatorLoginSettings, CoordinatorTlsSettings, Settings};
 
 /// Begins to ask a coordinator, on the node's own loop.
-pub type Connect = Box<dyn FnOnce() -> Box<dyn CoordinatorPort> + Send>;
+pub(super) type Connect = Box<dyn FnOnce() -> Box<dyn CoordinatorPort> + Send>;
 
 /// How a coordinator outside of the cluster is asked, if there is one.
 ///
 /// # Errors
 /// When settings don't go together, or a file can't be used.
 #[cfg(feature = "coordinators")]
-pub fn outside(settings: &Settings) -> anyhow::Result<Option<Connect>> {
+pub(super) fn outside(settings: &Settings) -> anyhow::Result<Option<Connect>> {
     let mut security = Security::default();
     if let Some(files) = files(&settings.coordinator_tls)? {
         let tls = Tls::load(files, ClientCertificates::Required);
@@ -44,7 +44,7 @@ pub fn outside(settings: &Settings) -> anyhow::Result<Option<Connect>> {
 /// # Errors
 /// When one is to be.
 #[cfg(not(feature = "coordinators"))]
-pub fn outside(settings: &Settings) -> anyhow::Result<Option<Connect>> {
+pub(super) fn outside(settings: &Settings) -> anyhow::Result<Option<Connect>> {
     match settings.cluster.coordinator {
         Some(Coordinator::Outside(_)) => anyhow::bail!(
             "this program was built without etcd and ZooKeeper; build it with the feature `coordinators`"

@@ -32,8 +32,6 @@ use std::thread;
 
 use anyhow::Context;
 use clap::Args;
-#[doc(hidden)]
-pub use coordinator::{Connect, outside};
 use descriptors::Shares;
 pub use node::{Conflict, limits, node_config};
 use ready::{Addresses, announce};

@@ -14,8 +14,6 @@ pub use waltz_admin::operate::identities::{Logs, wait_until_served};
 pub use waltz_admin::operate::trim::ArchivedLine;
 use waltz_admin::values::shown_moment;
 use waltz_archive::{Archive, Inventory, LogLine, RestoreWindow};
-#[doc(hidden)]
-pub use waltz_archive::{Archived, Upload};
 
 #[derive(Debug, Subcommand)]
 pub enum ArchiveCommand {

@@ -30,7 +30,3 @@ pub use work::{Bank, Crew, Plan};
 pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a node or a client may take to stop.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(60);
-
-// The released name.
-#[doc(hidden)]
-pub use CLIENT_TIMEOUT as PATIENCE;
