@@ -1,8 +1,6 @@
 """An instance of the service. It uses only Waltz's public API, and records what its callbacks see."""
 
-import inspect
 import time
-from typing import Any
 
 import waltz
 
@@ -13,9 +11,6 @@ from .events import Event, Readings, conclude
 from .footprints import append_locks, read_locks
 from .history import Application, History
 from .reading import read_rows
-
-# The test also runs against older releases, to show that it finds their faults.
-_KNOWS_INDEPENDENCE = "independent_partitions" in inspect.signature(waltz.Database).parameters
 
 
 class Declined(Exception):
@@ -30,15 +25,12 @@ class Service:
         self._case = case
         self._partitions = partitions
         self._history = history
-        options: dict[str, Any] = {}
-        if case.declares_independence and _KNOWS_INDEPENDENCE:
-            options["independent_partitions"] = True
         self._database = waltz.Database(
             lambda: engine.connect_instance(instance),
             self._apply,
             apply_together=self._apply_together if instance.applies_together else None,
             trials="generated" if instance.has_trials else None,
-            **options,
+            independent_partitions=case.declares_independence,
         )
         self.client = waltz.connect(node, callbacks=self._database, partitions=",".join(map(str, partitions)))
 

@@ -2,7 +2,7 @@
 
 A type has a few fields, each a collection or a value with either right or wrong snapshot code. A seed then decides,
 evicts, restarts, repairs, and deploys releases that add a field without changing the snapshot version. A failure names
-its seed, which `WALTZ_TEST_SEED` repeats. The test uses only what version 0.1.4 has too.
+its seed, which `WALTZ_TEST_SEED` repeats.
 """
 
 import collections

@@ -10,8 +10,8 @@
 //!
 //! Changes in one atomic group also have the label `waltz-part`, and the last one may read further locks; see `changes.rs`.
 //! A snapshot's `of` is the key of its lock, and `next` is the first transaction that its state does not include.
-//! `fields` is a hash of the state's fields, which version 0.1.4 neither writes nor reads; see `snapshots.rs`.
-//! A repair's note is not JSON, so versions that don't know repairs stop there instead of applying it.
+//! `fields` is a hash of the state's fields, which versions 0.1.1 to 0.1.4 did not write; see `snapshots.rs`.
+//! A repair's note is not JSON, so a program that doesn't know repairs stops there instead of applying it.
 //!
 //! # Which changes belong to an entity
 //!
@@ -19,7 +19,7 @@
 //! writer do not matter.
 //!
 //! - If it has the label `waltz-changes`, only entities of the kind in that label get anything. Writers use `none` for
-//!   a transaction that is not a change. Version 0.1.2 ignores the label.
+//!   a transaction that is not a change.
 //! - If a label `key.N` is the entity's key, the entity gets the records with header `N`.
 //! - If a label is another key with the same lock, the hashes collide, and the entity gets nothing.
 //! - If no label explains the lock, the entity gets the records whose header is the lock's index.
@@ -364,7 +364,7 @@ impl SnapshotName {
         snapshot.label("fields")
     }
 
-    /// Whether a snapshot belongs to this entity. `None` if an older version wrote it, which did not record that.
+    /// Whether a snapshot belongs to this entity. `None` if version 0.1.1 wrote it, which did not record that.
     pub(super) fn owns(&self, snapshot: &Transaction) -> Option<bool> {
         snapshot.label("of").map(|of| of == self.0)
     }

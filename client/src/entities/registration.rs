@@ -4,7 +4,7 @@
 //! condition that there is none. Partition 0 is part of every layout, so instances that disagree meet there. Reading
 //! writes nothing.
 //!
-//! Older versions recorded no layout. Until there is a record, the program's layout is therefore compared with where
+//! Version 0.1.1 recorded no layout. Until there is a record, the program's layout is therefore compared with where
 //! the oldest changes of each partition are.
 
 use std::collections::BTreeSet;

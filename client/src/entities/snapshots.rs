@@ -52,7 +52,7 @@ pub(super) struct Restored<M: Model> {
 /// The result of [`Snapshots::search`].
 pub(super) struct Search<M: Model> {
     pub(super) restored: Option<Restored<M>>,
-    /// The newest snapshot of an earlier release, if it is newer than the restored one.
+    /// The newest snapshot of version 0.1.4 or earlier, if it is newer than the restored one.
     pub(super) unchecked: Option<Transaction>,
     /// Whether the entity has a newer snapshot than the restored one, which this program does not use.
     pub(super) has_ignored_one: bool,
@@ -116,7 +116,7 @@ impl Snapshots {
         Ok((fields == written_for).then_some(restored))
     }
 
-    /// Restores a snapshot of an earlier release, for an entity whose history can no longer be read.
+    /// Restores a snapshot of version 0.1.4 or earlier, for an entity whose history can no longer be read.
     pub(super) async fn restore_unchecked<M: Model>(
         &self,
         engine: &Engine<M>,

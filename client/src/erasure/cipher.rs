@@ -11,7 +11,7 @@ use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 
 use super::VaultError;
-use super::scope::{Scope, hex};
+use super::scope::Scope;
 
 const PREFIX: &str = "waltz1.";
 const SCOPED_PREFIX: &str = "waltz2.";
@@ -135,7 +135,7 @@ impl Key {
 
     pub(super) fn blind(&self, values: &[impl AsRef<[u8]>]) -> Vec<String> {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.0);
-        values.iter().map(|value| hex(hmac::sign(&key, value.as_ref()).as_ref())).collect()
+        values.iter().map(|value| hex::encode(hmac::sign(&key, value.as_ref()))).collect()
     }
 }
 

@@ -4,7 +4,7 @@
 //! The log is the authority on who is erased. The key store records how far it has replayed the erasures, and every use
 //! of a key replays the newer ones first. A key store that was restored from a backup therefore brings nobody back.
 //!
-//! Keys are never cached. An erasure would have to wait for the caches of all processes, and version 0.1.2 does not.
+//! Keys are never cached, because an erasure would then have to wait for the caches of all processes.
 //! To share a lookup among values, use a bulk call such as [`Vault::decrypt_many`].
 //!
 //! Logs that share a key store have a scope each. The first log's scope is `default`. Any other scope is 16 hex digits.
@@ -18,7 +18,7 @@
 //! | `blinding` | the key of [`Vault::blind`], for all logs |
 //! | `log.` and a log's id in 16 hex digits | the log's scopes, separated by commas; new values use the first |
 //! | `scope.` and a number from 0 on | a scope other than `default` |
-//! | `owner` | the id of the store's first log, and ` adopted` if the store is older than this entry |
+//! | `owner` | the id of the store's first log, and ` adopted` if version 0.1.2 used the store before it had this entry |
 //! | `searched.`, a partition's id in 16 hex digits, `.` and its number | how many of its transactions have no values of other scopes, or `own` once the search has ended |
 //! | `SCOPE.searched` | `trusted`, if an operator has declared that the scope's log is no copy of another |
 

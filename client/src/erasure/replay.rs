@@ -219,7 +219,7 @@ impl<S: KeyStore> Vault<S> {
         let entry = scope.entry(REPLAYED);
         let mut stored = self.store.get(&entry).await?;
         if stored.is_none() {
-            // Keys and `IN_USE` are written only after the position. Version 0.1.2 does not write `IN_USE`.
+            // Keys and `IN_USE` are written only after the position. Version 0.1.2 wrote no `IN_USE`.
             let mut signs = vec![scope.entry(IN_USE)];
             if scope == Scope::Default {
                 signs.extend_from_slice(needed);

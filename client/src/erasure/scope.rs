@@ -9,20 +9,10 @@ use waltz_protocol::id::CreationId;
 /// How many bytes of a person's hash fit into a name beside a scope's number.
 const SHORT_HASH: usize = 24;
 
-pub(super) fn hex(bytes: &[u8]) -> String {
-    let digit = |nibble: u8| char::from(b"0123456789abcdef"[usize::from(nibble)]);
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        text.push(digit(byte >> 4));
-        text.push(digit(byte & 15));
-    }
-    text
-}
-
 /// A part of a key store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
-    /// The scope of a store's first log, and the only one that version 0.1.2 knows.
+    /// The scope of a store's first log, and the only one that version 0.1.2 wrote.
     Default,
     /// The scope of a further log. Its number is the identity that the log had when it first used the store.
     Numbered(u64),
@@ -47,8 +37,10 @@ impl Scope {
     pub(super) fn person_entry(self, person: &[u8]) -> String {
         let hash = digest::digest(&digest::SHA256, person);
         match self {
-            Self::Default => format!("person.{}", hex(hash.as_ref())),
-            Self::Numbered(_) => format!("{self}.person.{}", hex(&hash.as_ref()[..SHORT_HASH])),
+            Self::Default => format!("person.{}", hex::encode(hash)),
+            Self::Numbered(_) => {
+                format!("{self}.person.{}", hex::encode(&hash.as_ref()[..SHORT_HASH]))
+            }
         }
     }
 }
@@ -110,6 +102,14 @@ impl ScopeHint {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_persons_entry_is_named_by_a_hash_in_lower_case() {
+        let hash = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+        assert_eq!(Scope::Default.person_entry(b"abc"), format!("person.{hash}"));
+        let numbered = format!("00000000000000b7.person.{}", &hash[..48]);
+        assert_eq!(Scope::Numbered(0xb7).person_entry(b"abc"), numbered);
+    }
 
     #[test]
     fn a_scope_has_exactly_one_spelling() {

@@ -143,8 +143,8 @@ pub trait ClientCallbacks: Send + Sync + 'static {
     /// Reads a fact about the whole database. A [`Rebuild`](crate::Rebuild) uses it to refuse the marks of another copy.
     /// Callbacks that wrap others should forward this call and [`Self::record_fact`].
     ///
-    /// It is called only if [`Self::stored_mark`] returns a mark. The defaults keep the fact where version 0.1.3
-    /// did: they call [`Self::feed_start`] and [`Self::follow`] for partition 2,147,483,647.
+    /// It is called only if [`Self::stored_mark`] returns a mark. The defaults store the fact as the log id of
+    /// partition 2,147,483,647, which no log has, with [`Self::feed_start`] and [`Self::follow`].
     fn read_fact(
         &self,
         fact: &DatabaseFact,

@@ -1,7 +1,7 @@
 //! `Remedy`, the setting that would end the stall of a database integration, and its place in a stall report.
 //!
-//! The encoding of reports can't change, so a remedy travels as a short suffix of the error. Nodes pass it on without
-//! knowing it. Current commands replace the suffix by the full advice, and those of 0.1.4 show it as it is.
+//! A report has no field for it, so a remedy travels as a short suffix of the error. Nodes pass it on without
+//! knowing it. Commands replace the suffix by the full advice.
 
 use std::fmt;
 

@@ -29,7 +29,7 @@ pub fn own_group(record: &RecordView<'_>) -> Option<IdRange> {
 pub(crate) fn part_of(record: &RecordView<'_>) -> Option<IdRange> {
     let stored = record.group()?;
     let TransactionId(id) = record.id();
-    // A worker of version 0.1.3 copies the labels of a message to its delivery.
+    // Workers of version 0.1.3 stored deliveries with a copy of their message's labels.
     if record.labels().event() == Some("waltz-delivery") {
         return None;
     }

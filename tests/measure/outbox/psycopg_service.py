@@ -79,7 +79,6 @@ def with_outbox(service: Service) -> Transfer:
 
 
 def with_waltz(nodes: str, service: Service, cleanup: contextlib.ExitStack) -> Transfer:
-    # `mixed.py` also runs this with the previous release, which may lack the option.
     options: dict[str, Any] = {"trials": "bank"} if service.kind in ("trials", "independent") else {}
     if service.kind == "independent":
         options["independent_partitions"] = True

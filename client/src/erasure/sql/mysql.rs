@@ -87,7 +87,7 @@ async fn await_flush<D: KeyDriver>(attempt: &mut Attempt<'_, D>, interval: u64) 
             rows.iter().find(|row| row[0].contains(word))?.last()?.parse().ok()
         };
         let (Some(current), Some(flushed)) = (position("current"), position("flushed")) else {
-            // An older server does not show its progress.
+            // An older database server does not show its progress.
             attempt.sleep(Duration::from_secs(interval + 1)).await;
             return Ok(());
         };

@@ -210,8 +210,8 @@ impl Transaction {
     }
 
     /// The commit time: when the server assigned the transaction's id, by the cluster's clocks. It is accurate if most
-    /// nodes' clocks are, and never decreases within a partition. `None` if an older version stored the transaction
-    /// without a time.
+    /// nodes' clocks are, and never decreases within a partition. `None` if 0.1.0 (01b2313) stored the transaction,
+    /// because that release recorded no times.
     pub fn time(&self) -> Option<SystemTime> {
         let WallTime(micros) = self.wall_time()?;
         SystemTime::UNIX_EPOCH.checked_add(Duration::from_micros(micros))
