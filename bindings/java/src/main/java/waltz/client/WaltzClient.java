@@ -162,8 +162,7 @@ public class WaltzClient implements AutoCloseable {
      * {@linkplain JdbcOptions#trials trials}.
      */
     public <T> CompletableFuture<Decided<T>> submit(int partitionId, Decision<T> decision) {
-        // Calls without limits pass through both overloads, because a subclass may override either one.
-        return submit(partitionId, Patience.DEFAULT, decision);
+        return submit(partitionId, CallLimits.DEFAULT, decision);
     }
 
     /**
@@ -175,18 +174,13 @@ public class WaltzClient implements AutoCloseable {
         return decisions.submit(partitionId, limits, decision);
     }
 
-    /** Equivalent to {@link #submit(int, CallLimits, Decision)}. */
-    public <T> CompletableFuture<Decided<T>> submit(int partitionId, Patience patience, Decision<T> decision) {
-        return submit(partitionId, patience.toCallLimits(), decision);
-    }
-
     /**
      * Like {@link #submit(int, Decision)}, but runs every execution on this thread, with its thread locals, and waits
      * for the result. A checked exception of the decision is the cause of a {@link WaltzClientRuntimeException}. An
      * interrupt withdraws the decision, and causes an {@link InDoubtException} if its transaction may have been sent.
      */
     public <T> Decided<T> submitAndWait(int partitionId, Decision<T> decision) {
-        return submitAndWait(partitionId, Patience.DEFAULT, decision);
+        return submitAndWait(partitionId, CallLimits.DEFAULT, decision);
     }
 
     /**
@@ -197,17 +191,12 @@ public class WaltzClient implements AutoCloseable {
         return decisions.submitAndWait(partitionId, limits, decision);
     }
 
-    /** Equivalent to {@link #submitAndWait(int, CallLimits, Decision)}. */
-    public <T> Decided<T> submitAndWait(int partitionId, Patience patience, Decision<T> decision) {
-        return submitAndWait(partitionId, patience.toCallLimits(), decision);
-    }
-
     /**
      * Appends one transaction without retries. The future completes with the transaction id. Appends to the same
      * partition commit in call order.
      */
     public CompletableFuture<Long> append(int partitionId, Draft draft) {
-        return append(partitionId, Patience.DEFAULT, draft);
+        return append(partitionId, CallLimits.DEFAULT, draft);
     }
 
     /**
@@ -217,11 +206,6 @@ public class WaltzClient implements AutoCloseable {
     public CompletableFuture<Long> append(int partitionId, CallLimits limits, Draft draft) {
         deadlocks.checkAppend(partitionId);
         return appends.start(client, draft.toAppend(partitionId, limits, tracing.capture()), partitionId);
-    }
-
-    /** Equivalent to {@link #append(int, CallLimits, Draft)}. */
-    public CompletableFuture<Long> append(int partitionId, Patience patience, Draft draft) {
-        return append(partitionId, patience.toCallLimits(), draft);
     }
 
     /**

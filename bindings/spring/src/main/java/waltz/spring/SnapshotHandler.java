@@ -12,17 +12,15 @@ import waltz.client.TransactionBuilder;
 
 /** Runs a handler in a snapshot, unless its mode has none. Its final decision always has a snapshot. */
 record SnapshotHandler(SpringCallbacks callbacks, JobHandler handler, HandlerMode mode) implements JobHandler {
-    private static final String WITHOUT_SNAPSHOT = "To use the database as a request does, and as handlers of version "
-        + "0.1.2 did, set snapshot = false on a @WaltzWorker. For other handlers, set "
-        + "waltz.database.handlers=without-snapshot or use WaltzTemplate.withoutSnapshot";
-    private static final String READ_ONLY = "To run handlers in one Spring transaction, as version 0.1.3 did, set "
-        + "waltz.database.handlers=read-only";
+    private static final String WITHOUT_SNAPSHOT = "To use the database as a request does, set snapshot = false on a "
+        + "@WaltzWorker, or wrap another handler in WaltzTemplate.withoutSnapshot";
+    private static final String READ_ONLY = "To run a handler in one Spring transaction, make it a @WaltzWorker method";
     /** By name, because JPA is optional. */
     private static final Set<String> TRANSACTION_ERRORS =
         Set.of("IllegalTransactionStateException", "TransactionRequiredException", "LazyInitializationException");
     private static final int MAX_CAUSES = 20;
 
-    /** A handler whose mode does not depend on the properties. */
+    /** A handler that has chosen its mode. */
     record WithMode(JobHandler handler, HandlerMode mode) implements JobHandler {
         @Override
         public void handle(Job job, TransactionBuilder result) throws Exception {
@@ -81,7 +79,7 @@ record SnapshotHandler(SpringCallbacks callbacks, JobHandler handler, HandlerMod
         }
     }
 
-    /** Names the settings if the mode may have caused the error. */
+    /** Names the other modes if this one may have caused the error. */
     private Exception withAdvice(Exception error) {
         Throwable cause = error;
         for (int depth = 0; cause != null && depth < MAX_CAUSES; depth++) {

@@ -50,8 +50,7 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
         this.dataSourceName = dataSource.getBeanName();
         this.pool = dataSource.getBeanInstance();
         this.appliedTables = appliedTables;
-        boolean isSupported = properties.handlers() == HandlerMode.WITHOUT_SNAPSHOT || HandlerScope.supports(manager);
-        this.handlerMode = isSupported ? properties.handlers() : HandlerMode.READ_ONLY;
+        this.handlerMode = HandlerScope.supports(manager) ? HandlerMode.SNAPSHOT_UNTIL_WRITE : HandlerMode.READ_ONLY;
         this.hasTrials = properties.trials() != null;
     }
 

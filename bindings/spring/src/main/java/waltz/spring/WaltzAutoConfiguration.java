@@ -51,6 +51,12 @@ public final class WaltzAutoConfiguration {
     /** A post-processor is created before the properties bean, so it binds its properties itself. */
     @Bean
     static GuardedDataSources waltzGuardedDataSources(Environment environment) {
+        // Spring ignores an unknown property in the environment, and handlers would silently run in another mode.
+        if (environment.containsProperty("waltz.database.handlers")) {
+            throw new IllegalArgumentException("waltz.database.handlers no longer exists, so remove it. In place of "
+                + "without-snapshot, wrap each handler in WaltzTemplate.withoutSnapshot. In place of read-only, make "
+                + "each handler a @WaltzWorker method");
+        }
         return new GuardedDataSources(
             Binder.get(environment).bindOrCreate("waltz.database", WaltzProperties.Database.class));
     }

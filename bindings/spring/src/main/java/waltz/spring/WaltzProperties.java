@@ -7,7 +7,6 @@ import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
 import org.springframework.boot.context.properties.ConfigurationProperties;
-import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 import waltz.client.JdbcOptions;
 import waltz.client.SkipRecords;
@@ -34,17 +33,6 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
         WaltzClientConfig.NUM_TRANSACTION_RETRY_THREADS, WaltzClientConfig.NUM_CONSUMER_THREADS,
         WaltzClientConfig.MAX_CONCURRENT_TRANSACTIONS);
 
-    /** The constructor that Spring binds the properties to. */
-    @ConstructorBinding
-    public WaltzProperties {
-    }
-
-    /** Names no key store and no rebuild. */
-    public WaltzProperties(boolean enabled, Map<String, String> client, Integer partitions, Duration timeout,
-        Database database) {
-        this(enabled, client, partitions, timeout, database, new KeyStore(null, null, null), new Copy(null, false));
-    }
-
     /**
      * The properties under {@code waltz.rebuild}.
      *
@@ -55,8 +43,7 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
      * @param replay in place of a name, whether this process applies the log to a new database and then exits
      */
     public record Copy(String name, boolean adopt, Compare compare, String rehearse, boolean replay) {
-        /** The constructor that Spring binds the properties to. */
-        @ConstructorBinding
+        /** Refuses properties that exclude each other. */
         public Copy {
             if (replay && (name != null || rehearse != null || compare != null)) {
                 throw new IllegalArgumentException(
@@ -69,16 +56,6 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
             if (name == null && rehearse == null && compare != null) {
                 throw new IllegalArgumentException("waltz.rebuild.compare needs waltz.rebuild.name");
             }
-        }
-
-        /** Is no replay. */
-        public Copy(String name, boolean adopt, Compare compare, String rehearse) {
-            this(name, adopt, compare, rehearse, false);
-        }
-
-        /** Compares nothing. */
-        public Copy(String name, boolean adopt) {
-            this(name, adopt, null, null);
         }
     }
 
@@ -125,7 +102,6 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
      * @param unguardedDataSources names of other DataSource beans that apply may use, and that have no owned tables
      * @param skip which of Waltz's own records the TransactionApplier does not get
      * @param skipImports the ids of the imports whose rows the database has already
-     * @param handlers how the handlers that are passed to WaltzClient.worker use the database
      * @param trials the name of the service, which turns trials on: a decision is applied before it is appended
      * @param independentPartitions a promise that partitions share no rows, so that their trials can run in parallel
      * @param skipTransactions the transactions that the TransactionApplier does not get, as reports of stalls name them
@@ -134,46 +110,8 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
     public record Database(@DefaultValue("waltz_marks") String table, @DefaultValue("true") boolean createTable,
         @DefaultValue("10s") Duration retryTimeout, @DefaultValue Set<String> unguardedDataSources,
         @DefaultValue("bookkeeping") SkipRecords skip, @DefaultValue Set<String> skipImports,
-        @DefaultValue("snapshot-until-write") HandlerMode handlers, String trials,
-        @DefaultValue("false") boolean independentPartitions, @DefaultValue List<String> skipTransactions,
-        @DefaultValue List<String> ownedTables) {
-
-        /** The constructor that Spring binds the properties to. */
-        @ConstructorBinding
-        public Database {
-        }
-
-        /** Skips no single transactions, and declares no tables. */
-        public Database(String table, boolean createTable, Duration retryTimeout, Set<String> unguardedDataSources,
-            SkipRecords skip, Set<String> skipImports, HandlerMode handlers, String trials,
-            boolean independentPartitions) {
-            this(table, createTable, retryTimeout, unguardedDataSources, skip, skipImports, handlers, trials,
-                independentPartitions, List.of(), List.of());
-        }
-
-        /** Lets the trials of all partitions take turns. */
-        public Database(String table, boolean createTable, Duration retryTimeout, Set<String> unguardedDataSources,
-            SkipRecords skip, Set<String> skipImports, HandlerMode handlers, String trials) {
-            this(table, createTable, retryTimeout, unguardedDataSources, skip, skipImports, handlers, trials, false);
-        }
-
-        /** Leaves trials off. */
-        public Database(String table, boolean createTable, Duration retryTimeout, Set<String> unguardedDataSources,
-            SkipRecords skip, Set<String> skipImports, HandlerMode handlers) {
-            this(table, createTable, retryTimeout, unguardedDataSources, skip, skipImports, handlers, null);
-        }
-
-        /** Lets handlers read a snapshot until they write. */
-        public Database(String table, boolean createTable, Duration retryTimeout, Set<String> unguardedDataSources,
-            SkipRecords skip, Set<String> skipImports) {
-            this(table, createTable, retryTimeout, unguardedDataSources, skip, skipImports,
-                HandlerMode.SNAPSHOT_UNTIL_WRITE);
-        }
-
-        /** Skips the bookkeeping of workers. */
-        public Database(String table, boolean createTable, Duration retryTimeout, Set<String> unguardedDataSources) {
-            this(table, createTable, retryTimeout, unguardedDataSources, SkipRecords.BOOKKEEPING, Set.of());
-        }
+        String trials, @DefaultValue("false") boolean independentPartitions,
+        @DefaultValue List<String> skipTransactions, @DefaultValue List<String> ownedTables) {
 
         JdbcOptions jdbcOptions() {
             JdbcOptions options = new JdbcOptions().table(table).createTable(createTable).retryTimeout(retryTimeout)

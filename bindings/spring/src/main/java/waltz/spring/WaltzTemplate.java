@@ -10,7 +10,6 @@ import waltz.client.Draft;
 import waltz.client.Entities;
 import waltz.client.EntityType;
 import waltz.client.JobHandler;
-import waltz.client.Patience;
 import waltz.client.WaltzClient;
 import waltz.client.WaltzClientRuntimeException;
 
@@ -65,11 +64,6 @@ public class WaltzTemplate {
         }
     }
 
-    /** Equivalent to {@link #submit(int, CallLimits, Decision)}. */
-    public <T> Decided<T> submit(int partitionId, Patience patience, Decision<T> decision) {
-        return submit(partitionId, patience.toCallLimits(), decision);
-    }
-
     /**
      * Submits the decision of a request that callers repeat, and returns the id of the request's transaction once it is
      * applied. The decision either sets that transaction, or finds it in the database and returns its id. The wait for
@@ -96,11 +90,6 @@ public class WaltzTemplate {
         CompletableFuture<Decided<T>> future = client.submit(partitionId, limits, inSnapshot);
         future.whenComplete(inSnapshot::onOutcome);
         return future;
-    }
-
-    /** Equivalent to {@link #submitAsync(int, CallLimits, Decision)}. */
-    public <T> CompletableFuture<Decided<T>> submitAsync(int partitionId, Patience patience, Decision<T> decision) {
-        return submitAsync(partitionId, patience.toCallLimits(), decision);
     }
 
     /**

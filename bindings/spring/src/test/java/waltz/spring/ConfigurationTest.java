@@ -116,6 +116,14 @@ class ConfigurationTest {
     }
 
     @Test
+    void aModeForAllHandlersStopsTheStartEvenInAVariable() throws IOException {
+        Map<String, Object> variables = Map.of("WALTZ_DATABASE_HANDLERS", "read-only");
+        try (AnnotationConfigApplicationContext context = configured("", variables)) {
+            assertMentions("@WaltzWorker", assertThrows(BeanCreationException.class, context::refresh));
+        }
+    }
+
+    @Test
     void anAsyncApplierStopsTheStart() throws IOException {
         DataSource unused = new DriverManagerDataSource();
         try (AnnotationConfigApplicationContext context = configured("", Map.of())) {

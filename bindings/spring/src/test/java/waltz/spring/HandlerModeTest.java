@@ -18,7 +18,7 @@ import waltz.client.WaltzClient;
 import waltz.client.WorkerOptions;
 import waltz.spring.test.WithTestCluster;
 
-/** The property {@code waltz.database.handlers}. {@link OnApplication} tests the modes themselves. */
+/** Tests a handler without a snapshot. {@link OnApplication} tests the other modes. */
 @Timeout(300)
 class HandlerModeTest {
     @WithTestCluster
@@ -30,13 +30,13 @@ class HandlerModeTest {
     @Test
     void withoutSnapshotAHandlerMayWriteToATableOfApply() {
         try (ConfigurableApplicationContext context = new SpringApplication(Application.class, Script.class).run(
-            "--spring.main.banner-mode=off", "--logging.level.root=error", "--spring.datasource.url=jdbc:h2:mem:modes",
-            "--waltz.database.handlers=without-snapshot")) {
+            "--spring.main.banner-mode=off", "--logging.level.root=error",
+            "--spring.datasource.url=jdbc:h2:mem:modes")) {
             JdbcTemplate jdbc = context.getBean(JdbcTemplate.class);
             jdbc.execute("CREATE TABLE note (text VARCHAR(20))");
             WaltzClient client = context.getBean(WaltzTemplate.class).client();
             client.worker(new WorkerOptions("mail").events("placed"),
-                (job, result) -> jdbc.update("UPDATE note SET text = 'mailed'"));
+                WaltzTemplate.withoutSnapshot((job, result) -> jdbc.update("UPDATE note SET text = 'mailed'")));
             client.append(0, new Draft("new").event("placed")).join();
             client.waitForJobs(Duration.ofMinutes(1));
             assertEquals(List.of("mailed"), jdbc.queryForList("SELECT text FROM note", String.class));

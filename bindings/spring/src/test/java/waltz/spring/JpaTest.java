@@ -139,7 +139,7 @@ class JpaTest extends OnApplication {
     void anEntityThatAHandlerDoesNotSaveIsNotDroppedSilently() throws Exception {
         send(1);
         String failure = failureOfJob((job, result) -> entities.find(SentMail.class, 1).copies++);
-        assertTrue(failure.contains("waltz.database.handlers"), failure);
+        assertTrue(failure.contains("WaltzTemplate.withoutSnapshot"), failure);
     }
 
     @Test

@@ -424,7 +424,7 @@ abstract class OnApplication {
             assertEquals(List.of(1), sent());
         }, HandlerMode.READ_ONLY)));
         String failure = failureOfJob((job, result) -> boundaries.mandatory(this::sent));
-        assertTrue(failure.contains("waltz.database.handlers=read-only"), failure);
+        assertTrue(failure.contains("make it a @WaltzWorker method"), failure);
     }
 
     @Test
@@ -507,11 +507,11 @@ abstract class OnApplication {
     }
 
     @Test
-    void aRefusedWriteOfAHandlerNamesTheSetting() throws Exception {
+    void aRefusedWriteOfAHandlerNamesTheOtherMode() throws Exception {
         for (JobHandler refused : List.<JobHandler>of((job, result) -> script.insert("never"),
             new SnapshotHandler.WithMode((job, result) -> send(1), HandlerMode.READ_ONLY))) {
             String failure = failureOfJob(refused);
-            assertTrue(failure.contains("waltz.database.handlers=without-snapshot"), failure);
+            assertTrue(failure.contains("WaltzTemplate.withoutSnapshot"), failure);
         }
         assertEquals(List.of(List.of(), List.of()), List.of(notes(), sent()));
     }
