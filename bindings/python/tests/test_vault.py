@@ -57,16 +57,17 @@ def test_an_erasure_after_the_restore_of_a_backup_misses_no_key(client, node, wa
     def run(*arguments):
         subprocess.run([waltz_program, *arguments, "--partition=1", f"--server={node}"], check=True)
 
-    store, file = MemoryKeyStore(), tmp_path / "backup"
+    store, file = MemoryKeyStore(), tmp_path / "data"
     if case == "second log":
         waltz.Vault(client, store).replay()
     subprocess.run([waltz_program, "admin", "log", "create", "copy", "--partitions=2", f"--server={node}"], check=True)
     with waltz.connect(node) as old, waltz.connect(node, log="copy") as new:
         original, copy = waltz.Vault(old, store), waltz.Vault(new, store)
         secret = original.encrypt("17", "ada")
-        old.append(1, secret if case == "trimmed" else zlib.compress(secret.encode() * 2))
-        run("backup", "create", f"--to={file}")
-        run("backup", "restore", f"--from={file}", "--log=copy")
+        file.write_bytes(secret.encode() if case == "trimmed" else zlib.compress(secret.encode() * 2))
+        # Like `waltz backup restore`, a client without a vault appends the original's transaction to the new log.
+        for log in "default", "copy":
+            run("append", f"--file={file}", f"--log={log}")
         new.append(1, copy.encrypt("17", "a key in the new scope"))
         if case == "trimmed":
             run("admin", "partition", "trim", "--to=0", "--yes", "--log=copy")

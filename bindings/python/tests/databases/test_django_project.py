@@ -69,11 +69,6 @@ def test_tests_are_isolated_and_their_database_is_dropped(start, postgres, tmp_p
     assert not (tmp_path / "keys").exists()
 
 
-@pytest.mark.parametrize("test", ["test_without_waltzs_test_tools", "test_with_the_setting"])
-def test_a_plain_test_case_can_use_the_client(start, test):
-    assert "Ran 1 test" in output_of(start("django", "test", f"billing.with_own_cluster.Tests.{test}", "--noinput"))
-
-
 def test_a_test_database_in_memory_is_refused(start, databases):
     databases["default"] = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
     assert '"TEST": {"NAME"' in output_of(start("django", "test", "billing", "-k", "erasure"), status=1)

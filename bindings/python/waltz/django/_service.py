@@ -22,7 +22,7 @@ from .._native import library
 from .._support.functions import finished, run_blocking
 from ._database import refuse_atomic
 from ._process import Process
-from ._settings import allows_client_in_test_case, database_alias
+from ._settings import database_alias
 from ._write_guard import is_of_waltz
 
 if TYPE_CHECKING:
@@ -39,8 +39,7 @@ def client() -> Client:
 
     The client also applies committed transactions to the database, as the command `manage.py waltz_run` does.
     """
-    if not allows_client_in_test_case():
-        _refuse_test_transaction('. To use the client of the settings anyway, set WALTZ["CLIENT_IN_TESTCASE"] = True')
+    _refuse_test_transaction()
     return process.client.get()
 
 
@@ -62,7 +61,6 @@ def entities(
 def vault() -> Vault:
     """Returns the vault whose keys are in `WALTZ["KEYS"]`. Views, decisions, handlers and `apply` may all use it."""
     keys = process.keys.get()
-    _refuse_test_transaction()
     return Vault(client(), keys)
 
 
@@ -153,12 +151,11 @@ def _in_snapshot(handler: Callable[..., object]) -> Handler:
     return handle
 
 
-def _refuse_test_transaction(alternative: str = "") -> None:
+def _refuse_test_transaction() -> None:
     if any(getattr(block, "_from_testcase", False) for block in connections[database_alias()].atomic_blocks):
         raise DatabaseError(
             "this test runs in a database transaction. Waltz's connections can't see its rows, and its rollback would "
             "not undo `apply`: use `waltz.django.testing.WaltzTestCase`, or the pytest fixture `waltz_log`"
-            + alternative
         )
 
 

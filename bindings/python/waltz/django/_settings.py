@@ -1,7 +1,6 @@
 """Reads the setting `WALTZ`."""
 
 import re
-import sys
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
@@ -29,7 +28,6 @@ _KEYS = (
     "APPLY",
     "APPLY_TOGETHER",
     "CLIENT",
-    "CLIENT_IN_TESTCASE",
     "KEYS",
     "MARKS",
     "OWNED_MODELS",
@@ -79,15 +77,6 @@ def marks_table(name: str | None = None) -> str:
 def client_arguments() -> dict[str, Any]:
     """The arguments of `waltz.connect`, apart from the callbacks."""
     return dict(_setting().get("CLIENT", {}))
-
-
-def allows_client_in_test_case() -> bool:
-    """By default, only a project without `waltz.django.testing` may use the client inside a test's transaction.
-
-    Such a project chooses the log of its tests itself. The settings of any other project name its real log, whose marks
-    would stay in the test database and fail each later `WaltzTestCase`.
-    """
-    return bool(_unchecked().get("CLIENT_IN_TESTCASE", "waltz.django.testing" not in sys.modules))
 
 
 def database_alias() -> str:
