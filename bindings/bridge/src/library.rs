@@ -70,7 +70,6 @@ impl Target for Library {
             "timer_at" => Call::answer(envelopes::timer_at(arguments)?),
             "timer_cancellation" => Call::answer(envelopes::cancellation(arguments)?),
             "next_deadline" => crate::schedules::next_deadline(arguments)?,
-            "run_of" => Call::answer(crate::schedules::run_of(arguments)?),
             "message" => Call::answer(envelopes::message(arguments)?),
             "appended_or_found" => Call::answer(appended_or_found(arguments)?),
             "transaction" => Call::answer(vec![make_transaction(arguments)?]),

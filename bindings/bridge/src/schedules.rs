@@ -73,18 +73,7 @@ pub(crate) fn next_deadline(mut given: Arguments) -> Result<Call, Fault> {
     Ok(Call::polled(async move { Ok(Value::Number(micros(options.next_after(after).await?))) }))
 }
 
-/// Takes the labels and the commit time of a timer, and a schedule. Returns the timer's deadline and the data of its run.
-pub(crate) fn run_of(mut given: Arguments) -> Result<Value, Fault> {
-    let labels = given.pairs("a label")?;
-    let committed = given.optional(take_time)?.unwrap_or(SystemTime::UNIX_EPOCH);
-    let options = take_options(&mut given, |name| answering(name, Ok(committed)))?;
-    let label =
-        |wanted: &str| labels.iter().find(|(name, _)| name == wanted).map(|(_, text)| &**text);
-    let (deadline, data) = options.run_of(label, committed);
-    Ok(list![Value::Number(micros(deadline)), data])
-}
-
-/// Takes a schedule, and whether to run it or only to declare it. It has to run on the client's thread.
+/// Takes a schedule and starts it. It has to be called on the client's thread.
 pub(crate) fn start(client: Client, mut given: Arguments) -> Result<Value, Fault> {
     let (sender, receiver) = mpsc::unbounded_channel();
     let options = take_options(&mut given, |name| {
@@ -100,14 +89,10 @@ pub(crate) fn start(client: Client, mut given: Arguments) -> Result<Value, Fault
             })
         })
     })?;
-    let runs = given.flag("whether it runs")?;
     let inner = Arc::new(OnceLock::new());
     let opened = inner.clone();
     let opening = Call::spawned(tokio::spawn(async move {
-        match runs {
-            true => drop(opened.set(client.schedule(options).await?)),
-            false => client.declare_schedule(options).await?,
-        }
+        drop(opened.set(client.schedule(options).await?));
         Ok(Value::Nothing)
     }));
     let schedule = Schedule {

@@ -62,7 +62,7 @@ impl Client {
         Ok(Schedule(worker))
     }
 
-    /// Like [`Self::schedule`], without running the schedule.
+    /// Like [`Self::schedule`], without running the schedule. Tests use it for a process that dies after it has started.
     #[doc(hidden)]
     pub async fn declare_schedule(&self, options: ScheduleOptions) -> Result<(), WorkerError> {
         Driver::declare(self, options).await.map(drop)

@@ -11,7 +11,7 @@ use waltz_protocol::time::WallTime;
 use waltz_workers::queue::format::{is_reserved, micros};
 use waltz_workers::schedules::Declaration;
 use waltz_workers::schedules::calendar::{Dialect, portable_expression, portable_zone};
-use waltz_workers::schedules::format::{TimeFormat, deadline_of};
+use waltz_workers::schedules::format::TimeFormat;
 use waltz_workers::schedules::rule::{Definition, Rule};
 
 use crate::values::transaction::{system_time_of, wall_time_of};
@@ -135,17 +135,6 @@ impl ScheduleOptions {
             .await
             .and_then(|next| self.declaration().check_deadline(after, next));
         next.map(system_time_of).map_err(|problem| invalid(name, problem))
-    }
-
-    /// Returns the deadline of the timer with these labels and this commit time, and the data of its run.
-    #[doc(hidden)]
-    pub fn run_of<'a>(
-        &self,
-        label: impl Fn(&str) -> Option<&'a str>,
-        committed: SystemTime,
-    ) -> (SystemTime, String) {
-        let deadline = deadline_of(label, wall_time_of(committed));
-        (system_time_of(deadline), self.time_format.show(deadline))
     }
 
     pub(super) fn declaration(&self) -> Declaration {

@@ -53,7 +53,7 @@ class Schedule:
 
     async def open(self, client: Object, ask: Callable[..., Any]) -> Object:
         """Returns the running native schedule. `ask` calls a native object, and may return an awaitable."""
-        native: Object = await resolved(ask(client, "schedule", (self._options, True)))
+        native: Object = await resolved(ask(client, "schedule", (self._options,)))
         error = None
         try:
             while question := await resolved(ask(native, "open", ())):

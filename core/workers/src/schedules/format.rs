@@ -1,11 +1,10 @@
 //! The format of schedules in the log. A schedule is a worker with one timer, whose key is `next`.
-//! Version 0.1.3 runs the same timer, and ignores the labels and locks below.
 //!
 //! | record | meaning |
 //! |---|---|
 //! | the timer, with the [`State`] as JSON in the label `schedule` | the next run; a deadline in the year 9999 means none |
-//! | the timer, without that label | the next run, as version 0.1.3 or an application has set it |
-//! | a cancellation of the unused key `definition`, with that label | adds the state to such a timer |
+//! | the timer, without that label | the next run, as 0.1.3 wrote it, or as an application has set it |
+//! | a cancellation of the unused key `definition`, with that label | the state of such a timer; only 0.1.4 and 0.1.5 wrote this record |
 //! | a cancellation of the timer, with that label | the schedule is removed |
 //! | the event `NAME`, directly after a timer in its group | a run, whose data is its deadline |
 //! | the event `NAME`, with the label `triggered` | an extra run |
@@ -110,7 +109,10 @@ pub(super) fn time_of_run(run: &Record) -> Option<WallTime> {
 }
 
 /// Returns a timer's deadline, or the commit time of any other job.
-pub fn deadline_of<'a>(label: impl Fn(&str) -> Option<&'a str>, committed: WallTime) -> WallTime {
+pub(super) fn deadline_of<'a>(
+    label: impl Fn(&str) -> Option<&'a str>,
+    committed: WallTime,
+) -> WallTime {
     timer_deadline(label, Some(committed)).unwrap_or(committed)
 }
 
@@ -139,12 +141,11 @@ impl Name<'_> {
         PartitionLocalLock::keyed("waltz-schedule-change", self.0)
     }
 
-    /// Returns the record that stores a state. Without a deadline, it sets no timer.
+    /// Returns the record that stores a state. Without a deadline, it cancels the timer.
     pub(super) fn record(self, state: &State, deadline: Option<WallTime>) -> Request {
         let record = match deadline {
             Some(deadline) => Envelope::timer_at(self.0, KEY, deadline.min(LATEST_TIME)),
-            None if state.phase == Phase::Removed => Envelope::cancellation(self.0, KEY),
-            None => Envelope::cancellation(self.0, "definition"),
+            None => Envelope::cancellation(self.0, KEY),
         };
         let json = serde_json::to_string(&Versioned::First(state)).expect("a state can be encoded");
         record.with_data("").label(LABEL, json).append_lock(self.state_lock())

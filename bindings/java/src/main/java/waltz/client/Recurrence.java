@@ -16,7 +16,7 @@ import java.util.function.UnaryOperator;
  * as jobs of that event, so a run that fails does not end the schedule. The event's data is its deadline in ISO 8601.
  * The log records the definition, and a changed one holds from its deployment on. Instances are immutable.
  */
-public final class Recurrence implements JobHandler {
+public final class Recurrence {
     /** The partition that has the timers and events of every schedule. */
     public static final int PARTITION = 0;
 
@@ -78,6 +78,11 @@ public final class Recurrence implements JobHandler {
         return new Recurrence(name, rule, zone, makeUp);
     }
 
+    /** Returns the name of the event, and of the schedule's own worker. */
+    public String name() {
+        return name;
+    }
+
     /** Returns the first deadline after a time. It needs no cluster. */
     public Instant next(Instant time) {
         Instant answer = rule.function == null ? null : rule.function.apply(time);
@@ -86,35 +91,15 @@ public final class Recurrence implements JobHandler {
 
     /** Declares the schedule and runs it. Every instance calls this when it starts. */
     public Worker start(WaltzClient client) {
-        WorkerOptions options = options();
+        WorkerOptions options = new WorkerOptions(name).concurrency(1);
         options.schedule = this;
-        return client.worker(options, this);
-    }
-
-    /**
-     * Returns the options of an ordinary worker whose handler is this object. Prefer {@link #start}: such a worker
-     * always makes up missed runs, and ignores the definitions of other instances.
-     */
-    public WorkerOptions options() {
-        return new WorkerOptions(name).concurrency(1);
-    }
-
-    /** Declares the schedule without running it. */
-    public void scheduleFirst(WaltzClient client) {
-        client.openSchedule(this, false).release();
-    }
-
-    @Override
-    public void handle(Job job, TransactionBuilder result) {
-        Transaction timer = job.transaction();
-        List<?> run = (List<?>) Native.LIBRARY.ask("run_of", timer.getLabels(), since1970(timer.getTime()), parts());
-        Draft following = new JobTimer(name, "next").at(next(instantOf(run.get(0))), new byte[0]);
-        result.set(following.followedBy(new Draft((String) run.get(1)).event(name)));
+        // The native library handles the schedule's timer, so the handler gets no jobs.
+        return client.worker(options, (job, result) -> { });
     }
 
     /** Returns the native schedule once it is declared. Until then, the function runs on the calling thread. */
-    Handle open(Handle client, boolean runs) {
-        Handle schedule = (Handle) client.ask("schedule", parts(), runs);
+    Handle open(Handle client) {
+        Handle schedule = (Handle) client.ask("schedule", parts());
         Throwable failure = null;
         try {
             while (schedule.ask("open") instanceof List<?> question) {

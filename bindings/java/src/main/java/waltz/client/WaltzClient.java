@@ -379,7 +379,7 @@ public class WaltzClient implements AutoCloseable {
      * applies or skips.
      *
      * @throws IllegalArgumentException for a bad row, which the message names
-     * @throws RefusedException if a worker of version 0.1.2 would treat the rows as jobs
+     * @throws RefusedException if a worker still has the format that 0.1.2 wrote, and would treat the rows as jobs
      * @throws TrimmedException if the log is trimmed and not archived, unless {@link ImportOptions#since} covers that
      */
     public ImportProgress importRows(ImportOptions options, Iterator<ImportRow> rows) {
@@ -390,13 +390,9 @@ public class WaltzClient implements AutoCloseable {
     /** Starts this process's share of a worker, and creates the worker if it is new. */
     public Worker worker(WorkerOptions options, JobHandler handler) {
         Objects.requireNonNull(handler, "the handler");
-        Handle worker = options.schedule != null ? openSchedule(options.schedule, true)
+        Handle worker = options.schedule != null ? options.schedule.open(client)
             : (Handle) ((List<?>) client.ask(options.toRequest())).get(0);
         return new Worker(worker, handler, source, workers, decisions).start(threads, options);
-    }
-
-    Handle openSchedule(Recurrence schedule, boolean runs) {
-        return schedule.open(client, runs);
     }
 
     /**

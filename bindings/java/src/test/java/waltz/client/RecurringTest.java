@@ -79,14 +79,14 @@ class RecurringTest extends OnCluster {
         Instant first = Instant.now().truncatedTo(DAYS).plus(2, DAYS);
         try (RealNode node = new RealNode(folder); WaltzClient service = RealNode.connect(node.address)) {
             node.trim(service.append(0, new Draft("old")).join());
-            new Recurrence("hourly", time -> first).scheduleFirst(service);
+            new Recurrence("hourly", time -> first).start(service).close();
             assertEquals(List.of(first), deadlines(service, "hourly", 0));
 
-            Instant past = Instant.parse("2020-01-01T00:00:00Z");
-            long overdue = service.append(0, timer.at(past, new byte[0])).join();
-            node.trim(overdue - 1);
-            new Recurrence("hourly", time -> first).scheduleFirst(service);
-            assertEquals(List.of(past), deadlines(service, "hourly", overdue - 1));
+            Instant earlier = first.minus(1, DAYS);
+            long pending = service.append(0, timer.at(earlier, new byte[0])).join();
+            node.trim(pending - 1);
+            new Recurrence("hourly", time -> first).start(service).close();
+            assertEquals(List.of(earlier), deadlines(service, "hourly", pending - 1));
         }
     }
 
@@ -110,11 +110,9 @@ class RecurringTest extends OnCluster {
     }
 
     @Test
-    void aChangedFunctionHoldsFromItsDeploymentOnAlsoInAnOrdinaryWorker() {
+    void aChangedFunctionHoldsFromItsDeploymentOn() {
         new Recurrence("report", time -> time.plus(365, DAYS)).start(client).close();
-        Recurrence hourly = new Recurrence("report", time -> time.plus(1, HOURS));
-        client.worker(hourly.options(), hourly);
-        hourly.scheduleFirst(client);
+        new Recurrence("report", time -> time.plus(1, HOURS)).start(client);
         cluster.advanceClock(Duration.ofMinutes(330));
         client.waitForJobs(Duration.ofMinutes(1));
         assertEquals(5, timesOf("report").size());

@@ -75,7 +75,7 @@ final class WorkerDeclaration {
                     WorkerDeclaration one = new WorkerDeclaration(beans, annotation, new WorkerMethod(bean, method));
                     claim(placesByName, one.options.name(), place);
                     if (one.schedule != null) {
-                        claim(placesByName, one.schedule.options().name(), place);
+                        claim(placesByName, one.schedule.name(), place);
                     }
                     found.add(one);
                 } catch (IllegalArgumentException error) {
