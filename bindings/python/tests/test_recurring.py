@@ -60,8 +60,8 @@ def test_instances_start_one_chain_and_make_up_for_an_outage_without_drift(clust
 def test_a_parked_run_does_not_end_a_monthly_chain(cluster, client, until):
     runs = []
     client.worker("invoices", events=["monthly"], attempts=1)(lambda job: runs.append(job.data) or 1 / 0)
-    cluster.advance_clock(400 * 86400)
     client.recur("monthly", next_month)
+    cluster.advance_clock(400 * 86400)
     until(lambda: len(runs) >= 13)
     times = times_of(client, "monthly")[:13]
     assert {(time.day, time.hour, time.minute, time.second, time.microsecond) for time in times} == {(1, 0, 0, 0, 0)}
@@ -93,6 +93,13 @@ def test_a_schedule_that_cannot_advance_is_refused(client, every):
 
 def next_hour(time):
     return time.replace(minute=0, second=0, microsecond=0) + HOUR
+
+
+@pytest.mark.parametrize("hourly", [HOUR, "@hourly", next_hour])
+def test_a_new_schedule_begins_at_the_time_of_the_cluster(cluster, client, hourly):
+    cluster.advance_clock(7 * 86400)
+    client.recur("report", hourly)
+    assert deadlines(client, "report")[0] > datetime.now(timezone.utc) + timedelta(days=6)
 
 
 @pytest.mark.parametrize("hourly", [HOUR, "@hourly", next_hour])
