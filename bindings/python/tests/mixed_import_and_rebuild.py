@@ -1,6 +1,6 @@
 """Checks that this release continues an import and a rebuild that the previous release's Python package has begun.
 
-Usage: mixed_import_and_rebuild.py PROGRAM FOLDER, with the node's program and a folder that has the previous package `waltz`.
+Usage: mixed_import_and_rebuild.py WALTZ_PROGRAM DIRECTORY_WITH_THE_PREVIOUS_PACKAGE
 """
 
 import contextlib

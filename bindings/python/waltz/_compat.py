@@ -1,4 +1,4 @@
-"""Keeps pickles compatible with versions up to 0.1.4, whose private modules were all directly in `waltz`.
+"""Loads the pickles that versions up to 0.1.5 wrote. Up to 0.1.4, the private modules were all directly in `waltz`.
 
 A pickle names each class by its module, such as `waltz._draft`. Applications keep pickles in caches and task queues,
 and during a deployment two versions read each other's. So each public name keeps the `__module__` that it was released

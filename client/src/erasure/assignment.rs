@@ -8,7 +8,7 @@
 //! | is listed in the store, or its ancestor is | as listed |
 //! | is the store's first log, or version 0.1.2 has last used the store with it; ancestors count too | the default one |
 //! | has never used a vault, and its cluster has never been restored or lost its metadata | a new one |
-//! | has used a vault, and may have shared this store under version 0.1.2 | the default one, as before |
+//! | has used a vault, and may have shared this store under version 0.1.2 | the default one |
 //! | anything else | none: calls are refused |
 
 use std::sync::Arc;

@@ -256,7 +256,8 @@ impl Import {
     /// rows. It is cancel safe, and continues through failovers.
     ///
     /// # Errors
-    /// When a row is invalid, a worker of version 0.1.2 would run the rows, or the cluster does not answer in time.
+    /// When a row is invalid, a worker for the rows still has the format that 0.1.2 wrote, or the cluster does not
+    /// answer in time.
     pub async fn add(
         &mut self,
         rows: impl IntoIterator<Item = ImportRow>,

@@ -94,12 +94,7 @@ async fn the_tests_of_java_pass() -> anyhow::Result<()> {
 #[tokio::test]
 #[ignore = "needs Maven"]
 async fn the_tests_of_spring_pass() -> anyhow::Result<()> {
-    // Releases differ in their executions, and only the executions of the tests have ids.
-    let pom = std::fs::read_to_string(root().join("bindings/spring/pom.xml"))?;
-    let executions: Vec<_> = pom
-        .lines()
-        .filter_map(|line| line.trim().strip_prefix("<id>")?.strip_suffix("</id>"))
-        .collect();
+    let executions = ["default-test", "with-spring-boot-3", "without-optional-dependencies"];
     run_suite(surefire("bindings/spring", &executions)).await
 }
 

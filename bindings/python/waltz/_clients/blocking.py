@@ -301,9 +301,9 @@ class Client(Connection):
         run again or run twice at the same time. Of rows with the same key, the first is taken. Only a few thousand
         rows are in memory at a time, and `progress` is called for each such batch. A bad row raises `ValueError`.
 
-        The events are jobs for workers only with `jobs`. Without it, `Refused` is raised if a worker of version 0.1.2
-        would run them. If the log is trimmed and not archived, `Trimmed` is raised unless `since` covers that part: it
-        maps partitions to marks that were read before the first run.
+        The events are jobs for workers only with `jobs`. Without it, `Refused` is raised if a worker for them still has
+        the format that 0.1.2 wrote. If the log is trimmed and not archived, `Trimmed` is raised unless `since` covers
+        that part: it maps partitions to marks that were read before the first run.
 
         `strict` refuses an entity's event that the entity would never read, and an id that seems to be a misspelling
         of an import that this client's database skips. A client with callbacks imports only as fast as it
