@@ -88,7 +88,10 @@ impl Classify for AppendError {
             }
             Self::Refused(RefusedAppend::Server(refusal)) => refusal.kind(),
             Self::Refused(RefusedAppend::Record(error)) => error.kind(),
-            Self::Refused(RefusedAppend::TooManyPending(0)) => ErrorKind::TooLarge,
+            Self::Refused(RefusedAppend::Invalid(_)) => ErrorKind::Refused,
+            Self::Refused(RefusedAppend::TooLarge(_) | RefusedAppend::TooManyPending(0)) => {
+                ErrorKind::TooLarge
+            }
             Self::Refused(RefusedAppend::TooManyPending(_)) => ErrorKind::Busy,
             Self::Failed(_) => ErrorKind::Unavailable,
             Self::NotMounted(_) => ErrorKind::NotFound,

@@ -4,6 +4,7 @@ use thiserror::Error;
 use waltz_core_client::{Conflict, Failure, InDoubt, LogFork, Unanswered};
 use waltz_protocol::access::AccessRefusal;
 use waltz_protocol::id::{ClusterKey, CreationId, Mark, NodeId, PartitionId, TransactionId};
+use waltz_protocol::limits::Limits;
 use waltz_protocol::locks::LockId;
 use waltz_protocol::net::Address;
 use waltz_protocol::record::RecordError;
@@ -280,12 +281,21 @@ fn search_advice(error: &FeedError) -> &'static str {
 /// Who refused an append, and why.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RefusedAppend {
-    /// The server refused the record. The client also uses this variant for a reserved label or an empty condition.
+    /// The server refused the record.
     #[error("{0}")]
     Server(AppendRefusal),
     /// The record exceeds one of the client's limits.
     #[error("{0}")]
     Record(RecordError),
+    /// The request is malformed. For example, it has a reserved label or an empty condition.
+    #[error("{0}")]
+    Invalid(String),
+    /// The data, whose size in bytes is given, is larger than any node can be configured to accept.
+    #[error(
+        "{0} bytes of data are over the highest limit of a record, {limit} bytes; a retry can't help, so send less",
+        limit = Limits::WIDEST.record
+    )]
+    TooLarge(usize),
     /// The client has reached its limit of pending calls or bytes. The value is the number of pending calls, or 0 if
     /// the append alone exceeds the limit.
     #[error("{}", no_room(*.0))]
@@ -302,10 +312,9 @@ fn no_room(pending: usize) -> String {
 }
 
 impl AppendError {
-    /// The error for a request that this client refuses as malformed. [`RefusedAppend`] has no variant for that,
-    /// and a new one would break applications that match on it.
+    /// The error for a request that this client refuses as malformed.
     pub(crate) fn invalid(reason: impl ToString) -> Self {
-        Self::Refused(RefusedAppend::Server(AppendRefusal::Limit(reason.to_string())))
+        Self::Refused(RefusedAppend::Invalid(reason.to_string()))
     }
 
     pub(crate) fn new(partition: PartitionId, failure: Failure) -> Self {

@@ -46,7 +46,9 @@ pub(super) fn database_check(checked: Checked) -> DatabaseCheck {
 /// Whether a smaller record might be accepted.
 pub(super) fn is_unfit(error: &AppendError) -> bool {
     match error {
-        AppendError::Refused(RefusedAppend::Record(_)) => true,
+        AppendError::Refused(
+            RefusedAppend::Record(_) | RefusedAppend::Invalid(_) | RefusedAppend::TooLarge(_),
+        ) => true,
         AppendError::Refused(RefusedAppend::Server(refusal @ AppendRefusal::Limit(_))) => {
             !refusal.is_read_only()
         }

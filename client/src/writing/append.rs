@@ -82,13 +82,8 @@ impl Client {
     /// The error for an append of `bytes` bytes that was not admitted.
     #[cold]
     fn no_room(&self, bytes: usize, pending: usize) -> AppendError {
-        let record_limit = Limits::WIDEST.record as usize;
-        if bytes > record_limit {
-            // A reason that begins with a digit is classified as a refusal for size.
-            return AppendError::invalid(format_args!(
-                "{bytes} bytes of data are over the highest limit of a record, {record_limit} bytes; a retry can't \
-                 help, so send less"
-            ));
+        if bytes > Limits::WIDEST.record as usize {
+            return AppendError::Refused(RefusedAppend::TooLarge(bytes));
         }
         let could_fit = bytes <= self.shared.permits.most_bytes();
         AppendError::Refused(RefusedAppend::TooManyPending(if could_fit { pending } else { 0 }))
