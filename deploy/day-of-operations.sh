@@ -253,14 +253,13 @@ fill_disk() {
   until_well
 }
 
-# A log is deleted by mistake, and restored from its backup.
+# A log is deleted by mistake, and restored from a backup.
 restore_backup() {
   admin log create orders --partitions 1
   seq 1000 | "$waltz" append --log orders --partition 0 - > /dev/null
-  "$waltz" backup create --log orders --partition 0 --to "$day/orders.waltz"
+  "$waltz" backup create --to "$day/backup" --timeout 30s
   admin log delete orders --yes
-  admin log create orders --partitions 1 --timeout 30s
-  "$waltz" backup restore --log orders --partition 0 --from "$day/orders.waltz"
+  "$waltz" restore "$day/backup" --log orders --timeout 30s
   [ "$("$waltz" feed --log orders --partition 0 --data --json | values data)" = "$(seq 1000)" ]
 }
 
@@ -309,7 +308,7 @@ step 'trim a log' trim
 step 'recover from a lost coordinator' lose_coordinator
 step 'give every node a new address' readdress
 step 'fill a disk, and empty it' fill_disk
-step 'back a partition up, and restore it' restore_backup
+step 'back the cluster up, and restore a log' restore_backup
 step 'shrink to one node' shrink
 step 'end the work: every submission is committed' end_load
 admin cluster verify

@@ -13,7 +13,6 @@ pub mod consumer;
 pub mod disk;
 pub mod feed;
 pub mod history;
-mod log;
 pub mod progress;
 #[cfg(feature = "replay")]
 pub mod replay;

@@ -75,7 +75,7 @@ pub enum Command {
     /// Show schedules; pause, resume, trigger or remove them
     #[command(subcommand)]
     Schedule(waltz_cli::schedule::ScheduleCommand),
-    /// Back up the cluster to a folder, or one partition to a file
+    /// Back up the cluster to a folder, or verify a backup
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     /// Restore a cluster or one log from an archive or a backup, as of any time; or follow an archive

@@ -5,7 +5,8 @@ mod source;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-pub use source::{Source, while_held};
+pub use source::Source;
+use source::while_held;
 use waltz_client::errors::FeedError;
 use waltz_client::tools::survey::describe;
 use waltz_client::{Client, Mark, PartitionId};

@@ -3,12 +3,12 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use futures_util::future::{Either, select};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use waltz_client::errors::FeedError;
 use waltz_client::operator::{OperateError, OperatorRefusal, OperatorRequest};
-use waltz_client::{Client, FeedOptions, Mark, PartitionId, TransactionId};
+use waltz_client::{Client, FeedOptions, Mark, PartitionId};
 
 use crate::BACKUP_CONSUMER;
 
@@ -20,7 +20,7 @@ const AT_ONCE: usize = 32;
 ///
 /// # Errors
 /// The error of `work`, or that of `interrupted` if it completes first.
-pub async fn while_held<T>(
+pub(super) async fn while_held<T>(
     client: &Client,
     partitions: &[PartitionId],
     work: impl Future<Output = anyhow::Result<T>>,
@@ -77,25 +77,22 @@ pub struct Source<'a> {
 }
 
 impl Source<'_> {
-    /// The earliest mark from `after` on whose next transaction can be read. With a server before 0.1.3 and several
-    /// gaps in the archive, it may be the end of any of them.
+    /// The earliest mark from `after` on whose next transaction can be read.
     ///
     /// # Errors
     /// When the partition can't be read in time.
     pub async fn first_readable(&self, after: Mark) -> anyhow::Result<Mark> {
-        let Some(start) = self.trimmed(after).await? else { return Ok(after) };
-        // Servers before 0.1.3 tell only where the nodes' own disks begin. With others, the first probe settles it.
-        let mut gone = after.count();
-        let mut readable = start.count();
-        let mut probe = readable.saturating_sub(1);
-        while probe > gone {
-            match self.trimmed(Mark::before(TransactionId(probe))).await? {
-                Some(_) => gone = probe,
-                None => readable = probe,
-            }
-            probe = gone.midpoint(readable);
+        let Some(gap_end) = self.trimmed(after).await? else { return Ok(after) };
+        // A server of 0.1.2 speaks protocol 14 too, but reports the log's start instead of the gap's end. The backup
+        // would then leave out transactions that the archive has.
+        if let Some(last) = gap_end.id().filter(|last| *last > after.next()) {
+            ensure!(
+                self.trimmed(Mark::before(last)).await?.is_some(),
+                "the partition's server reported transaction {last} as trimmed, but has it; try again, and \
+                 upgrade that node if it runs 0.1.2"
+            );
         }
-        Ok(Mark::before(TransactionId(readable)))
+        Ok(gap_end)
     }
 
     /// Where the gap ends, if the transaction after a mark is trimmed and in no archive that the nodes read.

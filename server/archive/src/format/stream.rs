@@ -1,5 +1,5 @@
 //! The record stream format: records with consecutive ids in one file or object, with a count and checksums that prove
-//! it complete. Backup files and version 1 archive objects use it. All numbers are little-endian.
+//! it complete. Backup files of single partitions and version 1 archive objects use it. All numbers are little-endian.
 //!
 //! ```text
 //!  0  magic      8 bytes: what it is

@@ -9,16 +9,16 @@ use tokio::time::sleep;
 use waltz_admin::command::connect::{ServerArgs, connect, require_partition};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Output;
-use waltz_client::errors::{AppendError, AppendRefusal, RefusedAppend};
+use waltz_client::errors::{AppendError, AppendRefusal, FeedError, RefusedAppend};
+use waltz_client::tools::silence::silence;
 use waltz_client::{
-    AppendRequest, Client, EventKind, Mark, NoDatabase, PartitionId, Partitions, Transaction,
-    TransactionId,
+    AppendRequest, Client, EventKind, FeedOptions, Mark, NoDatabase, PartitionId, Partitions,
+    Transaction, TransactionId,
 };
 use waltz_core::limits::Limits;
 
 use super::file::BackupReader;
 use super::{progress, verify};
-use crate::log::Log;
 
 /// Transactions of a batch at most.
 const BATCH: usize = 1024;
@@ -41,7 +41,7 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "P")]
     partition: u32,
 
-    /// The backup
+    /// The backup file
     #[arg(long, value_name = "FILE")]
     from: PathBuf,
 
@@ -135,17 +135,21 @@ async fn compare(
     timeout: Duration,
 ) -> anyhow::Result<(BackupReader, u64)> {
     let bar = progress("transactions compared");
-    let mut log = Log::after(client, partition, Mark::NONE, timeout);
+    let mut feed = client.feed_with(partition, Mark::NONE, FeedOptions::new().until_now());
     let mut compared = 0;
     loop {
-        // A partition that is trimmed to its end has no batch.
-        let batch = log.next_batch().await?;
-        ensure!(
-            log.start() == Mark::NONE,
-            "partition {} was trimmed: choose an empty one",
-            partition.0
-        );
-        let Some(batch) = batch else { break };
+        let batch = tokio::select! {
+            biased;
+            batch = feed.next_batch() => batch,
+            why = silence(client, partition, timeout) => bail!(why),
+        };
+        let batch = match batch {
+            None => break,
+            Some(Err(FeedError::Trimmed { .. })) => {
+                bail!("partition {} was trimmed: choose an empty one", partition.0)
+            }
+            Some(batch) => batch.context("could not read the log to its end")?,
+        };
         for there in batch {
             let id = there.id();
             let Some(record) = reader.next_record()? else {

@@ -33,10 +33,11 @@ struct Holds {
 }
 
 pub(super) async fn create(args: &CreateArgs) -> anyhow::Result<Exit> {
-    let CreateArgs { server, to, .. } = args;
+    let CreateArgs { server, partition, to, .. } = args;
     ensure!(
-        server.log.is_none(),
-        "name a --partition of that log, or leave --log out for all logs"
+        partition.is_none() && server.log.is_none(),
+        "a backup always has all logs: run `waltz backup create --to FOLDER` without --partition and --log. \
+         `waltz restore FOLDER --log NAME` restores one log from it"
     );
     let all = connect(server.looking().log(ALL_LOGS), NoDatabase::newest()).await?;
     let archive = open_empty(to).await?;

@@ -104,9 +104,9 @@ fn a_consumer_that_begins_below_the_start_is_fed_everything() {
     let node = Node::start(&directory.path().join("data"), &[&args[0]]);
     assert_eq!(log(&node), before);
     let backup = directory.path().join("whole");
-    let created = node.run(["backup", "create", "--partition=0", "--json", "--to", text(&backup)]);
+    let created = node.run(["backup", "create", "--json", "--to", text(&backup)]);
     let created = &json_lines(&created)[0];
-    assert_eq!((&created["first"], &created["records"]), (&0.into(), &501.into()));
+    assert_eq!((&created["omitted"], &created["records"]), (&Value::Array(vec![]), &501.into()));
 }
 
 #[test]

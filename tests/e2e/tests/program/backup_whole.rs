@@ -93,11 +93,6 @@ fn a_backup_goes_to_s3_and_comes_back() {
     done(run(&old, &["backup", "create", "--to", url]));
     assert!(!site.path("s3:").exists());
     assert_fails(&run(&old, &["backup", "create", "--to", url]), 1, "is not empty");
-    assert_fails(
-        &run(&old, &["backup", "create", "--partition=0", "--to", url]),
-        1,
-        "a local file",
-    );
     done(run(&old, &["backup", "verify", url]));
     done(run(&new, &["restore", url]));
     assert_eq!(log(&new, 0), log(&old, 0));

@@ -7,6 +7,7 @@ use waltz_client::{
     Query, Tag,
 };
 
+use super::backup::unpacked_backup;
 use super::http::asking::{ask, get, post};
 use super::restore::{Site, done};
 use super::support::{Node, assert_fails, json_lines, stdout};
@@ -79,10 +80,10 @@ fn an_atomic_request_appends_all_of_its_transactions_or_none() {
         let answer = send(name, 0).of_status(200);
         [0, 1].map(|index| answer["results"][index][field].clone())
     };
-    assert_eq!(fields("none.a", "id"), [0, 1]);
-    assert_eq!(fields("none.a", "repeated"), [true, true]);
-    assert_eq!(fields("none.b", "status"), [409, 409]);
-    send("none.c", 1).of_status(400);
+    assert_eq!(fields("a", "id"), [0, 1]);
+    assert_eq!(fields("a", "repeated"), [true, true]);
+    assert_eq!(fields("b", "status"), [409, 409]);
+    send("c", 1).of_status(400);
     let page = get(&address, "/v1/partitions/0/transactions").of_status(200);
     let last = &page["transactions"][1];
     assert_eq!(
@@ -105,20 +106,19 @@ fn a_group_that_is_repeated_with_other_members_gets_the_ids_of_its_first_attempt
         let results = answer.of_status(200)["results"].as_array().unwrap().clone();
         results.iter().map(|result| result["id"].as_u64().unwrap()).collect::<Vec<_>>()
     };
-    assert_eq!(ids_of("none.three", 3), [0, 1, 2]);
-    assert_eq!(ids_of("none.two", 2), [3, 4]);
-    assert_eq!(ids_of("none.one", 1), [5]);
-    assert_eq!(ids_of("none.two", 4), [3, 4]);
-    assert_eq!(ids_of("none.three", 2), [0, 1, 2]);
-    assert_eq!(ids_of("none.one", 2), [5]);
+    assert_eq!(ids_of("three", 3), [0, 1, 2]);
+    assert_eq!(ids_of("two", 2), [3, 4]);
+    assert_eq!(ids_of("one", 1), [5]);
+    assert_eq!(ids_of("two", 4), [3, 4]);
+    assert_eq!(ids_of("three", 2), [0, 1, 2]);
+    assert_eq!(ids_of("one", 2), [5]);
 }
 
 /// Each group is larger than a block of the archive, and two are larger than a batch of a restore.
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_and_archives_keep_groups_whole() {
     let site = Site::new();
-    let [archive, whole, file] =
-        ["archive", "whole", "file"].map(|name| site.path(name).display().to_string());
+    let [archive, whole] = ["archive", "whole"].map(|name| site.path(name).display().to_string());
     std::fs::create_dir(&archive).unwrap();
     let old = Node::start(&site.path("old"), &["--partitions=1", "--archive", &archive]);
     let client = Client::connect(ClientConfig::new([old.address.as_str()]), NoDatabase::newest())
@@ -135,7 +135,7 @@ async fn backups_and_archives_keep_groups_whole() {
     let appended = site.plain("appended");
     done(old.run(["backup", "create", "--to", &whole]));
     done(restored.run(["restore", &whole]));
-    done(old.run(["backup", "create", "--partition=0", "--to", &file]));
+    let file = unpacked_backup("groups", &site.path(""));
     done(appended.run(["backup", "restore", "--partition=0", "--from", &file]));
     let trim = |to| {
         old.run(["admin", "partition", "trim", "--partition=0", "--yes", "--archive", &archive, to])

@@ -92,7 +92,7 @@ fn a_lower_limit_refuses_new_records_and_reads_old_ones() {
     let lengths: Vec<_> = lines.iter().map(|line| line["data"].as_str().unwrap().len()).collect();
     assert_eq!(lengths, [3_000_000, 5]);
     let backup = format!("--to={}", directory.path().join("backup").display());
-    let saved = node.run(["backup", "create", "--partition=0", &backup]);
+    let saved = node.run(["backup", "create", &backup]);
     assert!(saved.status.success(), "{}", String::from_utf8_lossy(&saved.stderr));
     assert_eq!(node.stop(), Some(0));
     let verified = super::support::waltz(["disk", "verify", data.to_str().unwrap()]);

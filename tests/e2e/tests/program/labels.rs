@@ -2,8 +2,9 @@
 
 use serde_json::json;
 
+use crate::backup::stored_backup;
 use crate::http::asking::{ask, get, post};
-use crate::support::{Node, assert_fails, json_lines, waltz};
+use crate::support::{Node, assert_fails, json_lines};
 
 #[test]
 fn reserved_names_are_refused_in_appends_and_filters() {
@@ -42,12 +43,9 @@ fn reserved_names_are_refused_in_appends_and_filters() {
     assert_eq!(filters.map(found), [1, 1, 0]);
     get(address, "/v1/partitions/0/search?label==sold").of_status(400);
 
-    // A restore appends the stored labels once more.
-    let file = directory.path().join("backup");
-    let server = format!("--server={}", node.address);
-    let file = file.to_str().unwrap();
-    assert!(waltz(["backup", "create", "--partition=0", "--to", file, &server]).status.success());
-    let restored = waltz(["backup", "restore", "--partition=1", "--from", file, &server]);
+    // The restore of a partition's backup file appends the same labels once more.
+    let file = stored_backup("labels");
+    let restored = node.run(["backup", "restore", "--partition=1", "--from", &file]);
     assert!(restored.status.success(), "{restored:?}");
     let fed = json_lines(&node.run(["feed", "--partition=1", "--json"]));
     assert_eq!((&fed[0]["event"], &fed[0]["labels"]), (&json!("sold"), &labels));

@@ -211,16 +211,10 @@ fn a_backup_is_durable_when_its_command_ends() {
     let Some(disk) = mount(site.path("backups")) else { return };
     let node = site.plain("node");
     append(&node, 0, 300);
-    let [whole, file] =
-        ["new/whole", "file"].map(|name| disk.path().join(name).display().to_string());
-    let survives = |backup: &str| {
-        disk.cut_power();
-        disk.restore_power();
-        let verified = json_lines(&done(waltz(["backup", "verify", backup, "--json"])));
-        assert_eq!(verified.last().unwrap()["records"], 300, "{verified:?}");
-    };
-    done(node.run(["backup", "create", "--to", &whole]));
-    survives(&whole);
-    done(node.run(["backup", "create", "--partition=0", "--to", &file]));
-    survives(&file);
+    let backup = disk.path().join("new/whole").display().to_string();
+    done(node.run(["backup", "create", "--to", &backup]));
+    disk.cut_power();
+    disk.restore_power();
+    let verified = json_lines(&done(waltz(["backup", "verify", &backup, "--json"])));
+    assert_eq!(verified.last().unwrap()["records"], 300, "{verified:?}");
 }

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 
 use super::archive_follow::{append, wait_until};
+use super::backup::stored_backup;
 use super::restore::done;
 use super::support::Node;
 
@@ -56,11 +57,11 @@ fn setting_the_retention_of_a_log_without_an_archive_warns() {
 fn restoring_a_partition_warns_if_it_has_records_of_workers() {
     let directory = tempfile::tempdir().unwrap();
     let node = Node::start(&directory.path().join("data"), &["--partitions=2"]);
-    for (event, warns) in [("ordered", false), ("waltz-jobs", true)] {
-        let file = directory.path().join(event).display().to_string();
-        done(node.run(["append", "--partition=0", "--event", event, "--data=x"]));
-        done(node.run(["backup", "create", "--partition=0", "--to", &file]));
-        let said = warnings(&node, ["backup", "restore", "--partition=1", "--from", &file]);
+    for (name, partition, warns) in
+        [("labels", "--partition=0", false), ("worker", "--partition=1", true)]
+    {
+        let said =
+            warnings(&node, ["backup", "restore", partition, "--from", &stored_backup(name)]);
         assert_eq!(said.contains("changes job ids"), warns, "{said}");
     }
 }

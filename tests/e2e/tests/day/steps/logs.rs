@@ -150,22 +150,13 @@ impl Day {
         self.start_services().await
     }
 
-    /// The log is a new one, as only a backup of an untrimmed log keeps its ids.
     pub(super) async fn backup(&mut self) -> anyhow::Result<()> {
         let log = self.create_log().await?;
-        let mut service = self.suspend(&log).await?;
-        for partition in 0..PARTITIONS {
-            let words = format!("--log={log} --partition={partition} --to={log}-{partition}.waltz");
-            self.site.waltz(&format!("backup create {words}")).await?;
-        }
+        let service = self.suspend(&log).await?;
+        self.site.waltz("backup create --to=backup --without-archive --timeout=30s").await?;
         self.delete(&log).await?;
-        self.make(&log, PARTITIONS).await?;
-        for partition in 0..PARTITIONS {
-            let words =
-                format!("--log={log} --partition={partition} --from={log}-{partition}.waltz");
-            self.site.waltz(&format!("backup restore {words}")).await?;
-        }
-        service.database = Database::default();
+        self.site.waltz(&format!("restore backup --log={log} --timeout=30s")).await?;
+        std::fs::remove_dir_all(self.site.directory().join("backup"))?;
         self.resume(&log, service).await
     }
 }

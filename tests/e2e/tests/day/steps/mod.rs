@@ -51,7 +51,7 @@ pub(crate) enum Step {
     AddPartition,
     /// A log is archived and trimmed, and its service builds its database anew.
     Archive,
-    /// A log is backed up, deleted, and made anew from the backups.
+    /// The cluster is backed up, and a log is deleted and restored from that backup.
     Backup,
     /// A log is deleted by mistake, and restored from the archive. Its service goes on with its database.
     RestoreLog,

@@ -82,7 +82,7 @@ pub(super) fn store_and_read_back(site: &Site, texts: &mut Texts) {
     assert_shows(site, "config show --zone={}", &[&site.zone], &[]);
     run_as_admin(site, "admin cluster verify", &[]);
     let backup = site.path(&texts.next());
-    let created = run_as_admin(site, "backup create --partition=0 --to={}", &[&backup]);
+    let created = run_as_admin(site, "backup create --to={}", &[&backup]);
     assert!(created.status.success(), "{created:?}");
     assert_shows(site, "backup verify {}", &[&backup], &[]);
     let remove = "consumer remove --partition=0 --name={}";
