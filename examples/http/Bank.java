@@ -115,7 +115,7 @@ public class Bank {
 
     /** Appends what is computed from the balances, and computes it again after each conflict. */
     private boolean append(Supplier<Computed> execute) throws InterruptedException {
-        String request = mark + "." + UUID.randomUUID();
+        String request = UUID.randomUUID().toString();
         while (true) {
             Computed computed = execute.get();
             if (computed == null) {

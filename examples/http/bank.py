@@ -99,7 +99,7 @@ class Bank:
 
     def append(self, execute):
         """Appends what `execute` makes of the balances, and computes it again after each conflict."""
-        request = f"{self.mark()}.{uuid.uuid4()}"
+        request = str(uuid.uuid4())
         while True:
             mark = self.mark()
             transaction = execute()

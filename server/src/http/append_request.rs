@@ -157,25 +157,21 @@ impl Wanted {
             }
         }
         let request = posted.request.as_deref().map(RequestName::read).transpose()?;
-        let made_at = request.and_then(RequestName::made_at);
-        let at = posted.at.map(|Seen(mark)| mark).or(made_at);
+        let at = posted.at.map(|Seen(mark)| mark);
         let names = lock_names.iter().flat_map(Texts::iter);
         let checked = locks.iter().zip(names).find(|((kind, _), _)| kind.checks());
         let unless = match posted.unless {
             Some(posted) => Some((posted.query()?, posted)),
             None => None,
         };
-        match (checked, at, made_at) {
-            (None, None, _) if unless.is_some() => Err(Refusal::wrong(
+        match (checked, at) {
+            (None, None) if unless.is_some() => Err(Refusal::wrong(
                 "`unless` requires `at`: set it to the `mark` of your last read",
             )),
-            (Some((_, lock)), None, _) => Err(Refusal::wrong(format_args!(
+            (Some((_, lock)), None) => Err(Refusal::wrong(format_args!(
                 "the lock {lock} requires `at`: set it to the id of the last transaction you have \
                  seen, or \"none\""
             ))),
-            (_, Some(at), Some(made_at)) if at.mark < made_at.mark => Err(Refusal::wrong(
-                format_args!("`at` must not be before the mark in `request`, which is {made_at}"),
-            )),
             _ => {
                 let Posted { header, event, labels, tags, .. } = posted;
                 Ok(Self {
@@ -390,10 +386,6 @@ mod tests {
         for (json, reason) in [
             (r#"{"data":"a","wirte":["a:1"]}"#, "unknown field `wirte`"),
             (r#"{"data":"a","write":["a:1"]}"#, "the lock a:1 requires `at`"),
-            (
-                r#"{"data":"a","at":16,"request":"17.x"}"#,
-                "before the mark in `request`, which is 17",
-            ),
             (r#"{"data":"a","data_base64":"YQ=="}"#, "write the data as text"),
             (r#"{"write":["a:1"],"at":1}"#, "write the data as text"),
             (r#"{"data":"a","records":[]}"#, "either data or records"),
@@ -404,14 +396,5 @@ mod tests {
         }
         let unknown = read("application/json", "/?at=1", r#"{"data":"a"}"#).unwrap_err();
         assert!(unknown.contains("unknown parameter \"at\""), "{unknown}");
-    }
-
-    #[test]
-    fn a_request_was_computed_when_it_was_made_unless_it_says_otherwise() {
-        let at = |json| read_json(json).unwrap().at;
-        let seen = |id| Some(Mark::at(TransactionId(id)).into());
-        assert_eq!(at(r#"{"data":"a","request":"17.x","write":["a:1"]}"#), seen(17));
-        assert_eq!(at(r#"{"data":"a","request":"17.x","at":20}"#), seen(20));
-        assert_eq!(at(r#"{"data":"a"}"#), None);
     }
 }

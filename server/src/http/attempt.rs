@@ -26,12 +26,11 @@ pub(super) struct InLog {
     partition: u32,
     pub(super) id: u64,
     /// The id of the log that it is in.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    log: Option<String>,
+    log: String,
     /// Whether an earlier attempt of the same request appended it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     repeated: bool,
-    /// Says that this transaction may be an unintended repeat, or may differ from its first attempt.
+    /// Says that this request could not be compared with its first attempt.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
 }
@@ -57,7 +56,7 @@ pub(super) struct Attempt<'a> {
     partition: PartitionId,
     members: &'a [Wanted],
     append: ConditionalAppend<'a>,
-    log: Option<String>,
+    log: String,
 }
 
 /// The result of sending it once.
@@ -79,19 +78,13 @@ impl<'a> Attempt<'a> {
         let (log, _) = caller.follow(partition).await?;
         let mut history = PartitionReader::new(caller, partition, log, false);
         let mut requests = Vec::new();
-        let mut name = None;
         for wanted in members {
             requests.push(match wanted.at {
                 Some(at) => wanted.to_request().at(history.take(at).await?),
                 None => wanted.to_request(),
             });
-            if let Some(request) = wanted.request {
-                name = Some(match request.made_at() {
-                    Some(mark) => request.name.since(history.take(mark).await?),
-                    None => request.name,
-                });
-            }
         }
+        let name = members.iter().find_map(|wanted| Some(wanted.request?.name));
         let request =
             requests.into_iter().reduce(AppendRequest::followed_by).expect("there is a member");
         // What got lost is sent again, with the same mark.
@@ -138,8 +131,9 @@ impl<'a> Attempt<'a> {
             Err(error) => return Err(error.into()),
         };
         let warning = match self.members.iter().find_map(|wanted| wanted.request) {
-            Some(name) if !is_repeated => self.caller.recent_keys.note(self.partition, name),
-            Some(name) if name.is_header => self.compare_with_first_attempt(id, name).await?,
+            Some(name) if is_repeated && name.is_header => {
+                self.compare_with_first_attempt(id, name).await?
+            }
             _ => None,
         };
         Ok(InLog {

@@ -22,7 +22,6 @@ use waltz_core::text::secret::Secret;
 use super::ends::SharedEnds;
 use super::overview::Newest;
 use super::refusal::Refusal;
-use super::request_names::RecentKeys;
 use super::writer_check::WriterCheck;
 
 /// How long a client stays whose token nobody uses.
@@ -161,7 +160,6 @@ pub(super) struct Caller {
     pub(super) had_others: bool,
     /// The largest record that this node takes, in bytes.
     pub(super) record_limit: u32,
-    pub(super) recent_keys: RecentKeys,
     logs: Arc<Logs>,
     ends: SharedEnds,
     choosing: tokio::sync::Mutex<()>,
@@ -189,7 +187,6 @@ impl Caller {
             name: name.to_owned(),
             had_others,
             record_limit,
-            recent_keys: RecentKeys::default(),
             logs,
             ends: SharedEnds::default(),
             choosing: Default::default(),
@@ -218,14 +215,11 @@ impl Caller {
         given.certain(&self.name, self.had_others)
     }
 
-    /// The log that a partition has; none where its server is of a release that can't tell.
+    /// The id of a partition's log.
     ///
     /// # Errors
     /// When there is no such partition, or nobody serves it for too long.
-    pub(super) async fn log_of(
-        &self,
-        partition: PartitionId,
-    ) -> Result<Option<CreationId>, FeedError> {
+    pub(super) async fn log_of(&self, partition: PartitionId) -> Result<CreationId, FeedError> {
         if let Some((log, _)) = self.logs.chosen(partition) {
             return Ok(log);
         }
@@ -234,7 +228,11 @@ impl Caller {
         while let Some(batch) = feed.next_batch().await {
             batch?;
         }
-        Ok(feed.log())
+        feed.log().ok_or_else(|| {
+            FeedError::Failed(format!(
+                "partition {partition} has not reported its log's id; try again"
+            ))
+        })
     }
 
     /// Follows a partition from now on, which appending takes: its log, and how far that is known to go.
@@ -289,8 +287,8 @@ impl Caller {
     }
 }
 
-/// A log's id, if its server can tell, and how far it is known to go.
-pub(super) type Followed = (Option<CreationId>, watch::Receiver<Mark>);
+/// A log's id, and how far it is known to go.
+pub(super) type Followed = (CreationId, watch::Receiver<Mark>);
 
 /// The logs that a client follows.
 #[derive(Debug, Default)]
@@ -303,7 +301,7 @@ struct Logs {
 #[derive(Debug)]
 struct Head {
     /// The log's id. No other one is followed.
-    log: Option<CreationId>,
+    log: CreationId,
     /// How far the log is known to go.
     mark: watch::Sender<Mark>,
     /// Whether the client knows that it is to follow.
@@ -323,12 +321,7 @@ impl Logs {
     }
 
     /// Adds a log that goes at least so far; all of them are to be chosen now.
-    fn add(
-        &self,
-        partition: PartitionId,
-        log: Option<CreationId>,
-        end: Mark,
-    ) -> (Followed, Partitions) {
+    fn add(&self, partition: PartitionId, log: CreationId, end: Mark) -> (Followed, Partitions) {
         let mut heads = lock(&self.heads);
         let new = || Head { log, mark: watch::Sender::new(end), is_chosen: false };
         let followed = heads.entry(partition).or_insert_with(new).followed();
@@ -363,7 +356,7 @@ impl ClientCallbacks for Following {
     async fn feed_start(&self, partition: PartitionId) -> Result<FeedStart, CallbackError> {
         let heads = lock(&self.0.heads);
         let head = heads.get(&partition).ok_or("this partition was not chosen")?;
-        Ok(FeedStart { start: Start::After(*head.mark.borrow()), log: head.log })
+        Ok(FeedStart { start: Start::After(*head.mark.borrow()), log: Some(head.log) })
     }
 
     async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {

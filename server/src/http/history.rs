@@ -23,8 +23,7 @@ pub(super) fn read_marks(text: &str) -> Result<bool, &'static str> {
 pub(super) struct PartitionReader<'a> {
     caller: &'a Caller,
     partition: PartitionId,
-    /// None where its server is of a release that can't tell.
-    log: Option<CreationId>,
+    log: CreationId,
     /// Whether marks of the answer name it.
     is_named: bool,
 }
@@ -34,7 +33,7 @@ impl<'a> PartitionReader<'a> {
     pub(super) fn new(
         caller: &'a Caller,
         partition: PartitionId,
-        log: Option<CreationId>,
+        log: CreationId,
         is_named: bool,
     ) -> Self {
         Self { caller, partition, log, is_named: is_named || caller.had_others }
@@ -53,7 +52,7 @@ impl<'a> PartitionReader<'a> {
     /// # Errors
     /// When it says that it is another log's.
     pub(super) async fn compare(&mut self, given: LogMark) -> Result<Mark, Refusal> {
-        if given.log.is_some() && given.log != self.log {
+        if given.log.is_some_and(|log| log != self.log) {
             // Its server knows how far a log that forked is the former one.
             reach(&self.caller.client, self.partition, given).await?;
         }
@@ -63,11 +62,11 @@ impl<'a> PartitionReader<'a> {
 
     /// A mark of the answer.
     pub(super) fn write(&self, mark: Mark) -> String {
-        LogMark { mark, log: self.log.filter(|_| self.is_named) }.to_string()
+        LogMark { mark, log: self.is_named.then_some(self.log) }.to_string()
     }
 
     /// The log's id.
-    pub(super) fn log(&self) -> Option<String> {
-        self.log.map(|log| log.to_string())
+    pub(super) fn log(&self) -> String {
+        self.log.to_string()
     }
 }

@@ -44,8 +44,7 @@ struct Page<'a> {
     /// The end of the log. It includes every append that was acknowledged before the request.
     newest: String,
     /// The id of the log that they are in.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    log: Option<String>,
+    log: String,
 }
 
 /// Answers with the transactions after a mark.
@@ -131,16 +130,16 @@ impl Reading<'_> {
         Ok(Read { transactions, mark, newest })
     }
 
-    /// Those that match a query, in this log if one is named.
+    /// Reads the transactions of the log `log` that match a query.
     async fn matches(
         self,
         query: &LogQuery,
         with_readers: bool,
         limit: u64,
-        log: Option<CreationId>,
+        log: CreationId,
     ) -> Result<Read, Refusal> {
         let Self { caller, partition, mut head, after, wait } = self;
-        let pages = log.into_iter().fold(HistoryOptions::new().partial(), HistoryOptions::log);
+        let pages = HistoryOptions::new().partial().log(log);
         let pages = if with_readers { pages.with_readers() } else { pages };
         let began = Instant::now();
         let mut length = 0;

@@ -43,8 +43,7 @@ struct SearchResponse<'a> {
     /// The last committed transaction.
     newest: String,
     /// The id of the log that was searched.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    log: Option<String>,
+    log: String,
     /// The locks that were asked for, as they were called, by their hashes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     lock_names: BTreeMap<String, String>,

@@ -54,7 +54,7 @@ pub(super) async fn tell(caller: &Caller) -> Result<Response, Refusal> {
     let mut steps = Vec::new();
     let mut consoles = Vec::new();
     for (node, trend) in told {
-        // Nodes that don't respond or run an older version are skipped.
+        // Nodes that don't respond are skipped.
         let Ok(NodeTrend { steps: own, console }) = trend else { continue };
         steps.extend(own);
         consoles.extend(console.map(|address| Console { node: node.0, address }));

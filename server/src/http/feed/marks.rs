@@ -102,7 +102,7 @@ impl After {
         let mut marks = BTreeMap::new();
         for (partition, mark) in self.marks {
             let log = match mark.and_then(|mark| mark.log) {
-                None if is_named => caller.log_of(partition).await?,
+                None if is_named => Some(caller.log_of(partition).await?),
                 log => log,
             };
             let mark = match mark {

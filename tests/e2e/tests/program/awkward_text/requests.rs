@@ -55,7 +55,7 @@ pub(super) fn store_and_read_back(site: &Site, texts: &mut Texts) {
     let lock = format!("{lock}={key}");
     let mut transaction = json!({
         "at": "none", "event": event, "labels": {&label: value}, "write": [lock], "data": data,
-        "request": format!("none.{name}"),
+        "request": name,
     });
     let id = answer(site, APPEND, &transaction, 201)["id"].clone();
     assert_eq!(answer(site, APPEND, &transaction, 201)["repeated"], true);

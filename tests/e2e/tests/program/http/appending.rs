@@ -49,7 +49,7 @@ fn many_transactions_of_a_request_keep_their_order_and_end_one_by_one() {
         let kind = [("Content-Type", "application/json")];
         ask(&address, "POST /v1/transactions", &kind, body.as_bytes())
     };
-    let named = |n| json!({"partition": n % 2, "request": format!("none.{n}"), "data": "x"});
+    let named = |n| json!({"partition": n % 2, "request": format!("request-{n}"), "data": "x"});
     let all: Vec<_> = (0..1000).map(named).collect();
     for repeated in [Value::Null, json!(true)] {
         let told = many(&all).of_status(200);
@@ -169,28 +169,28 @@ fn a_request_is_appended_once_however_often_and_late_it_is_sent() {
         post(&address, 0, &deposit)
     };
     post(&address, 0, &json!({"data": "open"})).of_status(201);
-    let sent = send("0.a", 0, "deposit").of_status(201);
+    let sent = send("a", 0, "deposit").of_status(201);
     assert_eq!(sent, json!({"partition": 0, "id": 1, "log": sent["log"]}));
     let repeated = json!({"partition": 0, "id": 1, "log": sent["log"], "repeated": true});
-    assert_eq!(send("0.a", 0, "deposit").of_status(201), repeated);
+    assert_eq!(send("a", 0, "deposit").of_status(201), repeated);
     // Computed again on what was seen since, as by who never got the answer.
-    assert_eq!(send("0.a", 1, "another deposit").of_status(201), repeated);
+    assert_eq!(send("a", 1, "another deposit").of_status(201), repeated);
     // Another one's change is newer than the request, and no reason to send it once more.
-    assert_eq!(send("0.b", 1, "deposit").of_status(201)["id"], 2);
-    assert_eq!(send("0.a", 0, "deposit").of_status(201), repeated);
-    assert_eq!(send("0.c", 0, "deposit").of_status(409)["conflict"]["id"], 2);
-    assert_eq!(send("0.c", 2, "deposit").of_status(201)["id"], 3);
+    assert_eq!(send("b", 1, "deposit").of_status(201)["id"], 2);
+    assert_eq!(send("a", 0, "deposit").of_status(201), repeated);
+    assert_eq!(send("c", 0, "deposit").of_status(409)["conflict"]["id"], 2);
+    assert_eq!(send("c", 2, "deposit").of_status(201)["id"], 3);
 
     // The lock table has forgotten all that; the log has not.
     let lines = "x\n".repeat(40_000);
     let grown = node.run_with_input(["append", "--partition=0", "--append-lock=x:1", "-"], lines);
     assert!(grown.status.success());
-    assert_eq!(send("0.a", 0, "deposit").of_status(201), repeated);
-    assert_eq!(send("0.b", 3, "deposit").of_status(201)["id"], 2);
+    assert_eq!(send("a", 0, "deposit").of_status(201), repeated);
+    assert_eq!(send("b", 3, "deposit").of_status(201)["id"], 2);
     let exact = json!({"id": 3, "lock": "account:7", "exact": true});
-    assert_eq!(send("0.d", 0, "deposit").of_status(409)["conflict"], exact);
-    assert_eq!(send("3.e", 3, "deposit").of_status(201)["id"], 40_004, "nothing stands against it");
-    assert_eq!(send("3.e", 40_004, "deposit").of_status(201)["id"], 40_004);
+    assert_eq!(send("d", 0, "deposit").of_status(409)["conflict"], exact);
+    assert_eq!(send("e", 3, "deposit").of_status(201)["id"], 40_004, "nothing stands against it");
+    assert_eq!(send("e", 40_004, "deposit").of_status(201)["id"], 40_004);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -206,7 +206,7 @@ async fn requests_are_appended_once_while_nodes_are_killed() {
         move || {
             let mut ids = Vec::new();
             for number in 0..REQUESTS {
-                let request = format!("none.{number}");
+                let request = format!("request-{number}");
                 let transaction = json!({"request": request, "data": number.to_string()});
                 // Every one is sent twice, at different nodes and as if the first answer was lost.
                 let first = insist(&nodes, number as usize, &transaction).of_status(201);

@@ -157,7 +157,7 @@ async fn a_feed_outlives_servers_and_goes_on_elsewhere_when_its_own_node_dies() 
         move || {
             for number in 0..COUNT {
                 let transaction =
-                    json!({"request": format!("none.{number}"), "data": number.to_string()});
+                    json!({"request": format!("request-{number}"), "data": number.to_string()});
                 insist(&nodes, 0, &transaction).of_status(201);
             }
         }

@@ -52,11 +52,11 @@ fn a_history_is_found_however_far_back_it_is() {
         |event| json!({"at": 0, "unless": unless(event), "append": ["account:7"], "data": "x"});
     let refused = post(&address, 0, &close("deposited")).of_status(409);
     assert_eq!(refused["conflict"], json!({"id": 2, "lock": "account:7", "exact": true}));
-    assert_eq!(post(&address, 0, &with(close("deposited"), "request", json!("0.a"))).status, 409);
+    assert_eq!(post(&address, 0, &with(close("deposited"), "request", json!("a"))).status, 409);
     let mut feed = Events::open(&address, "/v1/partitions/0/feed?lock=account:7", "").unwrap();
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| ask("transactions?lock=account:7&after=2&wait=30s"));
-        let once = with(close("withdrawn"), "request", json!("0.b"));
+        let once = with(close("withdrawn"), "request", json!("b"));
         assert_eq!(post(&address, 0, &once).of_status(201)["id"], 40_003);
         assert_eq!(post(&address, 0, &once).of_status(201)["repeated"], true);
         assert_eq!(ids(&waiting.join().unwrap().of_status(200)), [40_003]);

@@ -101,11 +101,7 @@ fn a_mark_of_a_deleted_log_is_refused_by_the_next_one_of_its_name() {
         get(address, &format!("{PAGE}?after={mark}")).of_status(422);
         get(address, &format!("{PAGE}?after={mark}&wait=20s")).of_status(422);
         assert_eq!(ask(address, &format!("PUT {CONSUMER}?applied={mark}"), &[], b"").status, 422);
-        for posted in [json!({"at": mark}), json!({"request": format!("{mark}.a")})] {
-            let mut posted = posted;
-            posted["data"] = json!("x");
-            append(address, "orders", &posted).of_status(422);
-        }
+        append(address, "orders", &json!({"at": mark, "data": "x"})).of_status(422);
         for (path, last_id) in [(FEED, mark), (&format!("{FEED}?after={mark}"), "")] {
             let end = first(address, path, last_id);
             assert_eq!((end.name.as_str(), &end.data["after"]), ("other-log", &json!(2)));
@@ -129,7 +125,7 @@ fn a_mark_of_a_deleted_log_is_refused_by_the_next_one_of_its_name() {
     assert_ne!(log, former);
     let third = first(address, &format!("{FEED}?after=none"), &format!("1@{log}"));
     assert_eq!((third.id, &third.data["data"]), (format!("2@{log}"), &json!("new")));
-    let again = json!({"request": format!("4@{log}.a"), "at": format!("4@{log}"), "data": "x"});
+    let again = json!({"request": "a", "at": format!("4@{log}"), "data": "x"});
     let appended = append(address, "orders", &again).of_status(201);
     assert_eq!((&appended["id"], &appended["log"]), (&json!(5), &json!(log)));
     assert_eq!(append(address, "orders", &again).of_status(201)["repeated"], true);

@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::asking::{Answer, ask, get, post};
+use crate::backup::stored_backup;
+use crate::restore::done;
 use crate::support::{Node, assert_fails, json_lines};
 
 const APPEND: &str = "POST /v1/partitions/0/transactions";
@@ -39,7 +41,7 @@ fn a_stateless_service_appends_once_with_its_callers_key() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), &["--http=0", "--partitions=1"]);
     let address = node.http.as_ref().unwrap();
-    // Each attempt is computed anew, at a newer mark. The header's text is never read as a mark.
+    // Each attempt is computed anew, at a newer mark.
     for (at, key) in [("none", "7.a"), ("0", "7.a"), ("0", "\"7.a\"")] {
         let debit = json!({"at": at, "write": ["account:7"], "data": "25"});
         assert_eq!(send(&node, APPEND, key, &debit).of_status(201)["id"], 0);
@@ -62,23 +64,64 @@ fn a_stateless_service_appends_once_with_its_callers_key() {
     }
 }
 
+/// Sends a name in each way that takes one, and returns the id that all answers agree on.
+#[track_caller]
+fn id_on_every_route(node: &Node, name: &str) -> Value {
+    let address = node.http.as_ref().unwrap();
+    let id = post(address, 0, &json!({"request": name, "data": "25"})).of_status(201)["id"].take();
+    let raw = [("Content-Type", "application/octet-stream")];
+    let list = json!({"transactions": [{"partition": 0, "request": name, "data": "25"}]});
+    for (route, answer) in [
+        ("query", ask(address, &format!("{APPEND}?request={name}"), &raw, b"25").of_status(201)),
+        ("header", pay(node, name).of_status(201)),
+        (
+            "list",
+            send(node, "POST /v1/transactions", "k", &list).of_status(200)["results"][0].take(),
+        ),
+    ] {
+        assert_eq!((&answer["id"], &answer["repeated"]), (&id, &json!(true)), "{name}: {route}");
+    }
+    let found = get(address, &format!("/v1/partitions/0/requests?name={name}")).of_status(200);
+    assert_eq!(found["id"], id, "{name}");
+    id
+}
+
 #[test]
-fn a_key_after_another_mark_is_a_new_request_and_gets_a_warning() {
+fn a_name_that_looks_like_a_mark_and_a_key_is_ordinary_text() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), &["--http=0", "--partitions=1"]);
-    for (request, id, is_warned) in [("none.a", 0, false), ("none.a", 0, false), ("0.a", 1, true)] {
-        let body = json!({"request": request, "data": "25"});
-        let answer = send(&node, APPEND, "ignored beside `request`", &body).of_status(201);
-        assert_eq!((&answer["id"], answer["warning"].is_string()), (&json!(id), is_warned));
+    let names = ["2031.0001", "2032.0001", "0001", "17.", "none.0001", "0@00000000000000c5.0001"];
+    for (id, name) in names.into_iter().enumerate() {
+        assert_eq!(id_on_every_route(&node, name), id);
     }
-    // The last of these keys fills the node's table of 4,096 recent keys.
-    for batch in 0..5 {
-        let named = |n| json!({"partition": 0, "request": format!("1.{batch}-{n}"), "data": ""});
-        let body = json!({"transactions": Vec::from_iter((0..819).map(named))});
-        send(&node, "POST /v1/transactions", "ignored", &body).of_status(200);
+    // The name neither stands in for `at`, nor restricts it.
+    let address = node.http.as_ref().unwrap();
+    let mut debit = json!({"request": "5.a", "write": ["account:7"], "data": "25"});
+    post(address, 0, &debit).of_status(400);
+    debit["at"] = json!(0);
+    assert_eq!(post(address, 0, &debit).of_status(201)["id"], 6);
+}
+
+#[test]
+fn a_retry_is_recognized_after_the_log_has_passed_the_number_in_its_name() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--http=0", "--partitions=1"]);
+    assert_eq!(pay(&node, "2.a").of_status(201)["id"], 0);
+    for _ in 0..3 {
+        post(node.http.as_ref().unwrap(), 0, &json!({"data": "x"})).of_status(201);
     }
-    let retry = json!({"request": "2.4-818", "data": ""});
-    assert!(post(node.http.as_ref().unwrap(), 0, &retry).of_status(201)["warning"].is_string());
+    assert_eq!(id_on_every_route(&node, "2.a"), 0);
+}
+
+#[test]
+fn requests_that_0_1_5_stored_with_a_mark_in_their_name_are_found() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--http=0", "--partitions=1"]);
+    done(node.run(["backup", "restore", "--partition=0", "--from", &stored_backup("requests")]));
+    // The first three names are stored. The same keys after another mark, or without one, are new requests.
+    for (name, id) in [("1.b", 2), ("0.a", 1), ("none.a", 0), ("1.a", 3), ("b", 4)] {
+        assert_eq!(id_on_every_route(&node, name), id);
+    }
 }
 
 #[test]
