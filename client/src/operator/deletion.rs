@@ -5,8 +5,6 @@
 //! 2. Every live node must know of the hold. Their replicas then refuse new sessions of all other nodes.
 //! 3. Each server reports its last assigned id after a quorum round, which a deposed server can't complete.
 //! 4. The log is deleted once the archives have reached these ids. The hold goes with the log.
-//!
-//! Servers of 0.1.3 and older ignore the hold. Their partitions must stay idle during the deletion.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +14,6 @@ use waltz_core_client::{Answer, NodeQuestion};
 use waltz_protocol::cluster::{CopyStep, HoldsChange, RetentionHolds, unknown};
 use waltz_protocol::codec::hash::stable_hash;
 use waltz_protocol::id::{ClientId, LogId, Mark, NodeId, PartitionId, TransactionId};
-use waltz_protocol::time::Time;
 use waltz_protocol::wire::{OperatorRefusal, OperatorRequest, PartitionStatus, ReplicaStatus};
 
 use crate::connection::channel::call::{Question, ask};
@@ -33,8 +30,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const WARN_AFTER: Duration = Duration::from_secs(1);
 /// How long a node may take to answer, before it is asked again in the next round.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a partition must be idle if its server can't confirm where it ends.
-const IDLE: Duration = Duration::from_secs(2);
 
 /// # Deleting logs
 impl Client {
@@ -64,17 +59,6 @@ impl Client {
         }
         Box::pin(Deletion::new(self, name, id).run(self, limit)).await
     }
-
-    /// Waits until a log's archives have what it has committed so far, without stopping its appends.
-    #[doc(hidden)]
-    pub async fn wait_for_archive(
-        &self,
-        name: &str,
-        id: LogId,
-        limit: Duration,
-    ) -> Result<(), OperateError> {
-        Deletion::new(self, name, id).wait(limit).await
-    }
 }
 
 /// One attempt to delete a log.
@@ -85,8 +69,8 @@ struct Deletion<'a> {
     log: LogId,
     /// The name of this attempt's hold, once it was requested.
     attempt: Option<String>,
-    /// When each partition was first seen, and its committed mark at that time.
-    first_seen: BTreeMap<PartitionId, (Time, Mark)>,
+    /// Each partition's committed mark when it was first seen. [`ClientBug::DeleteWhileAppending`] waits only for that.
+    first_seen: BTreeMap<PartitionId, Mark>,
 }
 
 /// What the live nodes report in one round.
@@ -150,7 +134,7 @@ impl<'a> Deletion<'a> {
             return Ok(());
         }
         let attempt = self.attempt.insert(format!("{:016x}", self.client.id().0));
-        let change = HoldsChange::begin_deletion(self.log, attempt);
+        let change = HoldsChange::BeginDeletion { log: self.log, attempt: attempt.clone() };
         match self.client.send_request(OperatorRequest::ChangeTerms { change }).await {
             Err(OperateError::Refused(OperatorRefusal::UnknownLog { .. })) => {
                 Err(OperateError::Refused(unknown(self.name)))
@@ -162,7 +146,7 @@ impl<'a> Deletion<'a> {
     /// Removes this attempt's hold after a failure, and returns that failure.
     async fn cancel(&self, error: OperateError) -> OperateError {
         let Some(attempt) = &self.attempt else { return error };
-        let change = HoldsChange::cancel_deletion(self.log, attempt);
+        let change = HoldsChange::CancelDeletion { log: self.log, attempt: attempt.clone() };
         let cancelled = self.client.send_request(OperatorRequest::ChangeTerms { change }).await;
         if cancelled.is_err() && !matches!(error, OperateError::Denied(_)) {
             self.warn_of_hold();
@@ -210,7 +194,6 @@ impl<'a> Deletion<'a> {
     /// Describes what the deletion still has to wait for.
     async fn obstacle(&mut self) -> Result<Option<String>, OperateError> {
         let round = self.round().await?;
-        let now = self.client.clock.now();
         let mut obstacle = None;
         for (partition, served) in &round.partitions {
             let number = partition.within_log().0;
@@ -218,13 +201,13 @@ impl<'a> Deletion<'a> {
                 obstacle.get_or_insert_with(|| format!("partition {number} is not served"));
                 continue;
             };
-            let (_, first) = *self.first_seen.entry(*partition).or_insert((now, status.committed));
-            if *ignores_hold && status.committed > first {
+            // Servers of 0.1.2 and 0.1.3 speak protocol 14 too, but would acknowledge appends that no archive gets.
+            if *ignores_hold {
                 return Err(self.refusal(&format!(
-                    "partition {number} is in use, and its server, {node}, runs a release before 0.1.4, which \
-                     can't stop appends. Stop the log's writers, or upgrade that node"
+                    "{node} serves partition {number}, and is too old to stop its appends. Upgrade that node"
                 )));
             }
+            let first = *self.first_seen.entry(*partition).or_insert(status.committed);
             let end = if self.attempt.is_some() { status.committed } else { first };
             obstacle = obstacle.or_else(|| lacking(*partition, *archived, end));
         }
@@ -232,7 +215,7 @@ impl<'a> Deletion<'a> {
             return Ok(obstacle);
         }
         if round.uninformed.is_none() {
-            return self.confirm_ends(&round, now).await;
+            return self.confirm_ends(&round).await;
         }
         match question(&self.client, None, NodeQuestion::Logs).await? {
             // Another attempt has deleted the log, and all its holds.
@@ -243,53 +226,34 @@ impl<'a> Deletion<'a> {
         }
     }
 
-    /// Checks that no server has been deposed, or has appends in flight. `now` is the time of their reports.
-    async fn confirm_ends(&self, round: &Round, now: Time) -> Result<Option<String>, OperateError> {
-        let mut unconfirmed = None;
+    /// Checks that no server has been deposed, or has appends in flight.
+    async fn confirm_ends(&self, round: &Round) -> Result<Option<String>, OperateError> {
         for served in round.partitions.values().flatten() {
             let partition = served.status.partition;
             let number = partition.within_log().0;
-            let obstacle = match self.client.clock.timeout(NODE_TIMEOUT, self.end_of(served)).await
-            {
-                Some(Ok(Some(end))) => lacking(partition, served.archived, end),
-                Some(Ok(None)) => {
-                    unconfirmed = Some(served.node);
-                    let is_early = now.since(self.first_seen[&partition].0) < IDLE;
-                    is_early
-                        .then(|| format!("partition {number} has not been idle for {IDLE:?} yet"))
-                }
-                None | Some(Err(OperateError::TimedOut(_))) => {
-                    Some(format!("no quorum confirms where partition {number} ends"))
-                }
-                Some(Err(error)) => return Err(error),
-            };
+            let obstacle =
+                match self.client.clock.timeout(NODE_TIMEOUT, self.end_of(partition)).await {
+                    Some(Ok(end)) => lacking(partition, served.archived, end),
+                    None | Some(Err(OperateError::TimedOut(_))) => {
+                        Some(format!("no quorum confirms where partition {number} ends"))
+                    }
+                    Some(Err(error)) => return Err(error),
+                };
             if obstacle.is_some() {
                 return Ok(obstacle);
             }
         }
-        if let Some(node) = unconfirmed {
-            tracing::warn!(
-                "{node} is not upgraded, and can't confirm that log {} has stopped taking appends. The log is idle \
-                 and archived, but a transaction that is appended at this moment can't be restored",
-                self.name
-            );
-        }
         Ok(None)
     }
 
-    /// A partition's last assigned id, or `None` if its server is too old to confirm that.
-    async fn end_of(&self, served: &Served) -> Result<Option<Mark>, OperateError> {
-        if served.ignores_hold {
-            return Ok(None);
-        }
+    /// A partition's last assigned id.
+    async fn end_of(&self, partition: PartitionId) -> Result<Mark, OperateError> {
         // A server that refuses appends answers a misplaced copy with the end of its log.
-        let partition = served.status.partition;
         let after = Mark::before(TransactionId(u64::MAX));
         let step = CopyStep::Records { partition, after, previous: None, records: Bytes::new() };
         match self.client.send_request(OperatorRequest::Copy { step }).await {
-            Err(OperateError::Refused(OperatorRefusal::CopyElsewhere { end })) => Ok(Some(end)),
-            Err(OperateError::TooOld { .. }) => Ok(None),
-            answer => answer.map(|()| Some(after)),
+            Err(OperateError::Refused(OperatorRefusal::CopyElsewhere { end })) => Ok(end),
+            answer => answer.map(|()| after),
         }
     }
 
@@ -357,7 +321,7 @@ impl<'a> Deletion<'a> {
         {
             let marks = archives.iter().filter_map(|(name, hold)| {
                 let registered = status.archive_progress(name).map(|(_, mark)| *mark);
-                registered.or(hold.is_whole.then_some(Mark::NONE))
+                registered.or(hold.all_partitions.then_some(Mark::NONE))
             });
             let held = marks.chain(is_unclaimed.then_some(Mark::NONE)).min();
             let archived = held.unwrap_or(status.committed).max(status.start);

@@ -11,7 +11,7 @@ impl Client {
     /// Returns brokers, topics and committed offsets, as one node knows them.
     ///
     /// # Errors
-    /// When no node answers in time, or the node's version does not support the request.
+    /// When no node answers in time.
     #[doc(hidden)]
     pub async fn kafka_view(&self, question: KafkaQuestion) -> Result<KafkaView, ClientError> {
         let question = NodeQuestion::Kafka(question);

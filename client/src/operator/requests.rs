@@ -22,7 +22,7 @@ impl Client {
     /// first attempt has taken effect: for example, the log that it was to create exists already.
     ///
     /// # Errors
-    /// When the cluster refuses the request or does not answer in time, or the node's version does not support it.
+    /// When the cluster refuses the request or does not answer in time.
     pub async fn operate(&self, request: OperatorRequest) -> Result<(), OperateError> {
         match request {
             OperatorRequest::DeleteLog { name, id } => {
@@ -36,7 +36,7 @@ impl Client {
     /// It is meant for admin tools: the reply grows with the cluster.
     ///
     /// # Errors
-    /// When the node does not exist or does not answer in time, or its version does not support the request.
+    /// When the node does not exist or does not answer in time.
     pub async fn inspect(&self, node: Option<NodeId>) -> Result<NodeInspection, ClientError> {
         match self.ask_node(node, NodeQuestion::Inspection).await? {
             Answer::Inspection(inspection) => Ok(*inspection),
@@ -48,7 +48,7 @@ impl Client {
     /// With `None`, any node may answer. The counts restart when a partition gets a new server.
     ///
     /// # Errors
-    /// When the node does not exist or does not answer in time, or its version does not support the request.
+    /// When the node does not exist or does not answer in time.
     pub async fn hot_locks(
         &self,
         node: Option<NodeId>,
@@ -63,7 +63,7 @@ impl Client {
     /// all logs.
     ///
     /// # Errors
-    /// When the node does not exist or does not answer in time, or its version does not support the request.
+    /// When the node does not exist or does not answer in time.
     pub async fn trend(&self, node: NodeId) -> Result<NodeTrend, ClientError> {
         match self.ask_node(Some(node), NodeQuestion::Trend).await? {
             Answer::Trend(trend) => Ok(trend),
@@ -74,7 +74,7 @@ impl Client {
     /// Returns a node's on-disk copy of the metadata about the cluster's logs, for admin tools.
     ///
     /// # Errors
-    /// When the node does not exist or does not answer in time, or its version does not support the request.
+    /// When the node does not exist or does not answer in time.
     pub async fn recollection(&self, node: NodeId) -> Result<MetadataCopy, ClientError> {
         match self.ask_node(Some(node), NodeQuestion::Recollection).await? {
             Answer::Recollection(copy) => Ok(*copy),
@@ -82,10 +82,10 @@ impl Client {
         }
     }
 
-    /// Returns a node's health report in the encoding that `waltz-admin` reads. It is empty for older versions.
+    /// Returns a node's health report in the encoding that `waltz-admin` reads.
     ///
     /// # Errors
-    /// When the node does not exist or does not answer in time, or its version does not support the request.
+    /// When the node does not exist or does not answer in time.
     #[doc(hidden)]
     pub async fn encoded_health(&self, node: NodeId) -> Result<bytes::Bytes, ClientError> {
         match self.ask_node(Some(node), NodeQuestion::Health).await? {
@@ -97,7 +97,7 @@ impl Client {
     /// Returns a node's software version, and the voters of the metadata quorum as that node knows them.
     ///
     /// # Errors
-    /// When the node does not exist or does not answer in time, or its version does not support the request.
+    /// When the node does not exist or does not answer in time.
     pub async fn standing(&self, node: NodeId) -> Result<NodeInfo, ClientError> {
         match self.ask_node(Some(node), NodeQuestion::Standing).await? {
             Answer::Standing(info) => Ok(*info),

@@ -138,7 +138,7 @@ impl<'a> BackwardSearch<'a> {
         Ok(Some(found))
     }
 
-    /// Returns `None` where there is no index: in a trimmed part without an archive, and on nodes before 0.1.1.
+    /// Returns `None` if the index can't be searched, such as in a trimmed part without an archive.
     async fn look_up(&mut self) -> Result<Option<(Mark, Vec<Transaction>)>, FeedError> {
         let Some((query, options)) = &self.index else { return Ok(None) };
         let options = options.clone().upto(self.upto).limit(self.window);

@@ -30,7 +30,7 @@ pub struct History {
 /// Requests the first page of a search. If `followed` is set, the partition must have that log id.
 ///
 /// With `reads_archive`, the server is asked to search its archive for a page that was trimmed. The page stays
-/// [`FeedError::Trimmed`] if that fails for any reason, including an older server.
+/// [`FeedError::Trimmed`] if that fails for any reason.
 pub(crate) async fn page(
     calls: &CallSender,
     partition: PartitionId,

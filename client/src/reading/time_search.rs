@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use waltz_core_client::{Answer, NodeQuestion, Unanswered};
-use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::log::time_search::TimeSearch;
 
 use crate::connection::channel::call::{Question, ask};
@@ -17,8 +17,8 @@ impl Client {
     /// Returns the mark of the last transaction that was committed before a time. A feed after this mark starts with
     /// the first transaction at or after that time. The search fetches at most a few dozen transactions.
     ///
-    /// See [`Transaction::time`] for the accuracy. Transactions that older versions stored without a time count as
-    /// earlier. So do those that neither the log nor its archive has, unless a transaction before them is new enough.
+    /// See [`Transaction::time`] for the accuracy. Transactions that were stored without a time count as earlier. So
+    /// do those that neither the log nor its archive has, unless a transaction before them is new enough.
     ///
     /// # Errors
     /// When the partition does not exist or its server does not answer in time.
@@ -73,29 +73,28 @@ impl Client {
         &self,
         partition: PartitionId,
         mut after: Mark,
-        mut upto: Mark,
+        upto: Mark,
     ) -> Result<Option<Transaction>, FetchError> {
-        let mut first = None;
         let mut probe = after.next();
         while after < upto {
-            let mut gap_end = None;
             match self.fetch(partition, probe).await {
-                Ok(transaction) => (first, upto) = (Some(transaction), Mark::before(probe)),
+                Ok(transaction) if probe == after.next() => return Ok(Some(transaction)),
+                Ok(_) => {
+                    return Err(FetchError::Failed(format!(
+                        "the server of partition {partition} reported transaction {probe} as trimmed, but has it; \
+                         try again, and upgrade that node if it runs 0.1.2"
+                    )));
+                }
+                // A server of 0.1.2 speaks protocol 14 too, but reports the log's start instead of the gap's end. The
+                // gap's last transaction is fetched next, to avoid passing over transactions that the archive has.
                 Err(FetchError::Trimmed { start, .. }) => {
-                    (after, gap_end) = (probe.mark(), Some(start))
+                    after = probe.mark();
+                    probe = start.min(upto).id().unwrap_or(probe).max(after.next());
                 }
                 Err(error) => return Err(error),
             }
-            // Servers before 0.1.3 name the log's start instead of the gap's end. So the gap's last transaction is
-            // tried too. If it can be read, the real end is found by bisection.
-            probe = match gap_end.filter(|_| first.is_none()) {
-                Some(end) if end > after => TransactionId(end.count() - 1),
-                Some(_) => after.next(),
-                None => TransactionId(after.count().midpoint(upto.count())),
-            };
-            probe = probe.min(TransactionId(upto.count().saturating_sub(1)));
         }
-        Ok(first)
+        Ok(None)
     }
 
     /// Returns [`Self::mark_before`] for every partition, as a start for [`Self::feed_all`].

@@ -69,7 +69,7 @@ impl std::fmt::Display for Condition {
     }
 }
 
-/// The health of a cluster. Nodes of version 0.1.3 and older contribute nothing.
+/// The health of a cluster.
 #[derive(Debug, Default)]
 pub struct ClusterHealth {
     /// The live nodes that are not healthy.

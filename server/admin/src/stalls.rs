@@ -75,7 +75,7 @@ impl StalledService {
         }
     }
 
-    /// Takes the error and the remedy of an instance that reports one. During an upgrade, not all instances do.
+    /// Takes the error and the remedy of an instance that reports one.
     fn adopt_remedy(&mut self, stall: &PartitionStall) {
         let (Some(error), Some(id)) = (&stall.error, stall.transaction) else { return };
         let Some((error, remedy)) = Remedy::split_off(error, id) else { return };

@@ -60,7 +60,7 @@ pub struct NodeLine {
     pub coordinator: Option<bool>,
     /// The newest version of the protocol that it and whoever asked speak; `None` when it did not answer.
     pub protocol: Option<u16>,
-    /// The version of its program; `None` when it did not answer, or is of a release that does not tell.
+    /// The version of its program; `None` when it did not answer.
     pub release: Option<String>,
     /// The node's part in the metadata quorum: `keeps` (a voter), `joins`, `leaves` or `no`; `None` if unknown.
     pub record: Option<&'static str>,

@@ -31,7 +31,7 @@ pub async fn run(args: StatusArgs) -> anyhow::Result<Exit> {
     let survey = Survey::take(&client).await?;
     let mut report = StatusReport::gather(&client, &survey).await?;
     report.status.cluster = client.cluster_key().map(|key| key.to_string());
-    // Older versions don't report this, and can't be copies.
+    // The rest of the status is shown even if no node can answer this, such as during an outage.
     if let Some(archive) = client.lineages(Some(PartitionId(0))).await.unwrap_or_default().source {
         tracing::warn!("the cluster is a copy of archive {archive}, and takes no appends yet");
     }

@@ -15,7 +15,6 @@ use waltz_protocol::wire::Version;
 use crate::errors::ClientError;
 use crate::operator::{
     ClusterView, ConsumerLag, LogId, NodeId, NodeInfo, NodeInspection, NodeStatus, PartitionStatus,
-    RetentionHolds,
 };
 use crate::{Client, PartitionId};
 
@@ -35,7 +34,7 @@ pub struct Survey {
     pub answers: BTreeMap<NodeId, Result<NodeStatus, ClientError>>,
     /// The protocol version negotiated with each node that answered.
     pub versions: BTreeMap<NodeId, Version>,
-    /// Each node's software version and view of the metadata quorum. Older versions don't report them.
+    /// Each node's software version and view of the metadata quorum.
     pub standings: BTreeMap<NodeId, NodeInfo>,
     /// The names of the cluster's logs.
     pub names: LogNames,
@@ -134,17 +133,6 @@ pub async fn names(client: &Client, logs: &[LogId]) -> LogNames {
         false => Vec::new(),
     };
     known.into_iter().map(|(id, log)| (id, log.name)).collect()
-}
-
-/// Returns the retention holds. Clusters of older versions have none.
-///
-/// # Errors
-/// When no node answers.
-pub async fn terms(client: &Client) -> Result<RetentionHolds, ClientError> {
-    match client.terms().await {
-        Err(ClientError::Refused(_)) => Ok(RetentionHolds::default()),
-        holds => holds,
-    }
 }
 
 /// Returns each live node's view of the cluster metadata and its replicas, or the error from asking it.

@@ -106,7 +106,7 @@ impl Lookup<'_> {
         let count = upto.count().saturating_sub(after.count());
         if uses_index {
             match self.by_index(after, (!may_exceed).then_some(upto)).await {
-                // Request names also work with servers that can't search.
+                // Request names keep working while no replica can search its index.
                 Err(FeedError::Failed(_)) => {}
                 found => return found,
             }

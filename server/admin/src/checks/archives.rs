@@ -29,7 +29,7 @@ pub fn archives_keep_up(
         let partition = survey.names.partition(id);
         for (name, claim) in holds.archives(id.log()) {
             let Some((listed, _)) = progress_of(status, name) else {
-                if claim.is_whole && status.committed > status.start {
+                if claim.all_partitions && status.committed > status.start {
                     check.warn(format!("partition {partition}: archiving has not begun"));
                 }
                 continue;
@@ -58,8 +58,7 @@ pub async fn archive_is_own(holds: &RetentionHolds, archive: &Archive) -> Check 
                 Ok(false) => {}
                 Ok(true) => check.fail(format!(
                     "the archive has moved to {}, and nothing writes it there: restart the nodes with \
-                     that address. If they have it and run version 0.1.2, remove the object \
-                     `archive-incoming`",
+                     that address",
                     archive.url()
                 )),
                 Err(error) => check.fail(error.to_string()),

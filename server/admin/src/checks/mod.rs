@@ -18,7 +18,7 @@ pub use health::{nodes_are_healthy, services_apply};
 pub use records::Inspections;
 use serde::Serialize;
 use waltz_archive::Archive;
-use waltz_client::tools::survey::{Survey, consumer_lags, inspect_all, terms};
+use waltz_client::tools::survey::{Survey, consumer_lags, inspect_all};
 use waltz_client::{Client, PartitionId};
 
 use crate::health::ClusterHealth;
@@ -101,14 +101,14 @@ pub async fn verify(
     if survey.view.partitions.is_empty() {
         return Ok(checks);
     }
-    // Older versions don't report this, and can't be copies. A standby is one on purpose, so this is no failure.
-    if let Some(source) = client.lineages(Some(PartitionId(0))).await.unwrap_or_default().source
+    // A standby is a copy on purpose, so this is no failure.
+    if let Some(source) = client.lineages(Some(PartitionId(0))).await?.source
         && let Some(writable) = checks.iter_mut().find(|check| check.name == partitions::WRITABLE)
     {
         writable
             .warn(format!("the cluster is a copy of archive {source}, and takes no appends yet"));
     }
-    let holds = terms(client).await?;
+    let holds = client.terms().await?;
     let lags = consumer_lags(client, &survey.view).await?;
     checks.push(archives_keep_up(&survey, &holds, &lags, tolerances.max_archive_lag));
     if let Some(archive) = archive {

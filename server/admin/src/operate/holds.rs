@@ -10,7 +10,7 @@ use anyhow::Context;
 use waltz_client::Mark;
 use waltz_client::operator::{LogId, OperatorRequest};
 use waltz_client::tools::holds::required_holds;
-use waltz_client::tools::survey::{Survey, terms};
+use waltz_client::tools::survey::Survey;
 use waltz_core::wire::Version;
 
 use super::operator::Operator;
@@ -26,7 +26,7 @@ const SILENCE: Duration = Duration::from_secs(5);
 pub async fn restore_holds(operator: &mut Operator) -> anyhow::Result<bool> {
     let client = operator.client.clone();
     let log = client.log_number().unwrap_or(LogId::DEFAULT);
-    if !terms(&client).await?.of(log).is_some_and(|holds| holds.is_held)
+    if !client.terms().await?.of(log).is_some_and(|holds| holds.is_unconfirmed)
         || client.planted().has(AdminBug::ConfirmWithoutHolds)
     {
         return Ok(true);

@@ -6,7 +6,6 @@ use anyhow::{Context, bail};
 use waltz_client::operator::{
     HoldsChange, Log, LogId, LogSettings, OperatorRefusal, OperatorRequest,
 };
-use waltz_client::tools::survey::terms;
 use waltz_core::cluster::{DEFAULT_LOG, replicas_beside};
 
 use super::connector::Connector;
@@ -159,12 +158,12 @@ pub async fn delete_log(
 pub async fn cancel_deletion(operator: &mut Operator, name: &str) -> anyhow::Result<Exit> {
     operator.coordinated().await?;
     let log = find(operator, name).await?.0;
-    let holds = terms(&operator.client).await?;
+    let holds = operator.client.terms().await?;
     if !holds.is_being_deleted(log) {
         operator.say(format_args!("log {name} is not being deleted"))?;
     }
     for attempt in holds.deletions(log) {
-        let change = HoldsChange::cancel_deletion(log, attempt);
+        let change = HoldsChange::CancelDeletion { log, attempt: attempt.to_owned() };
         if !operator.ask(OperatorRequest::ChangeTerms { change }).await? {
             return Ok(Exit::Failure);
         }

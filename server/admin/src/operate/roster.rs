@@ -15,7 +15,7 @@ impl Roster {
     /// Asks whichever node answers.
     ///
     /// # Errors
-    /// When none does, or it is of a release that can't tell.
+    /// When none does.
     pub async fn take(client: &Client) -> anyhow::Result<Self> {
         let inspection =
             client.inspect(None).await.context("could not list the cluster's nodes")?;

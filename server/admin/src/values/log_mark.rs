@@ -118,17 +118,13 @@ pub fn parse_mark(text: &str) -> Result<Mark, String> {
     }
 }
 
-/// Whether another log may have had the name before by which a client uses its log. Nodes of older versions don't know.
+/// Whether another log may have had the name before by which a client uses its log.
 ///
 /// # Errors
 /// When nobody answers.
 pub async fn had_others(client: &Client, name: &str) -> Result<bool, ClientError> {
     let Some(log) = client.log_number() else { return Ok(false) };
-    match client.terms().await {
-        Ok(holds) => Ok(holds.is_ambiguous(name, log)),
-        Err(ClientError::Refused(_)) => Ok(false),
-        Err(error) => Err(error),
-    }
+    Ok(client.terms().await?.is_ambiguous(name, log))
 }
 
 /// Makes sure that a partition has the log that a mark is of, and that it goes as far. What most replicas

@@ -169,7 +169,7 @@ async fn make_one(asker: &Asker, log: &StateLog, own: Option<&Log>) -> anyhow::R
     Ok(())
 }
 
-/// Gives logs their settings. They come after the records, which older nodes would refuse beyond a quota.
+/// Gives logs their settings, once their records are copied.
 pub(super) async fn configure(
     asker: &Asker,
     wanted: &[StateLog],

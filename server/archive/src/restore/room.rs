@@ -13,7 +13,7 @@ use waltz_client::operator::{
     CopyStep, OperateError, OperatorRefusal, OperatorRequest, PartitionStatus, ReplicaStatus,
     RetentionHolds,
 };
-use waltz_client::tools::survey::{Survey, terms};
+use waltz_client::tools::survey::Survey;
 use waltz_client::{HistoryOptions, Mark, PartitionId, Query};
 use waltz_core::cluster::kafka::GROUP_PREFIX;
 use waltz_core::cluster::{ENTITY_HOLD, listed_archive_hold};
@@ -92,7 +92,7 @@ fn archived_mark(status: &PartitionStatus) -> Mark {
 
 impl<'a> Room<'a> {
     pub(super) async fn new(asker: &'a Asker, state: &State) -> anyhow::Result<Self> {
-        let holds = terms(&asker.client).await?;
+        let holds = asker.client.terms().await?;
         let mut goals = BTreeMap::new();
         let mut archived = BTreeMap::new();
         for log in &state.logs {

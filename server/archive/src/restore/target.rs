@@ -210,7 +210,7 @@ impl Target {
         progress: Progress<'_>,
     ) -> anyhow::Result<()> {
         self.asker.planted = archive.planted;
-        // The archive may have taken long to answer. Nodes of protocol version 13 don't check this themselves.
+        // The archive may have taken long to answer, and the cluster may have taken over meanwhile.
         if !archive.planted.has(NodeBug::FollowAfterTakeover) {
             self.require_copy().await?;
         }
@@ -230,7 +230,7 @@ impl Target {
     }
 
     /// Copies transactions and consumers into logs that exist. Consumers are registered before their transactions come,
-    /// so that none is trimmed, and advance when all have: a carrier's mark says that other partitions have something.
+    /// so that none is trimmed, and advance when all have: a consumer's mark can mean that other partitions have its results.
     pub(super) async fn fill(
         &mut self,
         state: &mut State,
@@ -334,7 +334,7 @@ impl Target {
         if logs.is_empty() || !self.asker.client.terms().await?.new_logs().is_empty() {
             return Ok(());
         }
-        let change = HoldsChange::Hold { logs: logs.clone() };
+        let change = HoldsChange::SuspendTrimming { logs: logs.clone() };
         self.asker.ask(OperatorRequest::ChangeTerms { change }).await?;
         self.held.extend(logs);
         Ok(())
@@ -363,7 +363,8 @@ impl Target {
         }
         let holds = self.asker.client.terms().await?;
         let logs = self.ends.keys().map(|partition| partition.log());
-        self.held = logs.filter(|log| holds.of(*log).is_some_and(|holds| holds.is_held)).collect();
+        self.held =
+            logs.filter(|log| holds.of(*log).is_some_and(|holds| holds.is_unconfirmed)).collect();
         self.open().await
     }
 }

@@ -18,8 +18,8 @@ use crate::planted::ArchiveBug;
 const LONGEST_NOTE: u64 = 64 << 20;
 
 impl Archive {
-    /// Which archive it is, wherever it is mounted or copied to. `None`: it is empty, or was only written to by
-    /// releases that gave archives no identity.
+    /// Which archive it is, wherever it is mounted or copied to. `None`: it is empty, or only 0.1.0 (01b2313) has
+    /// written to it, which gave archives no identity.
     ///
     /// # Errors
     /// When the store can't tell.

@@ -80,7 +80,7 @@ async fn an_archive_gets_one_identity_for_good() {
     let open = || Archive::open(directory.path().to_str().unwrap()).unwrap();
     let (name, bytes) = test_object(0..3);
     open().write(LOG, name, bytes).await.unwrap();
-    assert_eq!(open().identity().await.unwrap(), None, "an older version has written to it");
+    assert_eq!(open().identity().await.unwrap(), None, "0.1.0 (01b2313) has written to it");
     let one = open();
     let other = open();
     let (one, other) = tokio::join!(one.identify(), other.identify());

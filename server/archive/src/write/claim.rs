@@ -7,7 +7,6 @@ use waltz_client::operator::{
     ArchiveHold, ArchiveId, HoldsChange, LogId, OperateError, OperatorRefusal, OperatorRequest,
     PartitionStatus,
 };
-use waltz_client::tools::survey::terms;
 use waltz_client::{Client, Mark};
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG, SYSTEM_PREFIX};
 use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
@@ -26,7 +25,7 @@ pub struct Claim<'a> {
     /// The log that the client uses, by its name.
     pub log: Option<&'a str>,
     /// Whether all partitions have to be there, also those that are added.
-    pub is_whole: bool,
+    pub all_partitions: bool,
 }
 
 impl Claim<'_> {
@@ -36,9 +35,9 @@ impl Claim<'_> {
     /// # Errors
     /// When another archive has a hold under the same name, or the hold can't be recorded.
     pub async fn make(&self) -> anyhow::Result<ArchiveId> {
-        let Self { client, archive, consumer, log, is_whole } = *self;
+        let Self { client, archive, consumer, log, all_partitions } = *self;
         let mut logs = logs_of(client, log).await?;
-        let holds = terms(client).await?;
+        let holds = client.terms().await?;
         let obeys_exclusions = [ARCHIVE_CONSUMER, ARCHIVE_HOLD].contains(&consumer);
         logs.retain(|(log, _)| !obeys_exclusions || !holds.is_exempt(*log));
         let found = archive.identity().await?;
@@ -49,18 +48,18 @@ impl Claim<'_> {
             }
         }
         let identity = archive.propose_identity().await?;
-        let wanted = ArchiveHold { archive: identity, is_whole };
+        let wanted = ArchiveHold { archive: identity, all_partitions };
         let mut changes = Vec::new();
-        if log == Some(ALL_LOGS) && is_whole && !holds.new_logs().contains_key(consumer) {
+        if log == Some(ALL_LOGS) && all_partitions && !holds.new_logs().contains_key(consumer) {
             let consumer = consumer.to_owned();
             changes.push(HoldsChange::ArchiveNewLogs { consumer, archive: identity });
         }
         for (log, _) in &logs {
             let known = holds.of(*log).and_then(|holds| holds.archives.get(consumer));
-            if known.is_none_or(|known| !known.is_whole && is_whole) {
+            if known.is_none_or(|known| !known.all_partitions && all_partitions) {
                 let log = *log;
                 let consumer = consumer.to_owned();
-                changes.push(HoldsChange::Archive { log, consumer, terms: wanted });
+                changes.push(HoldsChange::Archive { log, consumer, hold: wanted });
             }
         }
         for change in changes {
@@ -86,7 +85,7 @@ impl Claim<'_> {
 /// # Errors
 /// When it is another one.
 pub async fn check(client: &Client, archive: &Archive, log: Option<&str>) -> anyhow::Result<()> {
-    let holds = terms(client).await?;
+    let holds = client.terms().await?;
     let found = archive.identity().await?;
     for (log, name) in logs_of(client, log).await? {
         let known = holds.archives(log);

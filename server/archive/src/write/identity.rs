@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use waltz_client::operator::LogId;
 use waltz_client::tools::explain;
-use waltz_client::tools::survey::{Survey, terms};
+use waltz_client::tools::survey::Survey;
 use waltz_client::{Client, NoDatabase};
 use waltz_core::log::archiving::ARCHIVE_CONSUMER;
 use waltz_runtime::{Clock, Runtime};
@@ -36,7 +36,7 @@ pub(super) async fn keep(service: &ArchiveService, runtime: &impl Runtime) {
 async fn repair(service: &ArchiveService, runtime: impl Runtime) -> anyhow::Result<()> {
     let ArchiveService { archive, cluster, client, .. } = service;
     let client = Client::connect_on(runtime, client.clone(), NoDatabase::newest()).await?;
-    let holds = terms(&client).await?;
+    let holds = client.terms().await?;
     let of_default =
         holds.archives(LogId::DEFAULT).into_iter().map(|(name, it)| (name, it.archive));
     let claims = of_default.chain(holds.new_logs().iter().map(|(name, id)| (name.as_str(), *id)));

@@ -9,9 +9,8 @@ use anyhow::{Context, ensure};
 use futures_util::future::{join, join4, select};
 use waltz_client::operator::{ArchiveId, HoldsChange, LogId, OperatorRequest};
 use waltz_client::tools::explain;
-use waltz_client::tools::survey::terms;
 use waltz_client::{Client, ClientConfig, NoDatabase};
-use waltz_core::cluster::ALL_LOGS;
+use waltz_core::cluster::{ALL_LOGS, NodeHoldName};
 use waltz_core::io::Report;
 use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use waltz_core::text::lists::LogNames;
@@ -132,7 +131,7 @@ impl ArchiveService {
         let Self { archive, cluster, .. } = self;
         let client = Client::connect_on(runtime, self.client.clone(), NoDatabase::newest()).await;
         let client = client.context("this node does not answer its own archiver")?;
-        let holds = terms(&client).await?;
+        let holds = client.terms().await?;
         let owner = archive.owner().await?;
         let claimed = |name| {
             let of_default = holds.archives(LogId::DEFAULT).get(name).map(|claim| claim.archive);
@@ -159,7 +158,7 @@ impl ArchiveService {
         }
         let log = Some(ALL_LOGS);
         let identity =
-            Claim { client: &client, archive, consumer, log, is_whole: true }.make().await?;
+            Claim { client: &client, archive, consumer, log, all_partitions: true }.make().await?;
         archive.clone().expecting(identity).own(cluster).await?;
         // Another cluster may have claimed the empty archive at the same time.
         let owner = archive.owner().await?.unwrap_or_default();
@@ -182,7 +181,9 @@ async fn keep_claim(client: &Client, store: &Archive, archive: ArchiveId) {
         {
             return;
         }
-        if holds.is_some_and(|holds| claimed.is_none() || holds.is_moving_archive_hold()) {
+        if holds.is_some_and(|holds| {
+            claimed.is_none() || holds.node_hold_name() == NodeHoldName::Migrating
+        }) {
             let change = HoldsChange::ArchiveNewLogs { consumer: ARCHIVE_HOLD.to_owned(), archive };
             if let Err(error) = client.operate(OperatorRequest::ChangeTerms { change }).await {
                 tracing::debug!("the archive's retention hold keeps its legacy name: {error}");

@@ -19,7 +19,6 @@ use waltz_admin::operate::request_names::{
 use waltz_admin::values::parse_bytes;
 use waltz_client::Client;
 use waltz_client::operator::{LogChange, LogId, LogSettings, OperatorRequest, RetentionHolds};
-use waltz_client::tools::survey::terms;
 use waltz_core::cluster::{DEFAULT_LOG, MAX_PARTITIONS, MAX_REPLICAS};
 use waltz_core::text::duration::{format_duration, parse_duration};
 
@@ -267,7 +266,7 @@ async fn warn_unless_archived(client: &Client, name: &str, id: Option<LogId>) {
         Some(id) => holds.archives(id).is_empty(),
         None => holds.new_logs().is_empty(),
     };
-    if terms(client).await.is_ok_and(has_no_archive) {
+    if client.terms().await.is_ok_and(has_no_archive) {
         tracing::warn!(
             "log {name} has no archive, so retention deletes its transactions for good, and a database can then no \
              longer be rebuilt from it. To keep them, start the nodes with --archive and --archive-keep"
@@ -323,8 +322,8 @@ async fn show(server: &ServerArgs, name: Option<&str>) -> anyhow::Result<Exit> {
         Some(_) => vec![default_log(operator.cluster().await?)],
         None => list(&operator.client, operator.cluster().await?).await?,
     };
-    let holds = terms(&operator.client).await?;
-    let is_held = |id| holds.of(id).is_some_and(|holds| holds.is_held);
+    let holds = operator.client.terms().await?;
+    let is_held = |id| holds.of(id).is_some_and(|holds| holds.is_unconfirmed);
     if operator.json {
         for (id, log) in &logs {
             let archives = holds.listed_archives(*id).into_iter();

@@ -203,7 +203,8 @@ impl ReadAhead {
                 self.mark = runs.last().map_or(self.mark, Run::last);
                 Ok(runs)
             }
-            // In this error, a server before 0.1.3 does not name the end of the gap.
+            // A server of 0.1.2 speaks protocol 14 too, but its error does not name the end of the gap. `skip_trimmed`
+            // fails in that case, so that the consumer does not pass over records that the archive has.
             Err(FeedError::Trimmed { partition, .. }) => {
                 let end = client.skip_trimmed(partition, self.mark).await;
                 Err(end.map_or_else(|error| Stop::Failed(unavailable(error)), Stop::Trimmed))

@@ -18,7 +18,7 @@ const MARKER_ATTRIBUTES: i16 = 0x30;
 /// with version 0 and coordinator epoch 0; no headers. Lengths are zigzag varints.
 const COMMIT_MARKER: [u8; 17] = [32, 0, 0, 0, 8, 0, 0, 0, 1, 12, 0, 0, 0, 0, 0, 0, 0];
 
-/// A transaction's commit time in milliseconds, or Kafka's -1 if an older version stored it without one.
+/// A transaction's commit time in milliseconds, or Kafka's -1 if 0.1.0 (01b2313) stored it without one.
 pub(crate) fn timestamp(record: &RecordView<'_>) -> i64 {
     record.time().map_or(-1, |time| (time.0 / 1000) as i64)
 }

@@ -119,8 +119,7 @@ impl Problem {
             Self::NoCoordinator => {
                 "No node reaches a coordinator. Check the network between the nodes and their \
                  --coordinator. If etcd or ZooKeeper is down, start it; if it is lost, start an \
-                 empty one and run this command again. Nodes that are not upgraded from 0.1.0 do \
-                 not report the voters: see `waltz admin cluster recover --help`.".to_owned()
+                 empty one and run this command again.".to_owned()
             }
             Self::MetadataLost => {
                 "The coordinator has no cluster metadata. The nodes' disks can rebuild it, without losing \

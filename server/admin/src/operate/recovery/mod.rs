@@ -19,7 +19,6 @@ pub use metadata::{recover_cluster, restore_cluster};
 pub use partition::PartitionRecovery;
 use partition::recover_all;
 use recall::recall;
-use waltz_client::errors::ClientError;
 use waltz_client::operator::{NodeId, NodeInspection};
 use waltz_core::cluster::Processes;
 use waltz_core::text::lists::LogNames;
@@ -225,11 +224,7 @@ async fn ask(connector: &Connector, address: String) -> anyhow::Result<Answer> {
     let client = connector.at(&address).connect().await?;
     let polling = Polling::begin(&client);
     let inspection = client.inspect(None).await?;
-    let voters = match client.standing(inspection.node).await {
-        // Nodes name no voters before protocol version 12.
-        Err(ClientError::Refused(_)) => BTreeSet::new(),
-        info => info?.keepers,
-    };
+    let voters = client.standing(inspection.node).await?.keepers;
     client.close().await;
     Ok(Answer { address, inspection, voters, polling })
 }

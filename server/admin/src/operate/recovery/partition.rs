@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail};
 use waltz_client::operator::{LogId, NodeId, OperatorRequest};
-use waltz_client::tools::survey::{Survey, describe, inspect_all, terms};
+use waltz_client::tools::survey::{Survey, describe, inspect_all};
 use waltz_client::{Client, PartitionId};
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::id::{SHARD_NUMBERS, SetVersion};
@@ -156,7 +156,7 @@ async fn show_losses(
 ) -> anyhow::Result<Vec<OperatorRequest>> {
     let inspections = inspect_all(&operator.client, &describe(&operator.client).await?).await?;
     // Without a coordinator, a node may be unable to report the holds.
-    let holds = terms(&operator.client).await.unwrap_or_default();
+    let holds = operator.client.terms().await.unwrap_or_default();
     let mut requests = Vec::new();
     for (id, mut line, survivors) in partitions {
         inspections.values().flatten().for_each(|node| hear(&mut line, id, node));

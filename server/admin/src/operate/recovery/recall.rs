@@ -38,7 +38,7 @@ async fn recorded_view(operator: &Operator, connector: &Connector) -> anyhow::Re
     }
 }
 
-/// Merges the on-disk metadata copies of all live nodes. The result is empty if all nodes are too old to store one.
+/// Merges the on-disk metadata copies of all live nodes.
 ///
 /// # Errors
 /// When no node can be asked.
@@ -84,8 +84,7 @@ pub(super) async fn recall(operator: &mut Operator, connector: &Connector) -> an
     let (partitions, untold) = lacking(&inspections, &copy, &recorded.collect(), &survey.served());
     untold.iter().for_each(|error| tracing::warn!("{error}; then run the command again"));
     let known = operator.client.logs().await?;
-    // Older versions have no retention holds.
-    let holds = operator.client.terms().await.unwrap_or_default();
+    let holds = operator.client.terms().await?;
     let is_known = partitions.is_empty() && copy.is_in(&known, &holds);
     if is_known || !operator.ask(OperatorRequest::Recall { recollection: copy, partitions }).await?
     {
@@ -104,7 +103,7 @@ async fn tell_held(operator: &mut Operator) -> anyhow::Result<()> {
     let named = logs.into_iter().map(|(id, log)| (id, log.name));
     let all =
         [(waltz_client::operator::LogId::DEFAULT, DEFAULT_LOG.to_owned())].into_iter().chain(named);
-    let held = all.filter(|(id, _)| holds.of(*id).is_some_and(|holds| holds.is_held));
+    let held = all.filter(|(id, _)| holds.of(*id).is_some_and(|holds| holds.is_unconfirmed));
     let held: Vec<_> = held.map(|(_, name)| name).collect();
     if !held.is_empty() {
         operator.output.line(format_args!(

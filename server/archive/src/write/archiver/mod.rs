@@ -24,7 +24,6 @@ use bytes::Bytes;
 use futures_util::future::select;
 use futures_util::{StreamExt, stream};
 use waltz_client::Client;
-use waltz_client::errors::ClientError;
 use waltz_client::operator::{PartitionStatus, RetentionHolds};
 use waltz_core::cluster::listed_archive_hold;
 use waltz_core::id::{CreationId, Mark, PartitionId, TransactionId};
@@ -224,11 +223,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
     /// retention holds. Removes the hold from logs that are excluded from the archive.
     async fn served(&self) -> Option<(Vec<PartitionStatus>, usize, RetentionHolds)> {
         let node = self.client.status(Some(self.config.node)).await.ok()?;
-        let holds = match self.client.terms().await {
-            // Older versions have no retention holds.
-            Err(ClientError::Refused(_)) => RetentionHolds::default(),
-            holds => holds.ok()?,
-        };
+        let holds = self.client.terms().await.ok()?;
         let (exempt, mut served): (Vec<_>, _) =
             node.partitions.into_iter().partition(|one| holds.is_exempt(one.partition.log()));
         for one in exempt {

@@ -4,7 +4,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use waltz_client::errors::{ClientError, FeedError};
+use waltz_client::errors::FeedError;
 use waltz_client::operator::Lineage;
 use waltz_client::{Feed, FeedOptions, Start};
 use waltz_core::id::{IdRange, Mark, PartitionId, TransactionId};
@@ -100,11 +100,8 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         log: LogName,
         round: &Round<'_>,
     ) -> Result<Resolver, Failure> {
-        let known = match self.client.lineages(Some(partition)).await {
-            // Older versions don't report lineages.
-            Err(ClientError::Refused(_)) => None,
-            lineages => lineages.map_err(of_cluster)?.partitions.into_iter().next(),
-        };
+        let lineages = self.client.lineages(Some(partition)).await.map_err(of_cluster)?;
+        let known = lineages.partitions.into_iter().next();
         let lineage = known.map_or_else(|| Lineage::unforked(log.creation), |(_, lineage)| lineage);
         let mut objects = Resolver::default();
         let from = TransactionId::FIRST;

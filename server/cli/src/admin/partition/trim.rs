@@ -11,7 +11,7 @@ use waltz_admin::operate::trim::{Keeping, Trim};
 use waltz_admin::values::ranges::PartitionRanges;
 use waltz_archive::Archive;
 use waltz_client::operator::LogId;
-use waltz_client::tools::survey::{Survey, terms};
+use waltz_client::tools::survey::Survey;
 use waltz_client::{Client, TransactionId};
 use waltz_core::cluster::lags_by_design;
 
@@ -108,7 +108,7 @@ async fn warn_of_overtaken(client: &Client, trim: &Trim) -> anyhow::Result<()> {
             }
         }
     }
-    let holds = terms(client).await?;
+    let holds = client.terms().await?;
     let archives = holds.listed_archives(client.log_number().unwrap_or(LogId::DEFAULT));
     for (name, partitions) in overtaken {
         let consequence = match archives.contains_key(name) {
