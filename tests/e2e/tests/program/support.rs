@@ -104,6 +104,8 @@ pub(crate) struct Node {
     pub(crate) health: Option<String>,
     /// Where the HTTP interface is, if there is one.
     pub(crate) http: Option<String>,
+    /// Where the Kafka listener is, if there is one.
+    pub(crate) kafka: Option<String>,
 }
 
 impl Node {
@@ -155,8 +157,9 @@ impl Node {
         let ready: Value = serde_json::from_str(&line).expect(&line);
         assert_eq!(ready["ready"], true, "{ready}");
         let address = ready["listen"].as_str().expect("an address").to_owned();
-        let [health, http] = ["health", "http"].map(|name| ready[name].as_str().map(str::to_owned));
-        Self { child, address, health, http }
+        let [health, http, kafka] =
+            ["health", "http", "kafka"].map(|name| ready[name].as_str().map(str::to_owned));
+        Self { child, address, health, http, kafka }
     }
 
     /// Sends it a signal that it goes on after.

@@ -1,0 +1,50 @@
+//! Tests the marks table of a SQL service, with its record of a skipped import.
+
+use waltz_client::{AppendRequest, PartitionId};
+use waltz_sql::{SqlCallbacks, SqlOptions};
+
+use super::application::{Shop, applied, connect, sqlite};
+use super::import::{CUSTOMERS, import_customers};
+use super::sample::{OLDEST, client_of, for_each_sample, until};
+
+#[test]
+fn a_service_applies_each_order_once_and_goes_on_skipping_its_import() {
+    for_each_sample(OLDEST, async |sample| {
+        let node = sample.start(&[]);
+        let pool = sqlite(sample.path("shop.sqlite")).await;
+        assert_eq!(applied(&pool).await.len(), 6, "the service is behind the log");
+        // From 0.1.4 on, the marks table records the skip, and that record has to be enough.
+        let options = match sample.release {
+            [0, 1, 3] => SqlOptions::default().skip_import(CUSTOMERS),
+            _ => SqlOptions::default(),
+        };
+        let callbacks = SqlCallbacks::with_options(pool.clone(), Shop, options);
+        callbacks.migrate().await.unwrap();
+        let service = connect(&node.address, "shop", callbacks).await;
+        let last = ["order 10", "order 11"];
+        for (partition, order) in (0..).zip(last) {
+            service.append(PartitionId(partition), AppendRequest::new(order)).await.unwrap();
+        }
+        until(async || {
+            let rows = applied(&pool).await;
+            last.iter().all(|order| rows.iter().any(|row| row == order))
+        })
+        .await;
+        service.close().await;
+
+        let mut rows = applied(&pool).await;
+        let mut expected: Vec<_> = (0..12).map(|number| format!("order {number}")).collect();
+        rows.sort();
+        expected.sort();
+        assert_eq!(rows, expected);
+    });
+}
+
+#[test]
+fn an_import_appends_only_the_rows_that_the_log_lacks() {
+    for_each_sample([0, 1, 3], async |sample| {
+        let node = sample.start(&[]);
+        let total = import_customers(&client_of(&node, "shop").await, 8).await;
+        assert_eq!((total.read, total.appended, total.stored), (8, 2, 8));
+    });
+}
