@@ -271,7 +271,7 @@ mod tests {
             assert!(format.key_lock(&stored).unwrap().has_key_of(row.lock));
             assert_eq!(stored.original_time(), makes_jobs.then_some(time));
             assert_eq!(is_exempt_from_jobs(&stored.view(), Planted::NONE), !makes_jobs);
-            lines.extend(stored.view().to_plain().iter().map(|byte| format!("{byte:02x}")));
+            lines.push_str(&hex::encode(stored.view().to_plain()));
             lines.push('\n');
         }
         assert_eq!(lines, include_str!("golden.hex"));

@@ -150,17 +150,14 @@ fn pem_problem(error: &pem::Error) -> String {
     }
 }
 
+/// Reads a PEM file without the indentation that it may have got in a mail or a configuration.
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     let read = std::fs::read(path);
     let bytes = read.map_err(|source| TlsError::Read { path: path.to_owned(), source })?;
-    Ok(clean(bytes))
-}
-
-/// PEM as it was written at first, whatever it went through since: editors, mails, indented
-/// configurations. What is no text holds no PEM, and is refused for that.
-fn clean(bytes: Vec<u8>) -> Vec<u8> {
-    match text::decode_around(&bytes) {
-        Ok(text) => text.lines().flat_map(|line| [line.trim(), "\n"]).collect::<String>().into(),
-        Err(_) => bytes,
-    }
+    let text = text::decode_around(&bytes).map_err(|error| TlsError::Content {
+        path: path.to_owned(),
+        what: "PEM text",
+        reason: error.to_string(),
+    })?;
+    Ok(text.lines().flat_map(|line| [line.trim(), "\n"]).collect::<String>().into())
 }

@@ -79,6 +79,9 @@ fn certificates_and_keys_are_read_however_they_were_saved() {
         std::fs::write(name, utf16(&format!("\u{feff}{text}"))).unwrap();
     }
     assert!(loaded(&files).is_ok(), "UTF-16");
+    std::fs::write(&names[0], utf16(&clean[0])).unwrap();
+    let refusal = loaded(&files).err().unwrap().to_string();
+    assert!(refusal.contains("UTF-16 without a byte order mark"), "{refusal}");
     // Tools write about a certificate above it, in whatever encoding they have.
     let about = [&b"Issuer: O=M\xfcller\n"[..], clean[0].as_bytes()].concat();
     std::fs::write(&names[0], about).unwrap();

@@ -176,6 +176,29 @@ fn a_file_is_read_however_it_was_saved() {
 }
 
 #[test]
+fn a_time_in_archive_keep_is_never_taken_for_a_size() {
+    let keep = |text: &str| {
+        let file = format!("keep = {text:?}");
+        toml::from_str::<std::collections::BTreeMap<String, Keep>>(&file)
+            .ok()
+            .map(|all| all["keep"])
+    };
+    let age = |seconds| Some(Keep::Age(std::time::Duration::from_secs(seconds)));
+    for (text, expected) in [
+        ("30M", Some(Keep::Bytes(30 << 20))),
+        ("1.5MiB", Some(Keep::Bytes(3 << 19))),
+        ("30", Some(Keep::Bytes(30))),
+        ("30m", age(1_800)),
+        ("2.0", age(2)),
+        ("1 M", age(2_630_016)),
+        ("1.5M", age(3_945_024)),
+        ("0.1M", None),
+    ] {
+        assert_eq!(keep(text), expected, "{text}");
+    }
+}
+
+#[test]
 fn what_is_no_toml_is_told_with_its_line() {
     let problems = from_file("[node]\nid = = 1\n").unwrap_err();
     assert!(problems.starts_with("waltz.toml:2: "), "{problems}");

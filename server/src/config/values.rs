@@ -93,11 +93,11 @@ pub enum Keep {
 
 impl Keep {
     fn read(text: &str) -> Result<Self, String> {
+        // `M` is a unit of both sizes and durations. It means mebibytes only directly after a whole number.
+        let is_months = text.trim().strip_suffix('M').is_some_and(|it| it.parse::<u64>().is_err());
         match (text.trim(), parse_bytes(text), parse_duration(text)) {
             ("all", ..) => Ok(Self::All),
-            // `1.5M` was a number of months before sizes could have fractions.
-            (text, _, Ok(age)) if text.contains('.') => Ok(Self::Age(age)),
-            (_, Ok(bytes), _) => Ok(Self::Bytes(bytes)),
+            (_, Ok(bytes), _) if !is_months => Ok(Self::Bytes(bytes)),
             (.., Ok(age)) => Ok(Self::Age(age)),
             _ => Err(format!("{text:?} is neither a size such as 50G, a time such as 7d, nor all")),
         }

@@ -41,7 +41,7 @@ impl TokenHash {
 
 impl fmt::Display for TokenHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -49,13 +49,7 @@ impl FromStr for TokenHash {
     type Err = NotATokenHash;
 
     fn from_str(text: &str) -> Result<Self, NotATokenHash> {
-        let digits: Option<Vec<_>> = text.chars().map(|digit| digit.to_digit(16)).collect();
-        let digits = digits.filter(|digits| digits.len() == 64).ok_or(NotATokenHash)?;
-        let mut bytes = [0; 32];
-        for (byte, pair) in bytes.iter_mut().zip(digits.chunks(2)) {
-            *byte = (pair[0] << 4 | pair[1]) as u8;
-        }
-        Ok(Self(bytes))
+        hex::FromHex::from_hex(text).map(Self).map_err(|_| NotATokenHash)
     }
 }
 
@@ -68,6 +62,7 @@ mod tests {
         let abc = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         assert_eq!(TokenHash::of("abc").to_string(), abc);
         assert_eq!(abc.parse(), Ok(TokenHash::of("abc")));
+        assert_eq!(abc.to_uppercase().parse(), Ok(TokenHash::of("abc")));
         assert!(TokenHash::of("abc").matches(&TokenHash::of("abc")));
         assert!(!TokenHash::of("abc").matches(&TokenHash::of("abd")));
     }

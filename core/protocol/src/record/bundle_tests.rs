@@ -258,10 +258,7 @@ fn nothing_is_read_after_invalid_bytes() {
 #[test]
 fn the_format_is_what_it_was() {
     let run = first_bundle();
-    let lines = run
-        .bytes
-        .chunks(24)
-        .map(|line| line.iter().map(|byte| format!("{byte:02x}")).collect::<String>() + "\n");
+    let lines = run.bytes.chunks(24).map(|line| hex::encode(line) + "\n");
     assert_eq!(lines.collect::<String>(), include_str!("golden/bundles.txt"));
 }
 

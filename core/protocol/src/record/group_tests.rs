@@ -8,9 +8,8 @@ use super::*;
 fn the_labels_match_the_golden_file() {
     let run = groups(Encoding::Plain, &[2]);
     let record = run.records().next().unwrap();
-    let labels: Vec<_> =
-        record.body[24..record.data_offset()].iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(labels.concat(), include_str!("golden/group.txt").replace(char::is_whitespace, ""));
+    let labels = hex::encode(&record.body[24..record.data_offset()]);
+    assert_eq!(labels, include_str!("golden/group.txt").replace(char::is_whitespace, ""));
     assert_eq!(record.group(), Some(IdRange { first: TransactionId(0), last: TransactionId(1) }));
     assert!(record.labels().tags().eq(["order=17"]));
     assert_eq!(record.labels().iter().count(), 0);

@@ -1,26 +1,24 @@
 //! Parses durations such as `500ms` or `1h30m`, for flags, configuration files, environment variables and URLs.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 /// Durations are capped at a thousand years, which can still be doubled or added to a clock without overflow.
 const LONGEST: Duration = Duration::from_secs(1000 * 365 * 24 * 3600);
 
-/// The names of each unit, and its seconds.
-const UNITS: [(&[&str], f64); 10] = [
-    (&["ns", "nsec", "nanos"], 1e-9),
-    (&["us", "µs", "usec"], 1e-6),
-    (&["ms", "msec", "millis"], 1e-3),
-    (&["s", "sec", "secs", "second", "seconds"], 1.0),
-    (&["m", "min", "mins", "minute", "minutes"], 60.0),
-    (&["h", "hr", "hrs", "hour", "hours"], 3_600.0),
-    (&["d", "day", "days"], 86_400.0),
-    (&["w", "wk", "wks", "week", "weeks"], 604_800.0),
-    (&["M", "month", "months"], 2_630_016.0),
-    (&["y", "yr", "yrs", "year", "years"], 31_557_600.0),
+/// The units that [`format_duration`] writes, and their nanoseconds.
+const UNITS: [(&str, u128); 7] = [
+    ("d", 86_400_000_000_000),
+    ("h", 3_600_000_000_000),
+    ("m", 60_000_000_000),
+    ("s", 1_000_000_000),
+    ("ms", 1_000_000),
+    ("us", 1_000),
+    ("ns", 1),
 ];
 
-/// Reads a time: numbers with their units, such as `200ms`, `1.5s` or `1h30m`. A number alone is in seconds. One of
-/// more than a thousand years is read as that.
+/// Parses numbers with the units of [`humantime::parse_duration`], such as `200ms`, `1.5s` or `1h30m`. A number alone is
+/// in seconds. The result is capped at a thousand years.
 ///
 /// ```
 /// use std::time::Duration;
@@ -30,34 +28,32 @@ const UNITS: [(&[&str], f64); 10] = [
 /// ```
 ///
 /// # Errors
-/// When it is none.
+/// When the text is not a duration.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let mut seconds = 0.0;
-    let mut rest = text.trim();
-    loop {
-        let (number, after) = split(rest, char::is_alphabetic);
-        let (unit, after) = split(after, |letter| !letter.is_alphabetic());
-        let number = number.trim_end().parse().ok().filter(|number: &f64| *number >= 0.0);
-        let number = number.ok_or_else(|| {
-            format!(
-                "{text:?} is not a duration; write numbers with a unit of time, such as 500ms or 1h30m"
-            )
-        })?;
-        let of_unit = UNITS.iter().find(|(names, _)| names.contains(&unit)).map(|(_, each)| *each);
-        // A number alone, and not one that follows others.
-        let alone = (unit.is_empty() && rest.len() == text.trim().len()).then_some(1.0);
-        let each = of_unit.or(alone).ok_or_else(|| {
-            format!("{unit:?} is not a unit of time; use ms, s, m, h or d, as in 500ms or 1h30m")
-        })?;
-        seconds += number * each;
-        rest = after.trim_start();
-        if rest.is_empty() {
-            return Ok(Duration::from_secs_f64(seconds.min(LONGEST.as_secs_f64())));
+    let refusal = |reason: &dyn Display| {
+        format!(
+            "{text:?} is not a duration; write numbers with a unit of time, such as 500ms or 1h30m ({reason})"
+        )
+    };
+    let default_unit = if text.contains(char::is_alphabetic) { "" } else { "s" };
+    let text = format!("{}{default_unit}", text.trim());
+    // `humantime` gets one number and its unit at a time, because its own sum can panic on an overflow.
+    let is_same_term =
+        |one: &u8, next: &u8| !one.is_ascii_alphabetic() || next.is_ascii_alphabetic();
+    let mut sum = Duration::ZERO;
+    for term in text.as_bytes().chunk_by(is_same_term).map(String::from_utf8_lossy) {
+        // It would read `1 2s` as `12s`.
+        if term.trim_end_matches(char::is_alphabetic).trim().contains(char::is_whitespace) {
+            return Err(refusal(&"a number has no unit"));
         }
+        sum =
+            sum.saturating_add(humantime::parse_duration(&term).map_err(|error| refusal(&error))?);
     }
+    Ok(sum.min(LONGEST))
 }
 
-/// Formats a duration in units of at most a day, so that [`parse_duration`] reads it back.
+/// Formats a duration in units of at most a day, so that [`parse_duration`] reads it back. The names of stored consumers
+/// contain this text, so it must not change.
 ///
 /// ```
 /// use waltz_protocol::text::duration::{format_duration, parse_duration};
@@ -69,19 +65,13 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 pub fn format_duration(duration: Duration) -> String {
     let mut text = String::new();
     let mut rest = duration.as_nanos();
-    for (names, seconds) in UNITS.iter().rev().skip_while(|(names, _)| names[0] != "d") {
-        let unit = Duration::from_secs_f64(*seconds).as_nanos();
+    for (name, unit) in UNITS {
         if rest >= unit {
-            text += &format!("{}{}", rest / unit, names[0]);
+            text += &format!("{}{name}", rest / unit);
             rest %= unit;
         }
     }
     if text.is_empty() { "0s".to_owned() } else { text }
-}
-
-/// What is before the first such letter, and the rest.
-fn split(text: &str, is_next: impl Fn(char) -> bool) -> (&str, &str) {
-    text.split_at(text.find(is_next).unwrap_or(text.len()))
 }
 
 #[cfg(test)]
@@ -102,7 +92,13 @@ mod tests {
             ("1h30m", 5_400_000),
             ("1 hour 30 min", 5_400_000),
             ("2weeks", 1_209_600_000),
+            ("5 minutes", 300_000),
+            ("1000µs", 1),
+            ("1.5d", 129_600_000),
+            ("1.5M", 3_945_024_000),
+            ("1y", 31_557_600_000),
             ("213503982334601d", LONGEST.as_millis() as u64),
+            ("18446744073709551615s 1000ms", LONGEST.as_millis() as u64),
         ] {
             assert_eq!(parse_duration(text), Ok(Duration::from_millis(ms)), "{text}");
         }
@@ -111,5 +107,12 @@ mod tests {
             let why = parse_duration(text).expect_err(text);
             assert!(why.contains("unit of time"), "{why}");
         }
+    }
+
+    #[test]
+    fn every_unit_is_written_and_read_back() {
+        let duration = Duration::new(400 * 86_400 + 2 * 3_600 + 3 * 60 + 4, 5_006_007);
+        assert_eq!(format_duration(duration), "400d2h3m4s5ms6us7ns");
+        assert_eq!(parse_duration("400d2h3m4s5ms6us7ns"), Ok(duration));
     }
 }

@@ -1,9 +1,8 @@
 //! Text utilities. This file decodes text files as editors, shells and spreadsheets save them.
 //!
-//! It accepts UTF-8 and UTF-16, with or without a byte order mark, and normalizes line endings to `\n`. A legacy code
-//! page can't be detected from the bytes, so its non-ASCII characters are never guessed. [`decode`] refuses them and
-//! reports the line. [`decode_around`] is for formats in which they can only occur where they are ignored, as in
-//! comments.
+//! A file is in UTF-8, unless a byte order mark says that it is in UTF-16. Line endings are normalized to `\n`. No other
+//! encoding is guessed: [`decode`] refuses what is not valid UTF-8, and reports the line. [`decode_around`] is for
+//! formats in which such bytes can only occur where they are ignored, as in comments.
 //!
 //! Submodules: [`duration`] parses durations, [`escape`] escapes untrusted text, [`lists`] formats lists and partition
 //! names, [`repeats`] suppresses repeated log lines, and [`secret`] redacts credentials.
@@ -14,6 +13,7 @@ pub mod lists;
 pub mod repeats;
 pub mod secret;
 
+use encoding_rs::UTF_8;
 use thiserror::Error;
 
 /// Stands for what [`decode_around`] could not read.
@@ -22,7 +22,7 @@ pub const UNREAD: char = char::REPLACEMENT_CHARACTER;
 /// Why bytes can't be decoded as text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum TextError {
-    /// Neither UTF-8 nor UTF-16.
+    /// The text has no byte order mark of UTF-16, and is not valid UTF-8.
     #[error("line {line} has a letter that is not in UTF-8; save the file as UTF-8")]
     Encoding {
         /// The line, from 1.
@@ -34,15 +34,18 @@ pub enum TextError {
         /// The line, from 1.
         line: usize,
     },
-    /// It has bytes that no text has.
-    #[error("it is not a text file: line {line} has a NUL byte")]
+    /// The bytes contain a NUL, as binary files and UTF-16 without a byte order mark do.
+    #[error(
+        "it is not a text file, or it is UTF-16 without a byte order mark: line {line} has a NUL byte; \
+         save the file as UTF-8"
+    )]
     Binary {
         /// The line, from 1.
         line: usize,
     },
 }
 
-/// Reads a text in which every letter counts.
+/// Decodes a text file in which every character matters.
 ///
 /// ```
 /// use waltz_protocol::text::{TextError, decode};
@@ -52,22 +55,15 @@ pub enum TextError {
 /// ```
 ///
 /// # Errors
-/// When it is none, or in an encoding that can't be told.
+/// When the bytes are not valid in their encoding, or contain a NUL.
 pub fn decode(bytes: &[u8]) -> Result<String, TextError> {
-    let text = match Utf16::of(bytes) {
-        Some(utf16) => utf16.decode(bytes)?,
-        None => match std::str::from_utf8(without_mark(bytes)) {
-            Ok(text) => text.to_owned(),
-            Err(error) => {
-                let before = &without_mark(bytes)[..error.valid_up_to()];
-                return Err(TextError::Encoding { line: line_after(before) });
-            }
-        },
-    };
-    finish(text)
+    match decode_lossy(bytes)? {
+        (text, false) => Ok(text),
+        (text, true) => Err(TextError::Encoding { line: first_line_with(&text, UNREAD) }),
+    }
 }
 
-/// Reads a text in which only ASCII counts; letters of an unknown encoding become [`UNREAD`].
+/// Decodes a text file in which only ASCII matters. Bytes that are not valid UTF-8 become [`UNREAD`].
 ///
 /// ```
 /// use waltz_protocol::text::decode_around;
@@ -76,92 +72,27 @@ pub fn decode(bytes: &[u8]) -> Result<String, TextError> {
 /// ```
 ///
 /// # Errors
-/// When it is none.
+/// When the bytes are damaged UTF-16, or contain a NUL.
 pub fn decode_around(bytes: &[u8]) -> Result<String, TextError> {
-    finish(match Utf16::of(bytes) {
-        Some(utf16) => utf16.decode(bytes)?,
-        None => String::from_utf8_lossy(without_mark(bytes)).into_owned(),
-    })
+    decode_lossy(bytes).map(|(text, _)| text)
 }
 
-/// UTF-8's byte order mark, which says nothing about bytes.
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
-
-fn without_mark(bytes: &[u8]) -> &[u8] {
-    bytes.strip_prefix(UTF8_MARK).unwrap_or(bytes)
+/// Returns the text, and whether invalid UTF-8 in it was replaced by [`UNREAD`].
+fn decode_lossy(bytes: &[u8]) -> Result<(String, bool), TextError> {
+    let (text, encoding, has_errors) = UTF_8.decode(bytes);
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    if text.contains('\0') {
+        return Err(TextError::Binary { line: first_line_with(&text, '\0') });
+    }
+    if has_errors && encoding != UTF_8 {
+        return Err(TextError::Damaged { line: first_line_with(&text, UNREAD) });
+    }
+    Ok((text, has_errors))
 }
 
-/// The line that the next letter is on.
-fn line_after(before: &[u8]) -> usize {
-    let ends = before.iter().enumerate().filter(|(at, byte)| match byte {
-        b'\n' => true,
-        b'\r' => before.get(at + 1) != Some(&b'\n'),
-        _ => false,
-    });
-    1 + ends.count()
-}
-
-fn finish(text: String) -> Result<String, TextError> {
-    if let Some((before, _)) = text.split_once('\0') {
-        return Err(TextError::Binary { line: line_after(before.as_bytes()) });
-    }
-    match text.contains('\r') {
-        true => Ok(text.replace("\r\n", "\n").replace('\r', "\n")),
-        false => Ok(text),
-    }
-}
-
-/// The byte order of UTF-16 text.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Utf16 {
-    /// The low byte first, as Windows writes it.
-    LittleEndian,
-    /// The high byte first.
-    BigEndian,
-}
-
-impl Utf16 {
-    /// What a byte order mark at the start says.
-    pub fn marked(bytes: &[u8]) -> Option<Self> {
-        match bytes {
-            [0xff, 0xfe, ..] => Some(Self::LittleEndian),
-            [0xfe, 0xff, ..] => Some(Self::BigEndian),
-            _ => None,
-        }
-    }
-
-    /// The number that two bytes stand for.
-    pub fn unit(self, bytes: [u8; 2]) -> u16 {
-        match self {
-            Self::LittleEndian => u16::from_le_bytes(bytes),
-            Self::BigEndian => u16::from_be_bytes(bytes),
-        }
-    }
-
-    /// By the mark, or by a first letter that is ASCII: no other text has a NUL there.
-    fn of(bytes: &[u8]) -> Option<Self> {
-        Self::marked(bytes).or(match bytes {
-            [1..=0x7f, 0, ..] => Some(Self::LittleEndian),
-            [0, 1..=0x7f, ..] => Some(Self::BigEndian),
-            _ => None,
-        })
-    }
-
-    fn decode(self, bytes: &[u8]) -> Result<String, TextError> {
-        let (pairs, rest) = bytes.as_chunks::<2>();
-        let mut units = pairs.iter().map(|pair| self.unit(*pair)).peekable();
-        units.next_if_eq(&0xfeff);
-        let mut text = String::with_capacity(pairs.len());
-        for letter in char::decode_utf16(units) {
-            let damaged = |_| TextError::Damaged { line: line_after(text.as_bytes()) };
-            let letter = letter.map_err(damaged)?;
-            text.push(letter);
-        }
-        match rest {
-            [] => Ok(text),
-            _ => Err(TextError::Damaged { line: line_after(text.as_bytes()) }),
-        }
-    }
+/// Returns the number of the first line that contains `character`, from 1.
+fn first_line_with(text: &str, character: char) -> usize {
+    1 + text.lines().take_while(|line| !line.contains(character)).count()
 }
 
 #[cfg(test)]
@@ -183,14 +114,25 @@ mod tests {
             format!("\u{feff}{windows}").into_bytes(),
             utf16(u16::to_le_bytes, &format!("\u{feff}{windows}")),
             utf16(u16::to_be_bytes, &format!("\u{feff}{text}")),
-            utf16(u16::to_le_bytes, text),
-            utf16(u16::to_be_bytes, text),
         ] {
             assert_eq!(decode(&bytes).as_deref(), Ok(text), "{bytes:?}");
             assert_eq!(decode_around(&bytes).as_deref(), Ok(text), "{bytes:?}");
         }
         for empty in [&b""[..], b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"] {
             assert_eq!(decode(empty).as_deref(), Ok(""), "{empty:?}");
+        }
+    }
+
+    #[test]
+    fn utf16_without_a_byte_order_mark_is_refused() {
+        for order in [u16::to_le_bytes, u16::to_be_bytes] {
+            for text in ["id = 1", "Köln\n", "\u{6771}\u{4eac}\n"] {
+                let bytes = utf16(order, text);
+                for result in [decode(&bytes), decode_around(&bytes)] {
+                    let error = result.expect_err(text).to_string();
+                    assert!(error.contains("UTF-16 without a byte order mark"), "{error}");
+                }
+            }
         }
     }
 

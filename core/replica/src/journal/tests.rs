@@ -86,10 +86,8 @@ fn write(segment: &mut [u8], header: &SegmentHeader, batches: Vec<Batch>) {
 /// A hex dump with 16 bytes per line that omits all-zero lines.
 fn dump(bytes: &[u8]) -> String {
     let lines = bytes.chunks(16).enumerate().filter(|(_, line)| line.iter().any(|&b| b != 0));
-    let line = |(index, line): (usize, &[u8])| {
-        let hex: String = line.iter().map(|byte| format!("{byte:02x}")).collect();
-        format!("{:05x} {hex}\n", index * 16)
-    };
+    let line =
+        |(index, line): (usize, &[u8])| format!("{:05x} {}\n", index * 16, hex::encode(line));
     lines.map(line).collect()
 }
 

@@ -9,6 +9,7 @@ mod timestamp;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use address::parse_node_address;
+use parse_size::UnitSystem;
 pub use timestamp::{TIME_FORMS, parse_moment};
 pub use waltz_client::tools::shown_moment;
 use waltz_coordinators::{AddressError, CoordinatorAddress};
@@ -83,31 +84,31 @@ pub fn wall_time(time: SystemTime) -> WallTime {
 }
 
 /// Reads a number of bytes such as `1500`, `64M`, `2MiB` or `1.5G`. As in GNU's tools, `M` and `MiB` are powers of 1024,
-/// and `MB` is a power of 1000. A fraction of a byte is dropped.
+/// and `MB` is a power of 1000. The result is rounded to whole bytes.
 ///
 /// # Errors
-/// When it is none.
+/// When the text is not a size, or the size does not fit 64 bits.
 pub fn parse_bytes(text: &str) -> Result<u64, String> {
+    /// The library's mantissa can overflow with more digits than `u64::MAX` has.
+    const MAX_DIGITS: usize = 20;
     let text = text.trim();
-    let unit = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(unit);
-    let factor: u128 = match unit {
-        "" | "B" => 1,
-        "K" | "KiB" => 1 << 10,
-        "M" | "MiB" => 1 << 20,
-        "G" | "GiB" => 1 << 30,
-        "T" | "TiB" => 1 << 40,
-        "KB" | "kB" => 1_000,
-        "MB" => 1_000_000,
-        "GB" => 1_000_000_000,
-        "TB" => 1_000_000_000_000,
-        _ => return Err(format!("{unit:?} is not a size unit; use {SIZE_UNITS}")),
+    let malformed = || "write a size such as 1500, 64M or 1.5G".to_owned();
+    // The library ignores case, so it would take the duration `30m` for a size.
+    let units = match text.trim_start_matches(|c: char| !c.is_ascii_alphabetic()) {
+        _ if text.bytes().filter(u8::is_ascii_digit).count() > MAX_DIGITS => {
+            return Err(malformed());
+        }
+        "" | "B" if text.contains('.') => return Err(malformed()),
+        "" | "B" | "K" | "M" | "G" | "T" | "KiB" | "MiB" | "GiB" | "TiB" => UnitSystem::Binary,
+        "KB" | "kB" | "MB" | "GB" | "TB" => UnitSystem::Decimal,
+        unit => return Err(format!("{unit:?} is not a size unit; use {SIZE_UNITS}")),
     };
-    let (whole, fraction) = number.split_once('.').filter(|_| factor > 1).unwrap_or((number, ""));
-    let digits = format!("{whole}{fraction}").parse::<u64>().ok();
-    let scale = 10_u128.checked_pow(fraction.len() as u32);
-    let (digits, scale) = digits.zip(scale).ok_or("write a size such as 1500, 64M or 1.5G")?;
-    (u128::from(digits) * factor / scale).try_into().map_err(|_| "the size is too large".to_owned())
+    parse_size::Config::new().with_unit_system(units).parse_size(text).map_err(
+        |error| match error {
+            parse_size::Error::PosOverflow => "the size is too large".to_owned(),
+            _ => malformed(),
+        },
+    )
 }
 
 /// Returns a warning if a duration has the unit `M`, which is easily taken for minutes.
@@ -133,7 +134,20 @@ mod tests {
         {
             assert_eq!(parse_bytes(text), Ok(bytes), "{text}");
         }
-        for text in ["", "M", "1.5", ".G", "1.2.3G", "30m", "3x", "-1", "99999999T"] {
+        for text in [
+            "",
+            "M",
+            "1.5",
+            ".G",
+            "1.2.3G",
+            "30m",
+            "3x",
+            "-1",
+            "99999999T",
+            "1e3",
+            "1Mb",
+            "184467440737095516155",
+        ] {
             assert!(parse_bytes(text).is_err(), "{text}");
         }
     }

@@ -5,162 +5,143 @@
 
 use std::io;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes, BytesMut};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt};
-use waltz_core::text::Utf16;
 
-/// Reads lines. Of those that are longer than a limit, only the length is kept.
-#[derive(Debug)]
+/// The length of the longest byte order mark.
+const MAX_MARK_BYTES: usize = 3;
+
+/// Reads lines. Of a line that is longer than a limit, only the length is kept.
 pub(super) struct Lines<R> {
     input: R,
+    state: State,
+    /// Decoded bytes that are not yet part of a line.
+    decoded: BytesMut,
     line: Partial,
 }
 
-/// What one line is.
+/// One line of the input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Line {
     Data(Bytes),
-    /// Too much of it: so many bytes, which were passed over.
+    /// A line of this many bytes, which were skipped.
     TooLong(u64),
 }
 
+/// How the next bytes of the input are decoded.
+enum State {
+    /// The input's first bytes, while they are too few to hold a byte order mark.
+    Start(Vec<u8>),
+    Unchanged,
+    Utf16(Decoder),
+    Damaged,
+    Ended,
+}
+
 impl<R: AsyncBufRead + Unpin> Lines<R> {
-    /// Lines of up to `limit` bytes.
+    /// Reads lines of up to `limit` bytes.
     pub(super) fn new(input: R, limit: usize) -> Self {
-        let line = Partial { limit, form: Form::Unknown, kept: Vec::new(), length: 0, last: 0 };
-        Self { input, line }
+        let line = Partial { limit, kept: Vec::new(), length: 0 };
+        Self { input, state: State::Start(Vec::new()), decoded: BytesMut::new(), line }
     }
 
-    /// The next line; none at the end. Loses nothing when dropped.
+    /// Returns the next line, or `None` at the end. Cancelling the call loses nothing.
     ///
     /// # Errors
     /// When the input can't be read, or is damaged UTF-16.
     pub(super) async fn next(&mut self) -> io::Result<Option<Line>> {
         loop {
-            let bytes = self.input.fill_buf().await?;
-            if bytes.is_empty() {
-                return if self.line.length == 0 {
-                    Ok(None)
-                } else {
-                    self.line.end(false).map(Some)
-                };
+            if let Some(end) = self.decoded.iter().position(|byte| *byte == b'\n') {
+                self.line.add(&self.decoded[..end]);
+                self.decoded.advance(end + 1);
+                return Ok(Some(self.line.end(true)));
             }
-            let (taken, has_ended) = self.line.take(bytes);
-            self.input.consume(taken);
-            if has_ended {
-                return self.line.end(true).map(Some);
+            self.line.add(&self.decoded);
+            self.decoded.clear();
+            match self.state {
+                State::Damaged => {
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid UTF-16"));
+                }
+                State::Ended => return Ok((self.line.length > 0).then(|| self.line.end(false))),
+                State::Start(_) | State::Unchanged | State::Utf16(_) => {}
             }
+            let chunk = self.input.fill_buf().await?;
+            let length = chunk.len();
+            self.state.decode(chunk, length == 0, &mut self.decoded);
+            self.input.consume(length);
+        }
+    }
+}
+
+impl State {
+    /// Appends the decoded form of `chunk` to `output`, up to any damage in it.
+    fn decode(&mut self, chunk: &[u8], is_last: bool, output: &mut BytesMut) {
+        match self {
+            Self::Start(start) => {
+                start.extend_from_slice(chunk);
+                // A short first line must not wait for more input.
+                if start.len() >= MAX_MARK_BYTES || start.contains(&b'\n') || is_last {
+                    let start = std::mem::take(start);
+                    let (encoding, mark_bytes) = Encoding::for_bom(&start).unwrap_or((UTF_8, 0));
+                    *self = match encoding == UTF_8 {
+                        true => Self::Unchanged,
+                        false => Self::Utf16(encoding.new_decoder_without_bom_handling()),
+                    };
+                    self.decode(&start[mark_bytes..], is_last, output);
+                }
+                return;
+            }
+            Self::Unchanged => output.extend_from_slice(chunk),
+            Self::Utf16(decoder) => {
+                let most = decoder.max_utf8_buffer_length_without_replacement(chunk.len());
+                let mut text = String::with_capacity(most.expect("a chunk is small"));
+                let (result, _) =
+                    decoder.decode_to_string_without_replacement(chunk, &mut text, is_last);
+                output.extend_from_slice(text.as_bytes());
+                if result != DecoderResult::InputEmpty {
+                    *self = Self::Damaged;
+                    return;
+                }
+            }
+            Self::Damaged | Self::Ended => return,
+        }
+        if is_last {
+            *self = Self::Ended;
         }
     }
 }
 
 /// A line that is being read.
-#[derive(Debug)]
 struct Partial {
     limit: usize,
-    form: Form,
-    /// Its beginning, and all of it within the limit.
+    /// The line's bytes, up to the limit and a carriage return.
     kept: Vec<u8>,
     length: u64,
-    /// Its last byte.
-    last: u8,
 }
-
-/// What the input is taken for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Form {
-    /// It has hardly begun.
-    Unknown,
-    Bytes,
-    Utf16(Utf16),
-}
-
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
-const UTF16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
 impl Partial {
-    /// Adds bytes up to the line's end; says how many, and whether it ended.
-    fn take(&mut self, bytes: &[u8]) -> (usize, bool) {
-        match self.form {
-            Form::Unknown => (self.begin(bytes[0]), false),
-            Form::Bytes => {
-                let end = bytes.iter().position(|byte| *byte == b'\n');
-                self.add(&bytes[..end.unwrap_or(bytes.len())], self.limit + 1);
-                (end.map_or(bytes.len(), |end| end + 1), end.is_some())
-            }
-            Form::Utf16(order) => {
-                for (index, byte) in bytes.iter().enumerate() {
-                    let pair = [self.last, *byte];
-                    // ASCII takes two bytes a letter here, and one in UTF-8.
-                    self.add(&[*byte], 2 * self.limit + 4);
-                    if self.length.is_multiple_of(2) && order.unit(pair) == u16::from(b'\n') {
-                        return (index + 1, true);
-                    }
-                }
-                (bytes.len(), false)
-            }
-        }
-    }
-
-    fn add(&mut self, bytes: &[u8], room: usize) {
-        let kept = bytes.len().min(room.saturating_sub(self.kept.len()));
+    fn add(&mut self, bytes: &[u8]) {
+        let kept = bytes.len().min(self.limit + 1 - self.kept.len());
         self.kept.extend_from_slice(&bytes[..kept]);
         self.length += bytes.len() as u64;
-        self.last = bytes.last().copied().unwrap_or(self.last);
     }
 
-    /// Looks for a byte order mark; says whether the byte is a part of one, or may be.
-    fn begin(&mut self, byte: u8) -> usize {
-        self.kept.push(byte);
-        let is_marked = self.kept == UTF8_MARK;
-        let utf16 = Utf16::marked(&self.kept);
-        if is_marked || utf16.is_some() {
-            self.form = utf16.map_or(Form::Bytes, Form::Utf16);
-            self.length = 0;
-            self.last = 0;
-            self.kept.clear();
-            return 1;
-        }
-        if UTF16_MARKS.iter().chain([&UTF8_MARK]).any(|mark| mark.starts_with(&self.kept)) {
-            self.length += 1;
-            self.last = byte;
-            return 1;
-        }
-        self.kept.pop();
-        self.form = Form::Bytes;
-        0
-    }
-
-    /// The line, which a line feed ended or the input's end; the next one begins.
-    fn end(&mut self, by_line_feed: bool) -> io::Result<Line> {
+    /// Returns the line, which a line feed or the input's end has ended, and begins the next line.
+    fn end(&mut self, by_line_feed: bool) -> Line {
         let mut kept = std::mem::take(&mut self.kept);
         let length = std::mem::take(&mut self.length);
         if kept.len() as u64 != length {
-            let is_wide = matches!(self.form, Form::Utf16(_));
-            return Ok(Line::TooLong(if is_wide { length / 2 } else { length }));
-        }
-        if let Form::Utf16(order) = self.form {
-            kept = utf8(order, &kept)?;
-            if by_line_feed {
-                kept.pop();
-            }
+            return Line::TooLong(length);
         }
         if by_line_feed && kept.last() == Some(&b'\r') {
             kept.pop();
         }
         match kept.len() > self.limit {
-            true => Ok(Line::TooLong(kept.len() as u64)),
-            false => Ok(Line::Data(kept.into())),
+            true => Line::TooLong(kept.len() as u64),
+            false => Line::Data(kept.into()),
         }
     }
-}
-
-fn utf8(order: Utf16, bytes: &[u8]) -> io::Result<Vec<u8>> {
-    let damaged = || io::Error::new(io::ErrorKind::InvalidData, "invalid UTF-16");
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let letters = char::decode_utf16(pairs.iter().map(|pair| order.unit(*pair)));
-    let text = letters.collect::<Result<String, _>>().map_err(|_| damaged())?;
-    if rest.is_empty() { Ok(text.into_bytes()) } else { Err(damaged()) }
 }
 
 #[cfg(test)]
@@ -216,6 +197,23 @@ mod tests {
             let cut = read(&input[..input.len() - 1], 4).await.unwrap_err();
             assert_eq!(cut.to_string(), "invalid UTF-16");
         }
+    }
+
+    #[tokio::test]
+    async fn the_lines_before_damaged_utf16_are_read() {
+        let mut lines = Lines::new(&b"\xff\xfea\0\n\0b\0\0\xdc\n\0"[..], 9);
+        assert_eq!(lines.next().await.unwrap(), data(&[b"a"]).pop());
+        assert!(lines.next().await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_short_first_line_does_not_wait_for_more_input() {
+        use tokio::io::AsyncWriteExt;
+        let (mut writer, reader) = tokio::io::duplex(8);
+        writer.write_all(b"a\n").await.unwrap();
+        let mut lines = Lines::new(tokio::io::BufReader::new(reader), 9);
+        let line = tokio::time::timeout(std::time::Duration::ZERO, lines.next()).await;
+        assert_eq!(line.unwrap().unwrap(), data(&[b"a"]).pop());
     }
 
     #[tokio::test]

@@ -66,6 +66,8 @@ pub(super) struct Tally {
     empty: u64,
     /// Whether there is one line, with carriage returns in it.
     has_returns: bool,
+    /// The first line that has a NUL byte.
+    first_with_nul: Option<u64>,
     /// The first line that is not known to be committed, and why.
     first: Option<(u64, Fate)>,
     /// Why nothing follows the lines that were read, if the input did not end there.
@@ -79,6 +81,9 @@ impl Tally {
         let has = |what: fn(&[u8]) -> bool| matches!(line, Line::Data(data) if what(data));
         self.empty = if has(<[u8]>::is_empty) { self.empty + 1 } else { 0 };
         self.has_returns = self.read == 1 && has(|data| data.contains(&b'\r'));
+        if self.first_with_nul.is_none() && has(|data| data.contains(&0)) {
+            self.first_with_nul = Some(self.read);
+        }
         self.read
     }
 
@@ -132,7 +137,13 @@ impl Tally {
              line feed (LF)"
                 .to_owned()
         });
-        let notes = [&first, &self.broken_off, &empty, &returns];
+        let nul = self.first_with_nul.map(|line| {
+            format!(
+                "line {line} has NUL bytes, which are taken as data; input in UTF-16 is converted only \
+                 if it starts with a byte order mark"
+            )
+        });
+        let notes = [&first, &self.broken_off, &empty, &returns, &nul];
         let mut text: Vec<String> =
             notes.into_iter().flatten().map(|note| Escaped(note).to_string()).collect();
         if first.is_some() || self.broken_off.is_some() || !was_told {
@@ -184,6 +195,17 @@ mod tests {
         (5..40).chain(80..90).for_each(|line| numbers.add(2 * line));
         assert_eq!(numbers.ranges.len(), Numbers::RANGES);
         assert!(numbers.to_string().ends_with(", 44 and more)"), "{numbers}");
+    }
+
+    #[test]
+    fn nul_bytes_are_reported_as_possible_utf16() {
+        let mut tally = Tally::default();
+        for data in [&b"a"[..], b"b\0", b"\0"] {
+            let number = tally.read(&line(data));
+            tally.add(number, Fate::Committed);
+        }
+        let note = tally.summary(false, true).unwrap();
+        assert!(note.starts_with("line 2 has NUL bytes") && note.contains("UTF-16"), "{note}");
     }
 
     #[test]

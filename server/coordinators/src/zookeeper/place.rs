@@ -7,13 +7,17 @@
 //!
 //! Names of clusters and keys are escaped: a znode's name can't hold everything that a key's can.
 
-use std::fmt::{self, Write};
+use std::fmt;
 use std::str::FromStr;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use waltz_core::coordinator::{Key, LeaseId};
 
 /// The name of a key that has none.
 const EMPTY: &str = "%";
+
+/// The ASCII characters that are escaped. Znodes are stored under these names, so the set must never change.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
 /// One cluster's part of the tree.
 #[derive(Debug, Clone)]
@@ -85,19 +89,7 @@ pub(super) fn key_named(name: &str) -> Option<Key> {
     if name == EMPTY {
         return Some(Key::new());
     }
-    let mut bytes = Vec::with_capacity(name.len());
-    let mut rest = name.bytes();
-    while let Some(byte) = rest.next() {
-        match byte {
-            b'%' => {
-                let digits = [rest.next()?, rest.next()?];
-                let digits = std::str::from_utf8(&digits).ok()?;
-                bytes.push(u8::from_str_radix(digits, 16).ok()?);
-            }
-            plain => bytes.push(plain),
-        }
-    }
-    let key = Key::from_utf8(bytes).ok()?;
+    let key = percent_decode_str(name).decode_utf8().ok()?.into_owned();
     // There is one name for each key.
     (escaped(&key) == name).then_some(key)
 }
@@ -106,15 +98,7 @@ fn escaped(key: &str) -> String {
     if key.is_empty() {
         return EMPTY.to_owned();
     }
-    let mut name = String::with_capacity(key.len());
-    for byte in key.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' => name.push(byte.into()),
-            // A string takes everything.
-            _ => drop(write!(name, "%{byte:02X}")),
-        }
-    }
-    name
+    utf8_percent_encode(key, ESCAPED).to_string()
 }
 
 impl fmt::Display for LeaseName {
@@ -144,11 +128,21 @@ mod tests {
             ("nodes/3", "/waltz/pay/keys/nodes%2F3"),
             ("", "/waltz/pay/keys/%"),
             ("%", "/waltz/pay/keys/%25"),
+            ("aZ09-_~*+ ", "/waltz/pay/keys/aZ09-_%7E%2A%2B%20"),
             ("..", "/waltz/pay/keys/%2E%2E"),
             ("é\u{1}", "/waltz/pay/keys/%C3%A9%01"),
         ] {
             assert_eq!(place.key(key), path);
             assert_eq!(place.spot(path), Some(Spot::Key(Key::from(key))), "{key:?}");
+        }
+    }
+
+    #[test]
+    fn only_letters_digits_hyphens_and_underscores_are_not_escaped() {
+        for byte in 0..=127_u8 {
+            let key = char::from(byte).to_string();
+            let is_plain = byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+            assert_eq!(escaped(&key), if is_plain { key } else { format!("%{byte:02X}") });
         }
     }
 

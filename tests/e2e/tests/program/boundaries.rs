@@ -70,7 +70,10 @@ impl Store<'_> {
             }),
             Self::Http(address) => {
                 let query = as_json(boundary).to_string();
-                let query: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
+                let query = percent_encoding::utf8_percent_encode(
+                    &query,
+                    percent_encoding::NON_ALPHANUMERIC,
+                );
                 let path = format!("/v1/partitions/1/transactions?query={query}");
                 let page = get(address, &path).of_status(200);
                 assert_eq!(page["mark"], page["newest"], "that is all");

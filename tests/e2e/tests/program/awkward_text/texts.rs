@@ -96,5 +96,5 @@ pub(super) fn has_string(value: &Value, text: &str) -> bool {
 
 /// A text as a part of a URL.
 pub(super) fn percent_encoded(text: &str) -> String {
-    text.bytes().map(|byte| format!("%{byte:02X}")).collect()
+    percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
 }
