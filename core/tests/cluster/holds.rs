@@ -47,10 +47,10 @@ fn claim_all(consumer: &str) -> OperatorRequest {
     OperatorRequest::ChangeTerms { change }
 }
 
-fn claim(consumer: &str, archive: ArchiveId, is_whole: bool) -> OperatorRequest {
+fn claim(consumer: &str, archive: ArchiveId, all_partitions: bool) -> OperatorRequest {
     let consumer = consumer.to_owned();
-    let hold = ArchiveHold { archive, is_whole };
-    let change = HoldsChange::Archive { log: LogId::DEFAULT, consumer, terms: hold };
+    let hold = ArchiveHold { archive, all_partitions };
+    let change = HoldsChange::Archive { log: LogId::DEFAULT, consumer, hold };
     OperatorRequest::ChangeTerms { change }
 }
 

@@ -213,7 +213,7 @@ fn a_log_is_kept_as_its_retention_holds_require() {
     let change = |change| OperatorRequest::ChangeTerms { change };
     let log = LogId::DEFAULT;
     let logs = [LogId::DEFAULT].into();
-    assert_eq!(rig.operate(1, change(HoldsChange::Hold { logs })), Ok(()));
+    assert_eq!(rig.operate(1, change(HoldsChange::SuspendTrimming { logs })), Ok(()));
     let client = Mounted::new(&mut rig);
     for ten in 0..3 {
         client.grow(&mut rig, 10 * ten, 10);
@@ -222,9 +222,9 @@ fn a_log_is_kept_as_its_retention_holds_require() {
     assert_eq!(rig.operate(client.owner, trim(4)), Ok(()), "an operator may");
     assert_eq!(rig.partition().start, mark(4));
 
-    let hold = ArchiveHold { archive: ArchiveId(7), is_whole: true };
+    let hold = ArchiveHold { archive: ArchiveId(7), all_partitions: true };
     let consumer = "archive".to_owned();
-    let archive = HoldsChange::Archive { log, consumer: consumer.clone(), terms: hold };
+    let archive = HoldsChange::Archive { log, consumer: consumer.clone(), hold };
     assert_eq!(rig.operate(2, change(archive)), Ok(()));
     assert_eq!(rig.operate(2, advance("audit", 25)), Ok(()));
     assert_eq!(rig.operate(1, change(HoldsChange::Confirm { log })), Ok(()));

@@ -46,8 +46,9 @@ const RULES: [(Rule, &str); 6] = [
         "SetReplicas Recover Trim AddPartitions DrainServer DrainStorage Prefer PreferRegion \
          CreateCluster ForgetNode RestoreCluster SetLoads DeleteCluster RecoverCluster CreateLog \
          AlterLog DeleteLog Recall Seal Upgrade \
-         ChangeTerms.GiveUpName ChangeTerms.ArchiveNewLogs ChangeTerms.NoArchive ChangeTerms.Hold \
-         ChangeTerms.Recall ChangeTerms.Confirm ChangeTerms.Forget ChangeTerms.Exempt \
+         ChangeTerms.ReleaseName ChangeTerms.ArchiveNewLogs ChangeTerms.RemoveArchive \
+         ChangeTerms.SuspendTrimming ChangeTerms.Merge ChangeTerms.Confirm ChangeTerms.Forget \
+         ChangeTerms.Exempt ChangeTerms.BeginDeletion ChangeTerms.CancelDeletion \
          Copy.Begin Copy.Log Copy.Partition Copy.Records Copy.End Copy.Stage Copy.Publish \
          AdvanceConsumer.system SetConsumer.system RemoveConsumer.system",
     ),

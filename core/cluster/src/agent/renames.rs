@@ -35,9 +35,9 @@ impl Agent {
 }
 
 fn lost_renames(directory: &Directory, known: &MetadataCopy) -> Vec<Rename> {
-    let is_unconfirmed = |log| directory.terms().of(log).is_some_and(|holds| holds.is_held);
+    let is_unconfirmed = |log| directory.terms().of(log).is_some_and(|holds| holds.is_unconfirmed);
     let outdated = directory.logs().iter().filter(|(id, log)| {
-        is_unconfirmed(*id) && (log.is_staging() || known.terms.has_given_up(*id, &log.name))
+        is_unconfirmed(*id) && (log.is_staging() || known.terms.has_released_name(*id, &log.name))
     });
     let renames = outdated.filter_map(|(id, log)| {
         let to = match known.logs.get(id) {

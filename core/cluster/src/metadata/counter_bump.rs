@@ -41,11 +41,11 @@ pub fn bump_counters<'a>(
         fork: holds.metadata_fork(),
         revision: logs_revision,
     }));
-    if !holds.follow_record(fork) {
+    if !holds.set_metadata_fork(fork) {
         return Vec::new();
     }
     // Holding logs is a change that can't be refused.
-    if holds.change(&HoldsChange::Hold { logs: held }).is_ok() {
+    if holds.change(&HoldsChange::SuspendTrimming { logs: held }).is_ok() {
         entries.push(MetadataEntry::Terms(holds));
     }
     logs.bump_last_id();
@@ -97,7 +97,7 @@ mod tests {
                     assert!(logs.create(log("new")).is_ok_and(|id| id > LogId(1000)));
                 }
                 MetadataEntry::Terms(holds) => {
-                    let is_held = |log| holds.of(log).is_some_and(|holds| holds.is_held);
+                    let is_held = |log| holds.of(log).is_some_and(|holds| holds.is_unconfirmed);
                     assert!(is_held(orders) && is_held(LogId::DEFAULT));
                 }
                 MetadataEntry::Survived(survived) => assert_eq!(survived.revision, Revision(1)),

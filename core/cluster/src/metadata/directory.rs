@@ -220,7 +220,7 @@ impl Directory {
     pub fn kept_for(&self, partition: PartitionId, awaited: Option<&str>) -> BTreeSet<Mark> {
         let consumers = self.consumers(partition);
         let is_registered = |name: &str| consumers.is_some_and(|all| all.applied(name).is_some());
-        let keep_all = self.terms().keep_all(partition.log(), is_registered)
+        let keep_all = self.terms().blocks_trimming(partition.log(), is_registered)
             || awaited.is_some_and(|name| !is_registered(name));
         let consumed = self.consumed(partition).filter(|(name, _)| !lags_by_design(name));
         consumed.map(|(_, mark)| mark).chain(keep_all.then_some(Mark::NONE)).collect()

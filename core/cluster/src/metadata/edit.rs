@@ -262,7 +262,7 @@ impl Edit {
                     logs.entry(ARCHIVE_HOLD.to_owned()).or_insert(log);
                 }
             }
-            Self::MoveHoldClaims => entries.terms.entry(()).or_default().move_archive_claims(),
+            Self::MoveHoldClaims => entries.terms.entry(()).or_default().finish_hold_migration(),
             Self::CreateCluster(cluster) => {
                 if let Some(Cluster { partitions, .. }) = entries.cluster.insert((), *cluster) {
                     return Err(OperatorRefusal::ClusterExists { partitions });

@@ -370,10 +370,10 @@ mod tests {
         }
         let mut edits = Edits::default();
         for number in 0..64 {
-            let hold = ArchiveHold { archive: ArchiveId(7), is_whole: false };
+            let hold = ArchiveHold { archive: ArchiveId(7), all_partitions: false };
             let log = LogId(1);
             let consumer = format!("{number:064}");
-            let edit = Edit::Terms(HoldsChange::Archive { log, consumer, terms: hold });
+            let edit = Edit::Terms(HoldsChange::Archive { log, consumer, hold });
             edits.add(edit, None).expect("there is room");
         }
         assert_eq!(edits.fold(Name::Terms, &directory.entries).made.len(), 4);

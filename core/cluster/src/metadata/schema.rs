@@ -201,12 +201,12 @@ mod tests {
         let log = waltz_protocol::id::LogId(2);
         let consumer = "archive".to_owned();
         let archive = waltz_protocol::id::ArchiveId(u64::MAX);
-        let kept = ArchiveHold { archive, is_whole: true };
+        let kept = ArchiveHold { archive, all_partitions: true };
         for change in [
-            HoldsChange::Hold { logs: [log].into() },
-            HoldsChange::Archive { log, consumer: consumer.clone(), terms: kept },
+            HoldsChange::SuspendTrimming { logs: [log].into() },
+            HoldsChange::Archive { log, consumer: consumer.clone(), hold: kept },
             HoldsChange::ArchiveNewLogs { consumer, archive },
-            HoldsChange::GiveUpName { name: "orders".to_owned(), log },
+            HoldsChange::ReleaseName { name: "orders".to_owned(), log },
         ] {
             holds.change(&change).expect("it can be");
         }

@@ -31,7 +31,7 @@ impl Edit {
             | Self::ConsumerLog { partition, consumer, .. } => (partition.log(), consumer),
             Self::Terms(
                 HoldsChange::Archive { log, consumer, .. }
-                | HoldsChange::NoArchive { log, consumer, .. },
+                | HoldsChange::RemoveArchive { log, consumer, .. },
             ) => (*log, consumer),
             Self::Group { log, .. } => return Some(*log),
             _ => return None,

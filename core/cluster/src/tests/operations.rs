@@ -414,9 +414,9 @@ fn lost_metadata_accepts_no_second_id_for_the_archive() {
     network.run(SOON);
     let claims = |archive| {
         let consumer = ARCHIVE_HOLD.to_owned();
-        let terms = ArchiveHold { archive, is_whole: true };
+        let hold = ArchiveHold { archive, all_partitions: true };
         let new_logs = HoldsChange::ArchiveNewLogs { consumer: consumer.clone(), archive };
-        [new_logs, HoldsChange::Archive { log: LogId::DEFAULT, consumer, terms }]
+        [new_logs, HoldsChange::Archive { log: LogId::DEFAULT, consumer, hold }]
             .map(|change| OperatorRequest::ChangeTerms { change })
     };
     for claim in claims(ArchiveId(1)) {

@@ -2,7 +2,7 @@
 //! histories of entities from trims.
 
 use waltz_protocol::access::{Rights, Role};
-use waltz_protocol::cluster::is_system_consumer;
+use waltz_protocol::cluster::{NodeHoldName, is_system_consumer};
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use waltz_protocol::wire::{OperatorRefusal, OperatorRequest, Version};
@@ -40,7 +40,7 @@ impl Body {
         let holds = self.agent.directory().terms();
         let is_legacy_hold = consumer == ARCHIVE_CONSUMER
             && (holds.archive_hold() == consumer && self.config.archives
-                || holds.is_moving_archive_hold());
+                || holds.node_hold_name() == NodeHoldName::Migrating);
         is_system_consumer(consumer) && !request.registers_entity_hold()
             || is_legacy_hold
             || holds.new_logs().contains_key(consumer) && !rights.may(Role::Writer)

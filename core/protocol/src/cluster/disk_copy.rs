@@ -37,7 +37,7 @@ impl MetadataCopy {
     #[must_use]
     pub fn with(mut self, other: &Self) -> Self {
         self.logs.recall(&other.logs);
-        let change = HoldsChange::Recall { terms: other.terms.clone() };
+        let change = HoldsChange::Merge { holds: other.terms.clone() };
         self.terms.change(&change).expect("merging retention holds never fails");
         self
     }

@@ -20,7 +20,7 @@ pub use consumers::{
 };
 pub use copy_step::CopyStep;
 pub use disk_copy::{MetadataCopy, MetadataCopyAge};
-pub use holds::{ArchiveHold, HoldsChange, LogHolds, RetentionHolds};
+pub use holds::{ArchiveHold, HoldsChange, LogHolds, NodeHoldName, RetentionHolds};
 pub use logs::{
     ALL_LOGS, ALL_LOGS_OF_COPY, CONFIRM_NAME, Log, LogChange, LogRefusal, LogSettings, Logs,
     MAX_LOG_NAME, MAX_LOGS, Rename, STAGING_PREFIX, WHILE_NAMED, check_size, is_log_name,

@@ -260,10 +260,12 @@ impl OperatorRequest {
             Self::ChangeTerms {
                 change:
                     HoldsChange::Archive { log, .. }
-                    | HoldsChange::NoArchive { log, .. }
+                    | HoldsChange::RemoveArchive { log, .. }
                     | HoldsChange::Confirm { log }
                     | HoldsChange::Exempt { log, .. }
-                    | HoldsChange::Forget { log },
+                    | HoldsChange::Forget { log }
+                    | HoldsChange::BeginDeletion { log, .. }
+                    | HoldsChange::CancelDeletion { log, .. },
             } => vec![*log],
             _ => self.partition().into_iter().map(PartitionId::log).collect(),
         }
@@ -280,7 +282,7 @@ impl OperatorRequest {
                 change:
                     HoldsChange::Archive { consumer, .. }
                     | HoldsChange::ArchiveNewLogs { consumer, .. }
-                    | HoldsChange::NoArchive { consumer, .. },
+                    | HoldsChange::RemoveArchive { consumer, .. },
             } => Some(consumer),
             _ => None,
         }
@@ -327,7 +329,9 @@ impl OperatorRequest {
             Self::SetLoads { loads } => {
                 loads.iter_mut().for_each(|(partition, _)| *partition = scope.id(*partition));
             }
-            Self::ChangeTerms { change: HoldsChange::Archive { log, .. } } => {
+            Self::ChangeTerms {
+                change: HoldsChange::Archive { log, .. } | HoldsChange::BeginDeletion { log, .. },
+            } => {
                 *log = scope.log().unwrap_or(*log);
             }
             Self::AddPartitions { .. }
@@ -360,8 +364,8 @@ mod tests {
     #[test]
     fn a_client_of_one_log_has_no_other_one_archived() {
         let archived = |log| {
-            let hold = ArchiveHold { archive: ArchiveId(7), is_whole: true };
-            let change = HoldsChange::Archive { log, consumer: "archive".to_owned(), terms: hold };
+            let hold = ArchiveHold { archive: ArchiveId(7), all_partitions: true };
+            let change = HoldsChange::Archive { log, consumer: "archive".to_owned(), hold };
             OperatorRequest::ChangeTerms { change }
         };
         let own = LogId(2);

@@ -47,7 +47,7 @@ impl HoldSearch {
         holds: &RetentionHolds,
         logs: &mut [ManifestLog],
     ) -> anyhow::Result<()> {
-        let is_suspended = |log: LogId| holds.of(log).is_some_and(|holds| holds.is_held);
+        let is_suspended = |log: LogId| holds.of(log).is_some_and(|holds| holds.is_unconfirmed);
         let is_current = std::mem::replace(&mut self.losses, holds.losses()) == holds.losses();
         self.required.retain(|log, _| is_current && is_suspended(*log));
         for log in logs {

@@ -176,8 +176,8 @@ impl Follower {
     async fn claim(&self) -> anyhow::Result<ArchiveId> {
         let Self { args: FollowArgs { server, partition, name, .. }, archive, client, .. } = self;
         let log = server.log.as_deref();
-        let is_whole = *partition == PartitionRanges::All;
-        Claim { client, archive, consumer: name, log, is_whole }.make().await
+        let all_partitions = *partition == PartitionRanges::All;
+        Claim { client, archive, consumer: name, log, all_partitions }.make().await
     }
 
     async fn bring_up(

@@ -89,13 +89,13 @@ pub(super) fn restore(
     }
     // Before anything is served that could be trimmed.
     let held = logs.iter().map(|(log, _)| log).chain([LogId::DEFAULT]).collect();
-    let held = Edit::Terms(HoldsChange::Hold { logs: held });
+    let held = Edit::Terms(HoldsChange::SuspendTrimming { logs: held });
     if logs.iter().next().is_some() {
         edits.push(Edit::RestoreLogs(logs));
     }
     // Nodes must see that the metadata was lost again, or they would overwrite their on-disk copies.
     let lost_before =
-        Edit::Terms(HoldsChange::Recall { terms: RetentionHolds::lost_before(highest) });
+        Edit::Terms(HoldsChange::Merge { holds: RetentionHolds::lost_before(highest) });
     let cluster = Edit::CreateCluster(Cluster { partitions, replicas });
     Ok(vec![vec![lost_before], vec![held], edits, vec![cluster]])
 }
@@ -138,11 +138,11 @@ pub(super) fn recall(
         edits.extend(partition_edits(known, server)?);
     }
     logs.recall(&remembered);
-    let change = HoldsChange::Recall { terms: copy.terms };
+    let change = HoldsChange::Merge { holds: copy.terms };
     let is_new = |log: &LogId| directory.logs().get(*log).is_none();
     let new: BTreeSet<_> = logs.iter().map(|(log, _)| log).filter(is_new).collect();
     let mut rest = vec![Edit::RecallLogs(logs), Edit::Terms(change)];
-    let held = (!new.is_empty()).then_some(Edit::Terms(HoldsChange::Hold { logs: new }));
+    let held = (!new.is_empty()).then_some(Edit::Terms(HoldsChange::SuspendTrimming { logs: new }));
     if count > cluster.partitions {
         check_partitions(count.saturating_add(directory.logs().partitions()))?;
         rest.push(Edit::AddPartitions { partitions: count });

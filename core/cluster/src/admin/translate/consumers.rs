@@ -62,7 +62,7 @@ pub(super) fn remove(
     let name = || consumer.clone();
     let mut steps = Vec::new();
     if is_archive {
-        let change = HoldsChange::NoArchive { log, consumer: stored.to_owned(), is_registered };
+        let change = HoldsChange::RemoveArchive { log, consumer: stored.to_owned(), is_registered };
         steps.push(vec![Edit::Terms(change)]);
     }
     if is_here {
@@ -80,7 +80,9 @@ pub(super) fn change_holds(
     match &change {
         // The metadata chooses the id of a new archive. Once lost, it would accept a second id while the first one is
         // still being written to the store.
-        HoldsChange::Archive { .. } | HoldsChange::ArchiveNewLogs { .. }
+        HoldsChange::Archive { .. }
+        | HoldsChange::ArchiveNewLogs { .. }
+        | HoldsChange::BeginDeletion { .. }
             if directory.cluster().is_none() =>
         {
             Err(OperatorRefusal::NoCluster)
@@ -88,8 +90,8 @@ pub(super) fn change_holds(
         HoldsChange::ArchiveNewLogs { consumer, archive } if consumer == ARCHIVE_HOLD => {
             system_consumers::claim(directory, *archive)
         }
-        // Nothing would ever remove the claim of a log that does not exist.
-        HoldsChange::Archive { log, .. }
+        // Nothing would ever remove the holds of a log that does not exist.
+        HoldsChange::Archive { log, .. } | HoldsChange::BeginDeletion { log, .. }
             if *log != LogId::DEFAULT && directory.logs().get(*log).is_none() =>
         {
             Err(OperatorRefusal::UnknownLog { name: format!("number {}", log.0) })

@@ -66,5 +66,5 @@ pub(super) fn delete(
 }
 
 fn give_up(name: &str, log: LogId) -> Edit {
-    Edit::Terms(HoldsChange::GiveUpName { name: name.to_owned(), log })
+    Edit::Terms(HoldsChange::ReleaseName { name: name.to_owned(), log })
 }

@@ -12,7 +12,7 @@
 use std::borrow::Cow;
 
 use waltz_protocol::cluster::kafka::GROUP_PREFIX;
-use waltz_protocol::cluster::{HoldsChange, OperatorRefusal};
+use waltz_protocol::cluster::{HoldsChange, NodeHoldName, OperatorRefusal};
 use waltz_protocol::id::{ArchiveId, CreationId, LogId, Mark, PartitionId};
 use waltz_protocol::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 
@@ -126,7 +126,7 @@ pub(crate) fn claim(
     archive: ArchiveId,
 ) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
     let holds = directory.terms();
-    if holds.is_moving_archive_hold() {
+    if holds.node_hold_name() == NodeHoldName::Migrating {
         let consumers = directory.entries.consumers.iter();
         let legacy = consumers.filter(|(_, all)| all.applied(ARCHIVE_CONSUMER).is_some());
         let partitions = legacy.map(|(partition, _)| *partition);

@@ -3,7 +3,6 @@
 use std::fmt;
 
 use super::OperatorRequest;
-use crate::cluster::holds::is_deletion;
 use crate::cluster::{CopyStep, HoldsChange, Log};
 use crate::text::escape::Quoted;
 use crate::text::lists;
@@ -114,16 +113,16 @@ impl OperatorRequest {
                 )
             }
             Self::ChangeTerms { change } => match change {
-                HoldsChange::GiveUpName { name, .. } => {
+                HoldsChange::ReleaseName { name, .. } => {
                     format!("release the log name {}", Quoted(name))
                 }
-                HoldsChange::Archive { log, consumer, .. } if is_deletion(consumer) => {
+                HoldsChange::BeginDeletion { log, .. } => {
                     format!("stop the appends of log {} for its deletion", names.log(*log))
                 }
-                HoldsChange::NoArchive { log, consumer, .. } if is_deletion(consumer) => {
+                HoldsChange::CancelDeletion { log, .. } => {
                     format!("cancel the deletion of log {}", names.log(*log))
                 }
-                HoldsChange::Archive { log, consumer, terms: hold } => format!(
+                HoldsChange::Archive { log, consumer, hold } => format!(
                     "retain log {} until it is in archive {} ({})",
                     names.log(*log),
                     hold.archive,
@@ -133,18 +132,18 @@ impl OperatorRequest {
                     let consumer = Quoted(consumer);
                     format!("retain new logs until they are in archive {archive} ({consumer})")
                 }
-                HoldsChange::NoArchive { log, consumer, .. } => {
+                HoldsChange::RemoveArchive { log, consumer, .. } => {
                     let log = names.log(*log);
                     let consumer = Quoted(consumer);
                     format!("stop retaining log {log} for archive {consumer}")
                 }
-                HoldsChange::Hold { logs } => {
+                HoldsChange::SuspendTrimming { logs } => {
                     format!(
                         "suspend trimming of {} until the settings are confirmed",
                         counted(logs.len(), "log")
                     )
                 }
-                HoldsChange::Recall { .. } => "restore the retention holds from disk".to_owned(),
+                HoldsChange::Merge { .. } => "restore the retention holds from disk".to_owned(),
                 HoldsChange::Confirm { log } => {
                     format!("confirm the retention settings of log {}", names.log(*log))
                 }
