@@ -23,7 +23,8 @@ pub enum ImportError {
         /// What is wrong with the row.
         reason: String,
     },
-    /// Processes of version 0.1.2 may run a worker, and they would treat the imported events as jobs.
+    /// A worker still has the format that 0.1.2 wrote. Protocol 14 admits processes of that release, and they would treat
+    /// the imported events as jobs.
     #[error(
         "worker {worker:?} has the format of version 0.1.2, whose processes would run the imported {event:?} events as jobs; upgrade its processes, run `waltz worker upgrade {worker}`, and import again"
     )]

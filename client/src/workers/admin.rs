@@ -64,6 +64,8 @@ impl Inspected<'_> {
         WorkerError::Invalid(format!("worker {:?} {reason}", self.store.name.text))
     }
 
+    /// Refuses a worker in format 1, because protocol 14 admits processes of 0.1.2 to it. Those can't read a diversion, and
+    /// would run a job twice at a time if it were parked and retried during an attempt.
     fn expect_upgraded(&self) -> Result<(), WorkerError> {
         match self.queue.definitions.is_upgraded() || !self.has_started {
             true => Ok(()),
@@ -218,7 +220,6 @@ impl Client {
                     return Err(inspected.refusal(reason));
                 }
                 Action::Park => {
-                    // Version 0.1.2 would run a job twice at a time if it were parked and retried during an attempt.
                     inspected.expect_upgraded()?;
                     inspected.record(vec![parking(id)])?
                 }
@@ -229,8 +230,9 @@ impl Client {
         }
     }
 
-    /// Upgrades a worker that version 0.1.2 has created, and returns whether that was necessary. Processes of that version
-    /// then stop with an error. Existing jobs keep their ids and keys. All partitions must be mounted.
+    /// Upgrades a worker from the format that 0.1.2 wrote, and returns whether that was necessary. [`Self::worker`] does the
+    /// same, so only a worker that it has not opened needs this call. Processes of 0.1.2 then stop with an error. Existing
+    /// jobs keep their ids and keys. All partitions must be mounted.
     ///
     /// # Errors
     /// When there is no such worker, or its state can't be read or changed.
@@ -244,7 +246,7 @@ impl Client {
                 if queue.definitions.is_upgraded() {
                     break;
                 }
-                store.define(queue.mark, queue.definitions.current().clone()).await?;
+                store.upgrade(&queue).await?;
             }
         }
         was_needed.ok_or_else(|| unknown(worker))

@@ -95,8 +95,6 @@ impl Client {
     /// A job starts only after this client's callbacks have applied its transaction. The database integrations pass
     /// over the worker's bookkeeping. Custom callbacks get it, and have to skip it.
     ///
-    /// Version 0.1.2 can run a new worker only if it is created with the environment variable `WALTZ_WORKER_FORMAT=1`.
-    ///
     /// # Errors
     /// When the options are invalid or conflict with the recorded definition, or the cluster refuses the worker. Other
     /// errors are retried for the client's [`connect_timeout`](crate::ClientConfig::connect_timeout).
@@ -110,8 +108,6 @@ impl Client {
     #[doc(hidden)]
     pub fn start_worker(&self, options: WorkerOptions) -> Result<Worker, WorkerError> {
         options.check()?;
-        let options =
-            WorkerOptions { keeps_first_format: options::wants_first_format()?, ..options };
         let Selection { events, key } = &options.definition.selection;
         if key.is_none() && events.len() > 1 && events.iter().any(|event| event == ERASURE) {
             let text = "the worker has no key, so an erasure can overtake the person's earlier jobs; key it by the person's id";

@@ -1,5 +1,5 @@
-//! Finds the workers that processes of version 0.1.2 can run. Those processes treat imported events as jobs, so an import
-//! must not append such a worker's events.
+//! Finds the workers that are still in format 1. Protocol 14 admits processes of 0.1.2 to such a worker, and they would
+//! run imported events as jobs. So an import must not append its events. This guard can go with protocol 14.
 //!
 //! The format decides, and not the roster: an old process may start at any time, until an upgrade locks it out.
 
@@ -65,7 +65,6 @@ impl OldWorkers {
 mod tests {
     use waltz_protocol::id::Mark;
 
-    use super::super::{StopOnDrop, Worker, supervisor};
     use super::*;
     use crate::import::{ImportError, ImportOptions, ImportRow};
     use crate::testing::TestCluster;
@@ -80,9 +79,8 @@ mod tests {
         WorkerOptions::new("charge").event("order")
     }
 
-    /// Creates the worker as version 0.1.2 does.
-    async fn create_old_worker(client: &Client) {
-        let options = options();
+    /// Creates the worker as 0.1.2 wrote it.
+    async fn create_old_worker(client: &Client, options: WorkerOptions) {
         let store = Store::new(client, &options, P);
         let definitions = Definitions { original: options.definition.clone(), changes: Vec::new() };
         store.hold(STATE_CONSUMER, Mark::NONE).await.unwrap();
@@ -95,33 +93,31 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_process_that_keeps_format_1_leaves_the_upgrade_to_an_operator() {
+    async fn opening_a_worker_upgrades_it_and_its_unfinished_jobs_keep_their_keys_and_order() {
         let cluster = TestCluster::start();
         let client = cluster.client(NoDatabase::newest()).await;
-        let open = async |options| {
-            let options = WorkerOptions { keeps_first_format: true, ..options };
-            let worker = Worker(StopOnDrop(supervisor::start(client.clone(), options)).into());
-            let opened = worker.opened().await;
-            worker.close().await;
-            opened
-        };
-        open(options()).await.unwrap();
-        for changed in [options().event("refund"), options().version(1)] {
-            let error = open(changed).await.unwrap_err().to_string();
-            assert!(error.contains("WALTZ_WORKER_FORMAT=1"), "{error}");
+        let options = options().key("customer.id");
+        create_old_worker(&client, options.clone()).await;
+        let order = || AppendRequest::new(r#"{"customer": {"id": 7}}"#).event("order");
+        let before = client.append(P, order()).await.unwrap();
+        assert!(client.worker_status("charge").await.unwrap().needs_upgrade);
+
+        let worker = client.worker(options).await.unwrap();
+        assert!(!client.worker_status("charge").await.unwrap().needs_upgrade);
+        let after = client.append(P, order()).await.unwrap();
+        for (id, key) in [(before, ""), (after, "7")] {
+            let job = worker.next().await.unwrap();
+            assert_eq!((job.transaction().id(), job.key().as_deref()), (id, Some(key)));
+            assert!(tokio::time::timeout(REFRESH, worker.next()).await.is_err());
+            job.complete(None).await.unwrap();
         }
-        let records = client.history(P, &crate::Query::new()).await.unwrap().transactions;
-        let formats = BTreeSet::from_iter(records.iter().map(|it| it.data_at_hand()[0]));
-        assert_eq!(formats, [1].into());
-        assert_eq!(client.upgrade_worker("charge").await, Ok(true));
-        open(options().event("refund")).await.unwrap();
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_events_of_an_old_worker_are_imported_only_as_jobs_or_after_its_upgrade() {
         let cluster = TestCluster::start();
         let client = cluster.client(NoDatabase::newest()).await;
-        create_old_worker(&client).await;
+        create_old_worker(&client, options()).await;
         let mut import = client.import(ImportOptions::new("orders")).await.unwrap();
         import.add(row("1", "registered")).await.unwrap();
         let refusal = ImportError::OldWorker { worker: "charge".into(), event: "order".into() };
@@ -141,7 +137,7 @@ mod tests {
         let client = cluster.client(NoDatabase::newest()).await;
         let mut import = client.import(ImportOptions::new("orders")).await.unwrap();
         import.add(row("1", "order")).await.unwrap();
-        create_old_worker(&client).await;
+        create_old_worker(&client, options()).await;
         tokio::time::sleep(REFRESH).await;
         assert!(matches!(import.add(row("2", "order")).await, Err(ImportError::OldWorker { .. })));
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::wire::Version;
-use waltz_workers::opening::{Opening, first_definitions, inherited_definitions};
+use waltz_workers::opening::{Opening, inherited_definitions};
 use waltz_workers::queue::checkpoint::Checkpoint;
 use waltz_workers::queue::definitions::{Definition, Definitions};
 use waltz_workers::queue::format::{BACKLOG_CONSUMER, PROGRESS};
@@ -13,7 +13,6 @@ use waltz_workers::queue::{Queue, Scan};
 use waltz_workers::{Input, PartitionInput};
 
 use super::engine::Engine;
-use super::options::FORMAT_VARIABLE;
 use super::store::Store;
 use super::{WorkerError, WorkerStart};
 use crate::connection::client::Client;
@@ -59,7 +58,8 @@ pub(super) async fn watch_availability(engine: &Engine, partition: PartitionId) 
 }
 
 impl Store<'_> {
-    /// Reads the state. Creates the worker first if it is new, and records this process's definition if that is newer.
+    /// Reads the state. Creates the worker first if it is new, upgrades it if it is in format 1, and records this process's
+    /// definition if that is newer.
     pub(super) async fn open(&self, engine: &Engine) -> Result<Queue, WorkerError> {
         let own = &self.options.definition;
         let name = &self.name.text;
@@ -73,18 +73,9 @@ impl Store<'_> {
                 self.create(engine).await?;
                 continue;
             };
-            match Opening::of(
-                own,
-                &queue.definitions,
-                self.options.keeps_first_format,
-                self.client.planted,
-            ) {
+            match Opening::of(own, &queue.definitions, self.client.planted) {
                 Opening::Ready => return Ok(queue),
-                Opening::NeedsUpgrade => {
-                    return Err(WorkerError::Invalid(format!(
-                        "worker {name:?} has the format of version 0.1.2, which {FORMAT_VARIABLE}=1 keeps; to set its version or change its events or key, run `waltz worker upgrade {name}` first, or unset that variable"
-                    )));
-                }
+                Opening::Upgrade => self.upgrade(&queue).await?,
                 Opening::Define => {
                     if engine.state().has_opened {
                         tracing::warn!(
@@ -135,10 +126,7 @@ impl Store<'_> {
                 let definitions = self.inherited_definitions(engine, sibling.partition, &state);
                 (Some(sibling), definitions, state.head.partitions)
             }
-            None => {
-                let own = self.options.definition.clone();
-                (None, first_definitions(own, self.options.keeps_first_format), client.partitions())
-            }
+            None => (None, Definitions::new(self.options.definition.clone()), client.partitions()),
         };
         let start = match self.options.start {
             WorkerStart::End if partition.0 >= partitions => WorkerStart::Beginning,

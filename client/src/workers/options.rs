@@ -12,21 +12,6 @@ use super::budget::MemoryBudget;
 use crate::connection::client::Client;
 use crate::values::envelope::is_valid_name;
 
-/// The environment variable that keeps workers in format 1. It does not begin with `WALTZ_CLIENT_`, because older versions
-/// refuse unknown variables with that prefix.
-pub(super) const FORMAT_VARIABLE: &str = "WALTZ_WORKER_FORMAT";
-
-/// Whether the environment asks for workers that version 0.1.2 can run.
-pub(super) fn wants_first_format() -> Result<bool, WorkerError> {
-    match std::env::var_os(FORMAT_VARIABLE).unwrap_or_default().to_string_lossy().trim() {
-        "1" => Ok(true),
-        "" | "2" => Ok(false),
-        other => Err(WorkerError::Invalid(format!(
-            "{FORMAT_VARIABLE} is {other:?}; set it to 1 for workers that version 0.1.2 can run, or to 2"
-        ))),
-    }
-}
-
 /// The first event that a new worker handles. An existing worker continues where it was. Timers and messages are never
 /// skipped, nor are the events of partitions that are added later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -52,8 +37,6 @@ pub struct WorkerOptions {
     pub(super) lease: Duration,
     pub(super) window: usize,
     pub(super) report_every: Duration,
-    /// Whether this process leaves the start of format 2 to `waltz worker upgrade`.
-    pub(super) keeps_first_format: bool,
     /// Whether the worker is created anew if it was removed and its checkpoint was trimmed. A schedule loses nothing then.
     pub(super) restarts_after_removal: bool,
     pub(super) has_remote_handlers: bool,
@@ -76,7 +59,6 @@ impl WorkerOptions {
             lease: Duration::from_secs(3),
             window: 1 << 13,
             report_every: Duration::from_secs(5),
-            keeps_first_format: false,
             restarts_after_removal: false,
             has_remote_handlers: false,
         }

@@ -43,15 +43,10 @@ pub(super) async fn deliver(
     let divert = Relayed::Divert { message: first.id(), route: route_of(to, first) };
     let deliverable = engine.state().machine().deliverable(source.partition, to, &messages);
     messages.truncate(deliverable.map_err(not_mounted)?);
-    // Format 1 has no step for a diversion.
-    let can_divert =
-        engine.with_queue(source.partition, |queue| queue.definitions.is_upgraded()) == Some(true);
     while let Some(last) = messages.last() {
         match send(engine, to, &messages, false).await {
             Ok(()) => return Ok(Relayed::Upto(last.id())),
-            Err(error) if is_unfit(&error) && (can_divert || messages.len() > 1) => {
-                messages.truncate(messages.len() / 2);
-            }
+            Err(error) if is_unfit(&error) => messages.truncate(messages.len() / 2),
             Err(error) => return Err(error.into()),
         }
     }

@@ -35,7 +35,7 @@ pub struct WorkerStatus {
     pub version: u32,
     /// Whether a process has ever opened it. If not, only timers or messages for it exist.
     pub has_started: bool,
-    /// Whether it has the format of version 0.1.2; see [`Client::upgrade_worker`].
+    /// Whether it still has the format that 0.1.2 wrote; see [`Client::upgrade_worker`].
     pub needs_upgrade: bool,
     /// The number of its processes. A process without a connection does not count, unless the nodes are too old to tell.
     pub processes: usize,

@@ -185,6 +185,11 @@ impl<'a> Store<'a> {
         self.publish(Step::Define(definition), self.name.definition_lock(), mark).await
     }
 
+    /// Upgrades a worker from format 1, which 0.1.2 wrote, unless a definition was appended after `queue` was read.
+    pub(super) async fn upgrade(&self, queue: &Queue) -> Result<(), WorkerError> {
+        self.define(queue.mark, queue.definitions.current().clone()).await
+    }
+
     /// Appends a step and changes a lock, unless the lock has changed after `mark`.
     async fn publish(
         &self,

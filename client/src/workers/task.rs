@@ -130,13 +130,6 @@ impl<'a> Task<'a> {
     /// Loads the queue into the machine.
     fn new(engine: &'a Engine, store: &'a Store<'a>, tap: Arc<Tap>, queue: Queue) -> Self {
         let Store { client, partition, log, .. } = *store;
-        if partition.0 == 0
-            && !queue.definitions.is_upgraded()
-            && !engine.options.keeps_first_format
-        {
-            let text = "the worker has the format of version 0.1.2; run `waltz worker upgrade` once no process needs that";
-            tracing::warn!(worker = engine.name.text, "{text}");
-        }
         let seed = client.id().0 ^ mix(tap.number);
         let metrics = AttemptMetrics::register(&engine.name.text);
         engine.change(|state| {

@@ -15,35 +15,22 @@ pub enum Opening {
     Ready,
     /// Append its own definition, and read the state again.
     Define,
-    /// Fail: its definition is newer, but recording it would upgrade a worker that has to stay in format 1.
-    NeedsUpgrade,
+    /// Append the stored definition again, which upgrades the worker from format 1, and read the state again. The machine
+    /// runs only workers in format 2.
+    Upgrade,
     /// Fail: it removes events or changes the key without a higher version.
     Conflicting,
 }
 
 impl Opening {
-    pub fn of(
-        own: &Definition,
-        stored: &Definitions,
-        keeps_first_format: bool,
-        planted: Planted,
-    ) -> Self {
+    pub fn of(own: &Definition, stored: &Definitions, planted: Planted) -> Self {
         match stored.relation_of(own) {
             Relation::Outdated if planted.has(WorkerBug::RevertDefinition) => Self::Define,
-            Relation::Current | Relation::Outdated => Self::Ready,
-            Relation::Newer if keeps_first_format && !stored.is_upgraded() => Self::NeedsUpgrade,
+            Relation::Current | Relation::Outdated if stored.is_upgraded() => Self::Ready,
+            Relation::Current | Relation::Outdated => Self::Upgrade,
             Relation::Newer => Self::Define,
             Relation::Conflicting => Self::Conflicting,
         }
-    }
-}
-
-/// The definitions of a new worker. Format 1 can't store a version, so a process that has one then gets
-/// [`Opening::NeedsUpgrade`].
-pub fn first_definitions(own: Definition, keeps_first_format: bool) -> Definitions {
-    match keeps_first_format {
-        true => Definitions { original: Definition { version: 0, ..own }, changes: Vec::new() },
-        false => Definitions::new(own),
     }
 }
 

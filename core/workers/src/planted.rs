@@ -66,6 +66,6 @@ waltz_protocol::planted_bugs! {
     ScheduleSkipsMissedRuns,
     /// A resumed schedule makes up the runs of its pause.
     ResumeMakesUpPause,
-    /// A deadline that version 0.1.3 has computed is not compared with the schedule's definition.
+    /// The deadline of a timer without a state is not compared with the schedule's definition.
     TrustOldScheduler,
 }

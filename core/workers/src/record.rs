@@ -45,7 +45,7 @@ impl Record {
         self.view().req_id().partition
     }
 
-    /// The commit time. Records of old nodes have none.
+    /// The commit time. Records that the first 0.1.0 (01b2313) wrote have none.
     pub fn time(&self) -> Option<WallTime> {
         self.view().time()
     }

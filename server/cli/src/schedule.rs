@@ -113,7 +113,7 @@ fn print(schedules: Vec<ScheduleStatus>, json: bool, output: &mut Output) -> any
     {
         if state == ScheduleState::Resuming {
             complain(format_args!(
-                "schedule {name} continues once a process that is newer than version 0.1.3 has computed its next deadline"
+                "schedule {name} continues once one of its processes has computed its next deadline"
             ));
         }
         let state = state.to_string();

@@ -124,7 +124,7 @@ impl WorkerCommand {
 }
 
 impl ChangeArgs {
-    /// Asks only at a terminal, because scripts for version 0.1.2 run `discard` and `remove` without `--yes`.
+    /// Asks only at a terminal, because the manual lets scripts run `discard` and `remove` without `--yes`.
     fn confirm_at_terminal(&self, question: &str) -> anyhow::Result<()> {
         match !self.yes && io::stdin().is_terminal() {
             true => ask_at_terminal(question),
@@ -230,7 +230,7 @@ fn notes_on(line: &WorkerLine) -> Vec<String> {
     }
     if line.needs_upgrade {
         notes.push(format!(
-            "{name} has the format of version 0.1.2. Once its processes are upgraded, run `waltz worker upgrade {name}`."
+            "{name} has the format of version 0.1.2. Start it with a current client, or run `waltz worker upgrade {name}`."
         ));
     }
     if let Some(key) = line.key.as_ref().filter(|_| line.without_key > 0) {
@@ -344,6 +344,7 @@ async fn discard_parked(
     Ok(count)
 }
 
+/// Asks for a confirmation, because protocol 14 admits processes of 0.1.2, which the upgrade stops.
 async fn upgrade(client: &Client, args: &ChangeArgs, output: &mut Output) -> anyhow::Result<()> {
     let name = &args.worker.name;
     let mut upgraded = false;

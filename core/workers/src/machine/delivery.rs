@@ -41,16 +41,14 @@ impl WorkerMachine {
     /// The append of the messages that their destination lacks, or `None` if it has all. After a conflict, ask again.
     ///
     /// # Errors
-    /// When the destination is not loaded, or can't take a late delivery yet.
+    /// When the destination is not loaded.
     pub fn delivery(
         &self,
         to: PartitionId,
         messages: &[Record],
         is_late: bool,
     ) -> Result<Option<Append>, NotLoaded> {
-        // Version 0.1.2 does not know late deliveries, and the partitions of a worker are upgraded one by one.
-        let queue = self.queue(to).filter(|queue| !is_late || queue.definitions.is_upgraded());
-        let queue = queue.ok_or(NotLoaded(to))?;
+        let queue = self.queue(to).ok_or(NotLoaded(to))?;
         let repeats = self.config.planted.has(WorkerBug::DeliverMessageTwice);
         let new = messages.iter().filter(|it| repeats || !queue.has_received(it, is_late));
         let deliveries = new.map(|message| queue.name.delivery(message, is_late));

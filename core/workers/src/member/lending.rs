@@ -3,9 +3,6 @@
 //! Only the owner of a slot may run its jobs, so the member lends the slot. In one record it gives up its share, hands
 //! the slot over, takes its share back, and releases the job. The slot is then in the surplus of another member, which
 //! keeps it until the released job has had an attempt.
-//!
-//! Version 0.1.3 knows all these steps, but returns the slot at once. After that has happened twice, the lender leaves
-//! its whole share to the others for a lease. Format 1 has no priorities, so its members lend nothing.
 
 use std::collections::BTreeMap;
 
@@ -22,9 +19,8 @@ use crate::queue::roster::{Priority, slot_bit};
 /// Besides a job's last attempt, the attempt with this number moves to another process. A job that fails only because
 /// of its process then need not wait for all its backoffs.
 const EARLY_ATTEMPT: u32 = 3;
-/// After so many loans for a last attempt, the lender leaves its whole share to the others.
-const LOANS_BEFORE_GIVING_WAY: u32 = 2;
-/// After so many, it makes the last attempt itself.
+/// The lender makes a last attempt itself after this many loans. A slot comes back without an attempt if its borrower is
+/// closing, for example.
 const MOST_LOANS: u32 = 4;
 
 #[derive(Debug, Default)]
@@ -37,8 +33,6 @@ pub(super) struct Lending {
     outgoing: u64,
     /// The slots that this member keeps for jobs that other members have released.
     borrowed: u64,
-    /// Until when this member lowers its priority, so that the others get its share.
-    gives_way_until: Option<Time>,
 }
 
 #[derive(Debug)]
@@ -68,21 +62,13 @@ impl Lending {
     pub(super) fn outgoing_slots(&self) -> u64 {
         self.outgoing
     }
-
-    pub(super) fn gives_way(&self) -> bool {
-        self.gives_way_until.is_some()
-    }
 }
 
 impl Member {
     fn can_lend(&self) -> bool {
         let roster = &self.queue.roster;
         let least = if self.is_outdated() { Priority::Outdated } else { Priority::Current };
-        self.queue.definitions.is_upgraded()
-            && roster
-                .members
-                .keys()
-                .any(|id| *id != self.identity.id && roster.priority(*id) >= least)
+        roster.members.keys().any(|id| *id != self.identity.id && roster.priority(*id) >= least)
             && !self.has_bug(WorkerBug::RetryInOneProcess)
     }
 
@@ -104,9 +90,6 @@ impl Member {
             && !self.queue.claims.contains_key(&job)
             && self.can_lend();
         if moves {
-            if failure.loans >= LOANS_BEFORE_GIVING_WAY {
-                self.lending.gives_way_until = Some(now + self.config.lease);
-            }
             let deadline = (!is_last).then(|| now + self.config.lease);
             self.lending.waiting.insert(job, Waiting { slot, deadline });
             self.lending.outgoing |= 1 << slot;
@@ -121,7 +104,6 @@ impl Member {
         let id = self.identity.id;
         let active = &self.attempts.active;
         let Self { lending, queue, .. } = self;
-        lending.gives_way_until.take_if(|end| *end <= now);
         lending.outgoing = 0;
         lending.borrowed = 0;
         lending.waiting.retain(|job, Waiting { slot, deadline }| {

@@ -151,17 +151,17 @@ impl Member {
 
     pub(super) fn priority(&self, demand: Demand) -> Priority {
         match demand {
-            Demand::Wanted if self.is_outdated() || self.lending.gives_way() => Priority::Outdated,
+            Demand::Wanted if self.is_outdated() => Priority::Outdated,
             Demand::Wanted => Priority::Current,
             Demand::Idle | Demand::Closing => Priority::Draining,
         }
     }
 
-    /// The step that announces a changed priority. Format 1 has no such step.
+    /// The step that announces a changed priority.
     fn priority_step(&self, demand: Demand) -> Option<Step> {
         let priority = self.priority(demand);
         let has_changed = priority != self.queue.roster.priority(self.identity.id);
-        (self.queue.definitions.is_upgraded() && has_changed).then_some(Step::Prioritize(priority))
+        has_changed.then_some(Step::Prioritize(priority))
     }
 
     /// Gives up all attempts, and continues under a new id. If the old id is still in the roster, it is evicted like any

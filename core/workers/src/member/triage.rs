@@ -31,7 +31,7 @@ impl Member {
         let job = attempt.job;
         assert_eq!(job, record.id(), "the driver fetches the attempt's own transaction");
         let runs_alone = attempt.watch == Some(Watch::Alone);
-        // A queue has such an event only if version 0.1.2 created the worker after the import had begun.
+        // Format 1, which 0.1.2 wrote, counts imported events as jobs. A worker can have such jobs from before its upgrade.
         if is_exempt_from_jobs(&record.view(), self.config.planted) {
             self.finish(ticket, Outcome::Done(Box::default()), now, effects);
             return None;
@@ -64,8 +64,8 @@ impl Member {
         }
     }
 
-    /// An erasure from before the worker's upgrade does not have its person as its key, because processes of 0.1.2
-    /// would disagree on its slot. So the queue does not order it, and it has to wait here.
+    /// In format 1, which 0.1.2 wrote, an erasure does not have its person as its key. So the queue does not order an
+    /// erasure from before the worker's upgrade, and that erasure has to wait here.
     fn would_overtake_its_person(&self, record: &Record) -> bool {
         erased_person(&record.view()).is_some_and(|person| {
             self.queue.backlog.has_job_before(KeyHash::of(&person).0, record.id())

@@ -21,7 +21,7 @@ pub struct Checkpoint {
     pub extension: Extension,
 }
 
-/// The part that version 0.1.2 reads and writes.
+/// The first part of a checkpoint. Release 0.1.2 wrote only this part.
 #[derive(Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Base {
     pub original: Selection,
@@ -36,8 +36,7 @@ pub struct Base {
     pub inbox: BTreeMap<PartitionId, Sent>,
 }
 
-/// The part that version 0.1.2 ignores, and drops when it writes a checkpoint. In format 1 it therefore has only claims,
-/// which are advisory.
+/// The optional second part, which 0.1.3 added. In format 1 it has only claims.
 #[derive(Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Extension {
     pub claims: Claims,

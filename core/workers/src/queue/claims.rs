@@ -9,7 +9,7 @@
 //!
 //! A closing member lowers its claims to `Running`, and leaving removes them, so deployments never isolate a job.
 //!
-//! Claims are advisory. Version 0.1.2 ignores them, and losing one only costs another death.
+//! Claims are advisory: losing one only costs another death.
 
 use std::collections::BTreeMap;
 

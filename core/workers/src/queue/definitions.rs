@@ -1,7 +1,8 @@
 //! A worker's definitions: which transactions are its jobs, and what orders them.
 //!
 //! All processes must agree on the jobs, so a definition begins at a record in the log and applies only to later
-//! transactions. The first such record also upgrades the worker from format 1, because version 0.1.2 can't read past it.
+//! transactions. The first such record also upgrades the worker from format 1, which 0.1.2 wrote. The transactions before
+//! that record keep the rules of format 1, so that a replay gives their jobs the same keys and ids.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -133,7 +134,7 @@ impl Definitions {
     }
 
     /// Returns a job's key: a label, a tag, the person of an erasure, or a JSON field. Jobs that lack it share the
-    /// empty key. All processes must agree on it, so format 1 keeps the rules of version 0.1.2.
+    /// empty key. All processes must agree on it, so a job in format 1, which 0.1.2 wrote, has no nested key and no person.
     pub fn key_of<'a>(&self, job: &RecordView<'a>) -> Option<Cow<'a, str>> {
         let labels = job.labels();
         if matches!(labels.event(), Some(TIMER | MESSAGE | DELIVERY)) {

@@ -10,8 +10,10 @@
 //! | `waltz-checkpoint` | | | a part of an encoded `Checkpoint` |
 //!
 //! Progress records and checkpoints are a format byte, their type in the postcard encoding, and an optional extension
-//! in the same encoding. Version 0.1.2 reads format 1, and ignores the extension. Format 2 stops it: that byte is on the
-//! checkpoints of an upgraded worker, and on progress records with the steps that only such a worker has.
+//! in the same encoding. Release 0.1.2 wrote only format 1, without extensions; 0.1.3 added format 2. A worker is in format
+//! 1 until its first [`Step::Define`], which every process appends before it runs such a worker. The byte is 2 on the
+//! checkpoints after that step, and on progress records with a step that format 1 lacks. Other progress records still have
+//! the byte 1.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -37,8 +39,8 @@ const FIRST_FORMAT: u8 = 1;
 const NEWEST_FORMAT: u8 = 2;
 /// 1,000 years, in microseconds.
 pub const LONGEST_DELAY: u64 = 1000 * 366 * 86_400 * 1_000_000;
-/// The start of the year 9999, and the deadline of a paused schedule. Such a schedule keeps a timer, because version 0.1.3
-/// would start a chain that has none.
+/// The start of the year 9999, and the deadline of a paused schedule. Such a schedule keeps a timer, because the timer
+/// stores its state.
 pub const NEVER: WallTime = WallTime(253_370_764_800_000_000);
 
 /// The last second of the year 9999, which is the latest time that every language can show.
@@ -104,15 +106,12 @@ pub const BACKLOG_CONSUMER: &str = "worker.";
 pub struct MemberId(pub u64);
 
 impl MemberId {
-    /// The top 16 bits of the ids of members that know the rules for large rosters; see [`super::roster`].
+    /// The top 16 bits of every id. Only protocol 14 needs them: a process of 0.1.5 treats a [roster](super::roster) as
+    /// quiet only while all ids have this prefix, and would otherwise evict idle members that don't answer a join.
     const QUIET_PREFIX: u64 = 0x7a3d;
 
     pub fn random(random: &mut Random) -> Self {
         Self(Self::QUIET_PREFIX << 48 | random.bits() >> 16)
-    }
-
-    pub fn supports_quiet_roster(self) -> bool {
-        self.0 >> 48 == Self::QUIET_PREFIX
     }
 
     /// The fencing lock. An eviction changes it, and all records of the member are conditional on it.

@@ -192,8 +192,8 @@ impl Queue {
             && self.is_job(event)
     }
 
-    /// Whether an event is one of the worker's jobs. All processes must agree on that, so format 1 keeps the rule of
-    /// version 0.1.2, which knows nothing of imports.
+    /// Whether an event is one of the worker's jobs. In format 1, which 0.1.2 wrote, imported events are jobs too, and a
+    /// replay has to keep that rule.
     fn is_job(&self, record: &RecordView<'_>) -> bool {
         let id = record.id();
         let event = record.labels().event().unwrap_or_default();
@@ -536,7 +536,7 @@ impl Queue {
             || !self.scanned.includes(job) && !self.finished_ahead.contains(&job)
     }
 
-    /// A loan has no step of its own, because version 0.1.3 could not read one. It is a handover that releases a failed job.
+    /// A loan has no step of its own. It is a handover that releases a failed job.
     fn note_loans(&mut self, progress: &Progress, notes: &[Note]) {
         for note in notes {
             if let (Note::Released(job), Some(lender)) = (*note, progress.member)

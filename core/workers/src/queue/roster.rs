@@ -2,9 +2,8 @@
 //! partitions. A slot moves only when its owner hands it over, leaves or is evicted.
 //!
 //! If every member answered every join, a rolling deployment would write a quadratic number of records. So a large
-//! roster is *quiet*: a join is no roll call, and a surplus slot is handed over only once it has a job. Versions up to
-//! 0.1.3 would suspect members that behave like this, so a roster is quiet only while all its ids have a certain prefix.
-//! Both rules only affect when records are written, so all versions agree on the owners.
+//! roster is *quiet*: a join is no roll call, and a surplus slot is handed over only once it has a job. Both rules
+//! only affect when records are written, and not who owns a slot.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +14,7 @@ use super::format::MemberId;
 
 /// A set of slots is a `u64`.
 pub const SLOTS: usize = 64;
-/// A roster with more members than this can be quiet.
+/// A roster with more members than this is quiet.
 pub const SMALL_ROSTER: usize = 3;
 
 pub fn slot_of(key: u64) -> usize {
@@ -64,7 +63,7 @@ impl Membership {
 pub enum Priority {
     /// The member only finishes its attempts, and never has a share.
     Draining,
-    /// Its process has an earlier definition of the worker, or gives way so that another process tries a failed job.
+    /// Its process has an earlier definition of the worker.
     Outdated,
     #[default]
     Current,
@@ -91,7 +90,6 @@ impl Roster {
 
     pub fn is_quiet(&self) -> bool {
         self.members.len() > SMALL_ROSTER
-            && self.members.keys().all(|id| id.supports_quiet_roster())
     }
 
     /// The priority that a member needs for a share.

@@ -15,7 +15,7 @@ use super::checkpoint::Checkpoint;
 use super::claims::{Note, Watch};
 use super::definitions::{Definition, Definitions, Relation, Selection};
 use super::envelope::Envelope;
-use super::format::{CheckpointHead, MemberId, Name, Progress, Step};
+use super::format::{CheckpointHead, MemberId, Name, Step};
 use super::roster::{Priority, Roster};
 use crate::record::{Record, Request};
 
@@ -123,9 +123,7 @@ fn version_1_keeps_its_bytes() {
 }
 
 fn hex(records: &[Bytes]) -> String {
-    let line =
-        |bytes: &Bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>() + "\n";
-    records.iter().map(line).collect()
+    records.iter().map(|record| hex::encode(record) + "\n").collect()
 }
 
 fn load(checkpoint: &[u8]) -> Queue {
@@ -139,8 +137,7 @@ fn define(definition: Definition) -> Request {
 #[test]
 fn a_checkpoint_of_format_1_is_upgraded_and_format_2_keeps_its_bytes() {
     let golden = include_str!("golden/version-1.hex").lines().nth(1).unwrap();
-    let byte = |index| u8::from_str_radix(&golden[index..index + 2], 16).unwrap();
-    let mut queue = load(&(0..golden.len()).step_by(2).map(byte).collect::<Vec<_>>());
+    let mut queue = load(&hex::decode(golden).unwrap());
     let before = queue.checkpoint().base;
     let mut stored =
         vec![commit(&mut queue, define(definition(&["order", "refund"], "k", 3))).data()];
@@ -160,19 +157,6 @@ fn a_checkpoint_of_format_1_is_upgraded_and_format_2_keeps_its_bytes() {
     stored.extend([commit(&mut queue, record).data(), queue.checkpoint().encode()]);
     assert_eq!(hex(&stored), include_str!("golden/version-2.hex"));
     assert_eq!(load(&stored[2]).checkpoint(), queue.checkpoint());
-}
-
-#[test]
-fn claims_only_extend_a_record_of_format_1() {
-    let name = Name::new("w");
-    let member = Some(MemberId(1));
-    let notes = vec![Note::Released(TransactionId(0))];
-    let plain = name.progress(member, vec![Step::Join]).draft.data;
-    let extended = name.progress_with(member, vec![Step::Join], notes).draft.data;
-    assert!(extended.len() > plain.len() && extended.starts_with(&plain));
-    // This is how version 0.1.2 decodes it.
-    let decoded: Progress = postcard::from_bytes(&extended[1..]).unwrap();
-    assert_eq!((extended[0], decoded.steps), (1, vec![Step::Join]));
 }
 
 #[test]

@@ -83,8 +83,8 @@ impl Pattern {
 
 /// Rewrites a zone such as `UTC+2` as the offset `+02:00`, and returns any other zone unchanged.
 ///
-/// `Calendar` reads `UTC+2` as POSIX does: two hours *behind* UTC. It has to keep doing so, because version 0.1.4 reads
-/// stored definitions in that way. So the correction is made before a definition is stored.
+/// `Calendar` reads `UTC+2` as POSIX does: two hours *behind* UTC. It has to keep doing so, because that is the meaning
+/// of the definitions that 0.1.4 stored. So the correction is made before a definition is stored.
 pub fn portable_zone(zone: String) -> String {
     let offset = |zone: &str| {
         let (name, rest) = zone.split_at(zone.find(['+', '-'])?);
@@ -102,8 +102,8 @@ pub fn portable_zone(zone: String) -> String {
     offset(&zone).unwrap_or(zone)
 }
 
-/// Returns the text to store for an expression. It avoids the forms that `Calendar` misreads as version 0.1.4 does, so
-/// that both compute the same, correct times from it.
+/// Returns the text to store for an expression. `Calendar` misreads some forms, and has to keep doing so, because that is
+/// the meaning of the definitions that 0.1.4 stored. The returned text avoids those forms.
 pub fn portable_expression(expression: &str, dialect: Dialect) -> String {
     let mut fields: Vec<_> = expression.split_whitespace().map(str::to_owned).collect();
     if let [_, _, .., days, _, weekdays] = &mut fields[..] {

@@ -254,8 +254,7 @@ impl ScheduleMachine {
     ) {
         let Some(plan) = change else { return self.end_review(snapshot, is_overruled, effects) };
         let name = Name(&self.declaration.name);
-        let needs_timer = snapshot.stored.as_ref().is_none_or(|it| it.needs_timer_for(&plan));
-        let record = name.record(&plan.state, needs_timer.then_some(plan.deadline));
+        let record = name.record(&plan.state, Some(plan.deadline));
         let append = name.change(record, snapshot.view.mark, Conflicts::ChangesAndRuns);
         effects.push(ScheduleEffect::Append(append));
         self.work = Some(Work::Appending { snapshot, plan, is_overruled });

@@ -13,7 +13,7 @@ use super::calendar::{Calendar, Dialect};
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Rule {
-    /// Only processes of version 0.1.3 have declared the schedule.
+    /// The log has no definition. Release 0.1.3 stored none.
     #[default]
     Unrecorded,
     /// A function of the application, which the log can't store.

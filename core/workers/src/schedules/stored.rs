@@ -7,7 +7,6 @@ use waltz_protocol::planted::Planted;
 use waltz_protocol::time::WallTime;
 
 use super::format::{KEY, NEVER, Phase, State, deadline_of, time_of_run};
-use super::rule::Rule;
 use crate::planted::WorkerBug;
 use crate::queue::Queue;
 use crate::queue::format::KeyHash;
@@ -103,7 +102,8 @@ impl Stored {
         let mut state = record.map_or(Ok(None), State::of)?.unwrap_or_default();
         let is_recorded = record.is_some_and(|record| record.id() >= timer.id());
         if !is_recorded {
-            // Version 0.1.3 computes its first timer from the current time. Otherwise the application has chosen the deadline.
+            // Release 0.1.3 wrote timers without a state, and computed the first one from the current time. Otherwise the
+            // application has chosen the deadline.
             let is_computed = record.is_none() && has_started;
             let after = is_computed.then(|| timer.time().unwrap_or_default());
             state = State { phase: Phase::Active, after, author: WallTime(0), ..state };
@@ -117,7 +117,8 @@ impl Stored {
         Self { state, deadline, written, is_recorded }
     }
 
-    /// Takes the run that directly follows a timer without a state. Version 0.1.3 has computed that timer from the run.
+    /// Takes the run that directly follows a timer without a state. Release 0.1.3 wrote such a pair, and computed the
+    /// timer from the run.
     pub fn set_origin(&mut self, run: &Record) {
         if run.label("triggered").is_none() {
             self.state.after = time_of_run(run).or(self.state.after);
@@ -143,16 +144,6 @@ impl Stored {
             state: State { phase: self.phase(), ..self.state.clone() },
             deadline: self.deadline.unwrap_or(NEVER),
         }
-    }
-
-    /// Whether a plan has to replace the timer. That ends a running job of the timer, and makes other processes look.
-    pub(super) fn needs_timer_for(&self, plan: &Plan) -> bool {
-        let old = &self.state;
-        let new = &plan.state;
-        self.is_recorded
-            || self.deadline != Some(plan.deadline)
-            || old.challenge != new.challenge
-            || old.definition != new.definition && old.definition.rule != Rule::Unrecorded
     }
 }
 

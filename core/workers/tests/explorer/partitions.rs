@@ -8,9 +8,10 @@ use waltz_protocol::locks::PartitionLocalLock;
 use waltz_protocol::query::Query;
 use waltz_protocol::record::Records;
 use waltz_protocol::time::Time;
-use waltz_workers::opening::{Opening, first_definitions, inherited_definitions};
+use waltz_workers::opening::{Opening, inherited_definitions};
 use waltz_workers::queue::Queue;
 use waltz_workers::queue::checkpoint::Checkpoint;
+use waltz_workers::queue::definitions::Definitions;
 use waltz_workers::queue::format::{CHECKPOINT, Step, route_of};
 use waltz_workers::{
     Append, AppendOutcome, DatabaseCheck, FeedPosition, Input, Io, IoOutcome, PartitionInput,
@@ -135,7 +136,7 @@ impl World {
                 self.create(process, partition);
                 continue;
             };
-            match Opening::of(&own, &queue.definitions, false, self.planted) {
+            match Opening::of(&own, &queue.definitions, self.planted) {
                 Opening::Ready => return queue,
                 Opening::Define => {
                     let lock = self.name.definition_lock();
@@ -150,7 +151,7 @@ impl World {
         let mut others = self.partitions().filter(|other| !self.unavailable.contains(other));
         let definitions = match others.find_map(|it| self.log(it).load(&self.name, self.planted)) {
             Some(sibling) => inherited_definitions(partition, &sibling, true, self.planted),
-            None => first_definitions(self.processes[process].options.definition(), false),
+            None => Definitions::new(self.processes[process].options.definition()),
         };
         let empty = Checkpoint::empty(definitions, Mark::NONE, Mark::NONE);
         let queue = self.log(partition).replay(&self.name, empty, self.planted);

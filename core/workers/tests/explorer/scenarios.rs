@@ -28,7 +28,7 @@ pub(crate) enum Scenario {
     Rollback,
     /// The log is restored to a point between a message and its delivery.
     Restore,
-    /// A schedule through outages, pauses and a process of version 0.1.3.
+    /// A schedule through outages and pauses, and with timers as 0.1.3 wrote them.
     ScheduleOutages,
     /// A schedule whose new interval is rolled out and back.
     ScheduleReleases,

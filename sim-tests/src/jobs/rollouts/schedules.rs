@@ -1,7 +1,7 @@
-//! Two schedules in the rolling deployments. Release 0 runs them as version 0.1.3 did, without a definition.
+//! Two schedules in the rolling deployments.
 //!
 //! `steady` has the same deadlines in every release, first by a function and then by an interval, and must get exactly one
-//! run for each. `changing` has another definition in each release, and an operator pauses and resumes it.
+//! run for each. `changing` gets another definition in the last release, and an operator pauses and resumes it.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -12,8 +12,8 @@ use madsim::time::sleep;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 use waltz_client::schedules::{ScheduleAction, ScheduleOptions, ScheduleStatus};
-use waltz_client::workers::{Timer, WorkerOptions};
-use waltz_client::{AppendRequest, Client, Mark, PartitionId, PartitionLocalLock, Query};
+use waltz_client::workers::Timer;
+use waltz_client::{AppendRequest, Client, PartitionId, PartitionLocalLock, Query};
 use waltz_core::time::Random;
 
 use super::ROUNDS;
@@ -24,7 +24,6 @@ const CHANGING: &str = "changing";
 const PARTITION: PartitionId = PartitionId(0);
 /// The intervals, in microseconds.
 const STEADY_STEP: u64 = 700_000;
-const OLD_STEP: u64 = 500_003;
 const NEW_STEP: u64 = 1_000_000;
 const EVERY_SECOND: &str = "* * * * * *";
 const NEW_DEFINITION: &str = "* * * * * * in UTC";
@@ -39,9 +38,11 @@ fn following(after: u64, step: u64) -> SystemTime {
 
 fn options(name: &str, release: usize) -> ScheduleOptions {
     match (name, release) {
-        (STEADY, 1) => ScheduleOptions::function(name, |time| following(micros(time), STEADY_STEP)),
+        (STEADY, 0 | 1) => {
+            ScheduleOptions::function(name, |time| following(micros(time), STEADY_STEP))
+        }
         (STEADY, _) => ScheduleOptions::every(name, Duration::from_micros(STEADY_STEP)),
-        (_, 1) => ScheduleOptions::cron(name, "@yearly"),
+        (_, 0 | 1) => ScheduleOptions::cron(name, "@yearly"),
         _ => ScheduleOptions::cron(name, EVERY_SECOND),
     }
 }
@@ -54,58 +55,26 @@ fn timers(name: &str) -> Query {
 
 /// Runs both schedules until the semaphore is closed.
 pub(super) async fn serve(client: &Client, release: usize, signal: &Semaphore) {
-    let serve_one = async |name, old_step| {
+    let serve_one = async |name| {
         let attempt = async || {
-            if release == 0 {
-                return serve_old(client, name, old_step, signal).await;
-            }
             let schedule = client.schedule(options(name, release)).await?;
             drop(signal.acquire().await);
             schedule.close().await;
-            Ok(())
+            anyhow::Ok(())
         };
         while attempt().await.is_err() {
             sleep(PAUSE).await;
         }
     };
-    join(serve_one(STEADY, STEADY_STEP), serve_one(CHANGING, OLD_STEP)).await;
+    join(serve_one(STEADY), serve_one(CHANGING)).await;
 }
 
-/// The result of a timer's job in version 0.1.3.
+/// The result of a timer's job as 0.1.3 wrote it, without a state.
 fn old_run(name: &str, due: u64, step: u64) -> AppendRequest {
     let time = Timestamp::from_microsecond(due.cast_signed()).expect("a deadline is a valid time");
     Timer::new(name, "next")
         .at(following(due, step), "")
         .followed_by(AppendRequest::new(time.to_string()).event(name))
-}
-
-async fn serve_old(
-    client: &Client,
-    name: &str,
-    step: u64,
-    signal: &Semaphore,
-) -> anyhow::Result<()> {
-    if client.history(PARTITION, &timers(name)).await?.transactions.is_empty() {
-        let first = Timer::new(name, "next").at(following(client.clock().wall_time().0, step), "");
-        client.append_unless(PARTITION, first, &timers(name), Mark::NONE).await?;
-    }
-    let worker = client.worker(WorkerOptions::new(name)).await?;
-    let run = async {
-        while let Some(job) = worker.next().await {
-            let due = job
-                .transaction()
-                .label("at")
-                .and_then(|at| at.parse().ok())
-                .expect("version 0.1.3 needs this label");
-            drop(job.complete(Some(old_run(name, due, step))));
-        }
-    };
-    let close = async {
-        drop(signal.acquire().await);
-        worker.close().await;
-    };
-    join(run, close).await;
-    Ok(())
 }
 
 /// Pauses and resumes `changing` for ever. The checks learn from the log what was committed.
@@ -180,7 +149,7 @@ pub(super) async fn check(client: &Client, choice: u64) -> anyhow::Result<()> {
     );
     let changing = runs(client, CHANGING).await?;
     ensure!(
-        changing.iter().all(|time| time % OLD_STEP == 0 || time % NEW_STEP == 0),
+        changing.iter().all(|time| time % NEW_STEP == 0),
         "a run fits no definition: {changing:?}"
     );
     Ok(())
@@ -233,7 +202,7 @@ async fn check_restart(client: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A run of version 0.1.3 sets a deadline that is far too late, and a newer process must correct it.
+/// Protocol 14 admits a process of 0.1.3. Its run sets a deadline that is far too late, which must be corrected.
 async fn check_old_process(client: &Client) -> anyhow::Result<()> {
     client.change_schedule(CHANGING, None, ScheduleAction::Pause).await?;
     let due = micros(following(*runs(client, CHANGING).await?.last().context("no run")?, NEW_STEP));
