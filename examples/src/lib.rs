@@ -3,10 +3,12 @@
 //! The programs are in `src/bin`, one directory or file each; they need a node, and some a
 //! database. [`reservations`] is a service whose tests (`tests/reservations.rs`) need neither.
 //! [`tickets`] is one that has no database at all. The tests of [`store`] check that its database can be rebuilt.
+//! [`takeover`] is a relay between two logs that continues the work of carriers.
 //! The programming guide (`docs/guide.md`) explains all of them.
 
 pub mod reservations;
 pub mod store;
+pub mod takeover;
 pub mod tickets;
 
 use anyhow::Context;

@@ -10,7 +10,6 @@ use waltz_test_node::TestNode;
 
 const ACCOUNTS: &str = env!("CARGO_BIN_EXE_accounts");
 const BANK: &str = env!("CARGO_BIN_EXE_bank");
-const BRANCHES: &str = env!("CARGO_BIN_EXE_branches");
 const ORDERS: &str = env!("CARGO_BIN_EXE_orders");
 const READ_MODEL: &str = env!("CARGO_BIN_EXE_read_model");
 const REBUILD: &str = env!("CARGO_BIN_EXE_rebuild");
@@ -122,23 +121,6 @@ fn kill_after(program: &str, node: &TestNode, directory: &Path, lines: usize) {
     child.kill().expect("it is there");
     child.wait().expect("it has ended");
     assert_eq!(said, lines, "it ended by itself");
-}
-
-#[test]
-fn money_between_two_branches_arrives_once_although_the_bank_is_killed() {
-    let node = TestNode::start(4);
-    let directory = TempDir::new().expect("a directory");
-    for lines in [1, 3, 5, 8] {
-        kill_after(BRANCHES, &node, directory.path(), lines);
-    }
-    let conserved = "ok    money is conserved, and none is on its way";
-    let text = run(BRANCHES, &node, directory.path(), &[]);
-    assert_says(&text, &["  received     180", "  refunded      20", conserved]);
-
-    // A database that is built from the log has the same, and nothing is carried again.
-    std::fs::remove_file(directory.path().join("waltz-branches.db")).expect("it is there");
-    let again = run(BRANCHES, &node, directory.path(), &[]);
-    assert_says(&again, &["  received     180", "  refunded      20", conserved]);
 }
 
 #[test]

@@ -87,7 +87,6 @@ fn check_program(arguments: &str) {
 fn check_example(program: &str, flags: &str) {
     let path = match program {
         "bank" => env!("CARGO_BIN_EXE_bank"),
-        "branches" => env!("CARGO_BIN_EXE_branches"),
         "orders" => env!("CARGO_BIN_EXE_orders"),
         "read_model" => env!("CARGO_BIN_EXE_read_model"),
         "rebuild" => env!("CARGO_BIN_EXE_rebuild"),

@@ -21,7 +21,6 @@ mod archive;
 mod archiving;
 mod auditor;
 mod calm;
-mod carriers;
 mod chaos;
 pub mod checks;
 mod cluster;

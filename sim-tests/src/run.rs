@@ -306,7 +306,6 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         || plan.entities
         || plan.kafka
         || plan.jobs
-        || plan.carriers
         || plan.imports
         || plan.request_names
         || plan.reused_names
@@ -314,7 +313,6 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         let (committed, mut violations) = match plan.copying {
             true => Box::pin(copying::perform(&stage)).await,
             false if plan.jobs => Box::pin(crate::jobs::perform(&stage)).await,
-            false if plan.carriers => Box::pin(crate::carriers::perform(&stage)).await,
             false if plan.imports => Box::pin(crate::imports::perform(&stage)).await,
             false if plan.request_names => Box::pin(crate::request_names::perform(&stage)).await,
             false if plan.reused_names => Box::pin(crate::reused_names::perform(&stage)).await,

@@ -7,10 +7,8 @@ use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 
 use crate::connection::channel::call;
 use crate::connection::channel::call::{Begun, Call};
-use crate::connection::channel::queue::{TooLate, call_queue};
+use crate::connection::channel::queue::TooLate;
 use crate::connection::client::Client;
-use crate::connection::shared::Shared;
-use crate::connection::telemetry::Telemetry;
 use crate::reading::feed::{Feed, FeedAll, FeedOptions};
 use crate::values::error::{FeedError, FetchError};
 use crate::values::marks::Marks;
@@ -92,14 +90,6 @@ impl Client {
         id: TransactionId,
     ) -> Result<Transaction, FetchError> {
         Transaction::of_record(call::fetch(&self.calls, partition, id).await?)
-    }
-
-    /// Returns a client of another log, with its own state machine. It mounts nothing, and only queries and reads.
-    pub(crate) fn beside(&self, log: &str) -> Self {
-        let (calls, receiver) = call_queue();
-        self.begin(Begun::idle(log.to_owned(), receiver, calls.downgrade()));
-        let shared = Shared::new(0, 0, Telemetry::silent());
-        Self { calls, shared, has_callbacks: false, ..self.clone() }
     }
 
     /// Returns a loader with which transactions fetch their data through this client.

@@ -62,11 +62,6 @@ impl NamedLog {
         &self.name
     }
 
-    /// The client that it was made by.
-    pub(crate) fn client(&self) -> &Client {
-        &self.client
-    }
-
     /// Reads one of its partitions, as [`Client::feed`] reads those of the client's own log.
     pub fn feed(&self, partition: PartitionId, after: impl Into<Start>) -> Feed {
         self.feed_with(partition, after, FeedOptions::new())

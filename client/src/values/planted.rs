@@ -4,8 +4,6 @@ waltz_protocol::planted_bugs! {
     ClientBug:
     /// A client returns a history as the server has matched it, by the ids of locks alone.
     IgnoreDigests,
-    /// A carrier delivers a transaction without the lock that makes rival carriers conflict.
-    CarryWithoutLock,
     /// A client does not search for an earlier attempt of a named request.
     SkipRequestSearch,
     /// An entity applies the changes of another key whose lock has the same hash.

@@ -158,8 +158,6 @@ pub struct Plan {
     pub awkward_handlers: bool,
     /// Whether the processes of those jobs are replaced in rolling deployments, and one of them fails every job.
     pub(crate) rollouts: bool,
-    /// Carriers take the place of the workload.
-    pub carriers: bool,
     /// Rival importers take the place of the workload.
     pub imports: bool,
     /// Named requests in a log with a window for names take the place of the workload.
@@ -244,7 +242,6 @@ impl Plan {
             jobs: false,
             awkward_handlers: false,
             rollouts: false,
-            carriers: false,
             imports: false,
             request_names: false,
             retention: retention::draw(seed, is_trimmed),

@@ -225,11 +225,6 @@ fn a_partition_that_misses_a_workers_creation_and_change_runs_no_past_event_of_t
 }
 
 #[test]
-fn carriers_deliver_every_transfer_once() {
-    assert_passes("carriers", 1, 0..15);
-}
-
-#[test]
 fn request_names_hold_within_their_window_while_retention_trims() {
     assert_passes("request-names", 1, 0..30).assert_first_is_repeatable();
 }

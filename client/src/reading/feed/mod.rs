@@ -104,12 +104,6 @@ impl Begun {
             weak,
         }
     }
-
-    /// Returns the parameters for a driver that connects to the named log, and mounts nothing.
-    pub(crate) fn idle(log: String, calls: CallReceiver, weak: WeakCallSender) -> Self {
-        let sources = Sources::new(BTreeMap::new(), None);
-        Self::new(sources, Partitions::none(), &FeedOptions::new().of(log), calls, weak)
-    }
 }
 
 impl Feed {
