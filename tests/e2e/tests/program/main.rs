@@ -53,6 +53,7 @@ mod metadata_copy;
 mod metadata_quorum;
 mod missing_nodes;
 mod old_data;
+mod old_releases;
 mod on_call;
 mod other_clusters;
 mod other_log;
