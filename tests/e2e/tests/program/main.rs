@@ -59,8 +59,6 @@ mod other_clusters;
 mod other_log;
 mod overload;
 mod power_cuts;
-#[path = "../../../../client/tests/client/purses.rs"]
-mod purses;
 mod quota;
 mod record_limit;
 mod recording;

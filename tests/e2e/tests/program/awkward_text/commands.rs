@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::Site;
 use super::texts::{MARKER, Texts, assert_escaped, has_string, ordinary_part, outside_quotes};
+use crate::backup::stored_backup;
 use crate::recording;
 use crate::support::{WALTZ, json_lines, stdout};
 
@@ -81,7 +82,10 @@ pub(super) fn store_and_read_back(site: &Site, texts: &mut Texts) {
     assert_shows(site, "admin connectivity", &[], &[]);
     assert_shows(site, "config show --zone={}", &[&site.zone], &[]);
     run_as_admin(site, "admin cluster verify", &[]);
-    let backup = site.path(&texts.next());
+    let file = site.path(&texts.next());
+    std::fs::copy(stored_backup("short"), &file).unwrap();
+    assert_shows(site, "backup verify {}", &[&file], &[]);
+    let backup = site.path("backup");
     let created = run_as_admin(site, "backup create --to={}", &[&backup]);
     assert!(created.status.success(), "{created:?}");
     assert_shows(site, "backup verify {}", &[&backup], &[]);
