@@ -199,10 +199,9 @@ replace_wiped() {
   until_well
 }
 
-roll_version() {
-  local version=$1
+restart_all() {
   for node in 1 2 3 4 5; do
-    restart "$node" ${version:+--protocol-version "$version"}
+    restart "$node"
     until_well
   done
 }
@@ -302,8 +301,7 @@ step 'move replicas' move
 step 'drain a node, and take it back' drain
 step 'replace a node that lost its disk' replace_wiped
 step 'rotate certificates and their authority' rotate_certificates
-step 'roll back to the former version of the protocol' roll_version 13
-step 'roll forward again' roll_version ''
+step 'restart one node after the other' restart_all
 step 'trim a log' trim
 step 'recover from a lost coordinator' lose_coordinator
 step 'give every node a new address' readdress

@@ -153,7 +153,7 @@ pub mod errors {
     pub use waltz_protocol::locks::NotALock;
     pub use waltz_protocol::query::QueryError;
     pub use waltz_protocol::record::{RecordError, ReservedLabel};
-    pub use waltz_protocol::wire::{AppendRefusal, Refusal, TooLong};
+    pub use waltz_protocol::wire::{AppendRefusal, OverLimit, ReadOnly, Refusal, TooLong};
 
     pub use crate::connection::applied::WaitError;
     #[cfg(feature = "json")]

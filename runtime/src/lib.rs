@@ -23,5 +23,6 @@ pub use clock::Clock;
 #[cfg(feature = "node")]
 pub use world::{
     AccessPort, ArchiveEvent, ArchivePort, CoordinatorPort, JournalEvent, JournalPort, Observer,
+    ProtocolPort,
 };
 pub use world::{Net, NetEvent, Runtime, Timer};

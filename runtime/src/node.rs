@@ -6,14 +6,14 @@ use std::task::Poll;
 use std::time::Duration;
 
 use waltz_core::io::{Effect, Input, Level, Report};
-use waltz_core::node::{Node, STOPS_TO_UPGRADE};
+use waltz_core::node::Node;
 use waltz_core::text::lists::LogNames;
 use waltz_core::time::Time;
 
 use crate::recorder::{FlightRecorder, RecordedNode};
 use crate::world::{
     AccessPort, ArchiveEvent, ArchivePort, CoordinatorPort, JournalEvent, JournalPort, Net,
-    NetEvent, Observer, Timer,
+    NetEvent, Observer, ProtocolPort, Timer,
 };
 
 /// The I/O interfaces that a node's event loop uses.
@@ -33,6 +33,8 @@ pub struct World<N, J, T> {
     pub observer: Option<Box<dyn Observer>>,
     /// Who changes its rules of access, if anybody does.
     pub access: Option<Box<dyn AccessPort>>,
+    /// The record of its protocol version, if its data outlives it.
+    pub protocol: Option<Box<dyn ProtocolPort>>,
 }
 
 /// Who hears a node's reports, and what logs are called by then.
@@ -184,7 +186,6 @@ fn stopped(
     asked_to_stop: bool,
     report: &mut Reporter,
 ) -> String {
-    let asked_to_stop = asked_to_stop || reason == STOPS_TO_UPGRADE;
     let level = if asked_to_stop { Level::Info } else { Level::Error };
     if !asked_to_stop {
         node.failed();
@@ -229,6 +230,11 @@ fn perform<N: Net, J: JournalPort, T: Timer>(
                     .search(ticket, creation, *search);
             }
             Effect::Index(job) => world.journal.index(job),
+            Effect::RecordProtocol(version) => {
+                if let Some(protocol) = &mut world.protocol {
+                    protocol.record(version);
+                }
+            }
             Effect::LiftBounds { conn } => world.net.lift_bounds(conn),
         }
     }

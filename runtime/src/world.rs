@@ -16,7 +16,7 @@ use waltz_protocol::access::Identity;
 use waltz_protocol::net::tls::TlsFiles;
 use waltz_protocol::net::{Address, ConnectionId};
 use waltz_protocol::time::{Time, WallTime};
-use waltz_protocol::wire::Frame;
+use waltz_protocol::wire::{Frame, Version};
 
 /// Something that happened on the network.
 #[derive(Debug)]
@@ -116,4 +116,10 @@ pub trait Runtime: Clone + Send + Sync + 'static {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> impl Future<Output = T> + Send;
+}
+
+/// The durable record of the oldest protocol version that a node accepts.
+pub trait ProtocolPort: Send + std::fmt::Debug {
+    /// Replaces the version. This happens once for each upgrade, so it may block.
+    fn record(&mut self, version: Version);
 }

@@ -104,7 +104,7 @@ impl Peer {
             stream.write_all(&preface(shard))?;
         }
         let mut peer = Self { stream, received: BytesMut::new() };
-        let oldest = Version::OLDEST;
+        let oldest = Version::NEWEST;
         let newest = Version::NEWEST;
         let who = Who::Client(client);
         peer.send(&Message::Hello(Hello { oldest, newest, cluster: None, who }))?;
@@ -224,7 +224,8 @@ impl Load {
         let mount = MountId(1);
         let mode = FeedMode::Headers;
         let credit = u32::MAX;
-        let request = ClientRequest::Mount { partition, generation, mount, after, mode, credit };
+        let request =
+            ClientRequest::Mount { partition, generation, mount, after, mode, credit, log: None };
         peer.send(&Message::Client(request))?;
         let session = loop {
             match peer.answer()? {

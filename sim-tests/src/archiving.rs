@@ -40,7 +40,6 @@ const OUTAGES: Strength = Strength(4_000);
 pub(crate) fn prepare(plan: &mut Plan) {
     plan.archiving = true;
     plan.archive = true;
-    plan.old = false;
     plan.faults.remove(&FaultKind::Trim);
     plan.faults.entry(FaultKind::ArchiveOutage).or_insert(OUTAGES);
     if plan.retention.bytes.is_none() && plan.retention.age.is_none() {

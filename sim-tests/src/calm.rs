@@ -48,7 +48,6 @@ pub(crate) fn prepare(plan: &mut Plan, calm: Option<Calm>) {
     }
     plan.faults.clear();
     plan.heal_after = None;
-    plan.old = false;
     plan.archive = false;
     plan.retention = RetentionConfig::default();
     if calm == Some(Calm::Busy) {

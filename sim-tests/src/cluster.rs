@@ -13,12 +13,12 @@ use waltz_core::id::{ClusterKey, Member, NodeId, PartitionId, SHARD_NUMBERS};
 use waltz_core::io::{Address, Report};
 use waltz_core::journal::{Place, segment_name};
 use waltz_core::limits::Limits;
-use waltz_core::node::{Node, Recovered, STOPS_TO_UPGRADE};
+use waltz_core::node::{Node, Recovered};
 use waltz_core::text::lists::LogNames;
 use waltz_core::wire::Version;
 use waltz_runtime::journal::{JournalConfig, JournalError};
 use waltz_runtime::node::{World, run_recorded_node};
-use waltz_runtime::{ArchivePort, CoordinatorPort, JournalPort};
+use waltz_runtime::{ArchivePort, CoordinatorPort, JournalPort, ProtocolPort};
 use waltz_runtime_sim::{Crash, DiskCopy, Event, SimHost, SimWorld};
 
 use crate::archive::Archive;
@@ -57,8 +57,10 @@ struct State {
     stopped: BTreeSet<u32>,
     /// How many operations of each node's disk had failed when it was booted.
     failures: BTreeMap<u32, u64>,
-    /// Nodes that speak the oldest version of the protocol only, from their next boot on.
+    /// Nodes that speak only the protocol version of the previous release, from their next boot on.
     old: BTreeSet<u32>,
+    /// The protocol version that each disk has recorded.
+    protocols: BTreeMap<Member, Version>,
     /// The node that is rolled next.
     next: u32,
     /// The disk that each node has.
@@ -87,6 +89,20 @@ pub(crate) struct NodeCopy {
     history: DiskHistory,
 }
 
+/// The record of one disk's protocol version.
+#[derive(Debug)]
+struct ProtocolRecord {
+    disk: Member,
+    state: Arc<Mutex<State>>,
+}
+
+impl ProtocolPort for ProtocolRecord {
+    fn record(&mut self, version: Version) {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.protocols.insert(self.disk, version);
+    }
+}
+
 /// All nodes of a run; clones share it.
 #[derive(Clone)]
 pub(crate) struct Cluster {
@@ -109,7 +125,7 @@ impl Cluster {
         remains: Remains,
     ) -> Self {
         let outside = plan.outside.then(|| Outside::start(world.clone()));
-        let nodes = if plan.old { plan.shape.nodes } else { 0 };
+        let nodes = if plan.begins_as_previous_release() { plan.shape.nodes } else { 0 };
         let state = State { old: (0..nodes).collect(), ..State::default() };
         let archive = plan.archive.then(|| Archive::new(world.store().clone()));
         let state = Arc::new(Mutex::new(state));
@@ -301,10 +317,10 @@ impl Cluster {
             return (index, Version::NEWEST);
         }
         state.old.insert(index);
-        (index, Version::OLDEST)
+        (index, Version::PREVIOUS)
     }
 
-    /// The nodes that speak an old version of the protocol.
+    /// The nodes that stand in for the previous release.
     pub(crate) fn held_back(&self) -> Vec<u32> {
         self.lock().old.iter().copied().collect()
     }
@@ -354,12 +370,6 @@ impl Cluster {
     }
 
     fn stopped(&self, index: u32, failure: Failure) {
-        if matches!(&failure, Failure::Disk(reason) if reason == STOPS_TO_UPGRADE) {
-            // The restart kills this task, so it needs a process of its own.
-            let cluster = self.clone();
-            let init = Address(format!("{}-init", address(index)));
-            return drop(self.world.start(&init, |_| async move { cluster.upgrade(index) }));
-        }
         let mut state = self.lock();
         state.stopped.insert(index);
         // Otherwise only a node whose disk failed in this life of it may stop.
@@ -398,7 +408,6 @@ impl Cluster {
             segment_bytes: self.plan.segment_bytes,
             limits: config.limits,
             planted: config.planted,
-            version: config.journal_version(),
         };
         let recovered = Recovered::new(config.limits, config.planted);
         let mut found = Opening::new(recovered);
@@ -421,7 +430,9 @@ impl Cluster {
             self.world.clocks().jump(host.address(), self.plan.past.uptime());
         }
         let (journal, recovered, disk) = self.open(index, host)?;
-        let node = Node::new(self.config(index), recovered, disk.storage, host.random().bits());
+        let mut config = self.config(index);
+        config.oldest = self.lock().protocols.get(&disk).copied().unwrap_or(config.oldest);
+        let node = Node::new(config, recovered, disk.storage, host.random().bits());
         let name = disk.node.short();
         let booted_ms = self.world.now().0 / 1_000_000;
         let name = format!("{name}-from-{booted_ms}ms.recording");
@@ -441,6 +452,7 @@ impl Cluster {
             coordinator,
             archive,
             access: None,
+            protocol: Some(Box::new(ProtocolRecord { disk, state: Arc::clone(&self.state) })),
             observer: Some(Box::new(self.auditor(index))),
         };
         let report = reporter(&self.world, host);

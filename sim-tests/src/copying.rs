@@ -30,13 +30,12 @@ const ORIGINAL: CreationId = CreationId(0x0071_6117);
 
 /// Makes a plan one of these runs.
 pub(crate) fn prepare(plan: &mut Plan) {
-    use FaultKind::{ArchiveOutage, Grow, Roll, Trim};
+    use FaultKind::{ArchiveOutage, Grow, Trim};
     plan.copying = true;
     plan.archive = false;
-    plan.old = false;
     plan.shape.partitions = PARTITIONS;
     plan.retention = RetentionConfig::default();
-    plan.faults.retain(|fault, _| ![ArchiveOutage, Grow, Roll, Trim].contains(fault));
+    plan.faults.retain(|fault, _| ![ArchiveOutage, Grow, Trim].contains(fault));
 }
 
 /// A log of another cluster.

@@ -209,17 +209,7 @@ impl JournalHistory {
             records.filter(|change| change.key == key).last().and_then(meta)
         });
         let told: Option<Vec<_>> = told.collect();
-        let least = told?.into_iter().min_by_key(|meta| meta.version);
-        least.or_else(|| {
-            // Nodes that are held back to an older version keep it in the coordinator's journal.
-            let state = self.lock();
-            let durable = state.disks.values().flat_map(|history| &history.durable);
-            let change = |head: &EntryHead| match head {
-                EntryHead::Coordinator(change) if change.key == key => Some(change.clone()),
-                _ => None,
-            };
-            durable.filter_map(change).max_by_key(|change| change.revision).and_then(meta)
-        })
+        told?.into_iter().min_by_key(|meta| meta.version)
     }
 
     /// Which log of a partition's number it is, as soon as a disk has it.

@@ -10,7 +10,7 @@ use waltz_runtime_sim::{Event, SimWorld};
 use waltz_trace_viewer::Kind;
 
 use crate::history::JournalHistory;
-use crate::plan::{FaultKind, Plan};
+use crate::plan::Plan;
 use crate::replicas::Replicas;
 use crate::workloads::WorkloadKind;
 use crate::workloads::histories::EVENTS;
@@ -47,8 +47,7 @@ pub(crate) struct Witness {
 
 impl Witness {
     pub(crate) fn new(world: SimWorld, history: JournalHistory, plan: &Plan) -> Self {
-        let is_upgraded = !plan.faults.contains_key(&FaultKind::Roll);
-        let has_events = is_upgraded && plan.workload != WorkloadKind::Bank;
+        let has_events = plan.workload != WorkloadKind::Bank;
         Self {
             state: Arc::default(),
             world,

@@ -4,7 +4,7 @@ use waltz_core_client::{Answer, NodeQuestion, Unanswered};
 use waltz_protocol::cluster::{Log, RetentionHolds};
 use waltz_protocol::id::{CreationId, LogId, Mark, NodeId, PartitionId};
 use waltz_protocol::wire::{
-    ClusterView, ConsumerStatus, Lineages, NodeStatus, OperatorRefusal, OperatorRequest, Version,
+    ClusterView, ConsumerStatus, Lineages, NodeStatus, OperatorRefusal, OperatorRequest,
 };
 
 use crate::connection::channel::call::{Question, ask};
@@ -16,7 +16,7 @@ impl Client {
     /// Returns the cluster's named logs with their ids, excluding the log `default`.
     ///
     /// # Errors
-    /// When no node answers in time, or the node's version does not support the request.
+    /// When no node answers in time.
     pub async fn logs(&self) -> Result<Vec<(LogId, Log)>, ClientError> {
         match self.ask_node(None, NodeQuestion::Logs).await? {
             Answer::Logs(logs) => Ok(logs),
@@ -55,20 +55,8 @@ impl Client {
     /// # Errors
     /// When there is no such node, or it does not answer in time.
     pub async fn status(&self, node: Option<NodeId>) -> Result<NodeStatus, ClientError> {
-        Ok(self.status_with_version(node).await?.0)
-    }
-
-    /// Like [`Self::status`], with the newest version of the protocol that both the node and this client
-    /// speak.
-    ///
-    /// # Errors
-    /// When there is no such node, or it does not answer in time.
-    pub async fn status_with_version(
-        &self,
-        node: Option<NodeId>,
-    ) -> Result<(NodeStatus, Version), ClientError> {
         match self.ask_node(node, NodeQuestion::Status).await? {
-            Answer::Status(status, version) => Ok((status, version)),
+            Answer::Status(status) => Ok(status),
             other => unreachable!("expected a status, got {other:?}"),
         }
     }
@@ -77,7 +65,7 @@ impl Client {
     /// answer.
     ///
     /// # Errors
-    /// When the node does not exist or does not answer in time, or its version does not support the request.
+    /// When the node does not exist or does not answer in time.
     pub async fn consumers(
         &self,
         node: Option<NodeId>,
@@ -91,7 +79,7 @@ impl Client {
     /// Returns the cluster's retention holds, which block trimming.
     ///
     /// # Errors
-    /// When no node answers in time, or the node's version does not support the request.
+    /// When no node answers in time.
     pub async fn terms(&self) -> Result<RetentionHolds, ClientError> {
         match self.ask_node(None, NodeQuestion::Terms).await? {
             Answer::Terms(holds) => Ok(holds),
@@ -103,7 +91,7 @@ impl Client {
     /// being copied from an archive.
     ///
     /// # Errors
-    /// When no node answers in time, or the node's version does not support the request.
+    /// When no node answers in time.
     pub async fn lineages(&self, only: Option<PartitionId>) -> Result<Lineages, ClientError> {
         match self.ask_node(None, NodeQuestion::Lineages(only)).await? {
             Answer::Lineages(lineages) => Ok(lineages),
@@ -112,7 +100,7 @@ impl Client {
     }
 
     /// Returns those of the given clients that are connected to a partition's server. `None` if the partition has no
-    /// server, or the server's version can't tell.
+    /// server.
     #[cfg(feature = "workers")]
     pub(crate) async fn mounted_clients(
         &self,
@@ -129,16 +117,10 @@ impl Client {
         let answers = futures_util::future::join_all(asked).await;
         let mut connected = Vec::new();
         for (client, answer) in among.into_iter().zip(answers) {
-            let reply = match answer {
-                Ok(Answer::Health(reply)) => reply,
-                Ok(other) => unreachable!("expected an attachment, got {other:?}"),
-                Err(Unanswered::TooOld { .. }) => return Ok(None),
-                Err(error) => return Err(error.into()),
-            };
-            match waltz_protocol::wire::attachment::decode(&reply) {
-                Some(true) => connected.push(client),
-                Some(false) => {}
-                None => return Ok(None),
+            match answer? {
+                Answer::IsConnected(true) => connected.push(client),
+                Answer::IsConnected(false) => {}
+                other => unreachable!("expected whether a client is connected, got {other:?}"),
             }
         }
         Ok(Some(connected))
@@ -165,17 +147,11 @@ impl Client {
         mark: Mark,
         log: Option<CreationId>,
     ) -> Result<(), OperateError> {
-        let name = consumer.clone();
         let back_from = None;
         let set = OperatorRequest::SetConsumer { partition, consumer, mark, log, back_from };
         match self.send_request(set).await {
             // The stored mark is already newer.
             Err(OperateError::Refused(OperatorRefusal::ConsumerAt { log: None, .. })) => Ok(()),
-            Err(OperateError::TooOld { .. }) => {
-                let consumer = name;
-                self.send_request(OperatorRequest::AdvanceConsumer { partition, consumer, mark })
-                    .await
-            }
             result => result,
         }
     }

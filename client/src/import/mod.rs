@@ -39,7 +39,6 @@ use futures_util::future::join_all;
 use rehearsal::Rehearsal;
 use stored::StoredRows;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
-use waltz_protocol::wire::Version;
 
 use crate::connection::client::Client;
 use crate::values::callbacks::ClientCallbacks;
@@ -198,11 +197,6 @@ impl Client {
         if !is_valid_name(id) {
             return Err(ImportError::Invalid(format!(
                 "the id of an import has 1 to 48 letters, digits, `-`, `_` and `.`, unlike {id:?}"
-            )));
-        }
-        if self.status_with_version(None).await?.1 < Version::HOLDS {
-            return Err(ImportError::Invalid(format!(
-                "import {id:?} needs protocol 14; upgrade all nodes, and run `waltz admin cluster upgrade`"
             )));
         }
         let mut stored = StoredRows::new(self.clone(), options.clone());

@@ -14,7 +14,7 @@ use waltz_core_client::{Answer, NodeQuestion};
 use waltz_protocol::cluster::{CopyStep, HoldsChange, RetentionHolds, unknown};
 use waltz_protocol::codec::hash::stable_hash;
 use waltz_protocol::id::{ClientId, LogId, Mark, NodeId, PartitionId, TransactionId};
-use waltz_protocol::wire::{OperatorRefusal, OperatorRequest, PartitionStatus, ReplicaStatus};
+use waltz_protocol::wire::{OperatorRefusal, OperatorRequest, PartitionStatus};
 
 use crate::connection::channel::call::{Question, ask};
 use crate::connection::client::Client;
@@ -259,7 +259,7 @@ impl<'a> Deletion<'a> {
 
     /// Asks every node that is live according to some node.
     async fn round(&self) -> Result<Round, OperateError> {
-        let Answer::Status(first, _) = question(&self.client, None, NodeQuestion::Status).await?
+        let Answer::Status(first) = question(&self.client, None, NodeQuestion::Status).await?
         else {
             unreachable!("a status answers this question")
         };
@@ -284,8 +284,6 @@ impl<'a> Deletion<'a> {
         match question(&self.client, node, NodeQuestion::Terms).await {
             Ok(Answer::Terms(holds)) => Ok(holds),
             Ok(other) => unreachable!("expected retention holds, got {other:?}"),
-            // Older versions have no retention holds.
-            Err(OperateError::TooOld { .. }) => Ok(RetentionHolds::default()),
             Err(error) => Err(error),
         }
     }
@@ -293,7 +291,7 @@ impl<'a> Deletion<'a> {
     /// Adds a node's report to the round. Returns the nodes that are live according to it.
     async fn ask_node(&self, node: NodeId, round: &mut Round) -> Result<Vec<NodeId>, OperateError> {
         let before = self.holds_of(Some(node)).await?;
-        let Answer::Status(status, _) =
+        let Answer::Status(status) =
             question(&self.client, Some(node), NodeQuestion::Status).await?
         else {
             unreachable!("a status answers this question")
@@ -325,12 +323,10 @@ impl<'a> Deletion<'a> {
             });
             let held = marks.chain(is_unclaimed.then_some(Mark::NONE)).min();
             let archived = held.unwrap_or(status.committed).max(status.start);
-            let obeys =
-                status.replicas.iter().any(|one| one.has_note(ReplicaStatus::BEING_DELETED));
+            let ignores_hold = knows_hold && !status.is_being_deleted;
             let newest = round.partitions.entry(status.partition).or_default();
             if newest.as_ref().is_none_or(|other| other.status.session < status.session) {
-                *newest =
-                    Some(Served { node, status, archived, ignores_hold: knows_hold && !obeys });
+                *newest = Some(Served { node, status, archived, ignores_hold });
             }
         }
         Ok(status.cluster.nodes.iter().filter(|one| one.live).map(|one| one.node).collect())

@@ -25,7 +25,8 @@ pub use waltz_protocol::log::lineage::Lineage;
 pub use waltz_protocol::wire::{
     ClusterView, ConsumerLag, ConsumerStatus, KnownPartition, Lineages, NodeInfo, NodeInspection,
     NodeRegistration, NodeStatus, NodeTrend, NodeView, OperatorRefusal, OperatorRequest,
-    PartitionStatus, PartitionView, ReplicaInspection, ReplicaStatus, TrendStep, Version,
+    PartitionStatus, PartitionView, ReplicaInspection, ReplicaStage, ReplicaStatus, Shortage,
+    TrendStep, Version,
 };
 
 pub use crate::values::error::OperateError;

@@ -82,19 +82,7 @@ impl Client {
         }
     }
 
-    /// Returns a node's health report in the encoding that `waltz-admin` reads.
-    ///
-    /// # Errors
-    /// When the node does not exist or does not answer in time.
-    #[doc(hidden)]
-    pub async fn encoded_health(&self, node: NodeId) -> Result<bytes::Bytes, ClientError> {
-        match self.ask_node(Some(node), NodeQuestion::Health).await? {
-            Answer::Health(report) => Ok(report),
-            other => unreachable!("expected a health report, got {other:?}"),
-        }
-    }
-
-    /// Returns a node's software version, and the voters of the metadata quorum as that node knows them.
+    /// Returns a node's release, and what it knows of the voters and of the health of nodes and services.
     ///
     /// # Errors
     /// When the node does not exist or does not answer in time.

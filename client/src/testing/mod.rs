@@ -295,7 +295,6 @@ impl TestCluster {
             segment_bytes: DEFAULT_SEGMENT_BYTES,
             limits,
             planted: Planted::NONE,
-            version: Default::default(),
         };
         let mut recovered = Recovered::new(limits, Planted::NONE);
         let (journal, recovery) =
@@ -303,6 +302,7 @@ impl TestCluster {
                 .expect("a disk in memory keeps what was written");
         let machine = Node::new(config, recovered, recovery.storage, self.network.random());
         let world = World {
+            protocol: None,
             net: self.network.listener(address(node)),
             journal: TestJournal::new(journal, disk),
             timer: self.clock.timer(),

@@ -63,8 +63,8 @@ impl Classify for AppendRefusal {
             Self::Access(refusal) => ErrorKind::Denied(*refusal),
             Self::Busy => ErrorKind::Busy,
             Self::Stale | Self::Full => ErrorKind::Unavailable,
-            Self::Limit(_) if self.is_over_limit() => ErrorKind::TooLarge,
-            Self::Limit(_) => ErrorKind::Refused,
+            Self::OverLimit(_) => ErrorKind::TooLarge,
+            Self::ReadOnly(_) | Self::Other(_) => ErrorKind::Refused,
             Self::Ahead { .. } => ErrorKind::OtherLog,
         }
     }
@@ -74,7 +74,6 @@ impl Classify for RecordError {
     fn kind(&self) -> ErrorKind {
         match self {
             Self::TooLong { .. } | Self::Locks { .. } => ErrorKind::TooLarge,
-            Self::LabelsUnknown => ErrorKind::Refused,
             _ => ErrorKind::Malformed,
         }
     }
@@ -178,7 +177,7 @@ impl Classify for OperateError {
             Self::Refused(
                 OperatorRefusal::NotOwner | OperatorRefusal::NoCoordinator | OperatorRefusal::Busy,
             ) => ErrorKind::Unavailable,
-            Self::Refused(_) | Self::TooOld { .. } | Self::TooLong(_) => ErrorKind::Refused,
+            Self::Refused(_) | Self::TooLong(_) => ErrorKind::Refused,
             Self::Denied(refusal) => ErrorKind::Denied(*refusal),
             Self::TimedOut(_) => ErrorKind::TimedOut,
             Self::Closed => ErrorKind::Closed,

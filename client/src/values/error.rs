@@ -8,9 +8,7 @@ use waltz_protocol::limits::Limits;
 use waltz_protocol::locks::LockId;
 use waltz_protocol::net::Address;
 use waltz_protocol::record::RecordError;
-use waltz_protocol::wire::{
-    AppendRefusal, FetchRefusal, OperatorRefusal, Refusal, TooLong, Version,
-};
+use waltz_protocol::wire::{AppendRefusal, FetchRefusal, OperatorRefusal, Refusal, TooLong};
 
 /// An error of application code.
 pub type CallbackError = Box<dyn std::error::Error + Send + Sync + 'static>;
@@ -473,18 +471,8 @@ pub enum OperateError {
     /// No node answered in time. The request may still have taken effect.
     #[error("no answer in time: {0}")]
     TimedOut(String),
-    /// The node's protocol version is too old for the request.
-    #[error(
-        "the node speaks version {spoken} of the protocol and this request needs version {needed}: upgrade it first"
-    )]
-    TooOld {
-        /// The version that was negotiated with the node.
-        spoken: Version,
-        /// The version that the request needs.
-        needed: Version,
-    },
     /// The request exceeds the node's size limit.
-    #[error("{0}: upgrade the node if it is older than this client, or ask for less at once")]
+    #[error("{0}: ask for less at once")]
     TooLong(TooLong),
     /// The client was closed.
     #[error("the client was closed")]
@@ -499,7 +487,6 @@ impl From<Unanswered> for OperateError {
             Unanswered::UnknownPartition(partition) => {
                 Self::Refused(OperatorRefusal::UnknownPartition { partition })
             }
-            Unanswered::TooOld { spoken, needed } => Self::TooOld { spoken, needed },
             Unanswered::TooLong(error) => Self::TooLong(error),
             Unanswered::Closed => Self::Closed,
             other => Self::TimedOut(other.to_string()),

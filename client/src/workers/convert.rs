@@ -49,9 +49,7 @@ pub(super) fn is_unfit(error: &AppendError) -> bool {
         AppendError::Refused(
             RefusedAppend::Record(_) | RefusedAppend::Invalid(_) | RefusedAppend::TooLarge(_),
         ) => true,
-        AppendError::Refused(RefusedAppend::Server(refusal @ AppendRefusal::Limit(_))) => {
-            !refusal.is_read_only()
-        }
+        AppendError::Refused(RefusedAppend::Server(AppendRefusal::OverLimit(_))) => true,
         _ => false,
     }
 }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use waltz_protocol::id::{Mark, PartitionId};
-use waltz_protocol::wire::Version;
 use waltz_workers::opening::{Opening, inherited_definitions};
 use waltz_workers::queue::checkpoint::Checkpoint;
 use waltz_workers::queue::definitions::{Definition, Definitions};
@@ -63,11 +62,6 @@ impl Store<'_> {
     pub(super) async fn open(&self, engine: &Engine) -> Result<Queue, WorkerError> {
         let own = &self.options.definition;
         let name = &self.name.text;
-        if self.client.status_with_version(None).await?.1 < Version::HOLDS {
-            return Err(WorkerError::Invalid(format!(
-                "worker {name:?} needs protocol 14; upgrade all nodes, and run `waltz admin cluster upgrade`"
-            )));
-        }
         loop {
             let Some(queue) = self.load().await? else {
                 self.create(engine).await?;

@@ -10,6 +10,7 @@ use tokio::sync::{Mutex, oneshot};
 use waltz_core_client::Conflict;
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::time::Time;
+use waltz_protocol::wire::AppendRefusal;
 use waltz_workers::AppendOutcome;
 use waltz_workers::results::{self, Output, Verdict, check_result};
 
@@ -186,7 +187,7 @@ impl TransactionContext for ResultContext {
 fn is_transient(error: &SubmitError) -> bool {
     match error {
         SubmitError::MountTimeout { .. } => true,
-        SubmitError::Refused(refusal) if refusal.is_read_only() => true,
+        SubmitError::Refused(AppendRefusal::ReadOnly(_)) => true,
         error => matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Busy),
     }
 }

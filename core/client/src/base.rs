@@ -1,6 +1,7 @@
 //! `Base`, the state that all parts of the client's state machine share: configuration, identity, time, timer and the
 //! effect buffer.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,7 +10,7 @@ use waltz_protocol::locks::LockId;
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::report::{Level, Report};
 use waltz_protocol::time::{Random, Time};
-use waltz_protocol::wire::{ClientRequest, Message, TooLong};
+use waltz_protocol::wire::{ClientRequest, Message, TooLong, Version};
 
 use super::call::{Answer, CallId, Ending, Unanswered};
 use super::config::ClientConfig;
@@ -36,6 +37,8 @@ pub(super) struct Base {
     pub(super) is_always_current: bool,
     /// The least time between the starts of two batches of a feed, while nothing waits for it.
     pub(super) batch_interval: Duration,
+    /// The protocol version of each open connection.
+    pub(super) versions: BTreeMap<ConnectionId, Version>,
     pub(super) random: Random,
     /// The time of this step.
     pub(super) now: Time,
@@ -61,6 +64,7 @@ impl Base {
             trial_lock: None,
             is_always_current: false,
             batch_interval: Duration::ZERO,
+            versions: BTreeMap::new(),
             random,
             now: Time::ZERO,
             effects: Vec::new(),
@@ -86,8 +90,18 @@ impl Base {
         self.effects.push(effect);
     }
 
+    /// The protocol version of a connection. The handshake is the same in all versions.
+    pub(super) fn version(&self, conn: ConnectionId) -> Version {
+        self.versions.get(&conn).copied().unwrap_or(Version::NEWEST)
+    }
+
     pub(super) fn send(&mut self, conn: ConnectionId, message: &Message) {
-        self.push(ClientEffect::Send { conn, frame: message.frame() });
+        self.send_with(conn, message, Bytes::new());
+    }
+
+    pub(super) fn send_with(&mut self, conn: ConnectionId, message: &Message, records: Bytes) {
+        let frame = message.in_head(self.version(conn), records);
+        self.push(ClientEffect::Send { conn, frame });
     }
 
     /// Sends a request that may exceed the size limit of a message, and returns an error if it does.
@@ -95,9 +109,8 @@ impl Base {
         &mut self,
         conn: ConnectionId,
         request: ClientRequest,
-        payload: Bytes,
     ) -> Result<(), TooLong> {
-        let frame = Message::Client(request).framed(payload)?;
+        let frame = Message::Client(request).framed(self.version(conn), Bytes::new())?;
         self.push(ClientEffect::Send { conn, frame });
         Ok(())
     }

@@ -16,7 +16,7 @@ use waltz_protocol::record::{RecordError, Records, said_count};
 use waltz_protocol::search::Page;
 use waltz_protocol::wire::{
     AppendRefusal, ClusterView, ConsumerStatus, FetchRefusal, Lineages, NodeInfo, NodeInspection,
-    NodeStatus, NodeTrend, OperatorRefusal, Refusal, TooLong, Version,
+    NodeStatus, NodeTrend, OperatorRefusal, Refusal, TooLong,
 };
 
 /// Identifies a call within one client. Later calls have higher ids.
@@ -262,8 +262,8 @@ pub enum Answer {
     Record(Bytes),
     /// The cluster's nodes and partitions.
     Cluster(ClusterView),
-    /// A node's status, and the protocol version negotiated with that node.
-    Status(NodeStatus, Version),
+    /// A node's status.
+    Status(NodeStatus),
     /// A node's view of the cluster, and what the node stores.
     Inspection(Box<NodeInspection>),
     /// The positions of the consumers of the partitions that one node serves.
@@ -276,7 +276,7 @@ pub enum Answer {
     Terms(RetentionHolds),
     /// The node's on-disk copy of the metadata about logs.
     Recollection(Box<MetadataCopy>),
-    /// The node's software version, and the voters of the metadata quorum.
+    /// The node's release, the voters of the metadata quorum, and its health measurements.
     Standing(Box<NodeInfo>),
     /// What one node's partitions did in the last hour.
     Trend(NodeTrend),
@@ -290,8 +290,8 @@ pub enum Answer {
     Resolved(Resolution),
     /// The first page of a search.
     Found(SearchPage),
-    /// The attachments of a node's reply, such as its health report. Older versions send none.
-    Health(Bytes),
+    /// Whether a client is connected to the node.
+    IsConnected(bool),
 }
 
 /// The first page of a search, verified.
@@ -344,18 +344,8 @@ pub enum Unanswered {
     /// The cluster has no such node.
     #[error("the cluster has no {0}")]
     UnknownNode(NodeId),
-    /// The node's protocol version is too old for the request.
-    #[error(
-        "the node speaks version {spoken} of the protocol and this request needs version {needed}: upgrade it first"
-    )]
-    TooOld {
-        /// The version negotiated with the node.
-        spoken: Version,
-        /// The version that the request needs.
-        needed: Version,
-    },
     /// The request exceeds the size that a node accepts.
-    #[error("{0}: upgrade the node if it is older than this client, or ask for less at once")]
+    #[error("{0}: ask for less at once")]
     TooLong(TooLong),
     /// An attempt was sent to another cluster than this client's.
     #[error(

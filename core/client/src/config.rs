@@ -11,7 +11,7 @@ use waltz_protocol::net::tls::TlsFiles;
 use waltz_protocol::planted::Planted;
 use waltz_protocol::record::RecordError;
 use waltz_protocol::text::secret::Secret;
-use waltz_protocol::wire::{AppendRefusal, FeedMode, Version};
+use waltz_protocol::wire::{AppendRefusal, FeedMode, OverLimit};
 
 use crate::call::Failure;
 
@@ -90,8 +90,6 @@ pub struct ClientConfig {
     /// Whether the client gives up a partition whose server has denied it access for a few seconds, as after its token
     /// was revoked. By default it waits until access is restored.
     pub ends_when_turned_away: bool,
-    /// Whether the client waits while a partition's server runs an older version that omits labels and commit times.
-    pub needs_labels: bool,
     /// The partitions to mount.
     pub partitions: Partitions,
     /// Whether the feed includes each transaction's data, or the data is fetched on demand.
@@ -133,7 +131,6 @@ impl Default for ClientConfig {
             log: None,
             log_while_named: false,
             ends_when_turned_away: false,
-            needs_labels: false,
             partitions: Partitions::All,
             feed: FeedMode::Records,
             credit_bytes: 4 << 20,
@@ -256,11 +253,11 @@ impl ClientConfig {
         self.limits.record == Limits::default().record
     }
 
-    /// The limits that the client itself checks before it sends a record to a server of this version.
+    /// The limits that the client itself checks before it sends a record.
     #[inline]
-    pub(crate) fn limits_for(&self, server: Version) -> Limits {
+    pub(crate) fn checked_limits(&self) -> Limits {
         let fits_frame = self.limits.frame_payload.saturating_sub(TIME_BYTES as u32);
-        match self.follows_record_limit_of_cluster() && server >= Version::HISTORY {
+        match self.follows_record_limit_of_cluster() {
             true => Limits { record: fits_frame.min(Limits::WIDEST.record), ..self.limits },
             false => self.limits,
         }
@@ -269,8 +266,11 @@ impl ClientConfig {
     /// Converts a server's refusal. Applications recognize a record that is over the default limit by
     /// [`RecordError::TooLong`], whichever side has checked it.
     pub(crate) fn failure_of(&self, refusal: &AppendRefusal) -> Failure {
-        match refusal.record_over_limit().filter(|_| self.follows_record_limit_of_cluster()) {
-            Some((length, limit)) if length > self.limits.record as usize => {
+        match *refusal {
+            AppendRefusal::OverLimit(OverLimit::Record { bytes: length, limit })
+                if self.follows_record_limit_of_cluster()
+                    && length > self.limits.record as usize =>
+            {
                 Failure::Record(RecordError::TooLong { length, limit })
             }
             _ => Failure::Refused(refusal.clone()),

@@ -226,7 +226,7 @@ pub enum NodeQuestion {
     Terms,
     /// The node's on-disk copy of the metadata about logs.
     Recollection,
-    /// The node's software version, and the voters of the metadata quorum.
+    /// The node's release, the voters of the metadata quorum, and its health measurements.
     Standing,
     /// The activity of the node's partitions in the last hour.
     Trend,
@@ -236,14 +236,9 @@ pub enum NodeQuestion {
     Kafka(waltz_protocol::cluster::kafka::KafkaQuestion),
     /// A partition's high-water mark, confirmed by a quorum. The partition's server answers.
     End(PartitionId),
-    /// What the node knows about sick nodes and lagging replicas.
-    Health,
-    /// Whether retention will make request names fail in this partition.
-    NamesAtRisk(PartitionId),
     /// Whether a client of the same log is connected to the node.
     IsConnected(ClientId),
-    /// Like `Consumers`, once the coordinator has confirmed the consumers of this partition. A node of version 0.1.3
-    /// answers without that confirmation.
+    /// Like `Consumers`, once the coordinator has confirmed the consumers of this partition.
     ConfirmedConsumers(PartitionId),
 }
 

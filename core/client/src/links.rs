@@ -6,15 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use bytes::Bytes;
 use waltz_protocol::access::AccessRefusal;
-use waltz_protocol::cluster::{ALL_LOGS, ALL_LOGS_OF_COPY, CONFIRM_NAME, DEFAULT_LOG, WHILE_NAMED};
 use waltz_protocol::id::NodeId;
 use waltz_protocol::net::{Address, ConnectionId};
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{
-    AppendRefusal, ClientRequest, Frame, Hello, Message, Refusal, ServerReply, Version, Welcome,
-    Who,
+    AppendRefusal, ClientRequest, Frame, Hello, Message, NameCheck, Refusal, ServerReply, Version,
+    Welcome, Who,
 };
 
 use super::base::Base;
@@ -66,8 +66,6 @@ struct Link {
     state: LinkState,
     heard: Time,
     pinged: bool,
-    /// The negotiated protocol version. It is valid once the connection is open.
-    version: Version,
     /// Whether the node was asked for the client's log by name alone, and has not answered yet.
     is_resolving: bool,
     /// The token that was sent on this connection.
@@ -95,7 +93,7 @@ pub(super) enum Incoming {
     /// The handshake is complete, and the connection can be used: this node has answered at this address.
     Up(NodeId, Address),
     /// A node's reply and its payload.
-    Reply(ServerReply, bytes::Bytes),
+    Reply(ServerReply, Bytes),
     /// The connection was closed. Contains the refusal that caused this, unless that was a temporary handshake refusal.
     Lost(Option<Refusal>),
 }
@@ -108,11 +106,9 @@ impl Links {
             .find_map(|(conn, link)| (link.state == LinkState::Open(node)).then_some(*conn))
     }
 
-    /// Returns an open connection. It prefers nodes that support `version`, and after that the home connection.
-    pub(super) fn any(&self, version: Version) -> Option<ConnectionId> {
-        let home = self.home.into_iter();
-        let open = home.chain(self.links.keys().copied()).filter(|conn| self.is_open(*conn));
-        open.clone().find(|conn| self.version(*conn) >= version).or_else(|| open.clone().next())
+    /// Returns an open connection, preferably the home connection.
+    pub(super) fn any(&self) -> Option<ConnectionId> {
+        self.home.into_iter().chain(self.links.keys().copied()).find(|conn| self.is_open(*conn))
     }
 
     /// The open connections.
@@ -120,9 +116,14 @@ impl Links {
         self.links.keys().copied().filter(|conn| self.is_open(*conn))
     }
 
-    /// The protocol version negotiated on a connection.
-    pub(super) fn version(&self, conn: ConnectionId) -> Version {
-        self.links.get(&conn).map_or(Version::OLDEST, |link| link.version)
+    /// Sends a request that has no reply to every connected node.
+    pub(super) fn broadcast(&self, base: &Base, request: ClientRequest) -> Vec<ClientEffect> {
+        let message = Message::Client(request);
+        let send = |conn| ClientEffect::Send {
+            conn,
+            frame: message.in_head(base.version(conn), Bytes::new()),
+        };
+        self.open().map(send).collect()
     }
 
     pub(super) fn is_open(&self, conn: ConnectionId) -> bool {
@@ -156,7 +157,7 @@ impl Links {
     ) -> Vec<ConnectionId> {
         self.watch(base);
         if self.home.is_none_or(|home| !self.links.contains_key(&home)) {
-            self.home = self.any(Version::OLDEST);
+            self.home = self.any();
         }
         if !self.has_home() {
             self.seek_home(base, cluster);
@@ -276,11 +277,9 @@ impl Links {
         base.push(ClientEffect::Connect { conn, address: address.clone() });
         let state = LinkState::Dialing;
         let heard = base.now;
-        let version = Version::OLDEST;
         let pinged = false;
         let is_resolving = false;
-        let link =
-            Link { address, expected, state, heard, pinged, version, is_resolving, token: None };
+        let link = Link { address, expected, state, heard, pinged, is_resolving, token: None };
         self.links.insert(conn, link);
         base.wake_by(base.now + SILENCE);
         conn
@@ -291,7 +290,7 @@ impl Links {
         link.state = LinkState::Greeting;
         link.heard = base.now;
         let hello = Hello {
-            oldest: Version::OLDEST,
+            oldest: Version::PREVIOUS,
             newest: Version::NEWEST,
             cluster: base.cluster,
             who: Who::Client(base.id),
@@ -302,7 +301,7 @@ impl Links {
 
     /// Handles a connection that the peer or the network closed. Returns whether the connection was still tracked.
     pub(super) fn on_closed(&mut self, base: &mut Base, conn: ConnectionId, why: String) -> bool {
-        let Some(link) = self.links.remove(&conn) else { return false };
+        let Some(link) = self.remove(base, conn) else { return false };
         self.pause_after(base, &link, why);
         true
     }
@@ -316,7 +315,7 @@ impl Links {
         let Some(link) = self.links.get_mut(&conn) else { return Incoming::Nothing };
         link.heard = base.now;
         link.pinged = false;
-        let opened = Message::decode(&frame.head).and_then(|message| message.open(frame.payload));
+        let opened = frame.open(base.version(conn));
         let (message, payload) = match opened {
             Ok(opened) => opened,
             Err(error) => return self.fail(base, conn, error.to_string()),
@@ -442,7 +441,7 @@ impl Links {
             return self.fail(base, conn, text);
         }
         link.state = LinkState::Open(welcome.node);
-        link.version = welcome.version;
+        base.versions.insert(conn, welcome.version);
         if is_sought {
             self.home = Some(conn);
         }
@@ -450,24 +449,16 @@ impl Links {
         self.pauses.remove(&address);
         base.cluster = Some(welcome.cluster);
         link.authenticate(base, conn);
-        if let Some(mut name) = base.config.log.clone() {
-            if name == ALL_LOGS_OF_COPY && welcome.version < Version::HOLDS {
-                ALL_LOGS.clone_into(&mut name);
-            }
-            if welcome.version >= Version::LOGS {
-                // Servers of older versions continue to serve a log after it is renamed.
-                let insists = base.config.log_while_named && welcome.version >= Version::IDENTITIES;
-                if insists {
-                    name.insert(0, WHILE_NAMED);
-                } else if base.awaits_log_confirmation() {
-                    name.insert(0, CONFIRM_NAME);
-                }
-                link.is_resolving = base.log.is_none();
-                base.ask(conn, ClientRequest::UseLog { name, id: base.log });
-            } else if name != ALL_LOGS && name != DEFAULT_LOG {
-                let text = format!("{} runs a version without named logs", welcome.node);
-                return self.fail(base, conn, text);
-            }
+        if let Some(name) = base.config.log.clone() {
+            let check = if base.config.log_while_named {
+                NameCheck::Always
+            } else if base.awaits_log_confirmation() {
+                NameCheck::Confirm
+            } else {
+                NameCheck::Lookup
+            };
+            link.is_resolving = base.log.is_none();
+            base.ask(conn, ClientRequest::UseLog { name, id: base.log, check });
         }
         base.ask(conn, ClientRequest::Describe);
         Incoming::Up(welcome.node, address)
@@ -497,7 +488,7 @@ impl Links {
 
     /// Closes a connection to a silent or misbehaving peer, and starts the backoff for its address.
     pub(super) fn fail(&mut self, base: &mut Base, conn: ConnectionId, why: String) -> Incoming {
-        let Some(link) = self.links.remove(&conn) else { return Incoming::Nothing };
+        let Some(link) = self.remove(base, conn) else { return Incoming::Nothing };
         base.push(ClientEffect::Close { conn, reason: why.clone() });
         self.pause_after(base, &link, why);
         Incoming::Lost(None)
@@ -510,8 +501,13 @@ impl Links {
     }
 
     fn close(&mut self, base: &mut Base, conn: ConnectionId, why: &str) {
-        self.links.remove(&conn);
+        self.remove(base, conn);
         base.push(ClientEffect::Close { conn, reason: why.to_owned() });
+    }
+
+    fn remove(&mut self, base: &mut Base, conn: ConnectionId) -> Option<Link> {
+        base.versions.remove(&conn);
+        self.links.remove(&conn)
     }
 
     /// How many connections to an address in a row broke, or could not be made.

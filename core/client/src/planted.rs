@@ -17,8 +17,6 @@ waltz_protocol::planted_bugs! {
     GiveUpOnTrim,
     /// A client keeps routing to a server whose failover was never recorded, although no node names that server any more.
     KeepUnrecordedRoute,
-    /// A feed that needs labels and times reads from a server of 0.1.0 (01b2313), which leaves them out.
-    FeedWithoutLabels,
     /// A client puts each refused append at the front of its queue, so a batch is resent in reverse order.
     ResendInReverse,
     /// A client resends a lost append although a later append has committed.

@@ -11,9 +11,7 @@ use waltz_protocol::net::ConnectionId;
 use waltz_protocol::record::RecordView;
 use waltz_protocol::search::Search;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{
-    ClientRequest, FetchRefusal, OperatorRefusal, OperatorRequest, attachment,
-};
+use waltz_protocol::wire::{ClientRequest, FetchRefusal, OperatorRefusal, OperatorRequest};
 
 use super::base::Base;
 use super::call::{Answer, CallId, SearchPage, Unanswered};
@@ -156,29 +154,14 @@ impl Requests {
                 continue;
             }
             let message = request.what.message(number);
-            let needed = message.since();
             let conn = match request.what.is_for_anyone() {
-                true => links.any(needed),
+                true => links.any(),
                 false => request.what.node(cluster).and_then(|node| links.to(node)),
             };
             let Some(conn) = conn else { continue };
-            let spoken = links.version(conn);
-            if spoken < needed {
-                self.end(base, number, Err(Unanswered::TooOld { spoken, needed }));
-                continue;
-            }
             request.sent = Some(conn);
             self.unsent.remove(&number);
-            let payload = match &request.what {
-                What::AskNode { question: NodeQuestion::IsConnected(client), .. } => {
-                    attachment::encode(client, Some(spoken))
-                }
-                What::AskNode { question: NodeQuestion::ConfirmedConsumers(partition), .. } => {
-                    attachment::encode(partition, Some(spoken))
-                }
-                _ => Bytes::new(),
-            };
-            if let Err(error) = base.ask_long(conn, message, payload) {
+            if let Err(error) = base.ask_long(conn, message) {
                 self.end(base, number, Err(Unanswered::TooLong(error)));
             }
         }
@@ -246,7 +229,7 @@ impl Requests {
         let Some(What::AskNode { question, .. }) = self.sent(conn, number) else { return };
         let answers_it = matches!(
             (question, &answer),
-            (NodeQuestion::Status, Answer::Status(..))
+            (NodeQuestion::Status, Answer::Status(_))
                 | (NodeQuestion::Inspection, Answer::Inspection(_))
                 | (NodeQuestion::Consumers, Answer::Consumers(_))
                 | (NodeQuestion::ConfirmedConsumers(_), Answer::Consumers(_))
@@ -256,11 +239,10 @@ impl Requests {
                 | (NodeQuestion::Kafka(_), Answer::Kafka(_))
                 | (NodeQuestion::End(_), Answer::End(_))
                 | (NodeQuestion::Lineages(_), Answer::Lineages(_))
-                | (NodeQuestion::NamesAtRisk(_), Answer::Health(_))
                 | (NodeQuestion::Terms, Answer::Terms(_))
                 | (NodeQuestion::Recollection, Answer::Recollection(_))
                 | (NodeQuestion::Standing, Answer::Standing(_))
-                | (NodeQuestion::Health | NodeQuestion::IsConnected(_), Answer::Health(_))
+                | (NodeQuestion::IsConnected(_), Answer::IsConnected(_))
         );
         if answers_it {
             self.end(base, number, Ok(answer));
@@ -429,10 +411,12 @@ impl What {
             Self::AskNode { question: NodeQuestion::Inspection, .. } => {
                 ClientRequest::Inspect { call }
             }
-            Self::AskNode {
-                question: NodeQuestion::Consumers | NodeQuestion::ConfirmedConsumers(_),
-                ..
-            } => ClientRequest::Consumers { call },
+            Self::AskNode { question: NodeQuestion::Consumers, .. } => {
+                ClientRequest::Consumers { call, confirm: None }
+            }
+            Self::AskNode { question: NodeQuestion::ConfirmedConsumers(partition), .. } => {
+                ClientRequest::Consumers { call, confirm: Some(*partition) }
+            }
             Self::AskNode { question: NodeQuestion::Logs, .. } => ClientRequest::Logs { call },
             Self::AskNode { question: NodeQuestion::HotLocks, .. } => {
                 ClientRequest::HotLocks { call }
@@ -441,18 +425,16 @@ impl What {
             Self::AskNode { question: NodeQuestion::Lineages(partition), .. } => {
                 ClientRequest::Lineages { call, partition: *partition }
             }
-            Self::AskNode { question: NodeQuestion::NamesAtRisk(partition), .. } => {
-                ClientRequest::Lineages { call, partition: Some(*partition) }
-            }
             Self::AskNode { question: NodeQuestion::Terms, .. } => ClientRequest::Terms { call },
             Self::AskNode { question: NodeQuestion::Recollection, .. } => {
                 ClientRequest::Recollect { call }
             }
-            Self::AskNode {
-                question:
-                    NodeQuestion::Standing | NodeQuestion::Health | NodeQuestion::IsConnected(_),
-                ..
-            } => ClientRequest::Standing { call },
+            Self::AskNode { question: NodeQuestion::Standing, .. } => {
+                ClientRequest::Standing { call }
+            }
+            Self::AskNode { question: NodeQuestion::IsConnected(client), .. } => {
+                ClientRequest::IsConnected { call, client: *client }
+            }
             Self::AskNode { question: NodeQuestion::Kafka(question), .. } => {
                 ClientRequest::Kafka { call, question: *question }
             }

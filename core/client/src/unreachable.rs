@@ -4,14 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde::Serialize;
 use waltz_protocol::id::NodeId;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{ClientRequest, Message, Version, attachment};
+use waltz_protocol::wire::ClientRequest;
 
 use super::base::Base;
 use super::cluster::Cluster;
-use super::io::ClientEffect;
 use super::links::Links;
 
 /// How long a live node must be unreachable before failed dials are reported. The cluster detects a dead node sooner.
@@ -63,25 +61,11 @@ impl Unreachable {
             if base.now.since(outage.since) > GRACE {
                 probed.push(node);
                 if failures > outage.failures {
-                    // No request has the number 0, so the client ignores the reply of an older node.
-                    report(links, 0, &node, &mut base.effects);
+                    let reports = links.broadcast(base, ClientRequest::ReportUnreachable(node));
+                    base.effects.extend(reports);
                 }
             }
         }
         probed
-    }
-}
-
-/// Sends a report to every connected node that accepts attachments.
-pub(super) fn report(
-    links: &Links,
-    call: u64,
-    value: &impl Serialize,
-    effects: &mut Vec<ClientEffect>,
-) {
-    let request = Message::Client(ClientRequest::Standing { call });
-    let frame = request.with(attachment::encode(value, Some(Version::HOLDS)));
-    for conn in links.open().filter(|conn| links.version(*conn) >= Version::HOLDS) {
-        effects.push(ClientEffect::Send { conn, frame: frame.clone() });
     }
 }

@@ -28,6 +28,7 @@ use waltz_protocol::planted::Planted;
 use waltz_protocol::report::Level;
 use waltz_protocol::text::lists::listed;
 use waltz_protocol::time::Time;
+use waltz_protocol::version::Version;
 
 use crate::coordinator::LEASE_GRACE;
 use crate::metadata::edit_queue::Write;
@@ -76,6 +77,8 @@ pub struct ControllerConfig {
     storages: usize,
     /// How many disks more, as this process has further shards.
     further: usize,
+    /// The oldest protocol version that the new cluster accepts.
+    protocol: Version,
 }
 
 /// The partition count or replication factor is out of range.
@@ -107,7 +110,12 @@ impl ControllerConfig {
             return Err(ControllerConfigError::Replicas(replicas));
         }
         let storages = storages.max(replicas) as usize;
-        Ok(Self { cluster: Cluster { partitions, replicas }, storages, further: 0 })
+        Ok(Self {
+            cluster: Cluster { partitions, replicas },
+            storages,
+            further: 0,
+            protocol: Version::NEWEST,
+        })
     }
 
     /// A cluster of so many partitions, made as soon as `storages` storage nodes have registered. Each partition
@@ -130,6 +138,12 @@ impl ControllerConfig {
     #[must_use]
     pub fn with_shards(self, shards: u32) -> Self {
         Self { further: shards.saturating_sub(1) as usize, ..self }
+    }
+
+    /// The same, for a node whose newest protocol version is this one.
+    #[must_use]
+    pub fn with_protocol(self, protocol: Version) -> Self {
+        Self { protocol, ..self }
     }
 }
 
@@ -320,6 +334,10 @@ impl Controller {
                 cx.report(Level::Error, None, text);
             }
             return Vec::new();
+        }
+        // This comes first, so that a new cluster never looks like one whose upgrade is unfinished.
+        if !directory.entries.protocol.contains_key(&()) {
+            return vec![MetadataEntry::Protocol(config.protocol)];
         }
         let cluster = config.cluster;
         let Cluster { partitions, replicas } = cluster;

@@ -24,7 +24,7 @@ use waltz_protocol::net::{Address, ConnectionId};
 use waltz_protocol::report::{Level, Report};
 use waltz_protocol::search::Search;
 use waltz_protocol::time::{Random, Time, WallTime};
-use waltz_protocol::wire::{Frame, FromCoordinator, ToCoordinator};
+use waltz_protocol::wire::{Frame, FromCoordinator, ToCoordinator, Version};
 
 use crate::index::{IndexEvent, IndexJob};
 use crate::journal::{Entry, Place};
@@ -278,6 +278,9 @@ pub enum Effect {
         /// The search to run.
         search: Box<Search>,
     },
+    /// Record durably that the node accepts no protocol version before this one, so that an older release refuses its
+    /// data directory.
+    RecordProtocol(Version),
 }
 
 /// The context that all components of a node share during one step.

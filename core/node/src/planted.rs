@@ -60,4 +60,10 @@ waltz_protocol::planted_bugs! {
     ProbeWithSmallPackets,
     /// A node keeps acknowledging writes to a journal whose files were removed or replaced.
     IgnoreRemovedJournal,
+    /// A node agrees to finish an upgrade although a peer of the previous release is connected to it.
+    FinishUpgradeEarly,
+    /// A node keeps its connections to peers of the previous release after the upgrade is finished.
+    KeepOlderPeers,
+    /// Metadata that was restored after a loss lets new nodes accept the previous release again.
+    ForgetUpgrade,
 }

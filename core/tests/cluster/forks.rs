@@ -8,7 +8,7 @@ use waltz_core::cluster::{HoldsChange, name_hold};
 use waltz_core::id::{CreationId, LogId, Mark, MountId, NodeId, PartitionId, TransactionId};
 use waltz_core::planted::{LeaderBug, Planted};
 use waltz_core::wire::{
-    ClientRequest, FeedMode, MountRefusal, OperatorRefusal, OperatorRequest, ServerReply, Version,
+    ClientRequest, FeedMode, MountRefusal, OperatorRefusal, OperatorRequest, ServerReply,
 };
 
 use crate::operators::{mark, run_until_settled};
@@ -16,17 +16,16 @@ use crate::rig::{Mounted, Rig};
 
 const PARTITION: PartitionId = PartitionId(0);
 
-/// Three nodes that speak this version, with 40 transactions that all of them know to be committed, and 10
+/// Three nodes, with 40 transactions that all of them know to be committed, and 10
 /// more; and the log's name. What the consumer `audit` has applied is trimmed: the first 10.
-fn grown(newest: Version) -> (Rig, CreationId) {
-    grown_with(newest, Planted::NONE)
+fn grown() -> (Rig, CreationId) {
+    grown_with(Planted::NONE)
 }
 
 /// The same, where a rule is broken.
-fn grown_with(newest: Version, planted: Planted) -> (Rig, CreationId) {
+fn grown_with(planted: Planted) -> (Rig, CreationId) {
     let mut rig = Rig::with(3, 3, |config| {
         *config = config.clone().with_planted(planted);
-        config.newest = newest;
         // Not the survivor, which would know all that it has committed.
         if config.node == NodeId(2) {
             config.preferred = [PARTITION].into();
@@ -69,11 +68,10 @@ fn mount(rig: &mut Rig, after: Mark, log: Option<CreationId>) -> Result<Creation
     let mode = FeedMode::Records;
     let credit = 1 << 20;
     let conn = rig.dial(owner);
-    let request =
-        ClientRequest::MountLog { partition, generation, mount, after, mode, credit, log };
+    let request = ClientRequest::Mount { partition, generation, mount, after, mode, credit, log };
     rig.ask(owner, conn, request, Bytes::new());
     let answer = |(reply, _): &(ServerReply, Bytes)| match reply {
-        ServerReply::MountedLog { mount: named, log, .. } if *named == mount => Some(Ok(*log)),
+        ServerReply::Mounted { mount: named, log, .. } if *named == mount => Some(Ok(*log)),
         ServerReply::Unmounted { mount: named, reason, .. } if *named == mount => {
             Some(Err(reason.clone()))
         }
@@ -91,7 +89,7 @@ fn audited(id: u64, log: Option<CreationId>, back_from: Option<Mark>) -> Operato
 
 #[test]
 fn who_follows_a_log_hears_where_it_forked_and_what_it_goes_on_as() {
-    let (mut rig, former) = grown(Version::NEWEST);
+    let (mut rig, former) = grown();
     recover(&mut rig);
     let log = mount(&mut rig, mark(49), None).expect("who names no log can't be told");
     assert_ne!(log, former);
@@ -100,14 +98,11 @@ fn who_follows_a_log_hears_where_it_forked_and_what_it_goes_on_as() {
         assert_eq!(mount(&mut rig, mark(at), Some(former)), Err(forked.clone()));
     }
     assert_eq!(mount(&mut rig, mark(39), Some(log)), Ok(log));
-    rig.client_speaks(Version::BUNDLES);
-    let other = MountRefusal::OtherLog { client: former, log };
-    assert_eq!(mount(&mut rig, mark(39), Some(former)), Err(other), "it knows no forks");
 }
 
 #[test]
 fn the_fork_is_known_to_the_next_server_and_after_a_trim() {
-    let (mut rig, former) = grown(Version::NEWEST);
+    let (mut rig, former) = grown();
     recover(&mut rig);
     // It begins anew with what is recorded and on its disk.
     rig.boot(1, 1001);
@@ -161,7 +156,7 @@ fn a_replica_that_was_given_up_does_not_trim_the_transactions_that_it_shares() {
 }
 
 fn assert_trim_is_not_adopted(lost: u64, trimmed: Mark) {
-    let (mut rig, _) = grown(Version::NEWEST);
+    let (mut rig, _) = grown();
     give_up_replicas_that_are_ahead(&mut rig, lost, trimmed);
     let newest = MountId(rig.now.0);
     Mounted::after(&mut rig, newest, mark(49)).grow(&mut rig, 50, 20);
@@ -176,7 +171,7 @@ fn assert_trim_is_not_adopted(lost: u64, trimmed: Mark) {
 
 #[test]
 fn replicas_that_were_given_up_become_replicas_of_the_log_as_it_goes_on() {
-    let (mut rig, former) = grown(Version::NEWEST);
+    let (mut rig, former) = grown();
     give_up_replicas_that_are_ahead(&mut rig, 10, mark(9));
     for nodes in [&[1, 2, 3][..], &[2, 3]] {
         assert_eq!(rig.operate(0, crate::operators::set_replicas(nodes)), Ok(()));
@@ -189,7 +184,7 @@ fn replicas_that_were_given_up_become_replicas_of_the_log_as_it_goes_on() {
 
 #[test]
 fn what_was_trimmed_is_read_from_the_archive_of_the_log_that_it_was_of() {
-    let (mut rig, former) = grown(Version::NEWEST);
+    let (mut rig, former) = grown();
     recover(&mut rig);
     let log = mount(&mut rig, mark(49), None).expect("it is served");
     let trim = OperatorRequest::Trim { partition: PARTITION, start: mark(49) };
@@ -206,7 +201,7 @@ fn what_was_trimmed_is_read_from_the_archive_of_the_log_that_it_was_of() {
 
 #[test]
 fn a_consumer_of_the_former_log_holds_back_what_it_can_not_have_applied() {
-    let (mut rig, former) = grown(Version::NEWEST);
+    let (mut rig, former) = grown();
     // Its server is gone before it tells others what is committed.
     let owner = rig.server_known_to(0);
     let call = u64::MAX;
@@ -234,24 +229,15 @@ fn a_consumer_of_the_former_log_holds_back_what_it_can_not_have_applied() {
 }
 
 #[test]
-fn nodes_of_former_releases_recover_as_they_did() {
-    let (mut rig, former) = grown(Version::BUNDLES);
-    let version = rig.partition().version;
-    recover(&mut rig);
-    assert_eq!(rig.partition().version, version.next());
-    assert_eq!(mount(&mut rig, mark(49), Some(former)), Ok(former));
-}
-
-#[test]
 fn a_log_that_kept_its_name_would_take_marks_of_what_is_lost() {
-    let (mut rig, former) = grown_with(Version::NEWEST, Planted::bug(LeaderBug::KeepLogName));
+    let (mut rig, former) = grown_with(Planted::bug(LeaderBug::KeepLogName));
     recover(&mut rig);
     assert_eq!(mount(&mut rig, mark(49), Some(former)), Ok(former));
 }
 
 #[test]
 fn the_hold_of_request_names_goes_back_to_the_fork_and_then_advances_again() {
-    let (mut rig, _) = grown(Version::NEWEST);
+    let (mut rig, _) = grown();
     let window = Duration::from_secs(120);
     let partition = PARTITION;
     let consumer = name_hold(window);

@@ -1,4 +1,4 @@
-//! Tests commit timestamps: which clock they come from, which clients receive them, and what depends on them.
+//! Tests commit timestamps: which clock they come from, and what depends on them.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use waltz_core::id::{Mark, MountId, NodeId, TransactionId};
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::record::parse;
 use waltz_core::time::WallTime;
-use waltz_core::wire::{ServerReply, Version};
+use waltz_core::wire::ServerReply;
 
 use super::rig::{Mounted, Rig};
 
@@ -56,24 +56,4 @@ fn records_go_by_their_age_whoever_serves_them() {
     assert_ne!(next.owner, mounted.owner);
     rig.run(Duration::from_secs(20));
     assert_eq!(rig.partition().start, Mark::at(TransactionId(4)), "the session is 40 s old");
-}
-
-#[test]
-fn times_wait_until_every_replica_knows_them() {
-    let mut rig = rig(None);
-    rig.kill(0);
-    rig.hold_back(0, Version::RELEASED);
-    rig.boot(0, 0);
-    let mounted = Mounted::new(&mut rig);
-    let heard = mounted.append(&mut rig, 0, &[(Mark::NONE, 1)]);
-    assert_eq!(times(&heard), [None]);
-}
-
-#[test]
-fn a_client_that_knows_no_times_is_fed_without_them() {
-    let mut rig = rig(None);
-    rig.client_speaks(Version::RELEASED);
-    let mounted = Mounted::new(&mut rig);
-    let heard = mounted.append(&mut rig, 0, &[(Mark::NONE, 1), (Mark::NONE, 2)]);
-    assert_eq!(times(&heard), [None, None]);
 }

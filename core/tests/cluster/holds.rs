@@ -11,7 +11,7 @@ use waltz_core::cluster::{
 use waltz_core::id::{ArchiveId, LogId, Mark, PartitionId, TransactionId};
 use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use waltz_core::node::NodeConfig;
-use waltz_core::wire::{ClientRequest, OperatorRefusal, OperatorRequest, ServerReply, Version};
+use waltz_core::wire::{ClientRequest, OperatorRefusal, OperatorRequest, ServerReply};
 
 use super::rig::{Mounted, Rig};
 
@@ -221,11 +221,8 @@ fn once_archiving_is_off_an_admin_removes_the_hold_by_its_listed_name() {
 }
 
 #[test]
-fn the_hold_leaves_its_legacy_name_once_all_servers_are_upgraded() {
+fn the_hold_leaves_its_legacy_name_when_it_is_claimed_under_the_new_one() {
     let mut rig = Rig::with(3, 3, archiving);
-    rig.kill(2);
-    rig.hold_back(2, Version::QUERIES);
-    rig.restart(2);
     let client = Mounted::new(&mut rig);
     client.grow(&mut rig, 0, 20);
     for legacy in [
@@ -238,13 +235,7 @@ fn the_hold_leaves_its_legacy_name_once_all_servers_are_upgraded() {
     assert_eq!(as_admin(&mut rig, advance(ARCHIVE_HOLD, 9)), Ok(()));
     assert_listed(&mut rig, &[(ARCHIVE_CONSUMER, mark(9))]);
     assert_denied(&mut rig, advance(ARCHIVE_CONSUMER, 19));
-    let refusal = as_admin(&mut rig, claim_all(ARCHIVE_HOLD)).expect_err("one node is old");
-    assert!(refusal.to_string().contains("upgrade it first"), "{refusal}");
 
-    rig.kill(2);
-    rig.hold_back(2, Version::NEWEST);
-    rig.restart(2);
-    rig.run(Duration::from_secs(10));
     assert_eq!(as_admin(&mut rig, claim_all(ARCHIVE_HOLD)), Ok(()));
     assert_denied(&mut rig, advance(ARCHIVE_CONSUMER, 19));
     assert_eq!(as_admin(&mut rig, claim_all(ARCHIVE_HOLD)), Ok(()));

@@ -1,9 +1,9 @@
-//! Tests that replicas store the labels of records, and that older clients receive the records without labels.
+//! Tests that replicas store the labels of records.
 
 use bytes::Bytes;
 use waltz_core::id::{Mark, MountId};
 use waltz_core::record::{Labels, parse};
-use waltz_core::wire::{AppendRefusal, ServerReply, Version};
+use waltz_core::wire::ServerReply;
 
 use super::rig::{Mounted, Rig};
 
@@ -28,32 +28,12 @@ fn events(heard: &[(ServerReply, Bytes)]) -> Vec<Option<String>> {
 }
 
 #[test]
-fn every_client_is_fed_what_it_understands() {
+fn a_client_is_fed_the_labels_of_new_and_stored_records() {
     let mut rig = rig();
     let mounted = Mounted::new(&mut rig);
     let heard = mounted.append(&mut rig, 0, &[(Mark::NONE, 1)]);
     assert_eq!(events(&heard), [Some("deposited".to_owned())]);
-    for (mount, version, event) in
-        [(2, Version::LABELS, Some("deposited")), (3, Version::LOGS, None)]
-    {
-        rig.client_speaks(version);
-        rig.heard.clear();
-        Mounted::after(&mut rig, MountId(mount), Mark::NONE);
-        assert_eq!(events(&rig.heard), [event.map(str::to_owned)], "version {version}");
-    }
-}
-
-#[test]
-fn labels_wait_until_every_replica_keeps_them() {
-    let mut rig = rig();
-    rig.kill(0);
-    rig.hold_back(0, Version::LOGS);
-    rig.boot(0, 0);
-    let mounted = Mounted::new(&mut rig);
-    let heard = mounted.append(&mut rig, 0, &[(Mark::NONE, 1)]);
-    let [(ServerReply::AppendRefused { reason: AppendRefusal::Limit(why), .. }, _)] = &heard[..]
-    else {
-        panic!("{heard:?}");
-    };
-    assert!(why.contains("upgrade"), "{why}");
+    rig.heard.clear();
+    Mounted::after(&mut rig, MountId(2), Mark::NONE);
+    assert_eq!(events(&rig.heard), [Some("deposited".to_owned())]);
 }

@@ -1,30 +1,12 @@
-//! Tests named logs that a node does not know, or that the cluster no longer knows.
+//! Tests named logs that the cluster no longer knows.
 
 use std::time::Duration;
 
 use waltz_core::cluster::{Log, LogSettings};
 use waltz_core::id::LogId;
-use waltz_core::wire::{OperatorRequest, Version};
+use waltz_core::wire::OperatorRequest;
 
 use super::rig::Rig;
-
-#[test]
-fn a_node_that_knows_no_logs_stays_out_of_a_cluster_that_has_one() {
-    let mut rig = Rig::new(3);
-    rig.run(Duration::from_secs(5));
-    rig.kill(2);
-    rig.run(Duration::from_secs(10));
-    let settings = LogSettings::default();
-    let log = Log { name: "orders".to_owned(), partitions: 2, replicas: 2, settings };
-    assert_eq!(rig.operate(0, OperatorRequest::CreateLog { log }), Ok(()));
-
-    rig.hold_back(2, Version::COUNCIL);
-    rig.boot(2, 2);
-    rig.run(Duration::from_secs(5));
-    let turned_away = "turned node 3 away";
-    assert!(rig.reports.iter().any(|text| text.starts_with(turned_away)), "{:?}", rig.reports);
-    assert_eq!(rig.status(2).cluster.partitions, [], "it was told nothing");
-}
 
 /// The node asserts that no deadline stays due.
 #[test]

@@ -2,9 +2,9 @@
 
 mod access;
 mod appends;
-mod attachments;
 mod bootstrap;
 mod bundles;
+mod client_reports;
 mod duplicate_ids;
 mod forks;
 mod full_disks;
@@ -17,7 +17,6 @@ mod log_rates;
 mod logs;
 mod measurements;
 mod moved;
-mod older_voters;
 mod operations;
 mod operators;
 mod other_clusters;
@@ -27,3 +26,4 @@ mod roles;
 mod sick_voters;
 mod stalls;
 mod takeover;
+mod upgrades;

@@ -7,6 +7,7 @@ use waltz_core::cluster::{Cluster, MetadataCopy, PartitionMeta};
 use waltz_core::id::{Generation, Mark, MountId, NodeId, PartitionId, TransactionId};
 use waltz_core::metadata_quorum::lacking;
 use waltz_core::node::CoordinatorAt;
+use waltz_core::planted::{NodeBug, Planted};
 use waltz_core::wire::{KnownPartition, NodeInspection, OperatorRefusal, OperatorRequest, Version};
 
 use crate::operators::{run_until_settled, set_replicas};
@@ -80,31 +81,41 @@ fn a_cluster_grows_far() {
     assert_eq!(rig.inspect(1).generations.len(), partitions as usize);
 }
 
-/// The only voter is lost with its disk. An operator restores the cluster from the other disks, and the lost replica is
-/// rebuilt.
+/// The only voter is lost with its disk. An operator restores the cluster from the other disk.
 #[test]
 fn a_lost_coordinator_is_made_good_from_what_disks_know() {
-    let mut rig = Rig::with(3, 3, |config| config.newest = Version::HISTORY);
-    let client = Mounted::new(&mut rig);
-    client.grow(&mut rig, 0, 50);
-    let session = client.session;
+    lose_and_restore_metadata(Planted::NONE);
+}
+
+#[test]
+#[should_panic(expected = "the other node has restored the version")]
+fn metadata_that_forgets_an_upgrade_is_detected() {
+    lose_and_restore_metadata(Planted::bug(NodeBug::ForgetUpgrade));
+}
+
+fn lose_and_restore_metadata(planted: Planted) {
+    let mut rig = Rig::with(2, 1, |config| config.planted = planted);
+    Mounted::new(&mut rig).grow(&mut rig, 0, 50);
+    assert_eq!(rig.operate(0, set_replicas(&[2])), Ok(()));
+    run_until_settled(&mut rig, &[2]);
+    let session = rig.partition().session;
     rig.kill(0);
     rig.boot(0, 77);
     rig.run(Duration::from_secs(10));
     assert_eq!(rig.inspect(1).cluster, None, "nothing is made in its place");
-    let partitions = known(&inspections(&mut rig, 3));
-    let create = OperatorRequest::CreateCluster { partitions: 1, replicas: 3 };
+    assert_eq!(rig.status(0).protocol, Version::PREVIOUS, "a new disk knows of no upgrade");
+    let partitions = known(&inspections(&mut rig, 2));
+    let create = OperatorRequest::CreateCluster { partitions: 1, replicas: 1 };
     let in_use = Err(OperatorRefusal::DiskInUse { node: NodeId(2) });
     assert_eq!(rig.operate(0, create), in_use);
-    let restore = OperatorRequest::RestoreCluster { replicas: 3, partitions };
+    let restore = OperatorRequest::RestoreCluster { replicas: 1, partitions };
     assert_eq!(rig.operate(1, restore), Ok(()));
     rig.run(Duration::from_secs(5));
     let client = Mounted::after(&mut rig, MountId(9), Mark::NONE);
-    assert!(client.session > session);
+    assert!(Some(client.session) > session);
     client.grow(&mut rig, 50, 10);
-    run_until_settled(&mut rig, &[1, 2, 3]);
-    let replica = &rig.inspect(0).replicas[0];
-    assert_eq!((replica.last, replica.low_water), (mark(59), mark(59)));
+    assert_eq!(rig.partition().committed, mark(59));
+    assert_eq!(rig.status(0).protocol, Version::NEWEST, "the other node has restored the version");
 }
 
 /// The survivor was away when the partition moved. What it has recorded leads to a replica that is gone.

@@ -38,7 +38,7 @@ fn advance(consumer: &str, id: u64) -> OperatorRequest {
 /// The nodes of the replica set, ascending, if each of them is joined.
 fn settled(status: &PartitionStatus) -> Option<Vec<u32>> {
     let members = status.members.nodes().map(|node| node.0);
-    let joined = status.replicas.iter().filter(|r| r.counts && r.state == "joined").count();
+    let joined = status.replicas.iter().filter(|r| r.counts && r.has_joined()).count();
     let mut nodes: Vec<_> = members.collect();
     nodes.sort_unstable();
     (joined == nodes.len() && status.replicas.len() == nodes.len()).then_some(nodes)
@@ -154,7 +154,8 @@ fn a_mount_that_is_behind_ends_when_what_it_needs_is_trimmed() {
     let after = Mark::NONE;
     let mount = MountId(9);
     let partition = client.partition;
-    let slow = ClientRequest::Mount { partition, generation, mount, after, mode, credit: 0 };
+    let slow =
+        ClientRequest::Mount { partition, generation, mount, after, mode, credit: 0, log: None };
     rig.ask(client.owner, conn, slow, Bytes::new());
     rig.heard.clear();
     assert_eq!(rig.operate(client.owner, trim(10)), Ok(()));

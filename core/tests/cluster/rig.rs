@@ -70,6 +70,8 @@ pub(crate) struct Rig {
     calls: u64,
     /// The newest version of the protocol that the client speaks.
     speaks: Version,
+    /// The version of each of the client's connections.
+    versions: BTreeMap<End, Version>,
     /// What the client's records carry.
     labels: Labels,
 }
@@ -120,6 +122,7 @@ impl Rig {
             archive_reads: Vec::new(),
             calls: 0,
             speaks: Version::NEWEST,
+            versions: BTreeMap::new(),
             labels: Labels::default(),
         };
         for index in 0..nodes {
@@ -132,6 +135,7 @@ impl Rig {
     pub(crate) fn boot(&mut self, index: usize, disk: u64) {
         let host = &mut self.hosts[index];
         host.disk = disk;
+        host.config.oldest = Version::PREVIOUS;
         host.bodies.clear();
         host.journal.clear();
         self.restart(index);
@@ -175,11 +179,6 @@ impl Rig {
         }
     }
 
-    /// A node speaks no newer version of the protocol than this when it is booted next.
-    pub(crate) fn hold_back(&mut self, index: usize, newest: Version) {
-        self.hosts[index].config.newest = newest;
-    }
-
     /// Changes a node's settings for its next start.
     pub(crate) fn tune(&mut self, index: usize, tune: impl FnOnce(&mut NodeConfig)) {
         tune(&mut self.hosts[index].config);
@@ -204,11 +203,6 @@ impl Rig {
     /// A node's clock shows this now.
     pub(crate) fn set_clock(&mut self, index: usize, time: WallTime) {
         self.hosts[index].inputs.push_back(Input::Clock { time });
-    }
-
-    /// The bodies of what a node has written since it was booted.
-    pub(crate) fn bodies(&self, index: usize) -> &[Bytes] {
-        &self.hosts[index].bodies
     }
 
     /// Whether a node runs.
@@ -389,6 +383,7 @@ impl Rig {
             Effect::WakeAt(time) => self.hosts[index].wake_at = Some(time),
             Effect::Report(report) => self.reports.push(report.text),
             Effect::ReadArchive { read, .. } => self.archive_reads.push(read),
+            Effect::RecordProtocol(version) => self.hosts[index].config.oldest = version,
             Effect::LiftBounds { .. } => {}
             // Its journals are replayed whole.
             Effect::ReplayFrom { .. } | Effect::Index(_) | Effect::SearchArchive { .. } => {}
@@ -404,8 +399,7 @@ impl Rig {
             }
             (End::Client(_), End::Client(_)) => unreachable!("clients don't meet"),
             (End::Client(_), End::Node(index, conn)) => {
-                let head = Message::decode(&frame.head).unwrap();
-                let (message, payload) = head.open(frame.payload).unwrap();
+                let (message, payload) = frame.open(self.version(index, conn)).unwrap();
                 match message {
                     Message::Server(reply) => self.heard.push((reply, payload)),
                     Message::Welcome(_) => {}
@@ -418,6 +412,19 @@ impl Rig {
                     }
                     other => panic!("the client heard {other:?}"),
                 }
+            }
+        }
+    }
+
+    fn version(&self, index: usize, conn: ConnectionId) -> Version {
+        self.versions[&End::Node(index, conn)]
+    }
+
+    /// Closes all connections of the client.
+    pub(crate) fn disconnect_client(&mut self) {
+        for end in std::mem::take(&mut self.versions).into_keys() {
+            if self.ends.remove(&end).is_some() {
+                self.closed(end);
             }
         }
     }
@@ -457,7 +464,9 @@ impl Rig {
             unreachable!("accepting gives a node's end")
         };
         let hello =
-            Hello { oldest: Version::OLDEST, newest: self.speaks, cluster: Some(CLUSTER), who };
+            Hello { oldest: Version::PREVIOUS, newest: self.speaks, cluster: Some(CLUSTER), who };
+        self.versions
+            .insert(End::Node(index, conn), self.speaks.min(self.hosts[index].config.newest));
         let frame = Message::Hello(hello).frame();
         self.hosts[index].inputs.push_back(Input::Received { conn, frame });
         conn
@@ -470,7 +479,7 @@ impl Rig {
         request: ClientRequest,
         payload: Bytes,
     ) {
-        self.say(index, conn, Message::Client(request).with(payload));
+        self.say(index, conn, Message::Client(request).in_head(self.version(index, conn), payload));
     }
 
     /// Sends any frame over a connection of the client.
@@ -597,7 +606,8 @@ impl Mounted {
         let conn = rig.dial(owner);
         let mode = FeedMode::Records;
         let credit = 1 << 20;
-        let mount = ClientRequest::Mount { partition, generation, mount, after, mode, credit };
+        let mount =
+            ClientRequest::Mount { partition, generation, mount, after, mode, credit, log: None };
         rig.ask(owner, conn, mount, Bytes::new());
         (owner, conn, partition, generation)
     }

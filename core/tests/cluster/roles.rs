@@ -32,8 +32,8 @@ const RULES: [(Rule, &str); 6] = [
     (Rule::ReaderOfSomeLog, "UseLog"),
     (
         Rule::InLog(Role::Reader),
-        "Describe Mount MountLog Credit Unmount Fetch Current Search Status Consumers Logs HotLocks \
-         Terms Recollect Standing Trend Lineages SearchArchive Skip Kafka",
+        "Describe Mount IsConnected Credit Unmount Fetch Current Search Status Consumers Logs HotLocks \
+         Terms Recollect Standing Trend Lineages SearchArchive Skip Kafka ReportUnreachable ReportStalls",
     ),
     (
         Rule::InLog(Role::Writer),

@@ -12,7 +12,6 @@ use waltz_core::metadata_quorum::{
 use waltz_core::planted::{NodeBug, Planted};
 use waltz_core::sequencer::SequencerConfig;
 use waltz_core::time::{Random, Time};
-use waltz_core::wire::Version;
 
 fn member(node: u32) -> Member {
     Member { node: NodeId(node), storage: StorageId(node.into()) }
@@ -26,7 +25,6 @@ fn quorum(voters: Option<ReplicaSet>, planted: Planted) -> MetadataQuorum {
         seeds: Vec::new(),
         founds: true,
         writes: true,
-        newest: Version::NEWEST,
         sequencer: SequencerConfig::new(NodeId(1)).into(),
         planted,
     };

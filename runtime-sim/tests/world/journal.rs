@@ -28,7 +28,6 @@ fn config() -> JournalConfig {
         segment_bytes: 128 << 10,
         limits: Limits { frame_head: 1 << 10, frame_payload: 8 << 10, ..Limits::default() },
         planted: Planted::NONE,
-        version: Default::default(),
     }
 }
 

@@ -54,7 +54,6 @@ impl<D: Disk + Clone> Log<D> {
             segment_bytes: DEFAULT_SEGMENT_BYTES,
             limits: Limits::default(),
             planted: Planted::NONE,
-            version: Default::default(),
         };
         let opened = Journal::open(disk.clone(), config, 1, &mut Nothing);
         let (journal, _) = opened.map_err(io::Error::other)?;

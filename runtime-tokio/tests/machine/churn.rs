@@ -52,7 +52,6 @@ fn config() -> JournalConfig {
         segment_bytes: SEGMENT_BYTES,
         limits: limits(),
         planted: Planted::NONE,
-        version: Default::default(),
     }
 }
 

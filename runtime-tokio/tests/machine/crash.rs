@@ -218,14 +218,7 @@ fn config() -> JournalConfig {
     let cluster = ClusterKey(1);
     let node = NodeId(2);
     let planted = Planted::NONE;
-    JournalConfig {
-        cluster,
-        node,
-        segment_bytes: 64 << 10,
-        limits,
-        planted,
-        version: Default::default(),
-    }
+    JournalConfig { cluster, node, segment_bytes: 64 << 10, limits, planted }
 }
 
 /// Opens the journal and writes until the process dies.

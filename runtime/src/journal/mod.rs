@@ -56,7 +56,7 @@ use tail::Tail;
 use waltz_core::id::{ClusterKey, NodeId};
 use waltz_core::io::Ticket;
 use waltz_core::journal::{
-    Batch, Entry, EntryHead, Fold, HeaderVersion, Layout, Place, SegmentHeader, segment_name,
+    Batch, Entry, EntryHead, Fold, Layout, Place, SegmentHeader, segment_name,
 };
 use waltz_core::limits::Limits;
 use waltz_core::planted::Planted;
@@ -79,8 +79,6 @@ pub struct JournalConfig {
     pub limits: Limits,
     /// The rule that a simulation breaks.
     pub planted: Planted,
-    /// The format of new segments. It stays at an older version while an older Waltz may have to read them.
-    pub version: HeaderVersion,
 }
 
 impl JournalConfig {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use waltz_core::id::{Incarnation, StorageId};
 use waltz_core::journal::{
-    Damage, Fold, FoundBatch, Previous, Rewrite, SegmentHeader, SegmentScan, Torn,
+    Damage, Fold, FoundBatch, HeaderVersion, Previous, Rewrite, SegmentHeader, SegmentScan, Torn,
     parse_segment_name, parse_spare_name, segment_name,
 };
 use waltz_core::planted::Planted;
@@ -114,7 +114,7 @@ pub(super) fn open<D: Disk>(
         None => spares.for_batches(&mut disk, layout)?,
     };
     let header = SegmentHeader {
-        version: config.version,
+        version: HeaderVersion::default(),
         layout: first,
         cluster: config.cluster,
         node: config.node,

@@ -24,14 +24,7 @@ pub(super) fn config() -> JournalConfig {
     let cluster = ClusterKey(1);
     let node = NodeId(2);
     let planted = Planted::NONE;
-    JournalConfig {
-        cluster,
-        node,
-        segment_bytes: SEGMENT_BYTES,
-        limits,
-        planted,
-        version: Default::default(),
-    }
+    JournalConfig { cluster, node, segment_bytes: SEGMENT_BYTES, limits, planted }
 }
 
 fn session() -> SessionId {

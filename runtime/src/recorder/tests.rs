@@ -93,6 +93,7 @@ fn run(
     let journal = Doomed { polls: 0, act };
     let timer = Still { rung: false };
     let world = World {
+        protocol: None,
         net: Silence,
         journal,
         timer,

@@ -7,12 +7,10 @@ use std::time::Duration;
 use serde::Serialize;
 use waltz_client::errors::ClientError;
 use waltz_client::operator::NodeId;
-use waltz_client::tools::survey::{Survey, ask_all};
+use waltz_client::tools::survey::Survey;
 use waltz_client::{Client, PartitionId};
 use waltz_core::cluster::Sickness;
 use waltz_core::diagnostics::measure::HealthMeasurements;
-use waltz_core::node::attachment;
-use waltz_core::wire::stalls::StalledClient;
 
 use crate::stalls::{self, StalledService};
 
@@ -80,31 +78,18 @@ pub struct ClusterHealth {
 }
 
 impl ClusterHealth {
-    /// Asks the nodes that have answered a survey.
+    /// Evaluates the reports of the nodes that have answered a survey.
     ///
     /// # Errors
     /// When no node can be reached.
     pub async fn gather(client: &Client, survey: &Survey) -> anyhow::Result<Self> {
         // The cluster may have declared a node dead while the survey waited for it.
-        let mut view = client.cluster().await?;
+        let view = client.cluster().await?;
         let live: Vec<_> = view.nodes.iter().filter(|one| one.live).map(|one| one.node).collect();
-        view.nodes.retain(|one| survey.standings.contains_key(&one.node));
-        let ask = |client: Client, node| async move { client.encoded_health(node).await };
-        let mut reports = BTreeMap::new();
-        let mut stalled = Vec::new();
-        for (node, answer) in ask_all(client, &view, ask).await? {
-            let Some(bytes) = answer.ok().filter(|bytes| !bytes.is_empty()) else { continue };
-            match decode(&bytes) {
-                Some((report, clients)) => {
-                    reports.insert(node, report);
-                    stalled.extend(clients);
-                }
-                None => tracing::warn!(
-                    "can't read the health report of node {}; use the program of its release",
-                    node.0
-                ),
-            }
-        }
+        let infos = || survey.standings.iter();
+        let reports: BTreeMap<_, _> =
+            infos().map(|(node, info)| (*node, info.health.clone())).collect();
+        let stalled: Vec<_> = infos().flat_map(|(_, info)| info.stalled_clients.clone()).collect();
         let conditions = survey.view.nodes.iter().filter_map(|view| {
             let node = view.node;
             let timed_out =
@@ -151,11 +136,6 @@ impl ClusterHealth {
             stalled_services: self.stalled_services.clone(),
         }
     }
-}
-
-fn decode(attachments: &[u8]) -> Option<(HealthMeasurements, Vec<StalledClient>)> {
-    let (health, rest) = attachment::split(attachments)?;
-    Some((health, if rest.is_empty() { Vec::new() } else { attachment::decode(rest)? }))
 }
 
 fn condition(

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use waltz_client::operator::{
-    ClusterView, NodeId, NodeView, PartitionStatus, PartitionView, ReplicaStatus,
+    ClusterView, NodeId, NodeView, PartitionStatus, PartitionView, ReplicaStage, ReplicaStatus,
 };
 use waltz_client::tools::survey::{Survey, consumer_lags};
 use waltz_client::{Client, Mark, PartitionId};
@@ -127,6 +127,9 @@ pub struct ReplicaLine {
     pub counts: bool,
     /// What it is doing.
     pub state: String,
+    /// Its progress in the session, which `state` describes.
+    #[serde(skip)]
+    pub stage: ReplicaStage,
     /// Its last durable transaction.
     pub last: Option<u64>,
     /// How many committed transactions it lacks.
@@ -140,8 +143,7 @@ pub struct ReplicaLine {
 impl ReplicaLine {
     /// Whether it counts and takes part in the session.
     pub fn has_joined(&self) -> bool {
-        // The word may be followed by the version of the protocol that an older node speaks.
-        self.counts && self.state.starts_with("joined")
+        self.counts && self.stage == ReplicaStage::Joined
     }
 }
 
@@ -162,17 +164,15 @@ impl Obstacle {
     /// Finds the obstacle in the report of a partition's server, if there is one.
     pub fn of(status: &PartitionStatus) -> Option<Self> {
         let noted = [
-            (ReplicaStatus::RECOVERY_BLOCKED, Self::RecoveryBlocked),
-            (ReplicaStatus::SEALED, Self::Sealed),
-            (ReplicaStatus::BEING_DELETED, Self::BeingDeleted),
+            (status.is_recovery_blocked, Self::RecoveryBlocked),
+            (status.is_sealed, Self::Sealed),
+            (status.is_being_deleted, Self::BeingDeleted),
         ];
-        for (note, obstacle) in noted {
-            if status.replicas.iter().any(|one| one.has_note(note)) {
-                return Some(obstacle);
-            }
+        if let Some((_, obstacle)) = noted.into_iter().find(|(applies, _)| *applies) {
+            return Some(obstacle);
         }
         let counting = || status.replicas.iter().filter(|one| one.counts);
-        let with_room = counting().filter(|one| one.state.starts_with("joined") && !is_full(one));
+        let with_room = counting().filter(|one| one.has_joined() && !is_full(one));
         let has_majority = 2 * with_room.count() > status.members.0.len();
         (!has_majority && counting().any(is_full)).then_some(Self::NoRoom)
     }
@@ -200,7 +200,7 @@ impl std::fmt::Display for Obstacle {
 
 /// Whether a replica's disk is full, or it has reached its quota.
 pub(crate) fn is_full(replica: &ReplicaStatus) -> bool {
-    replica.has_note(ReplicaStatus::DISK_FULL) || replica.has_note(ReplicaStatus::AT_QUOTA)
+    replica.shortage.is_some()
 }
 
 /// Describes each obstacle to appends in one line, with the partitions that have it.
@@ -286,7 +286,7 @@ fn node_line(node: &NodeView, survey: &Survey) -> NodeLine {
         address: node.address.to_string(),
         live: survey.is_up(node.node),
         coordinator: survey.status(node.node).map(|status| status.coordinator),
-        protocol: survey.versions.get(&node.node).map(|version| version.0),
+        protocol: survey.status(node.node).map(|status| status.protocol.0),
         release: survey.standings.get(&node.node).map(|info| info.release.clone()),
         record: part_in_record(node.node, survey),
     }
@@ -328,13 +328,13 @@ fn partition_line(
         version: version.0,
         members: members_of(members),
         target: status.and_then(|status| status.target.as_ref()).map(members_of),
-        replicas: replicas.iter().map(|replica| replica_line(replica, committed)).collect(),
+        replicas: replicas.iter().map(|replica| replica_line(replica, status)).collect(),
         consumers: consumers
             .iter()
             .map(|(name, mark)| ConsumerLine {
                 name: name.clone(),
                 applied: number(*mark),
-                lag: committed.count().saturating_sub(mark.count()),
+                lag: partition.committed.count().saturating_sub(mark.count()),
                 lag_seconds: None,
             })
             .collect(),
@@ -353,17 +353,18 @@ pub fn nodes_of(members: &[MemberLine]) -> String {
     members.iter().map(|member| member.node.to_string()).collect::<Vec<_>>().join(",")
 }
 
-fn replica_line(replica: &ReplicaStatus, committed: Mark) -> ReplicaLine {
+fn replica_line(replica: &ReplicaStatus, partition: &PartitionStatus) -> ReplicaLine {
     let state = match (replica.wiped, replica.counts, replica.storage) {
         (true, false, None) => "wiped".to_owned(),
-        (_, false, Some(_)) => format!("learner, {}", replica.state),
-        _ => replica.state.clone(),
+        (_, false, Some(_)) => format!("learner, {}", partition.describe(replica)),
+        _ => partition.describe(replica),
     };
     ReplicaLine {
         node: replica.node.0,
         disk: replica.storage.map(|storage| storage.to_string()),
         counts: replica.counts,
         state,
+        stage: replica.stage,
         last: number(replica.last),
         lag: committed.count().saturating_sub(replica.last.count()),
         damaged: replica.damaged,

@@ -279,10 +279,6 @@ async fn set(client: &Client, args: &SetArgs) -> anyhow::Result<()> {
         // It was there already.
         Ok(()) if was == Some(*mark) => (*mark, None),
         Err(OperateError::Refused(OperatorRefusal::ConsumerAt { applied, log })) => (applied, log),
-        Err(OperateError::TooOld { .. }) if !back && of.is_none() => {
-            // Older servers accept any mark, and never move a consumer back.
-            return Ok(client.advance_consumer(PartitionId(*partition), name, *mark).await?);
-        }
         result => return Ok(result?),
     };
     let goes_back = *back && (applied != *mark || log.is_some());

@@ -41,7 +41,7 @@ pub use sections::{
 use serde::Deserialize;
 pub use values::{
     Address, ArchiveUrl, Bytes, Keep, Listen, LocalityName, LogFilter, LogFormat, Names, Period,
-    Protocol, RecordBytes, Role, Roles, TlsClients, UnknownsRole,
+    RecordBytes, Role, Roles, TlsClients, UnknownsRole,
 };
 pub use waltz_admin::node::config_problem::{Problem, Problems};
 use waltz_admin::values::warning_of_months;

@@ -15,7 +15,7 @@ use super::Section;
 use super::key::section;
 use super::values::{
     Address, ArchiveUrl, Bytes, HealAfter, Keep, Listen, LocalityName, LogFilter, LogFormat,
-    LogRates, Names, Period, Protocol, RecordBytes, Roles, TlsClients, UnknownsRole,
+    LogRates, Names, Period, RecordBytes, Roles, TlsClients, UnknownsRole,
 };
 
 /// A node's complete configuration.
@@ -117,9 +117,6 @@ section! {
         /// The node's storage capacity. If all nodes set it, replicas are placed in proportion to
         /// it. Units: K, M, G, T.
         capacity: Option<Bytes>, such as "500G", flag "capacity" "BYTES";
-        /// The highest protocol version to use: a number, or `newest`. By default the node stays at
-        /// the version of its data directory until `waltz admin cluster upgrade`.
-        protocol_version: Option<Protocol>, such as "newest", flag "protocol-version" "N";
     }
 }
 

@@ -11,7 +11,7 @@ use clap::ValueEnum;
 use serde::de::{IntoDeserializer, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use waltz_admin::values::address::{parse_address, parse_listen};
-use waltz_admin::values::{parse_bytes, parse_protocol_version};
+use waltz_admin::values::parse_bytes;
 use waltz_archive::Archive;
 use waltz_core::access::NotALogPattern;
 use waltz_core::cluster::{MAX_LOCALITY_NAME, is_locality_name};
@@ -19,7 +19,6 @@ use waltz_core::limits::Limits;
 use waltz_core::node::LogRate;
 use waltz_core::text::duration::parse_duration;
 use waltz_core::text::secret::Secret;
-use waltz_core::wire::Version;
 use waltz_runtime_tokio::ClientCertificates;
 
 /// Gives types that are read from text their `Deserialize`.
@@ -54,7 +53,6 @@ read_from_text! {
     LogFormat: |text| LogFormat::from_str(text, true)
         .map_err(|_| format!("{text:?} is not a log format; use text or json"));
     Period: |text| parse_duration(text).map(Period);
-    Protocol: |text| parse_protocol_version(text).map(Protocol);
     RecordBytes: RecordBytes::read;
     Role: |text| Role::from_str(text.trim(), true)
         .map_err(|_| format!("{text:?} is not a role; use coordinator, server and storage"));
@@ -149,10 +147,6 @@ pub struct Period(pub Duration);
 /// How long something may be missing before it is replaced, or `off`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HealAfter(pub Option<Duration>);
-
-/// A version of the protocol that this program speaks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Protocol(pub Version);
 
 /// The size of the largest record, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

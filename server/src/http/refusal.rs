@@ -318,18 +318,13 @@ mod tests {
 
     #[test]
     fn only_sizes_are_too_large_and_only_temporary_failures_ask_for_a_retry() {
-        let by_server = |reason: &str| {
-            AppendError::Refused(RefusedAppend::Server(AppendRefusal::Limit(reason.to_owned())))
-        };
-        let no_labels = AppendError::Refused(RefusedAppend::Record(RecordError::LabelsUnknown));
-        let too_old = OperateError::TooOld { spoken: Version::LABELS, needed: Version::NEWEST };
+        let by_server = |refusal| AppendError::Refused(RefusedAppend::Server(refusal));
+        let locks = OverLimit::Locks { locks: 2000, limit: 1024 };
         let survey = |error: ClientError| anyhow::Error::from(error).context("no node answered");
         let revoked = ClientError::Denied(AccessRefusal::Token);
         for (refusal, status) in [
-            (Refusal::from(by_server("2000 locks; the server takes 1024")), 413),
-            (by_server("a replica's node does not support labels; upgrade it first").into(), 422),
-            (no_labels.into(), 422),
-            (too_old.into(), 422),
+            (Refusal::from(by_server(AppendRefusal::OverLimit(locks))), 413),
+            (by_server(AppendRefusal::ReadOnly(ReadOnly::Sealed)).into(), 422),
             (survey(revoked).into(), 401),
             (survey(ClientError::TimedOut("silence".to_owned())).into(), 503),
         ] {

@@ -14,7 +14,6 @@ use waltz_client::ClientConfig;
 use waltz_client::operator::Limits;
 use waltz_core::cluster::ALL_LOGS;
 use waltz_core::id::NodeId;
-use waltz_core::wire::Version;
 use waltz_runtime_tokio::TokioRuntime;
 use waltz_runtime_tokio::priority::lower_priority;
 
@@ -44,9 +43,6 @@ pub(super) fn check(settings: &Settings) -> Result<(), Conflict> {
         "needs an archive to write: name it with --archive (archive.url)"
     } else if archive.lag.0 < SHORTEST_LAG {
         "needs an --archive-lag (archive.lag) of 100ms at least"
-    } else if node.protocol_version.is_some_and(|held| held.0 < Version::QUERIES) {
-        "writes a format that older versions can't read: leave it out until --protocol-version \
-         (node.protocol_version) is raised on all nodes"
     } else if has_rules && access.nodes.0.is_empty() {
         "requires nodes to authenticate, because there are access rules: turn TLS on, and name \
          their certificates in access.nodes"
@@ -90,10 +86,9 @@ pub(super) fn start(
     let cluster = settings.cluster.name.clone();
     let format = settings.log.format;
     let packer = Packer::start(|| lower_priority(19))?;
-    let speaks = settings.node.protocol_version.map_or(Version::NEWEST, |held| held.0);
     let batch_for = settings.archive.batch_for.0;
     let service =
-        ArchiveService { config, batch_for, client, archive, cluster, speaks, packer, statistics };
+        ArchiveService { config, batch_for, client, archive, cluster, packer, statistics };
     spawn(shard, async move {
         let report = |report, names: &_| shard::log(format, report, names);
         service.run(TokioRuntime::current().unhurried(), report).await;

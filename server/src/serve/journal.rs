@@ -4,7 +4,7 @@ use anyhow::Context;
 use waltz_admin::node::data_directory::{journal_config, journal_directory};
 use waltz_core::node::{Node, NodeConfig, Recovered};
 use waltz_core::planted::Planted;
-use waltz_runtime::journal::{Abandoned, Journal, JournalConfig};
+use waltz_runtime::journal::{Abandoned, Journal};
 use waltz_runtime_tokio::{FileDisk, JournalThread};
 
 use crate::config::Settings;
@@ -29,9 +29,7 @@ pub(super) fn open(
     let in_directory = || format!("could not use the data directory {}", data.display());
     let disk = FileDisk::open(journal_directory(data)).with_context(in_directory)?;
     let disk = disk.keeping_free(kept_free(settings));
-    let version = config.journal_version();
-    let journal_config =
-        JournalConfig { version, ..journal_config(config.node, config.cluster, config.limits) };
+    let journal_config = journal_config(config.node, config.cluster, config.limits);
     let mut recovered = Recovered::new(config.limits, Planted::NONE);
     let random = waltz_runtime_tokio::runtime::random;
     let opened = Journal::open(disk.clone(), journal_config, random(), &mut recovered);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::serve::Listener;
 use tokio::task::JoinSet;
-use waltz_client::operator::{Limits, NodeId, Version};
+use waltz_client::operator::{Limits, NodeId};
 use waltz_client::{Address, Client, ClientConfig, NoDatabase};
 use waltz_kafka::{Broker, BrokerConfig};
 use waltz_runtime_tokio::{Tls, TokioRuntime};
@@ -71,11 +71,6 @@ pub(super) fn start(
     tls: Option<Tls>,
     listeners: &Listeners,
 ) -> anyhow::Result<()> {
-    if settings.node.protocol_version.is_some_and(|held| held.0 < Version::HOLDS) {
-        tracing::warn!(
-            "the Kafka listener serves nothing until `waltz admin cluster upgrade` has run"
-        );
-    }
     let client = own_client::config(settings, node).limits(Limits::WIDEST);
     // Only the expiry of offsets presents the node's certificate.
     let own =

@@ -34,21 +34,23 @@ use anyhow::Context;
 use clap::Args;
 use descriptors::Shares;
 pub use node::{Conflict, limits, node_config};
+use protocol::ProtocolFile;
 use ready::{Addresses, announce};
 use recording::refuse_requests;
 use rereading::{NewRules, Rereading, outlive_hangups};
 use shard::{Common, Opened, Prepared, WayIn, connections};
 pub use shards::fit_memory;
 use stop::{StopSignals, end_with_stdin, report_panics};
-use threads::{End, Threads};
+use threads::Threads;
 use tokio::runtime::{Builder, Handle};
 pub use validation::check;
 use validation::{Validated, validate};
 use waltz_admin::command::exit::Exit;
+use waltz_runtime::ProtocolPort;
 use waltz_runtime_tokio::Dispatcher;
 use watchdog::Watchdog;
 
-use crate::config::{Flags, Listen, LogFormat, Protocol, environment, load};
+use crate::config::{Flags, Listen, LogFormat, environment, load};
 use crate::endpoint::{Endpoint, Listeners};
 use crate::health::HealthListener;
 
@@ -74,9 +76,6 @@ pub struct ServeArgs {
     /// Stop when standard input ends, which it does when the process at its other end dies
     #[arg(long, hide = true)]
     while_stdin_open: bool,
-    /// The process has restarted itself for an upgrade, and had this address
-    #[arg(long, hide = true)]
-    restarted_on: Option<SocketAddr>,
 }
 
 /// Runs the command.
@@ -105,12 +104,12 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     }
     outlive_hangups()?;
     // First, so that a port in use is found out before any data is touched.
-    let address = args.restarted_on.unwrap_or(settings.node.listen.0);
+    let address = settings.node.listen.0;
     let listener =
         TcpListener::bind(address).with_context(|| format!("could not listen on {address}"))?;
     let listen = listener.local_addr().context("could not determine the listen address")?;
-    let protocol = protocol::Choice::make(&settings)?;
-    settings.node.protocol_version = Some(Protocol(protocol.speaks));
+    let mut protocol = ProtocolFile::of(&settings.node.data);
+    let oldest = protocol.oldest_accepted()?;
     let shards = shards::of(&settings, listen)?;
     let _named = shards[0].named().entered();
     let shares = Shares::claim(&settings, shards.len() as u32);
@@ -118,7 +117,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     node::warn_of_unarchived_retention(&settings);
     for shard in &mut prepared {
         shard.limit_clients(shares);
-        shard.set_awaits_upgrade(protocol.awaits_upgrade);
+        shard.accept_from(oldest);
     }
     let certificates: Vec<_> = tls.iter().chain(&http_tls).cloned().collect();
     let health = settings.health.listen.map(|Listen(address)| HealthListener::bind(address));
@@ -132,7 +131,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
         (endpoint, advertised)
     });
     let opened = open(prepared)?;
-    protocol.record(&settings.node.data);
+    protocol.record(oldest);
     tracing::info!("{memory}");
     let addresses = Addresses {
         listen,
@@ -144,10 +143,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     let runtime = runtime.context("could not start the process' runtime")?;
     // Whoever hears that the node is ready may want it to stop at once.
     let signals = runtime.block_on(async { StopSignals::hear() })?;
-    // A restart prints no second ready line, because the parent process may have closed standard output.
-    if args.restarted_on.is_none() {
-        announce(&settings, addresses, args.json)?;
-    }
+    announce(&settings, addresses, args.json)?;
     let is_watched = health.is_some() || watchdog.is_some();
     let ready = opened.into_iter().map(|shard| shard.ready(listen, is_watched));
     let (shards, watched): (Vec<_>, Vec<_>) =
@@ -207,10 +203,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
         threads.supervise(signals, listeners).await
     });
     runtime.shutdown_background();
-    match outcome? {
-        End::Stopped => Ok(Exit::Success),
-        End::Upgrade => Err(protocol::restart(&settings.node.data, listen)),
-    }
+    outcome.map(|()| Exit::Success)
 }
 
 /// Reads all journals back at the same time.

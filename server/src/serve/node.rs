@@ -14,7 +14,6 @@ use waltz_core::locks::LockWindow;
 use waltz_core::node::{CoordinatorAt, NodeConfig, Roles};
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_core::storage::{SpaceConfig, StorageConfig};
-use waltz_core::wire::Version;
 
 use super::{archiver, coordinator, rates, security, shards};
 use crate::config::{
@@ -89,7 +88,6 @@ pub fn node_config(settings: &Settings, listen: SocketAddr) -> Result<NodeConfig
     }
     config.locality = locality(node)?;
     config.heal_after = settings.heal.after.0;
-    config.newest = node.protocol_version.map_or(Version::NEWEST, |version| version.0);
     config.roles =
         Roles { server: has(settings, Role::Server), storage: has(settings, Role::Storage) };
     Ok(config)

@@ -13,14 +13,16 @@ use waltz_core::id::{LogId, NodeId};
 use waltz_core::io::{Address, Level, Report};
 use waltz_core::node::{Node, NodeConfig};
 use waltz_core::text::lists::LogNames;
+use waltz_core::wire::Version;
 use waltz_runtime::node::{World, run_recorded_node};
 use waltz_runtime::recorder::FlightRecorder;
-use waltz_runtime::{AccessPort, ArchivePort, Observer};
+use waltz_runtime::{AccessPort, ArchivePort, Observer, ProtocolPort};
 use waltz_runtime_tokio::{Entrance, JournalThread, NetConfig, TcpNet, Tls, TokioTimer, run_shard};
 
 use super::coordinator::{Connect, outside};
 use super::descriptors::Shares;
 use super::leaving::{Leaving, come_back};
+use super::protocol::ProtocolFile;
 use super::recording::{Recordings, flight_recorder};
 use super::rereading::NewRules;
 use super::shards::Shard;
@@ -58,8 +60,9 @@ impl Prepared {
         self.config.links.clients = shares.clients;
     }
 
-    pub(super) fn set_awaits_upgrade(&mut self, awaits: bool) {
-        self.config.awaits_upgrade = awaits;
+    /// Has the shard accept no protocol version before this one.
+    pub(super) fn accept_from(&mut self, oldest: Version) {
+        self.config.oldest = oldest;
     }
 
     /// Has the node tell where its console is.
@@ -209,7 +212,12 @@ impl Ready {
             let timer = TokioTimer::new();
             let recorder = recorder(&shard.settings, &node, recordings)?;
             let format = shard.settings.log.format;
-            let world = World { net, journal, timer, coordinator, archive, observer, access };
+            // The first shard's data directory is that of the process.
+            let protocol = (shard.number == 0).then(|| {
+                Box::new(ProtocolFile::of(&shard.settings.node.data)) as Box<dyn ProtocolPort>
+            });
+            let world =
+                World { net, journal, timer, coordinator, archive, observer, access, protocol };
             let report = Box::new(move |report, names: &_| log(format, report, names));
             let stopped = async {
                 // Whoever would say so may be gone.

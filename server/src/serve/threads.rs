@@ -6,20 +6,12 @@ use std::thread;
 use anyhow::{Context, bail};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
-use waltz_core::node::STOPS_TO_UPGRADE;
 
 use super::stop::StopSignals;
 use crate::endpoint::Listeners;
 
 /// How a shard ended: by its loop, for a reason, or with a panic.
 type Outcome = thread::Result<anyhow::Result<String>>;
-
-/// Why all shards have stopped in good order.
-#[derive(Debug)]
-pub(super) enum End {
-    Stopped,
-    Upgrade,
-}
 
 /// The shards that were started.
 #[derive(Debug)]
@@ -75,7 +67,7 @@ impl Threads {
         mut self,
         signals: StopSignals,
         listeners: Listeners,
-    ) -> anyhow::Result<End> {
+    ) -> anyhow::Result<()> {
         let failed = tokio::select! {
             () = signals.next() => None,
             ended = self.next_end() => Some(ended),
@@ -87,9 +79,8 @@ impl Threads {
         match failed {
             None => {
                 tracing::info!("stopped");
-                Ok(End::Stopped)
+                Ok(())
             }
-            Some((_, Ok(Ok(reason)))) if reason == STOPS_TO_UPGRADE => Ok(End::Upgrade),
             Some((_, Err(panic))) => resume_unwind(panic),
             Some((_, Ok(Err(error)))) => Err(error),
             Some((0, Ok(Ok(reason)))) => bail!("the node had to stop: {reason}"),

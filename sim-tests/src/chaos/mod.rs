@@ -77,8 +77,6 @@ pub(crate) async fn storm(operator: &Operator, clients: &[Address]) -> Vec<Strin
     sleep(plan.storm + LONGEST).await;
     operating.abort();
     world.calm();
-    // What needs the newest version of the protocol may be all that an injector still waits for.
-    cluster.held_back().into_iter().for_each(|index| cluster.upgrade(index));
     for injector in injectors {
         injector.await.expect("every fault ends by itself");
     }

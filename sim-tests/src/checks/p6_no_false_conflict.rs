@@ -5,8 +5,7 @@
 //!
 //! An inexact, possibly false-positive conflict is allowed only below the lock table's window. The window's floor is at
 //! most that of the whole log (allowing for in-flight records that were later truncated), or the start of a trimmed
-//! log. A client that looks up evicted locks may get an inexact conflict only if the log was trimmed, unreadable or
-//! not upgraded.
+//! log. A client that looks up evicted locks may get an inexact conflict only if the log was trimmed or unreadable.
 
 use std::collections::BTreeMap;
 
@@ -42,8 +41,7 @@ pub(super) fn check(evidence: &Evidence) -> Vec<String> {
         });
         let is_lacking = evidence.start(met.partition) > met.computed_at
             || evidence.plan.corrupts_disks()
-            || evidence.plan.faults.contains_key(&FaultKind::FailingRead)
-            || evidence.plan.faults.contains_key(&FaultKind::Roll);
+            || evidence.plan.faults.contains_key(&FaultKind::FailingRead);
         judge(met, log, if met.looks_up && !is_lacking { Mark::NONE } else { floor })
     });
     false_ones.collect()

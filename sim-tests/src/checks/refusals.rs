@@ -9,12 +9,10 @@ use waltz_client::classify::ErrorKind;
 
 use super::Evidence;
 use crate::operations::Refused;
-use crate::plan::FaultKind;
 
 pub(super) fn check(evidence: &Evidence) -> Vec<String> {
-    let has_old_nodes = evidence.plan.faults.contains_key(&FaultKind::Roll);
     let refused = evidence.clients.refused.iter();
-    let untrue = refused.filter(|refused| !was_true(refused, has_old_nodes));
+    let untrue = refused.filter(|refused| !was_true(refused));
     let describe = |Refused { partition, needs, text, committed, trimmed, .. }: &Refused| {
         format!(
             "{partition}: a call that {needs:?} was told \"{text}\"; {committed} was committed before it, and \
@@ -26,7 +24,7 @@ pub(super) fn check(evidence: &Evidence) -> Vec<String> {
 
 /// The log only grows and its start only advances. So a claim about the end is judged at the beginning of the call, and
 /// a claim about the start at its end.
-fn was_true(refused: &Refused, has_old_nodes: bool) -> bool {
+fn was_true(refused: &Refused) -> bool {
     let Refused { needs, kind, text, committed, trimmed, was_narrowed, .. } = refused;
     let is_beyond_end = needs.reaches > *committed;
     match *kind {
@@ -38,7 +36,7 @@ fn was_true(refused: &Refused, has_old_nodes: bool) -> bool {
             start <= *trimmed && needs.reads_after.is_some_and(|after| after < start)
         }
         ErrorKind::TooLarge => needs.is_at_limit,
-        ErrorKind::Refused => has_old_nodes && text.contains("upgrade"),
+        ErrorKind::Refused => false,
         // Promise 6 compares conflicts with the log.
         ErrorKind::Conflict(_) => true,
         // These only say whether the transaction is in the log, which `client_history` checks.

@@ -12,7 +12,6 @@ use waltz_core::wire::Version;
 use super::{CLUSTER, Cluster, LIMITS, address, host_of};
 use crate::calm::{Calm, SHORT_TIMEOUT};
 use crate::disasters;
-use crate::disasters::Past;
 use crate::shards::of_process;
 
 impl Cluster {
@@ -74,11 +73,7 @@ impl Cluster {
             config.access = crate::kafka::readers::access();
         }
         if self.lock().old.contains(&index) {
-            config.awaits_upgrade = self.plan.disasters.is_some();
-            config.newest = match (self.plan.disasters, self.plan.past) {
-                (Some(_), Past::Released(version)) => version,
-                _ => Version::OLDEST,
-            };
+            config.newest = Version::PREVIOUS;
         }
         config.locality.zone = Some(format!("zone-{}", index % ZONES));
         config.lease = self.plan.lease;

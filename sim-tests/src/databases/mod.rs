@@ -74,10 +74,6 @@ pub(crate) fn prepare(plan: &mut Plan, scenario: Scenario) {
     plan.database_scenario = scenario;
     if plan.database_scenario.has_trials() {
         trials::prepare(plan);
-    } else if plan.database_scenario == Scenario::Rebuilds {
-        rebuilds::prepare(plan);
-    } else if plan.database_scenario == Scenario::ReadModels {
-        read_models::prepare(plan);
     }
 }
 

@@ -81,12 +81,6 @@ pub(super) async fn apply(
     connection.insert_changes(partition, rows).await
 }
 
-/// The oldest version of the protocol can't search the log.
-pub(super) fn prepare(plan: &mut Plan) {
-    plan.old = false;
-    plan.faults.remove(&FaultKind::Roll);
-}
-
 /// Returns how many transactions the read model has applied, and the violations.
 pub(super) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     let mut random = stage.world.random();

@@ -42,12 +42,6 @@ struct Deployment {
     copy: Database,
 }
 
-/// The oldest version of the protocol has no consumers, so it can't hold back retention.
-pub(super) fn prepare(plan: &mut Plan) {
-    plan.old = false;
-    plan.faults.remove(&FaultKind::Roll);
-}
-
 /// Returns how many transactions the copy has applied, and the violations.
 pub(super) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     let mut random = stage.world.random();

@@ -28,7 +28,6 @@ use tokio::sync::watch;
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::id::PartitionId;
 use waltz_core::partition::retention::RetentionConfig;
-use waltz_core::wire::Version;
 use waltz_runtime_sim::SimWorld;
 
 use crate::cluster::Cluster;
@@ -64,7 +63,6 @@ pub(crate) fn prepare(plan: &mut Plan, pace: Pace) {
     plan.disasters = Some(pace);
     plan.archive = true;
     plan.calm = None;
-    plan.old = matches!(plan.past, Past::Released(_));
     plan.shards = plan.past == Past::Sharded;
     plan.retention = RetentionConfig::default();
 }
@@ -89,10 +87,7 @@ pub(crate) async fn happen(
     let mut services = Vec::new();
     let mut first = None;
     let mut serve = async |log| {
-        // 0.1.0 (01b2313) does not report the log's identity.
-        let is_untold = plan.past == Past::Released(Version::RELEASED) && log == DEFAULT_LOG;
-        let database =
-            Database::empty(history.creation(P).filter(|_| is_untold), plan.past.origin(log));
+        let database = Database::empty(plan.past.origin(log));
         for number in 1..=SERVICES {
             let job = (format!("{log}-service-{number}"), log, database.clone(), pace);
             services.push(service::start(world, cluster, job, (register.clone(), is_over.clone())));

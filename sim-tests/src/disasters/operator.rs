@@ -25,6 +25,7 @@ use waltz_client::{Client, ClientConfig, Mark, PartitionId};
 use waltz_core::id::SHARD_NUMBERS;
 use waltz_core::io::Address;
 use waltz_core::time::Random;
+use waltz_core::wire::Version;
 use waltz_runtime_sim::{Crash, Event, SimWorld};
 
 use super::tokens::ADMIN;
@@ -50,8 +51,6 @@ const STEPS: (u32, u32) = (3, 5);
 const LOOKS_AT_LOST: u32 = 10;
 /// The node that is told to found a cluster.
 const FOUNDER: u32 = 0;
-/// What servers call a replica that has all records.
-const JOINED: &str = "joined";
 
 /// What can be done to a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,6 +100,8 @@ pub(super) struct Operator {
     /// Whether the cluster metadata is outside of it.
     outside: bool,
     past: Past,
+    /// The oldest protocol version that all nodes must accept, whatever has happened since it was raised.
+    protocol: Version,
     nodes: u32,
     replicas: u32,
     segment_bytes: u64,
@@ -139,6 +140,7 @@ impl Operator {
             history,
             outside: plan.outside,
             past: plan.past,
+            protocol: if plan.past == Past::Previous { Version::PREVIOUS } else { Version::NEWEST },
             nodes,
             replicas,
             segment_bytes,
@@ -294,7 +296,8 @@ impl Operator {
                 })
                 .collect();
             let is_settled =
-                survey.statuses().all(|node| node.coordinator) && self.is_record_safe();
+                survey.statuses().all(|node| node.coordinator && node.protocol == self.protocol)
+                    && self.is_record_safe();
             if waits.is_empty() && !survey.view.partitions.is_empty() && is_settled {
                 return Ok(());
             }
@@ -324,15 +327,12 @@ impl Operator {
     fn is_record_safe(&self) -> bool {
         let is_there = |member: &Member| self.cluster.disk(member.node.0 - 1) == Some(*member);
         let disks = self.metadata_disks();
-        // 0.1.0 (01b2313) stores the cluster metadata on one node.
-        self.outside
-            || !self.cluster.held_back().is_empty()
-            || disks.len() > 2 && disks.iter().all(is_there)
+        self.outside || disks.len() > 2 && disks.iter().all(is_there)
     }
 
     fn is_whole(&self, status: &PartitionStatus) -> bool {
         let is_there = |member: &Member| self.cluster.disk(member.node.0 - 1) == Some(*member);
-        let joined = status.replicas.iter().filter(|one| one.counts && one.state == JOINED);
+        let joined = status.replicas.iter().filter(|one| one.counts && one.has_joined());
         status.open
             && status.members.0.len() == self.replicas as usize
             && status.members.0.iter().all(is_there)

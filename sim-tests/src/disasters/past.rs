@@ -1,4 +1,4 @@
-//! The cluster's initial state in the disaster scenario, such as new, created by an older version, or ten years old.
+//! The cluster's initial state in the disaster scenario, such as new, created by the previous release, or ten years old.
 
 use std::future::poll_fn;
 use std::time::Duration;
@@ -10,7 +10,6 @@ use waltz_core::io::Ticket;
 use waltz_core::journal::{Entry, EntryHead};
 use waltz_core::log::LogSummary;
 use waltz_core::storage::Replica;
-use waltz_core::wire::Version;
 use waltz_runtime::{JournalEvent, JournalPort};
 
 /// After ten years, ids and epochs are about to need more than 32 bits.
@@ -23,16 +22,15 @@ pub(crate) enum Past {
     Young,
     /// Some of its processes have got two shards.
     Sharded,
-    /// A release that speaks this version has made it. Its nodes are upgraded one by one.
-    Released(Version),
+    /// The previous release has created it. Its nodes are upgraded one by one.
+    Previous,
     /// Ten years: billions of transactions were trimmed, sessions were as many, and clocks have run since.
     Aged,
 }
 
 impl Past {
     pub(crate) fn of(seed: u64) -> Self {
-        let [first, second] = [Version::RELEASED, Version::BUNDLES].map(Self::Released);
-        [Self::Young, Self::Aged, first, second, Self::Sharded][(seed % 5) as usize]
+        [Self::Young, Self::Aged, Self::Previous, Self::Sharded][(seed % 4) as usize]
     }
 
     /// What services have applied of a log when they begin.

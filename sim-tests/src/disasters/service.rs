@@ -223,7 +223,7 @@ impl Service {
     }
 
     /// Reads the newest records of a topic, and all records between them. Whatever became of the log, its replicas
-    /// and their indexes, the two agree. Nodes of older versions, trims and outages leave nothing to compare.
+    /// and their indexes, the two agree. Trims and outages leave nothing to compare.
     async fn compare_histories(&mut self, client: &Client) -> Result<(), FeedError> {
         let of_topic = Query::new().lock(topic(self.random.bits()));
         let newest = HistoryOptions::new().newest_first().limit(1 + self.random.bits() % 16);

@@ -81,14 +81,13 @@ impl<N: Note> Entity for Account<N> {
 
 /// Makes a plan one of these runs.
 pub(crate) fn prepare(plan: &mut Plan) {
-    use FaultKind::{ArchiveOutage, Grow, Roll, Trim};
+    use FaultKind::{ArchiveOutage, Grow, Trim};
     plan.entities = true;
     plan.archive = false;
-    plan.old = false;
     plan.shape.partitions = PARTITIONS;
     plan.services = plan.services.clamp(2, 4);
     plan.retention = RetentionConfig { bytes: Some(1), ..RetentionConfig::default() };
-    plan.faults.retain(|fault, _| ![ArchiveOutage, Grow, Roll, Trim].contains(fault));
+    plan.faults.retain(|fault, _| ![ArchiveOutage, Grow, Trim].contains(fault));
 }
 
 /// Runs the service through the storm. Returns how many changes the entities have, and the violations.

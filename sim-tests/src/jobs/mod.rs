@@ -36,7 +36,6 @@ pub(crate) fn prepare(plan: &mut Plan) {
     use FaultKind::{ArchiveOutage, Grow, Roll, Trim};
     plan.jobs = true;
     plan.archive = false;
-    plan.old = false;
     plan.shape.partitions = PARTITIONS;
     plan.services = service::PROCESSES;
     plan.retention = RetentionConfig { bytes: Some(1), ..RetentionConfig::default() };

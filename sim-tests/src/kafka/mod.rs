@@ -30,11 +30,10 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Makes a plan one of these runs.
 pub(crate) fn prepare(plan: &mut Plan) {
     plan.kafka = true;
-    plan.old = false;
     plan.shape.partitions = PARTITIONS;
     plan.services = plan.shape.nodes;
-    // Older versions have no groups, and drained nodes take no new log.
-    plan.faults.retain(|fault, _| ![FaultKind::Roll, FaultKind::Operate].contains(fault));
+    // Drained nodes take no new log.
+    plan.faults.remove(&FaultKind::Operate);
 }
 
 /// The address that a node advertises for its listener.

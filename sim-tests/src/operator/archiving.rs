@@ -9,7 +9,6 @@ use waltz_core::id::TransactionId;
 
 use super::Operator;
 use crate::archive::Archive;
-use crate::workloads::WorkloadKind;
 
 /// Records per archive object: few, so that readers cross object boundaries.
 const OBJECT_RECORDS: u64 = 8;
@@ -46,11 +45,7 @@ impl Operator {
         let log = LogName { partition, creation };
         let objects = archive.list(log, TransactionId::FIRST).await;
         let next = end(objects.map_err(|error| error.to_string())?);
-        let mut options = FeedOptions::new().until_now();
-        if self.plan.workload == WorkloadKind::Histories {
-            // Commands take what a server gives that was rolled back. Histories are judged by labels and times.
-            options = options.needs_labels();
-        }
+        let options = FeedOptions::new().until_now();
         let mut feed = client.feed_with(partition, Mark::before(next), options);
         let mut writer = ObjectWriter::new(ObjectFormat::Plain, log, next);
         let mut first = next;

@@ -126,8 +126,6 @@ pub struct Plan {
     pub lease: Duration,
     /// What lock tables know.
     pub locks: LockWindow,
-    /// Whether all nodes begin with the former version of the protocol, to be rolled forward.
-    pub old: bool,
     /// Whether two replicas are lost for good, twice.
     pub story: bool,
     /// Whether windows, caches and credit are small, so that their bounds are met.
@@ -208,11 +206,7 @@ impl Plan {
         let mut faults: BTreeMap<_, _> = FaultKind::ALL.iter().filter_map(draw).collect();
         let archive = faults.contains_key(&FaultKind::Trim)
             && below(&mut Random::new(seed ^ ARCHIVE), 100) < ARCHIVES;
-        let rolls = faults.contains_key(&FaultKind::Roll);
         faults.retain(|fault, _| archive || *fault != FaultKind::ArchiveOutage);
-        // Older versions have no disk generations, which detect such disks.
-        faults.retain(|fault, _| *fault != FaultKind::SetBack || !rolls);
-        let old = below(random, 100) < 30 && rolls;
         let is_trimmed = faults.contains_key(&FaultKind::Trim);
         let mut plan = Self {
             shape,
@@ -226,7 +220,6 @@ impl Plan {
             segment_bytes: if below(random, 100) < 50 { 256 << 10 } else { 1 << 20 },
             lease: Duration::from_millis(between(random, 600, 3_000).into()),
             locks: if below(random, 100) < 30 { small_window } else { LockWindow::default() },
-            old,
             story: false,
             tight: below(random, 100) < 50,
             outside: below(random, 100) < 30,
@@ -290,6 +283,12 @@ impl Plan {
     /// operator trims what everyone has applied.
     pub(crate) fn quota_bytes(&self) -> Option<u64> {
         (self.tight && self.trims()).then_some(4 << 10)
+    }
+
+    /// Whether nodes of the previous release create the cluster. Only then does it accept their protocol version.
+    pub(crate) fn begins_as_previous_release(&self) -> bool {
+        self.faults.contains_key(&FaultKind::Roll)
+            || self.disasters.is_some() && self.past == Past::Previous
     }
 
     /// Whether anything is damaged at rest.
@@ -356,7 +355,6 @@ mod tests {
             assert_eq!(plans().any(|plan| plan.faults.contains_key(fault)), comes, "{fault:?}");
             assert!(plans().any(|plan| !plan.faults.contains_key(fault)), "{fault:?}");
         }
-        let rolls = |plan: &Plan| plan.faults.contains_key(&FaultKind::Roll);
         for fault in [FaultKind::Wipe, FaultKind::Death, FaultKind::Move, FaultKind::Power] {
             let heals = |plan: &Plan| plan.heal_after.is_some() && plan.faults.contains_key(&fault);
             assert!(plans().any(|plan| heals(&plan)), "the cluster heals after {fault:?}");
@@ -372,7 +370,5 @@ mod tests {
         assert!(retained().any(|it| it.consumed && it.age.is_some()), "consumers and age");
         assert!(retained().any(|it| it.consumed && it.bytes.is_some()), "consumers and size");
         assert!(retained().any(|it| !it.consumed), "age or size alone");
-        assert!(plans().filter(rolls).any(|plan| plan.old), "upgraded");
-        assert!(plans().filter(rolls).any(|plan| !plan.old), "taken back");
     }
 }

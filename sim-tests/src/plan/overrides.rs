@@ -16,7 +16,7 @@ use crate::restores::{Case, Focus};
 use crate::workloads::WorkloadKind;
 use crate::{databases, disasters, sick, story};
 
-/// What strikes one disk alone or drains a node for good, and what speaks an older version of the protocol.
+/// What strikes one disk alone or drains a node for good, and what restarts a single shard.
 /// Runs with named logs or shards go without.
 const UNFIT: [FaultKind; 8] = [
     FaultKind::Operate,
@@ -178,7 +178,6 @@ impl Overrides {
         plan.faults.retain(|fault, _| !self.without.contains(fault));
         let is_left = |(fault, _): &&(FaultKind, u32)| plan.faults.contains_key(fault);
         plan.skipped = self.skip.iter().filter(is_left).copied().collect();
-        plan.old &= plan.faults.contains_key(&FaultKind::Roll);
         plan.outside = self.outside.map_or(plan.outside, |outside| outside != 0);
         plan.archive = self.archive.map_or(plan.archive, |archive| archive != 0) && plan.trims();
         plan.faults.retain(|fault, _| plan.archive || *fault != FaultKind::ArchiveOutage);
@@ -195,7 +194,6 @@ impl Overrides {
             plan.logs = true;
             plan.faults
                 .retain(|fault, _| !UNFIT.contains(fault) && !UNFIT_FOR_LOGS.contains(fault));
-            plan.old = false;
             plan.archive = false;
             plan.retention = RetentionConfig::default();
         }
@@ -204,7 +202,6 @@ impl Overrides {
         }
         if self.has(Scenario::Shards) {
             plan.shards = true;
-            plan.old = false;
             // Replicas are moved by command to first shards only.
             plan.faults.retain(|fault, _| !UNFIT.contains(fault) && *fault != FaultKind::Move);
         }
@@ -290,9 +287,6 @@ impl Overrides {
         }
         if self.has(Scenario::AtomicGroups) {
             plan.groups = true;
-            // Older versions refuse groups.
-            plan.faults.remove(&FaultKind::Roll);
-            plan.old = false;
         }
     }
 

@@ -88,7 +88,6 @@ impl Site {
             archive: folder.open(),
             batch_for: self.batch_for,
             cluster: self.name.clone(),
-            speaks: config.newest,
             packer: Packer::default(),
             statistics: Arc::default(),
         });
@@ -145,8 +144,7 @@ impl Site {
 async fn serve(sim: SimWorld, host: SimHost, config: NodeConfig, service: Option<ArchiveService>) {
     let NodeConfig { node, limits, planted, .. } = config;
     let segment_bytes = 256 << 10;
-    let version = config.journal_version();
-    let journal = JournalConfig { cluster: CLUSTER, node, segment_bytes, limits, planted, version };
+    let journal = JournalConfig { cluster: CLUSTER, node, segment_bytes, limits, planted };
     let mut recovered = Recovered::new(limits, planted);
     let (journal, recovery) = host.journal(journal, &mut recovered).expect("no disk fails here");
     let node = Node::new(config, recovered, recovery.storage, host.random().bits());
@@ -162,8 +160,16 @@ async fn serve(sim: SimWorld, host: SimHost, config: NodeConfig, service: Option
     }
     let net = host.listener();
     let timer = host.timer();
-    let world =
-        World { net, journal, timer, coordinator: None, archive, access: None, observer: None };
+    let world = World {
+        net,
+        journal,
+        timer,
+        coordinator: None,
+        archive,
+        access: None,
+        observer: None,
+        protocol: None,
+    };
     let reason = run_node(node, world, Box::new(report), std::future::pending()).await;
     panic!("{} has stopped: {reason}", host.address());
 }

@@ -60,7 +60,7 @@ pub(crate) fn prepare(plan: &mut Plan, scenario: Scenario) {
     plan.calm = None;
     plan.heal_after = Some(HEAL_AFTER);
     plan.lease = LEASE_TTL;
-    (plan.old, plan.archive, plan.tight, plan.retention) = Default::default();
+    (plan.archive, plan.tight, plan.retention) = Default::default();
 }
 
 /// Runs the scenario. Returns the number of the clients' rounds, and the violations.

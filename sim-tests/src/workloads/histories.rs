@@ -24,8 +24,6 @@ const UNTIL_REPAIRED: Duration = Duration::from_millis(200);
 
 #[derive(Clone)]
 pub(super) struct Histories {
-    /// Whether all nodes can search, so that every search succeeds in the end.
-    pub(super) is_upgraded: bool,
     pub(super) has_groups: bool,
 }
 
@@ -61,7 +59,6 @@ impl Histories {
             match instance.history(partition, &search).await {
                 Ok(history) => return Some(history),
                 Err(FeedError::Trimmed { start, .. }) => search.after = start,
-                Err(FeedError::Failed(_)) if !self.is_upgraded => return None,
                 Err(FeedError::Failed(_)) => sleep(UNTIL_REPAIRED).await,
                 Err(error) => {
                     instance.app().object(format!("{partition}: a history fails: {error}"));

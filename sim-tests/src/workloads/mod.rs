@@ -166,8 +166,7 @@ pub(crate) async fn perform(stage: &Stage) -> Finished {
         WorkloadKind::SlowConsumers => drive(stage, slow_consumers::SlowConsumers).await,
         WorkloadKind::Storms => drive(stage, storms::Storms).await,
         WorkloadKind::Histories => {
-            let is_upgraded = !stage.plan.faults.contains_key(&FaultKind::Roll);
-            drive(stage, histories::Histories { is_upgraded, has_groups: stage.plan.groups }).await
+            drive(stage, histories::Histories { has_groups: stage.plan.groups }).await
         }
         WorkloadKind::Writers => drive(stage, writers::Writers).await,
         WorkloadKind::Answers => drive(stage, answers::Answers).await,

@@ -162,7 +162,6 @@ pub(crate) struct Begun {
     pub(crate) of: Option<String>,
     pub(crate) headers: bool,
     pub(crate) until_now: bool,
-    pub(crate) needs_labels: bool,
     pub(crate) credit_bytes: Option<u32>,
     /// The search that finds the feed's backlog without a full scan.
     pub(crate) search: Option<Search>,

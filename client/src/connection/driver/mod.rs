@@ -687,10 +687,8 @@ impl<R: Runtime> Driver<R> {
         let resolved_log = self.resolved_log.filter(|_| of.is_none());
         let log = of.or(config.log.clone());
         let credit_bytes = begun.credit_bytes.unwrap_or(config.credit_bytes);
-        let needs_labels = begun.needs_labels;
         let ends_when_turned_away = true;
-        let config =
-            ClientConfig { log, ends_when_turned_away, needs_labels, credit_bytes, ..config };
+        let config = ClientConfig { log, ends_when_turned_away, credit_bytes, ..config };
         let id = ClientId(self.runtime.random());
         let machine = ClientMachine::new(id, config.clone(), self.runtime.random())
             .with_resolved_log(resolved_log);

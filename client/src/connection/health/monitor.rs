@@ -72,7 +72,7 @@ async fn poll_once(shared: &Shared, calls: &WeakCallSender) -> Option<()> {
     let behind = cluster.partitions.iter().filter(|view| is_behind(view.partition));
     for server in behind.filter_map(|view| view.owner).collect::<BTreeSet<_>>() {
         let question = Question::AskNode { node: Some(server), question: NodeQuestion::Status };
-        if let Some(Answer::Status(status, _)) = ask(calls, question).await {
+        if let Some(Answer::Status(status)) = ask(calls, question).await {
             // A server that is still recovering does not know the end.
             let open = status.partitions.iter().filter(|served| served.open);
             let ends = open.map(|served| (served.partition, served.committed));

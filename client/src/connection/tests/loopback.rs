@@ -107,15 +107,15 @@ impl Server {
     fn on_request(&mut self, conn: ConnectionId, request: ClientRequest, payload: &Bytes) {
         match request {
             ClientRequest::Describe => self.reply(conn, ServerReply::Cluster(cluster())),
-            ClientRequest::MountLog { mount, log: Some(client), .. } if client != LOG => {
+            ClientRequest::Mount { mount, log: Some(client), .. } if client != LOG => {
                 let reason = MountRefusal::OtherLog { client, log: LOG };
                 self.reply(conn, ServerReply::Unmounted { partition: P, mount, reason });
             }
-            ClientRequest::MountLog { mount, after, .. } => {
+            ClientRequest::Mount { mount, after, .. } => {
                 self.mount = Some((conn, mount));
                 let session = SESSION;
                 let log = LOG;
-                self.reply(conn, ServerReply::MountedLog { partition: P, mount, session, log });
+                self.reply(conn, ServerReply::Mounted { partition: P, mount, session, log });
                 self.feed(after.next());
                 let session = SESSION;
                 let mark = self.mark();
@@ -145,7 +145,9 @@ impl Server {
             }
             ClientRequest::Unmount { .. } => self.mount = None,
             ClientRequest::Append { .. }
-            | ClientRequest::Mount { .. }
+            | ClientRequest::IsConnected { .. }
+            | ClientRequest::ReportUnreachable(_)
+            | ClientRequest::ReportStalls(_)
             | ClientRequest::Credit { .. }
             | ClientRequest::Skip { .. }
             | ClientRequest::Inspect { .. }

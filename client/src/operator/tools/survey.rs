@@ -10,7 +10,6 @@ use futures_util::future::{Either, join, select};
 use futures_util::stream::FuturesUnordered;
 use waltz_protocol::text::lists::LogNames;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::Version;
 
 use crate::errors::ClientError;
 use crate::operator::{
@@ -32,9 +31,7 @@ pub struct Survey {
     pub view: ClusterView,
     /// What each live node answered, or why it did not.
     pub answers: BTreeMap<NodeId, Result<NodeStatus, ClientError>>,
-    /// The protocol version negotiated with each node that answered.
-    pub versions: BTreeMap<NodeId, Version>,
-    /// Each node's software version and view of the metadata quorum.
+    /// Each node's release, its view of the metadata quorum, and its health measurements.
     pub standings: BTreeMap<NodeId, NodeInfo>,
     /// The names of the cluster's logs.
     pub names: LogNames,
@@ -48,16 +45,13 @@ impl Survey {
     pub async fn take(client: &Client) -> anyhow::Result<Self> {
         let view = describe(client).await?;
         let ask = |client: Client, node| async move {
-            let (status, info) =
-                join(client.status_with_version(Some(node)), client.standing(node)).await;
+            let (status, info) = join(client.status(Some(node)), client.standing(node)).await;
             Ok((status?, info.ok()))
         };
         let mut answers = BTreeMap::new();
-        let mut versions = BTreeMap::new();
         let mut infos = BTreeMap::new();
         for (node, told) in ask_all(client, &view, ask).await? {
-            let status = told.map(|((status, version), info)| {
-                versions.insert(node, version);
+            let status = told.map(|(status, info)| {
                 infos.extend(info.map(|info| (node, info)));
                 status
             });
@@ -65,7 +59,7 @@ impl Survey {
         }
         let logs: Vec<_> = view.partitions.iter().map(|one| one.partition.log()).collect();
         let names = names(client, &logs).await;
-        Ok(Self { view, answers, versions, standings: infos, names })
+        Ok(Self { view, answers, standings: infos, names })
     }
 
     /// Whether a node is live in the cluster view, and its status request has not timed out.

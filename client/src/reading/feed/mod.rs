@@ -90,19 +90,8 @@ impl Begun {
         let headers = options.carries_headers();
         let until_now = options.until_now;
         let search = options.search();
-        let FeedOptions { needs_labels, credit_bytes, .. } = *options;
-        Self {
-            sources,
-            partitions,
-            of,
-            headers,
-            until_now,
-            needs_labels,
-            credit_bytes,
-            search,
-            calls,
-            weak,
-        }
+        let credit_bytes = options.credit_bytes;
+        Self { sources, partitions, of, headers, until_now, credit_bytes, search, calls, weak }
     }
 }
 

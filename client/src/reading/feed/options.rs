@@ -31,7 +31,6 @@ pub struct FeedOptions {
     /// The cluster's log to read, if it is not the client's own one.
     pub(super) of: Option<String>,
     pub(super) prefetch: usize,
-    pub(super) needs_labels: bool,
     pub(super) credit_bytes: Option<u32>,
 }
 
@@ -47,7 +46,6 @@ impl FeedOptions {
             log: None,
             of: None,
             prefetch: 64,
-            needs_labels: false,
             credit_bytes: None,
         }
     }
@@ -112,13 +110,6 @@ impl FeedOptions {
         Self { credit_bytes: Some(bytes.max(1)), ..self }
     }
 
-    /// Makes the feed wait while the partition's server runs an older version that omits labels, event names and commit
-    /// times.
-    #[must_use]
-    pub fn needs_labels(self) -> Self {
-        Self { needs_labels: true, ..self }
-    }
-
     /// Whether the feed comes without data.
     pub(super) fn carries_headers(&self) -> bool {
         self.headers_only || self.filter.is_some()
@@ -158,7 +149,6 @@ impl fmt::Debug for FeedOptions {
             log,
             of,
             prefetch,
-            needs_labels,
             credit_bytes,
         } = self;
         f.debug_struct("FeedOptions")
@@ -170,7 +160,6 @@ impl fmt::Debug for FeedOptions {
             .field("log", log)
             .field("of", of)
             .field("prefetch", prefetch)
-            .field("needs_labels", needs_labels)
             .field("credit_bytes", credit_bytes)
             .finish()
     }

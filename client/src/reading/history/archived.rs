@@ -63,7 +63,7 @@ impl Client {
         most_bytes: usize,
         mut history: History,
     ) -> Result<History, FeedError> {
-        let options = FeedOptions::new().log(history.log).needs_labels();
+        let options = FeedOptions::new().log(history.log);
         let mut feed = self.feed_of_any_log(partition, history.after.into(), options).await?;
         let mut found = VecDeque::new();
         let mut bytes = 0;

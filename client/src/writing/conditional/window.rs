@@ -14,7 +14,6 @@ use waltz_core_client::{Answer, NodeQuestion, Unanswered};
 use waltz_protocol::cluster::name_window;
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{Version, attachment};
 
 use super::within;
 use crate::connection::channel::call::{Call, Question, ask};
@@ -114,7 +113,7 @@ impl Client {
         let view = self.formed_cluster().await?;
         let view = view.partitions.iter().find(|one| one.partition == partition);
         let Some(server) = view.and_then(|view| view.owner) else { return Ok(None) };
-        let (node, version) = self.status_with_version(Some(server)).await?;
+        let node = self.status(Some(server)).await?;
         let mut served = node.partitions.into_iter();
         let Some(status) = served.find(|one| one.partition == partition && one.open) else {
             return Ok(None);
@@ -123,11 +122,9 @@ impl Client {
             NameHolds { start: status.start, consumers: Vec::new(), expired: Mark::NONE };
         let has_holds = status.consumers.iter().any(|(name, _)| name_window(name).is_some());
         let question = match read {
-            Read::Linearizable if version >= Version::HOLDS => {
-                NodeQuestion::ConfirmedConsumers(partition)
-            }
-            _ if has_holds => NodeQuestion::Consumers,
-            _ => return Ok(Some(holds)),
+            Read::Linearizable => NodeQuestion::ConfirmedConsumers(partition),
+            Read::Cached if has_holds => NodeQuestion::Consumers,
+            Read::Cached => return Ok(Some(holds)),
         };
         // Only this listing says which log a mark belongs to.
         let mut listed = match self.ask_node(Some(server), question).await {
@@ -186,13 +183,13 @@ impl Client {
             return;
         }
         state.next_warning = Some(now + WARNING_INTERVAL);
-        let question = NodeQuestion::NamesAtRisk(partition);
+        let question = NodeQuestion::Lineages(Some(partition));
         let answer = ask(&self.calls, Question::AskNode { node: None, question });
         let log_number = self.shared.log.get().map_or(0, |log| log.0);
         // A closed client needs no warning.
         let _ = self.calls.send(Call::Spawn(Box::pin(async move {
-            if let Ok(Answer::Health(reply)) = answer.await
-                && attachment::decode(&reply) == Some(true)
+            if let Ok(Answer::Lineages(lineages)) = answer.await
+                && lineages.are_names_at_risk
             {
                 tracing::warn!(
                     log_number,

@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
-use waltz_protocol::cluster::{CONFIRM_NAME, LogRefusal};
+use waltz_protocol::cluster::LogRefusal;
 use waltz_protocol::id::LogId;
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::wire::ClientRequest;
+use waltz_protocol::wire::{ClientRequest, NameCheck};
 
 use super::{ClientMachine, Describe, Early};
 use crate::call::{Failure, Unanswered};
@@ -69,8 +69,10 @@ impl ClientMachine {
                     return;
                 }
                 if was_resolving {
-                    let name = format!("{CONFIRM_NAME}{name}");
-                    return self.base.ask(conn, ClientRequest::UseLog { name, id: Some(log) });
+                    let check = NameCheck::Confirm;
+                    return self
+                        .base
+                        .ask(conn, ClientRequest::UseLog { name, id: Some(log), check });
                 }
                 self.base.is_log_confirmed = true;
                 return;

@@ -14,8 +14,8 @@ use waltz_protocol::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId,
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::stalls::{REPORT_CALL, StallReport};
-use waltz_protocol::wire::{ClusterView, OperatorRequest, Refusal, Version};
+use waltz_protocol::wire::stalls::StallReport;
+use waltz_protocol::wire::{ClientRequest, ClusterView, OperatorRequest, Refusal};
 
 use crate::base::Base;
 use crate::call::{Answer, CallId, CallLimits, Draft, Ending, Failure, InDoubt, Unanswered};
@@ -27,7 +27,7 @@ use crate::links::Links;
 use crate::partition::{Partition, PartitionProgress, Past};
 use crate::planted::ClientMachineBug;
 use crate::requests::{MarkPurpose, Marked, Requests};
-use crate::unreachable::{self, Unreachable};
+use crate::unreachable::Unreachable;
 
 /// While a partition is not ready, another node is asked about the cluster this often.
 const SCOUT_EVERY: Duration = Duration::from_secs(1);
@@ -139,7 +139,7 @@ impl ClientMachine {
 
     /// The last connection error, if no connection to a node is open.
     pub fn connection_problem(&self) -> Option<String> {
-        self.links.any(Version::OLDEST).is_none().then(|| self.links.problem())
+        self.links.any().is_none().then(|| self.links.problem())
     }
 
     /// The partitions that the client has mounted or is trying to mount, in ascending order.
@@ -155,7 +155,7 @@ impl ClientMachine {
     /// Tells the connected nodes which partitions the application does not apply.
     pub fn report_stalls(&self, mut report: StallReport, effects: &mut Vec<ClientEffect>) {
         report.truncate();
-        unreachable::report(&self.links, REPORT_CALL, &report, effects);
+        effects.extend(self.links.broadcast(&self.base, ClientRequest::ReportStalls(report)));
     }
 
     /// The transaction of a call that is committed and waits for the application to finish an earlier batch.
@@ -492,7 +492,6 @@ impl ClientMachine {
         for (id, partition) in &mut self.partitions {
             let owner = self.cluster.owner(*id);
             let conn = owner.and_then(|(node, _)| self.links.to(node));
-            let conn = conn.map(|conn| (conn, self.links.version(conn)));
             partition.follow(&mut self.base, owner, conn);
             if let Some((since, refusal)) = owner.and_then(|(node, _)| self.links.denial(node)) {
                 partition.turned_away(&mut self.base, since + TURNED_AWAY, refusal);

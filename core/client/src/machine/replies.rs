@@ -72,7 +72,7 @@ impl ClientMachine {
                 self.on_marked(marked);
             }
             ServerReply::Status { call, status } => {
-                let answer = Answer::Status(status, self.links.version(conn));
+                let answer = Answer::Status(status);
                 self.requests.on_told(base, conn, call, answer);
                 self.stirred = true;
             }
@@ -91,7 +91,6 @@ impl ClientMachine {
             }
             ServerReply::Lineages { call, lineages } => {
                 self.requests.on_told(base, conn, call, Answer::Lineages(lineages));
-                self.requests.on_told(base, conn, call, Answer::Health(payload));
                 self.stirred = true;
             }
             ServerReply::HotLocks { call, locks } => {
@@ -118,7 +117,10 @@ impl ClientMachine {
             }
             ServerReply::Standing { call, standing: info } => {
                 self.requests.on_told(base, conn, call, Answer::Standing(Box::new(info)));
-                self.requests.on_told(base, conn, call, Answer::Health(payload));
+                self.stirred = true;
+            }
+            ServerReply::IsConnected { call, is_connected } => {
+                self.requests.on_told(base, conn, call, Answer::IsConnected(is_connected));
                 self.stirred = true;
             }
             ServerReply::Operated { call, result } => {
@@ -146,11 +148,8 @@ impl ClientMachine {
         let base = &mut self.base;
         self.touched.insert(id);
         match reply {
-            ServerReply::Mounted { mount, session, .. } => {
-                partition.on_mounted(base, conn, mount, session)
-            }
-            ServerReply::MountedLog { mount, session, log, .. } => {
-                partition.on_mounted_log(base, conn, mount, session, log)
+            ServerReply::Mounted { mount, session, log, .. } => {
+                partition.on_mounted(base, conn, mount, session, log)
             }
             ServerReply::Unmounted { mount, reason, .. } => {
                 if partition.on_unmounted(base, conn, mount, &reason) {
@@ -191,6 +190,7 @@ impl ClientMachine {
             | ServerReply::HotLocks { .. }
             | ServerReply::Terms { .. }
             | ServerReply::Standing { .. }
+            | ServerReply::IsConnected { .. }
             | ServerReply::Trend { .. }
             | ServerReply::Kafka { .. }
             | ServerReply::Lineages { .. }
@@ -203,7 +203,6 @@ impl ClientMachine {
 fn partition_of(reply: &ServerReply) -> Option<PartitionId> {
     match reply {
         ServerReply::Mounted { partition, .. }
-        | ServerReply::MountedLog { partition, .. }
         | ServerReply::Unmounted { partition, .. }
         | ServerReply::Skipped { partition, .. }
         | ServerReply::Feed { partition, .. }
@@ -224,6 +223,7 @@ fn partition_of(reply: &ServerReply) -> Option<PartitionId> {
         | ServerReply::HotLocks { .. }
         | ServerReply::Terms { .. }
         | ServerReply::Standing { .. }
+        | ServerReply::IsConnected { .. }
         | ServerReply::Trend { .. }
         | ServerReply::Kafka { .. }
         | ServerReply::Lineages { .. }

@@ -75,7 +75,7 @@ impl Partition {
     }
 
     /// Handles a mount confirmation that includes the id of the server's log.
-    pub(crate) fn on_mounted_log(
+    pub(crate) fn on_mounted(
         &mut self,
         base: &mut Base,
         conn: ConnectionId,
@@ -103,7 +103,7 @@ impl Partition {
             }
             Followed::Told(_) | Followed::Known(_) | Followed::Moving(_) => {}
         }
-        self.on_mounted(base, conn, id, session)
+        self.confirm_mount(base, conn, id, session)
     }
 
     /// Handles the result of storing the log id. After an error, returns `true`: the application must be asked for its

@@ -9,7 +9,7 @@ use waltz_protocol::id::{Generation, Mark, MountId, NodeId, SessionId};
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{ClientRequest, MountRefusal, Skip, Version};
+use waltz_protocol::wire::{ClientRequest, MountRefusal, Skip};
 
 use super::origin::Origin;
 use super::window::Gate;
@@ -28,7 +28,6 @@ const WARN_EVERY: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Mount {
     pub(super) conn: ConnectionId,
-    version: Version,
     node: NodeId,
     pub(super) id: MountId,
     generation: Generation,
@@ -45,8 +44,8 @@ impl Mount {
     /// Returns the parameters for appending through this mount, once it is ready.
     pub(super) fn gate(&self) -> Option<Gate> {
         let session = self.session.filter(|_| self.ready)?;
-        let Self { conn, version, id: mount, generation, .. } = *self;
-        Some(Gate { conn, mount, session, generation, version })
+        let Self { conn, id: mount, generation, .. } = *self;
+        Some(Gate { conn, mount, session, generation })
     }
 }
 
@@ -56,12 +55,12 @@ fn unanswered_by(server: NodeId) -> String {
 
 impl Partition {
     /// Mounts the partition, or mounts it again if its assignment has changed. `owner` is the partition's server.
-    /// `conn` is the open connection to that server, with its negotiated protocol version.
+    /// `conn` is the open connection to that server.
     pub(crate) fn follow(
         &mut self,
         base: &mut Base,
         owner: Option<(NodeId, Generation)>,
-        conn: Option<(ConnectionId, Version)>,
+        conn: Option<ConnectionId>,
     ) {
         if let Some(mount) = self.mount
             && owner.is_some_and(|owner| owner != (mount.node, mount.generation))
@@ -84,13 +83,6 @@ impl Partition {
             Origin::Known => {}
         }
         match (owner, conn) {
-            (Some((node, _)), Some((_, version)))
-                if base.config.needs_labels
-                    && version < Version::LABELS
-                    && !base.config.planted.has(ClientMachineBug::FeedWithoutLabels) =>
-            {
-                self.problem = format!("its server, {node}, lacks label support: upgrade it");
-            }
             (Some((node, generation)), Some(conn)) if self.origin == Origin::Known => {
                 self.mount_at(base, node, generation, conn);
             }
@@ -121,14 +113,14 @@ impl Partition {
         base: &mut Base,
         node: NodeId,
         generation: Generation,
-        (conn, version): (ConnectionId, Version),
+        conn: ConnectionId,
     ) {
         self.mounts += 1;
         let partition = self.id();
         let mount = MountId(self.mounts);
         let after = self.feed.received;
         let mode = base.config.feed;
-        let skip = if !base.is_append_only || version < Version::HOLDS {
+        let skip = if !base.is_append_only {
             Skip::Nothing
         } else if self.window.is_settled()
             || base.config.planted.has(ClientMachineBug::SkipUndecided)
@@ -141,13 +133,8 @@ impl Partition {
         let log = self.named_log();
         // The credit follows the request to skip, so that no backlog is sent before that arrives.
         let credit = if skip == Skip::Nothing { granted } else { 0 };
-        let request = match version >= Version::HISTORY {
-            true => {
-                ClientRequest::MountLog { partition, generation, mount, after, mode, credit, log }
-            }
-            // A server of an older version can't tell logs apart.
-            false => ClientRequest::Mount { partition, generation, mount, after, mode, credit },
-        };
+        let request =
+            ClientRequest::Mount { partition, generation, mount, after, mode, credit, log };
         base.ask(conn, request);
         if skip != Skip::Nothing {
             base.ask(conn, ClientRequest::Skip { partition, mount, skip });
@@ -157,8 +144,7 @@ impl Partition {
         base.wake_by(base.now + base.config.nudge_interval);
         let id = mount;
         let heard = base.now;
-        let mount =
-            Mount { conn, version, node, id, generation, session: None, ready: false, skip, heard };
+        let mount = Mount { conn, node, id, generation, session: None, ready: false, skip, heard };
         self.mount = Some(mount);
     }
 
@@ -208,7 +194,7 @@ impl Partition {
         Some(mount)
     }
 
-    pub(crate) fn on_mounted(
+    pub(super) fn confirm_mount(
         &mut self,
         base: &Base,
         conn: ConnectionId,

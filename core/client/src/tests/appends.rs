@@ -2,7 +2,7 @@
 
 use waltz_protocol::id::{Mark, MountId, TransactionId};
 use waltz_protocol::limits::Limits;
-use waltz_protocol::wire::{AppendRefusal, Message, MountRefusal, ServerReply};
+use waltz_protocol::wire::{AppendRefusal, Message, MountRefusal, OverLimit, ServerReply};
 
 use super::rig::{ME, OTHER, P, Rig, applied, call_limits, conn, executed, seconds, view};
 use crate::{CallId, CallLimits, ClientConfig, ClientInput, Draft, Executed};
@@ -204,10 +204,12 @@ fn a_stale_refusal_causes_a_remount_and_a_limit_refusal_fails_the_call() {
     let calls = [rig.submit(), rig.submit()];
     rig.turn(calls);
     rig.turn([executed(1), executed(2)]);
-    let limit = AppendRefusal::Limit("300 bytes".to_owned());
+    let limit = AppendRefusal::OverLimit(OverLimit::Record { bytes: 300, limit: 200 });
     assert_eq!(
         rig.reply(1, refused(1, 0, 0, limit)),
-        ["c1 failed: the server refused the record: record over the limit: 300 bytes"]
+        [
+            "c1 failed: the server refused the record: record over the limit: 300 bytes; the limit is 200"
+        ]
     );
     assert_eq!(rig.reply(1, refused(1, 1, 1, AppendRefusal::Stale)), ["c2 lost"]);
     assert_eq!(rig.after(seconds(1))[1], "#1 mount m2 g1 after none credit 4194304");

@@ -1,7 +1,7 @@
 //! Tests that the client follows one log and no other.
 
 use waltz_protocol::id::{CreationId, MountId};
-use waltz_protocol::wire::{MountRefusal, ServerReply, Version};
+use waltz_protocol::wire::{MountRefusal, ServerReply};
 
 use super::rig::{P, Rig, applied, began, followed, mark, seconds, view};
 use crate::testing::OTHER;
@@ -10,11 +10,11 @@ use crate::{FeedStart, Start};
 const LOG: CreationId = CreationId(0xa);
 const ANOTHER: CreationId = CreationId(0xb);
 
-/// A client that is connected to a server of this version, and has asked its application for its high-water mark.
-fn asked(version: Version) -> Rig {
+/// A client that is connected to a server, and has asked its application for its high-water mark.
+fn asked() -> Rig {
     let mut rig = Rig::new();
     rig.turn([]);
-    rig.welcome_in(1, 1, version);
+    rig.welcome(1, 1);
     rig.reply(1, ServerReply::Cluster(view(1, 1)));
     rig
 }
@@ -24,21 +24,18 @@ fn stored(to: u64, log: CreationId) -> Result<FeedStart, String> {
 }
 
 #[test]
-fn a_mount_request_carries_the_log_id_if_the_server_supports_it() {
-    let mut rig = asked(Version::NEWEST);
+fn a_mount_request_carries_the_log_id() {
+    let mut rig = asked();
     assert_eq!(
         rig.turn([began(1, stored(5, LOG))])[1],
         "#1 mount m1 g1 after 4 of 000000000000000a credit 4194304"
     );
     assert_eq!(rig.mounted_log(1, LOG), [""; 0], "the application knows it");
-    let mut rig = asked(Version::RELEASED);
-    let told = rig.turn([began(1, stored(5, LOG))]);
-    assert_eq!(told[1], "#1 old mount m1 g1 after 4 credit 4194304", "it can't be told");
 }
 
 #[test]
 fn a_database_that_follows_another_log_fails_permanently_and_nothing_is_appended() {
-    let mut rig = asked(Version::NEWEST);
+    let mut rig = asked();
     rig.turn([began(1, stored(5, LOG))]);
     let append = rig.append();
     rig.turn([append]);
@@ -55,7 +52,7 @@ fn a_database_that_follows_another_log_fails_permanently_and_nothing_is_appended
 
 #[test]
 fn an_application_without_a_log_id_stores_it_before_applying_or_appending() {
-    let mut rig = asked(Version::NEWEST);
+    let mut rig = asked();
     rig.turn([began(1, Ok(mark(0)))]);
     let append = rig.append();
     rig.turn([append]);
@@ -76,7 +73,7 @@ fn an_application_without_a_log_id_stores_it_before_applying_or_appending() {
 
 /// A client that has received up to id 3 and applied up to id 1 learns that its log forked after `shared` transactions.
 fn forked(shared: u64) -> (Rig, Vec<String>) {
-    let mut rig = asked(Version::NEWEST);
+    let mut rig = asked();
     rig.turn([began(1, stored(0, LOG))]);
     rig.mounted_log(1, LOG);
     rig.feed(1, 1, 0, &[(OTHER, 0), (OTHER, 1)]);
@@ -131,7 +128,7 @@ fn a_database_that_other_instances_advanced_beyond_a_fork_fails_permanently() {
 
 #[test]
 fn an_application_that_cannot_store_the_log_id_is_asked_for_its_mark_again() {
-    let mut rig = asked(Version::NEWEST);
+    let mut rig = asked();
     rig.turn([began(1, Ok(mark(0)))]);
     rig.mounted_log(1, LOG);
     rig.feed(1, 1, 0, &[(OTHER, 0)]);

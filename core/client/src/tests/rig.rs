@@ -19,6 +19,9 @@ use crate::{
 
 pub(super) const CLUSTER: ClusterKey = ClusterKey(5);
 
+/// The log of [`Rig::mounted`]. The text of a mount request leaves it out.
+const USUAL_LOG: CreationId = CreationId(0x10);
+
 pub(super) fn conn(n: u64) -> ConnectionId {
     ConnectionId::dialed(n)
 }
@@ -29,6 +32,8 @@ pub(super) struct Rig {
     calls: u64,
     /// Maps the counter in each sent sequence to the full sequence. Tests refer to sequences by their counter.
     sent: BTreeMap<u64, u64>,
+    /// The attachment whose application was asked in the last turn to store the log id.
+    asked_to_follow: Option<Attachment>,
 }
 
 impl Rig {
@@ -42,6 +47,7 @@ impl Rig {
             now: Time(1_000_000_000),
             calls: 0,
             sent: BTreeMap::new(),
+            asked_to_follow: None,
         }
     }
 
@@ -90,6 +96,10 @@ impl Rig {
         self.machine.step(self.now, ClientInput::EndOfTurn, &mut effects);
         let sent = effects.iter().flat_map(sequences_in);
         self.sent.extend(sent.map(|sequence| (count(sequence), sequence)));
+        self.asked_to_follow = effects.iter().find_map(|effect| match effect {
+            ClientEffect::Follow { attachment, .. } => Some(*attachment),
+            _ => None,
+        });
         effects.iter().filter_map(words).collect()
     }
 
@@ -121,12 +131,8 @@ impl Rig {
 
     /// Opens connection `n`, and completes the handshake as node `node`.
     pub(super) fn welcome(&mut self, n: u64, node: u32) -> Vec<String> {
-        self.welcome_in(n, node, Version::NEWEST)
-    }
-
-    pub(super) fn welcome_in(&mut self, n: u64, node: u32, version: Version) -> Vec<String> {
         self.turn([ClientInput::Opened { conn: conn(n) }]);
-        let welcome = Welcome { version, cluster: CLUSTER, node: NodeId(node) };
+        let welcome = Welcome { version: Version::NEWEST, cluster: CLUSTER, node: NodeId(node) };
         self.received(n, &Message::Welcome(welcome), Bytes::new())
     }
 
@@ -134,17 +140,23 @@ impl Rig {
         self.turn([ClientInput::Closed { conn: conn(n), reason: "reset".to_owned() }])
     }
 
+    /// Confirms a mount. The application stores the log id at once, if it is asked to.
     pub(super) fn mounted(&mut self, n: u64, mount: u64, epoch: u64) -> Vec<String> {
         let mount = MountId(mount);
         let session = session(epoch);
-        self.reply(n, ServerReply::Mounted { partition: P, mount, session })
+        let told =
+            self.reply(n, ServerReply::Mounted { partition: P, mount, session, log: USUAL_LOG });
+        match self.asked_to_follow {
+            Some(attachment) => self.turn([ClientInput::Followed { attachment, result: Ok(()) }]),
+            None => told,
+        }
     }
 
-    /// Like [`Self::mounted`], but the server also reports its log id.
+    /// Confirms a mount of this log.
     pub(super) fn mounted_log(&mut self, mount: u64, log: CreationId) -> Vec<String> {
         let mount = MountId(mount);
         let session = session(1);
-        self.reply(1, ServerReply::MountedLog { partition: P, mount, session, log })
+        self.reply(1, ServerReply::Mounted { partition: P, mount, session, log })
     }
 
     pub(super) fn make_ready(&mut self, n: u64, mount: u64, epoch: u64, to: u64) -> Vec<String> {
@@ -302,11 +314,10 @@ fn message_words(message: &Message, payload: &Bytes) -> String {
         Message::Hello(_) => "hello".to_owned(),
         Message::Client(request) => match request {
             ClientRequest::Describe => "describe".to_owned(),
-            ClientRequest::Mount { mount, generation, after, credit, .. } => {
-                format!("old mount {mount} {generation} after {after} credit {credit}")
-            }
-            ClientRequest::MountLog { mount, generation, after, credit, log, .. } => {
-                let log = log.map_or_else(String::new, |log| format!(" of {log}"));
+            ClientRequest::Mount { mount, generation, after, credit, log, .. } => {
+                let log = log
+                    .filter(|log| *log != USUAL_LOG)
+                    .map_or_else(String::new, |log| format!(" of {log}"));
                 format!("mount {mount} {generation} after {after}{log} credit {credit}")
             }
             ClientRequest::Skip { mount, skip, .. } => format!("skip {mount} {skip:?}"),
@@ -327,7 +338,7 @@ fn message_words(message: &Message, payload: &Bytes) -> String {
             ClientRequest::Current { call, .. } => format!("current {call}"),
             ClientRequest::Status { call } => format!("status {call}"),
             ClientRequest::Inspect { call } => format!("inspect {call}"),
-            ClientRequest::Consumers { call } => format!("consumers {call}"),
+            ClientRequest::Consumers { call, .. } => format!("consumers {call}"),
             ClientRequest::Recollect { call } => format!("recollect {call}"),
             ClientRequest::Kafka { call, .. } => format!("kafka {call}"),
             ClientRequest::Trend { call } => format!("trend {call}"),
@@ -337,7 +348,10 @@ fn message_words(message: &Message, payload: &Bytes) -> String {
             ClientRequest::HotLocks { call } => format!("hot locks {call}"),
             ClientRequest::Operate { call, request } => format!("operate {call} {request:?}"),
             ClientRequest::Authenticate { .. } => "authenticate".to_owned(),
-            ClientRequest::UseLog { name, id } => format!("use {name} {id:?}"),
+            ClientRequest::UseLog { name, id, check } => format!("use {name} {id:?} {check:?}"),
+            ClientRequest::IsConnected { call, .. } => format!("is connected {call}"),
+            ClientRequest::ReportUnreachable(node) => format!("unreachable {node}"),
+            ClientRequest::ReportStalls(_) => "stalls".to_owned(),
             ClientRequest::Logs { call } => format!("logs {call}"),
         },
         other => format!("{other:?}").to_lowercase(),

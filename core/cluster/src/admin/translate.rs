@@ -95,7 +95,7 @@ pub fn edits_of(
             cluster::add_partitions(directory, partitions)?
         }
         OperatorRequest::CreateCluster { partitions, replicas } => {
-            cluster::create(directory, partitions, replicas)?
+            return cluster::create(directory, partitions, replicas);
         }
         OperatorRequest::RestoreCluster { replicas, partitions } => {
             return cluster::restore(directory, replicas, partitions);
@@ -118,8 +118,9 @@ pub fn edits_of(
         }
         OperatorRequest::Copy { step } => return copying::steps(directory, step),
         OperatorRequest::Seal { sealed } => Edit::Seal(sealed),
+        OperatorRequest::Upgrade { to, finish: true, .. } => Edit::RaiseProtocol(to),
         // The node does these itself, without a metadata write.
-        OperatorRequest::RecoverCluster { .. } | OperatorRequest::Upgrade { .. } => {
+        OperatorRequest::RecoverCluster { .. } | OperatorRequest::Upgrade { finish: false, .. } => {
             return Ok(Vec::new());
         }
     };

@@ -16,6 +16,7 @@ use waltz_protocol::id::{
 };
 use waltz_protocol::log::lineage::{Descent, Lineage};
 use waltz_protocol::net::Address;
+use waltz_protocol::version::Version;
 
 use crate::metadata::schema::{Loads, MetadataEntries};
 use crate::metadata::{Assignment, Consumers, NodeRecord, Processes, StorageRecord};
@@ -176,6 +177,12 @@ impl Directory {
         self.logs().get(log).is_some_and(Log::is_staging)
     }
 
+    /// The oldest protocol version that the cluster's nodes accept, if a cluster exists.
+    pub fn protocol(&self) -> Option<Version> {
+        let recorded = self.entries.protocol.get(&()).copied();
+        self.cluster().map(|_| recorded.unwrap_or(Version::PREVIOUS))
+    }
+
     /// Whether an operator has stopped all appends.
     pub fn is_sealed(&self) -> bool {
         self.entries.sealed.get(&()) == Some(&true)
@@ -188,7 +195,7 @@ impl Directory {
         (log != meta.creation.forked(meta.version.fork())).then_some(log)
     }
 
-    /// Returns the log that a consumer's mark refers to. None is recorded if an older version wrote the mark, or if
+    /// Returns the log that a consumer's mark refers to. None is recorded if 0.1.0 wrote the mark, or if
     /// there were no logs to tell apart at the time.
     fn consumer_log(
         &self,

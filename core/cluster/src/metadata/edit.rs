@@ -14,6 +14,7 @@ use waltz_protocol::id::{
 };
 use waltz_protocol::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use waltz_protocol::log::lineage::{Descent, ForkPoint, Lineage};
+use waltz_protocol::version::Version;
 
 use crate::metadata::schema::MetadataEntries;
 use crate::metadata::{MetadataEntry, Name};
@@ -145,6 +146,8 @@ pub enum Edit {
     MoveConsumer { partition: PartitionId, consumer: String, mark: Mark },
     /// Moves a consumer, if it is still registered and at `from`.
     SwapConsumerMark { partition: PartitionId, consumer: String, from: Mark, to: Mark },
+    /// Raises the oldest protocol version that nodes accept. It never decreases.
+    RaiseProtocol(Version),
 }
 
 /// An operator's setting of a node.
@@ -181,6 +184,7 @@ impl Edit {
             Self::Loads(_) => Name::Loads,
             Self::Source(_) => Name::Source,
             Self::Seal(_) => Name::Sealed,
+            Self::RaiseProtocol(_) => Name::Protocol,
             Self::Group { change, .. } | Self::ResetGroup { change, .. } => {
                 Name::Group(change.key())
             }
@@ -330,6 +334,10 @@ impl Edit {
             }
             Self::WhileCopying(edit) => edit.apply(entries)?,
             Self::Fence(_) => {}
+            Self::RaiseProtocol(version) => {
+                let recorded = entries.protocol.entry(()).or_insert(*version);
+                *recorded = (*recorded).max(*version);
+            }
             Self::Group { log, change } => {
                 let changed = change.apply(*log, entries.groups.remove(&change.key()))?;
                 entries.groups.insert(change.key(), changed);

@@ -4,11 +4,11 @@
 //! because the shards of a process fail together.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{NodeId, ReplicaSet};
+pub use waltz_protocol::wire::{NodeHealth, Sickness};
 
 use crate::metadata::{Directory, NodeRecord};
 
@@ -16,50 +16,6 @@ use crate::metadata::{Directory, NodeRecord};
 pub(crate) const STALLED_PERCENT: u8 = 50;
 /// Pauses are a symptom if they take this percentage of the recent time.
 pub(crate) const PAUSED_PERCENT: u8 = 30;
-
-/// Why a node is sick.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum Sickness {
-    /// Most other nodes get no answer on their connections to it.
-    Unreachable,
-    /// It can't commit, because it does not reach replicas that most other nodes reach.
-    CutOff,
-    /// Its disk operations hang, or are very slow.
-    Disk,
-    /// Its process is stopped again and again, for example by throttling or swapping.
-    Paused,
-    /// Its answers reach most other nodes much later than they used to.
-    Slow,
-}
-
-impl Sickness {
-    pub const ALL: &[Self] =
-        &[Self::Unreachable, Self::CutOff, Self::Disk, Self::Paused, Self::Slow];
-
-    /// The name for metric labels and JSON.
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Unreachable => "unreachable",
-            Self::CutOff => "cut_off",
-            Self::Disk => "disk",
-            Self::Paused => "paused",
-            Self::Slow => "slow",
-        }
-    }
-}
-
-impl fmt::Display for Sickness {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Unreachable => "most other nodes can't connect to it",
-            Self::CutOff => "it can't connect to enough replicas to commit",
-            Self::Disk => "its disk hangs or is very slow",
-            Self::Paused => "its process is often paused or starved of processor time",
-            Self::Slow => "it answers much more slowly than the other nodes",
-        })
-    }
-}
 
 /// What a node has observed of itself and its peers. The default report is published only while another node has a
 /// symptom to compare with it.
@@ -85,19 +41,6 @@ impl HealthReport {
             || self.stalled_percent >= STALLED_PERCENT
             || self.is_cut_off
     }
-}
-
-/// A node that is sick, is on probation or has a stalled disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct NodeHealth {
-    pub node: NodeId,
-    /// Why it is sick now.
-    pub sickness: Option<Sickness>,
-    /// The whole length of its probation, which counts from the end of its fault.
-    pub probation: Option<Duration>,
-    /// Whether its disk is stalled. If most disks are, no node counts as sick.
-    pub is_disk_stalled: bool,
 }
 
 impl Directory {

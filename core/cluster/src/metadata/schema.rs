@@ -18,6 +18,7 @@ use waltz_protocol::coordinator::{Key, Revision};
 use waltz_protocol::id::{ArchiveId, Epoch, Fork, Generation, NodeId, PartitionId, StorageId};
 use waltz_protocol::log::lineage::Descent;
 use waltz_protocol::net::Address;
+use waltz_protocol::version::Version;
 
 pub use self::declare::SchemaError;
 use self::declare::{Subject, about, declare_record, decode, encode};
@@ -76,6 +77,8 @@ declare_record! {
     Group(of: GroupKey)           = groups:        GroupOffsets,  [Deleted];
     /// What a node has observed of its own health and its peers', while anything is wrong.
     Health(of: NodeId)            = health:        HealthReport,  [Leased];
+    /// The oldest protocol version that nodes accept. Clusters of 0.1.5 and older lack it until their upgrade is finished.
+    Protocol                      = protocol:      Version,       [Planned Weighed Shown Deleted];
 }
 
 /// What the values of a key are to the nodes.

@@ -93,8 +93,7 @@ impl Server {
             ClientRequest::Describe => {
                 self.tell(conn, ServerReply::Cluster(view(self.generation, self.owner())));
             }
-            ClientRequest::Mount { .. } => panic!("this server can say which log it has"),
-            ClientRequest::MountLog { mount, generation, after, credit, log, .. } => {
+            ClientRequest::Mount { mount, generation, after, credit, log, .. } => {
                 assert!(log.is_none_or(|log| log == LOG), "the client was told so");
                 if node != self.owner() || generation.0 != self.generation {
                     let reason = MountRefusal::NotOwner;
@@ -109,7 +108,7 @@ impl Server {
                 self.mount =
                     Some(Served { conn, id: mount, fed: after, credit, ready: false, drained });
                 let session = self.session;
-                self.tell(conn, ServerReply::MountedLog { partition: P, mount, session, log: LOG });
+                self.tell(conn, ServerReply::Mounted { partition: P, mount, session, log: LOG });
             }
             ClientRequest::Credit { mount, bytes, .. } => {
                 if let Some(served) = self.mount.as_mut().filter(|served| served.id == mount) {
@@ -146,6 +145,9 @@ impl Server {
             | ClientRequest::Lineages { .. }
             | ClientRequest::Terms { .. }
             | ClientRequest::Standing { .. }
+            | ClientRequest::IsConnected { .. }
+            | ClientRequest::ReportUnreachable(_)
+            | ClientRequest::ReportStalls(_)
             | ClientRequest::Recollect { .. }
             | ClientRequest::Operate { .. } => {}
         }

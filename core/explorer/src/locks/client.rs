@@ -51,6 +51,7 @@ impl World {
         it.unmount();
         it.mount += 1;
         let request = ClientRequest::Mount {
+            log: None,
             partition: PARTITION,
             generation,
             mount: MountId(it.mount),

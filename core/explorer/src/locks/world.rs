@@ -25,7 +25,7 @@ use waltz_protocol::log::SetChange;
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::planted::Planted;
 use waltz_protocol::time::{Random, Time};
-use waltz_protocol::wire::{ClientRequest, FromReplica, ServerReply, ToReplica, Version};
+use waltz_protocol::wire::{ClientRequest, FromReplica, ServerReply, ToReplica};
 use waltz_replica::storage::StorageReply;
 use waltz_replica::storage::testing::{CREATION, PARTITION, Rig, member};
 
@@ -89,7 +89,7 @@ impl World {
         self.epoch.0 += 1;
         let epoch = self.epoch;
         self.with_server(|server, cx, outputs| {
-            server.on_epoch(cx, epoch, [(NODE, Version::NEWEST)].into_iter(), outputs);
+            server.on_epoch(cx, epoch, [NODE].into_iter(), outputs);
         })
     }
 
@@ -261,7 +261,7 @@ impl World {
     fn perform(&mut self, output: PartitionOutput) -> Result<(), Broken> {
         match output {
             PartitionOutput::Reach { node } => self.with_server(|server, cx, outputs| {
-                server.on_link(cx, node, Some(Version::NEWEST), outputs);
+                server.on_link(cx, node, true, outputs);
             }),
             PartitionOutput::SetCommitted(_)
             | PartitionOutput::Forked(_)

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use waltz_io::outputs::OutboundMessage;
-use waltz_leader::partition::mounts::{MountsOutput, NamedLog};
+use waltz_leader::partition::mounts::MountsOutput;
 use waltz_leader::partition::testing::SESSION;
 use waltz_protocol::id::{Mark, TransactionId};
 use waltz_protocol::net::ConnectionId;
@@ -60,21 +60,16 @@ impl World {
         let committed = self.committed();
         let told = self.told.values_mut().find(|told| told.name.conn == conn);
         match (reply, told) {
-            (ServerReply::Mounted { session, .. }, Some(told)) => {
-                ensure(told.log == NamedLog::Never, "a client that asks for its log is not told")?;
-                ensure(session == SESSION, "mounted in another session")
-            }
-            (ServerReply::MountedLog { session, log, .. }, Some(told)) => {
-                let is_right =
-                    log == LOG && [NamedLog::Unknown, NamedLog::Known(LOG)].contains(&told.log);
-                ensure(is_right, "mounted with a mark of another log, or told to who did not ask")?;
+            (ServerReply::Mounted { session, log, .. }, Some(told)) => {
+                let is_right = log == LOG && told.log.is_none_or(|named| named == LOG);
+                ensure(is_right, "mounted with a mark of another log")?;
                 ensure(session == SESSION, "mounted in another session")
             }
             (
                 ServerReply::Unmounted { reason: MountRefusal::OtherLog { client, log }, .. },
                 Some(told),
             ) => {
-                let is_other = told.log == NamedLog::Known(client) && client != log && log == LOG;
+                let is_other = told.log == Some(client) && client != log && log == LOG;
                 ensure(told.confirmed.is_some(), "refused as another log without a quorum round")?;
                 let client = told.name.client;
                 self.told.remove(&client);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use waltz_leader::locks::LockConflict;
 use waltz_leader::partition::mounts::{
-    MountName, MountRequest, Mounts, MountsConfig, MountsOutputs, NamedLog,
+    MountName, MountRequest, Mounts, MountsConfig, MountsOutputs,
 };
 use waltz_leader::partition::testing::{SESSION, bundled_run_of};
 use waltz_protocol::id::{
@@ -34,7 +34,7 @@ pub(super) struct Told {
     pub(super) name: MountName,
     pub(super) mode: FeedMode,
     /// Which log its client has named.
-    pub(super) log: NamedLog,
+    pub(super) log: Option<CreationId>,
     pub(super) after: Mark,
     pub(super) next: TransactionId,
     pub(super) credit: i64,
@@ -220,10 +220,9 @@ impl World {
         let after = mark(after % (self.committed + 3));
         let mode = if headers { FeedMode::Headers } else { FeedMode::Records };
         let log = match self.last_mount % 10 {
-            0 => NamedLog::Known(OTHER_LOG),
-            1..4 => NamedLog::Never,
-            4..6 => NamedLog::Unknown,
-            _ => NamedLog::Known(LOG),
+            0 => Some(OTHER_LOG),
+            1..6 => None,
+            _ => Some(LOG),
         };
         let told = Told {
             name,

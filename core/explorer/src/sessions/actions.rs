@@ -40,8 +40,8 @@ pub(super) enum Action {
     Cut,
     /// A node loses power.
     Crash,
-    /// A node comes back with the other version of the protocol.
-    Roll,
+    /// A node is killed, together with its server.
+    Kill,
     /// Time passes.
     Wait,
     /// All goes well for a while, but at one node.
@@ -87,7 +87,7 @@ pub(super) const WEIGHTS: [(Action, u64); 28] = [
     (Action::Link, 40),
     (Action::Cut, 8),
     (Action::Crash, 8),
-    (Action::Roll, 6),
+    (Action::Kill, 6),
     (Action::Wait, 20),
     (Action::Settle, 3),
     (Action::Strand, 12),
@@ -153,9 +153,9 @@ impl Run {
                 let node = self.node();
                 self.cluster.crash(node);
             }
-            Action::Roll => {
+            Action::Kill => {
                 let node = self.node();
-                self.cluster.roll(node, !self.cluster.is_old(node));
+                self.cluster.kill_with_server(node);
             }
             Action::Wait => {
                 let pause = Duration::from_millis(self.below(600) as u64);

@@ -4,7 +4,7 @@
 //! A connection delivers in order. When it is lost, its answers are lost with it, while its
 //! requests may still reach the node, even after those of a later connection.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use waltz_protocol::net::ConnectionId;
 use waltz_protocol::planted::Planted;
 use waltz_protocol::record::{Labels, NewRecord, RecordView};
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{ReplicaAnswer, ToReplica, Version};
+use waltz_protocol::wire::{ReplicaAnswer, ToReplica};
 use waltz_replica::storage::StorageReply;
 use waltz_replica::storage::testing::{CREATION, PARTITION, Rig, Written, member};
 
@@ -39,7 +39,6 @@ pub(crate) struct Connection {
     pub(crate) is_up: bool,
     /// The node lost power, and the session has not noticed: only answers are on their way still.
     pub(crate) is_dead: bool,
-    pub(crate) version: Version,
     pub(crate) requests: VecDeque<(ToReplica, Bytes)>,
     pub(crate) answers: VecDeque<(ReplicaAnswer, Bytes)>,
 }
@@ -58,9 +57,6 @@ pub(crate) struct Cluster {
     pub(crate) now: Time,
     /// What happened since it was last taken.
     pub(crate) events: Vec<Event>,
-    /// Nodes that speak the oldest version only, and the sessions of servers that do.
-    pub(super) old_nodes: BTreeSet<NodeId>,
-    old_sessions: BTreeSet<u64>,
     /// Disks that were taken out.
     pub(super) shelf: BTreeMap<NodeId, Shared<Rig>>,
     connected: u64,
@@ -90,8 +86,6 @@ impl Cluster {
             connections: BTreeMap::new(),
             now: Time::ZERO,
             events: Vec::new(),
-            old_nodes: BTreeSet::new(),
-            old_sessions: BTreeSet::new(),
             shelf: BTreeMap::new(),
             connected: 0,
         }
@@ -104,9 +98,6 @@ impl Cluster {
         let hint = SetChange::initial(SetVersion::FIRST, self.set.clone());
         let sequencer = Sequencer::new(config.into(), PARTITION, CREATION, session, hint);
         assert!(self.sessions.insert(epoch, sequencer.into()).is_none(), "epochs are used once");
-        if self.is_old(server) {
-            self.old_sessions.insert(epoch);
-        }
     }
 
     pub(crate) fn is_linked(&self, epoch: u64, node: NodeId) -> bool {
@@ -119,18 +110,11 @@ impl Cluster {
         self.connected += 1;
         let requests = VecDeque::new();
         let answers = VecDeque::new();
-        let is_old = self.old_sessions.contains(&epoch) || self.is_old(node);
-        let version = if is_old { Version::OLDEST } else { Version::NEWEST };
         let is_up = true;
         let is_dead = false;
-        let connection = Connection { epoch, node, is_up, is_dead, version, requests, answers };
+        let connection = Connection { epoch, node, is_up, is_dead, requests, answers };
         self.connections.insert(self.connected, connection.into());
-        self.reach(epoch, node, version);
-    }
-
-    /// Whether a node speaks the oldest version only.
-    pub(crate) fn is_old(&self, node: NodeId) -> bool {
-        self.old_nodes.contains(&node)
+        self.reach(epoch, node);
     }
 
     /// The next request on a connection reaches its node. Nothing more comes of a lost connection
@@ -368,18 +352,13 @@ impl Cluster {
             let is_it = |number: &u64| to == Caller::Peer(ConnectionId::accepted(*number));
             if let Some(number) = number.into_iter().find(is_it) {
                 let connection = self.connections.get_mut(&number).expect("a connection");
-                if message.answer.since() <= connection.version {
-                    connection.answers.push_back((message.answer, payload));
-                } else {
-                    let is_unasked = matches!(message.answer, ReplicaAnswer::Damaged { .. });
-                    assert!(is_unasked, "only what was asked for is answered");
-                }
+                connection.answers.push_back((message.answer, payload));
             }
         }
     }
 
-    fn reach(&mut self, epoch: u64, node: NodeId, version: Version) {
-        self.with(epoch, |sequencer, outputs| sequencer.on_reachable(node, version, outputs));
+    fn reach(&mut self, epoch: u64, node: NodeId) {
+        self.with(epoch, |sequencer, outputs| sequencer.on_reachable(node, outputs));
     }
 
     /// Does something with a session, if it still goes on, and sends what it asks.
@@ -401,7 +380,6 @@ impl Cluster {
                 .up(epoch, node)
                 .unwrap_or_else(|| panic!("only who is reachable is asked: {node} {request:?}"));
             let connection = self.connections.get_mut(&number).expect("a connection");
-            assert!(request.request.since() <= connection.version, "{request:?}");
             if !connection.is_dead {
                 connection.requests.push_back((request, payload));
             }
@@ -410,8 +388,8 @@ impl Cluster {
             match output {
                 SequencerOutput::Reach { node } => {
                     self.events.push(Event::Said { session, output });
-                    if let Some(number) = self.up(epoch, node) {
-                        self.reach(epoch, node, self.connections[&number].version);
+                    if self.is_linked(epoch, node) {
+                        self.reach(epoch, node);
                     }
                 }
                 output => {

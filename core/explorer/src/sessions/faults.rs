@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use waltz_protocol::id::{Mark, SessionId, TransactionId};
-use waltz_protocol::wire::{ReplicaRequest, ToReplica, Version};
+use waltz_protocol::wire::{ReplicaRequest, ToReplica};
 use waltz_replica::storage::testing;
 
 use super::actions::Action;
@@ -118,7 +118,7 @@ impl Run {
 
     /// A replica is told to trim what its session did not say, and may not be committed.
     pub(super) fn forge_trim(&mut self) -> Option<()> {
-        let linked = self.connections(|c| c.is_up && c.version == Version::NEWEST);
+        let linked = self.connections(|c| c.is_up);
         let number = self.one_of(&linked).filter(|_| self.lies)?;
         let connection = &self.cluster.connections[&number];
         let last = self.cluster.nodes[&connection.node].replica()?.last();

@@ -56,13 +56,8 @@ impl Cluster {
         }
     }
 
-    /// A node is killed and comes back with the oldest version of the protocol, or the newest.
-    /// Sessions of its server are over.
-    pub(crate) fn roll(&mut self, node: NodeId, is_old: bool) {
-        match is_old {
-            true => self.old_nodes.insert(node),
-            false => self.old_nodes.remove(&node),
-        };
+    /// A node is killed and comes back. The sessions of its server are over.
+    pub(crate) fn kill_with_server(&mut self, node: NodeId) {
         let served = self.sessions.iter().filter(|(_, s)| s.session().server == node);
         let served: Vec<_> = served.map(|(epoch, _)| *epoch).collect();
         for epoch in served {

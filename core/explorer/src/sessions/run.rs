@@ -91,13 +91,10 @@ impl Run {
             (action, weight * often * trouble.favours(action))
         };
         let mut weights: Vec<_> = weights.map(&mut weighted).collect();
-        // Most runs are of one version. The others begin with any mixture.
-        let rolls = random.bits().is_multiple_of(4);
-        weights.retain(|(action, _)| rolls || *action != Action::Roll);
+        // Most runs kill no server together with its node.
+        let kills = random.bits().is_multiple_of(4);
+        weights.retain(|(action, _)| kills || *action != Action::Kill);
         weights.retain(|(action, _)| lapse != Lapse::Any || *action != Action::Prepare);
-        for node in cluster.nodes.keys().copied().collect::<Vec<_>>() {
-            cluster.roll(node, rolls && random.bits().is_multiple_of(2));
-        }
         Self {
             steps: 0,
             cluster,
@@ -160,9 +157,6 @@ impl Run {
 
     /// All is well again: the newest session is open, everybody joins it, and it commits.
     fn heal(&mut self) -> Result<(), Broken> {
-        for node in self.nodes_where(Cluster::is_old) {
-            self.cluster.roll(node, false);
-        }
         self.attention = None;
         self.agenda = VecDeque::new();
         self.recover()?;
@@ -186,7 +180,7 @@ impl Run {
         };
         let set = &sequencer.set().replicas;
         let joined = |member: &Member| {
-            sequencer.replicas().iter().any(|r| r.node == member.node && r.state == "joined")
+            sequencer.replicas().iter().any(|r| r.node == member.node && r.has_joined())
         };
         let intact: Vec<_> = set.0.iter().filter(|member| !self.oracle.is_lost(**member)).collect();
         if !sequencer.is_open() || !intact.iter().all(|member| joined(member)) {

@@ -5,11 +5,9 @@ use waltz_io::outputs::OutboundMessage;
 use waltz_protocol::id::{Generation, SessionId};
 use waltz_protocol::limits::Limits;
 use waltz_protocol::query::Condition;
-use waltz_protocol::record::{
-    GroupPosition, RecordView, TIME_BYTES, parse, without_digests_and_groups,
-};
+use waltz_protocol::record::{GroupPosition, RecordView, TIME_BYTES, parse};
 use waltz_protocol::time::{Time, WallTime};
-use waltz_protocol::wire::{AppendRefusal, ServerReply, Version};
+use waltz_protocol::wire::{AppendRefusal, OverLimit, ServerReply};
 
 use super::batching::MANY_CLIENTS;
 use super::mounts::{MountName, MountsOutputs};
@@ -64,10 +62,8 @@ impl Serving {
         let violation = |reason: String| PartitionOutput::Violation { conn, reason };
         // Parsing is bounded only by the frame. The limits are then applied to each record, so that an oversized record
         // is refused individually and the other records are unaffected.
-        let knows_history = self.times.are_kept() || self.sequencer.speaks(Version::HISTORY);
-        let time = if knows_history { self.times.next(append.shown) } else { None };
+        let time = self.times.next(append.shown);
         let is_full = self.sequencer.is_full();
-        let knows_labels = self.sequencer.speaks(Version::LABELS);
         let mut held = 0;
         let mut group = Vec::new();
         for record in parse(payload) {
@@ -102,26 +98,12 @@ impl Serving {
                 if !admitted || record.req_id().generation != generation {
                     Some(AppendRefusal::Stale)
                 } else if let Some(reason) = self.copying.refusal() {
-                    Some(AppendRefusal::Limit(reason.to_owned()))
-                } else if !knows_labels && record.has_text_labels() {
-                    let reason = "a replica's node does not support labels; upgrade it first";
-                    Some(AppendRefusal::Limit(reason.to_owned()))
-                } else if !knows_history
-                    && record.plain_bytes() - record.digest_bytes()
-                        > Limits::default().record as usize
-                    && over_limit(record, limits).is_none()
-                {
-                    // A replica that runs an older version may reject a record of this size.
-                    Some(AppendRefusal::Busy)
+                    Some(AppendRefusal::ReadOnly(reason))
                 } else {
                     self.refusal(record, is_full, limits)
                 }
             };
-            match members
-                .iter()
-                .find_map(refusal_of)
-                .or_else(|| self.group_refusal(members, limits))
-            {
+            match members.iter().find_map(refusal_of).or_else(|| group_refusal(members, limits)) {
                 Some(reason) => {
                     self.count_refusal(&reason);
                     let partition = self.partition;
@@ -135,13 +117,6 @@ impl Serving {
                         false => outputs.send(OutboundMessage::reply(conn, reply)),
                     }
                 }
-                // The record's only label holds its lock digests. Strip them, so that appends go on during a rolling
-                // upgrade.
-                None if !knows_labels && record.is_labelled() => {
-                    let (bytes, _) = without_digests_and_groups(record.to_plain());
-                    let (record, _) = RecordView::parse(&bytes).expect("it was just encoded");
-                    self.sequence(append, &[record], time, outputs);
-                }
                 None => self.sequence(append, members, time, outputs),
             }
             group.clear();
@@ -151,22 +126,6 @@ impl Serving {
         } else if !group.is_empty() {
             outputs.push(violation("a frame ends inside a group".to_owned()));
         }
-    }
-
-    /// Why records that are acceptable one by one are refused as a group.
-    fn group_refusal(&self, members: &[RecordView<'_>], limits: &Limits) -> Option<AppendRefusal> {
-        if members.len() == 1 {
-            return None;
-        }
-        let bytes: usize = members.iter().map(|record| record.plain_bytes() + TIME_BYTES).sum();
-        let reason = if bytes > limits.group() as usize {
-            format!("{bytes} bytes in an atomic group; the server takes {}", limits.group())
-        } else if !self.sequencer.speaks(Version::HOLDS) {
-            "a replica's node does not support atomic groups; upgrade it first".to_owned()
-        } else {
-            return None;
-        };
-        Some(AppendRefusal::Limit(reason))
     }
 
     /// Why a record from an admitted mount is refused, regardless of lock conflicts. Locks are checked for changes
@@ -181,7 +140,7 @@ impl Serving {
         let computed_at = record.computed_at();
         let log = self.sequencer.committed();
         if let Some(error) = over_limit(record, limits) {
-            Some(AppendRefusal::Limit(error))
+            Some(AppendRefusal::OverLimit(error))
         } else if computed_at > log {
             Some(AppendRefusal::Ahead { computed_at, log })
         } else if is_full {
@@ -197,7 +156,9 @@ impl Serving {
         let refused = &mut self.counts.refused;
         match reason {
             AppendRefusal::Stale => refused.stale += 1,
-            AppendRefusal::Limit(_) => refused.limit += 1,
+            AppendRefusal::Other(_) | AppendRefusal::OverLimit(_) | AppendRefusal::ReadOnly(_) => {
+                refused.limit += 1
+            }
             AppendRefusal::Ahead { .. } => refused.ahead += 1,
             AppendRefusal::Busy => refused.busy += 1,
             AppendRefusal::Full => refused.full += 1,
@@ -259,7 +220,17 @@ impl Serving {
     }
 }
 
-fn over_limit(record: &RecordView<'_>, limits: &Limits) -> Option<String> {
+/// Why records that are acceptable one by one are refused as a group.
+fn group_refusal(members: &[RecordView<'_>], limits: &Limits) -> Option<AppendRefusal> {
+    if members.len() == 1 {
+        return None;
+    }
+    let bytes: usize = members.iter().map(|record| record.plain_bytes() + TIME_BYTES).sum();
+    let limit = limits.group();
+    (bytes > limit as usize).then_some(AppendRefusal::OverLimit(OverLimit::Group { bytes, limit }))
+}
+
+fn over_limit(record: &RecordView<'_>, limits: &Limits) -> Option<OverLimit> {
     let bytes = record.plain_bytes();
     let locks = record.lock_count();
     // The record and its timestamp must fit in a frame. Lock digests don't count towards the record size limit.
@@ -268,12 +239,11 @@ fn over_limit(record: &RecordView<'_>, limits: &Limits) -> Option<String> {
     if bytes > most {
         let bytes = if bytes > frame { bytes } else { bytes - record.digest_bytes() };
         if bytes > most {
-            return Some(format!("{bytes}{}{most}", AppendRefusal::BYTES_OVER_LIMIT));
+            return Some(OverLimit::Record { bytes, limit: most as u32 });
         }
     }
     if record.labels().condition().is_some_and(|text| Condition::parse(text).is_none()) {
-        return Some(AppendRefusal::LONG_CONDITION.to_owned());
+        return Some(OverLimit::Condition);
     }
-    (locks > limits.locks as usize)
-        .then(|| format!("{locks} locks; the server takes {}", limits.locks))
+    (locks > limits.locks as usize).then_some(OverLimit::Locks { locks, limit: limits.locks })
 }

@@ -7,11 +7,10 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 use waltz_io::outputs::OutboundMessage;
-use waltz_protocol::cluster::CopyStep;
 use waltz_protocol::id::{Mark, ReqId, TransactionId};
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::record::RecordView;
-use waltz_protocol::wire::{AppendRefusal, OperatorRefusal, ServerReply, Version};
+use waltz_protocol::wire::{OperatorRefusal, ReadOnly, ServerReply};
 
 use super::instructions::Instructions;
 use super::server::PartitionOutputs;
@@ -62,14 +61,14 @@ impl Copying {
     }
 
     /// Why appends are refused, if they are.
-    pub(super) fn refusal(&self) -> Option<&'static str> {
-        self.is_on.then_some(AppendRefusal::BEING_RESTORED).or(self.copy_refusal())
+    pub(super) fn refusal(&self) -> Option<ReadOnly> {
+        self.is_on.then_some(ReadOnly::BeingRestored).or(self.copy_refusal())
     }
 
     /// Why copied records are refused too, if they are.
-    fn copy_refusal(&self) -> Option<&'static str> {
-        let deleted = self.is_being_deleted.then_some(AppendRefusal::BEING_DELETED);
-        self.is_sealed.then_some(AppendRefusal::SEALED).or(deleted)
+    fn copy_refusal(&self) -> Option<ReadOnly> {
+        let deleted = self.is_being_deleted.then_some(ReadOnly::BeingDeleted);
+        self.is_sealed.then_some(ReadOnly::Sealed).or(deleted)
     }
 
     /// Refuses all waiting requests when the session ends. Their clients retry with the next session.
@@ -136,7 +135,6 @@ impl Serving {
         let end = self.sequencer.sequenced();
         let last = self.copying.last;
         let is_blind = self.planted.has(LeaderBug::CopyAfterAnything);
-        let refused = |reason: &str| Err(OperatorRefusal::Refused { reason: reason.to_owned() });
         // While batches are uncommitted, only their direct successor is accepted. Any other batch must be retried once
         // they are committed.
         let follows = after == end
@@ -150,10 +148,8 @@ impl Serving {
             Err(OperatorRefusal::CopyElsewhere { end })
         } else if last.is_some() && last != previous && !is_blind {
             Err(OperatorRefusal::CopyDiffers { end })
-        } else if !self.sequencer.speaks(Version::QUERIES) {
-            refused("a replica's node runs an older version; upgrade it first")
         } else if self.sequencer.is_full() {
-            refused(CopyStep::NO_ROOM)
+            Err(OperatorRefusal::NoRoom)
         } else {
             Ok(())
         }
@@ -167,7 +163,7 @@ impl Serving {
     ) -> Result<Vec<RecordView<'a>>, OperatorRefusal> {
         let refused = |reason| OperatorRefusal::Refused { reason };
         if let Some(reason) = self.copying.copy_refusal().filter(|_| !bytes.is_empty()) {
-            return Err(refused(reason.to_owned()));
+            return Err(refused(reason.to_string()));
         }
         let mut records = Vec::new();
         let mut rest = bytes;
@@ -177,11 +173,6 @@ impl Serving {
                 .map_err(|error| refused(format!("copied record {next}: {error}")))?;
             if (record.id(), record.req_id().partition) != (next, self.partition.within_log()) {
                 return Err(refused(format!("another record is in the place of {next}")));
-            }
-            if record.group().is_some() && !self.sequencer.speaks(Version::HOLDS) {
-                return Err(refused(
-                    "a replica's node does not support atomic groups; upgrade it first".to_owned(),
-                ));
             }
             if (record.position().index > 0)
                 != records.last().is_some_and(RecordView::group_continues)

@@ -9,7 +9,7 @@ use waltz_protocol::cluster::{LogSettings, Target};
 use waltz_protocol::id::{Fork, Mark, NodeId, ReplicaSet};
 use waltz_protocol::log::SetChange;
 use waltz_protocol::log::lineage::{Descent, Forks};
-use waltz_protocol::wire::{PartitionStatus, ReplicaStatus};
+use waltz_protocol::wire::PartitionStatus;
 
 use super::name_expiry::NameHold;
 use super::retention::RetentionConfig;
@@ -146,15 +146,6 @@ impl PartitionServer {
     /// The partition's status, for operators. Consumers and wiped disks are not known here, so they are left unset.
     pub fn status(&self) -> PartitionStatus {
         let sequencer = self.sequencer();
-        let mut replicas = sequencer.map_or_else(Vec::new, Sequencer::replicas);
-        let notes = [
-            (self.instructions.is_sealed, ReplicaStatus::SEALED),
-            (self.instructions.is_being_deleted, ReplicaStatus::BEING_DELETED),
-            (self.is_recovery_blocked(), ReplicaStatus::RECOVERY_BLOCKED),
-        ];
-        for (_, note) in notes.into_iter().filter(|(applies, _)| *applies) {
-            replicas.iter_mut().for_each(|replica| replica.note(note));
-        }
         PartitionStatus {
             partition: self.partition,
             session: sequencer.map(Sequencer::session),
@@ -164,7 +155,10 @@ impl PartitionServer {
             version: self.newest_set().version,
             members: self.newest_set().replicas.clone(),
             target: self.instructions.target.as_ref().map(|target| target.members.clone()),
-            replicas,
+            replicas: sequencer.map_or_else(Vec::new, Sequencer::replicas),
+            is_sealed: self.instructions.is_sealed,
+            is_being_deleted: self.instructions.is_being_deleted,
+            is_recovery_blocked: self.is_recovery_blocked(),
             consumers: Vec::new(),
         }
     }

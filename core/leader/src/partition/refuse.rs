@@ -22,7 +22,6 @@ pub fn refuse(
     let mut reply = |reply| outputs.send(OutboundMessage::reply(conn, reply));
     match request {
         ClientRequest::Mount { partition, mount, .. }
-        | ClientRequest::MountLog { partition, mount, .. }
         | ClientRequest::Unmount { partition, mount } => {
             reply(ServerReply::Unmounted { partition, mount, reason: reason.clone() });
         }
@@ -53,6 +52,9 @@ pub fn refuse(
         | ClientRequest::Lineages { .. }
         | ClientRequest::Terms { .. }
         | ClientRequest::Standing { .. }
+        | ClientRequest::IsConnected { .. }
+        | ClientRequest::ReportUnreachable(_)
+        | ClientRequest::ReportStalls(_)
         | ClientRequest::Recollect { .. }
         | ClientRequest::Authenticate { .. } => {}
     }

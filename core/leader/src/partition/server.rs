@@ -33,13 +33,12 @@ use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{
     ClientRequest, MountRefusal, OperatorRefusal, OperatorRequest, ReplicaRequest, ServerReply,
-    Version,
 };
 
 use super::admission::Append;
 use super::boundaries::{Boundaries, TrimRequest};
 use super::instructions::Instructions;
-use super::mounts::{MountName, MountRequest, MountsConfig, MountsOutputs, NamedLog};
+use super::mounts::{MountName, MountRequest, MountsConfig, MountsOutputs};
 use super::recovery_reads::RecoveryReads;
 use super::refuse::refuse;
 use super::replica_timeout::Opening;
@@ -182,13 +181,12 @@ impl PartitionServer {
         self.generation
     }
 
-    /// Opens a session with the requested epoch. `reachable` lists the connected nodes, each with its negotiated
-    /// protocol version.
+    /// Opens a session with the requested epoch. `reachable` lists the connected nodes.
     pub fn on_epoch(
         &mut self,
         cx: &mut Context<'_>,
         epoch: Epoch,
-        reachable: impl Iterator<Item = (NodeId, Version)>,
+        reachable: impl Iterator<Item = NodeId>,
         outputs: &mut PartitionOutputs,
     ) {
         if self.state != State::Seeking || Some(epoch) <= self.highest {
@@ -214,8 +212,8 @@ impl PartitionServer {
         }
         sequencer.begin_after(self.instructions.start());
         sequencer.aim(self.aim(), &mut said);
-        for (node, version) in reachable {
-            sequencer.on_reachable(node, version, &mut said);
+        for node in reachable {
+            sequencer.on_reachable(node, &mut said);
         }
         self.state = State::Opening(Box::new(sequencer));
         self.opening = Opening::default();
@@ -250,15 +248,8 @@ impl PartitionServer {
         let reads_archive = matches!(request, ClientRequest::SearchArchive { .. });
         let mounts = &mut serving.mounts;
         match request {
-            ClientRequest::Mount { mount, generation, after, mode, credit, .. } => {
+            ClientRequest::Mount { mount, generation, after, mode, credit, log, .. } => {
                 let name = MountName { conn, client, mount };
-                let log = NamedLog::Never;
-                let request = MountRequest { name, generation, after, mode, credit, log };
-                mounts.mount(request, &mut said);
-            }
-            ClientRequest::MountLog { mount, generation, after, mode, credit, log, .. } => {
-                let name = MountName { conn, client, mount };
-                let log = log.map_or(NamedLog::Unknown, NamedLog::Known);
                 let request = MountRequest { name, generation, after, mode, credit, log };
                 mounts.mount(request, &mut said);
             }
@@ -316,6 +307,9 @@ impl PartitionServer {
             | ClientRequest::Lineages { .. }
             | ClientRequest::Terms { .. }
             | ClientRequest::Standing { .. }
+            | ClientRequest::IsConnected { .. }
+            | ClientRequest::ReportUnreachable(_)
+            | ClientRequest::ReportStalls(_)
             | ClientRequest::Recollect { .. }
             | ClientRequest::Authenticate { .. } => {}
         }

@@ -1,7 +1,5 @@
 //! Assigns each record a timestamp when it gets its id. Timestamps never decrease within the retained log, even if the
 //! servers' clocks do.
-//!
-//! A log starts to use timestamps once all replicas that have responded support them. Every later record has one.
 
 use serde::{Deserialize, Serialize};
 use waltz_protocol::time::WallTime;
@@ -14,11 +12,6 @@ impl Times {
     /// Notes the timestamp of a record in the log, if it has one.
     pub(super) fn note(&mut self, time: Option<WallTime>) {
         self.0 = self.0.max(time);
-    }
-
-    /// Whether the log uses timestamps. If so, all later records get one too.
-    pub(super) fn are_kept(self) -> bool {
-        self.0.is_some()
     }
 
     /// Returns the next record's timestamp, given the wall-clock time `shown`.
@@ -35,7 +28,7 @@ mod tests {
     #[test]
     fn timestamps_never_decrease() {
         let mut times = Times::default();
-        assert_eq!((times.next(None), times.are_kept()), (None, false));
+        assert_eq!(times.next(None), None);
         let shown = [5, 7, 6, 7, 9].map(|time| times.next(Some(WallTime(time))));
         assert_eq!(shown, [5, 7, 7, 7, 9].map(|time| Some(WallTime(time))));
         assert_eq!(times.next(None), Some(WallTime(9)), "a log that has times goes on with them");

@@ -5,7 +5,7 @@ use waltz_io::Context;
 use waltz_io::outputs::Outputs;
 use waltz_protocol::id::NodeId;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{FromReplica, Version};
+use waltz_protocol::wire::FromReplica;
 
 use super::{Sequencer, SequencerOutput, SequencerOutputs};
 
@@ -73,18 +73,18 @@ pub trait Driver {
         }
     }
 
-    /// Handles a connection to a replica's node with this protocol version, or its loss if `version` is `None`.
+    /// Handles a new connection to a replica's node, or its loss.
     fn on_link(
         &mut self,
         cx: &mut Context<'_>,
         node: NodeId,
-        version: Option<Version>,
+        is_up: bool,
         out: &mut Outputs<Self::Event>,
     ) {
         let now = cx.now;
-        self.with_sequencer(cx, out, |sequencer, said| match version {
-            Some(version) => sequencer.on_reachable(node, version, said),
-            None => sequencer.on_unreachable(now, node, said),
+        self.with_sequencer(cx, out, |sequencer, said| match is_up {
+            true => sequencer.on_reachable(node, said),
+            false => sequencer.on_unreachable(now, node, said),
         });
     }
 

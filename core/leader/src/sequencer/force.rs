@@ -16,7 +16,7 @@ use waltz_protocol::log::lineage::ForkPoint;
 use waltz_protocol::log::{LogSummary, SetChange};
 use waltz_protocol::record::Run;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{ReplicaRequest, Version};
+use waltz_protocol::wire::ReplicaRequest;
 
 use super::archive_plan::{ArchivePlan, WantedRecords};
 use super::choose::{
@@ -253,15 +253,13 @@ impl Sequencer {
         is_possible
     }
 
-    /// The fork of a log that is chosen by force, and the first set after it. `None`: a survivor runs a version without
-    /// forks, or the fork numbers are exhausted.
+    /// The fork of a log that is chosen by force, and the first set after it. `None`: the fork numbers are exhausted.
     fn fork_after(&self, votes: &Votes, log: &LogSummary) -> Option<(SetVersion, ForkPoint)> {
         // The new version must exceed every known version, even one that no survivor has.
         let before = log.set().version;
         let newest = log.set().version.max(self.hint.version);
         let random = stable_hash(self.session.nonce.to_le_bytes()) as u32;
-        let forks =
-            self.speaks(Version::IDENTITIES) && !self.config.planted.has(LeaderBug::KeepLogName);
+        let forks = !self.config.planted.has(LeaderBug::KeepLogName);
         let forked = newest.forked(random).filter(|_| forks)?;
         let at = known_up_to(votes, log);
         Some((forked, ForkPoint { from: before.fork(), to: forked.fork(), at }))

@@ -13,7 +13,6 @@
 //! Invariants: the log is chosen once; ids are assigned only while the session is open; the committed mark never
 //! decreases; a replica counts towards a quorum only if it has joined and the newest replica set contains it with its
 //! current disk. A session that can't continue is [over](SequencerOutput::Over), and its owner may open a higher one.
-//! Requests that a replica's protocol version does not support wait until it reconnects with a newer version.
 //!
 //! The sequencer does not depend on clients, locks or the coordinator, and has no durable state.
 //!
@@ -68,10 +67,10 @@ use waltz_protocol::id::{
 };
 use waltz_protocol::log::lineage::ForkPoint;
 use waltz_protocol::log::{LogSummary, SetChange};
-use waltz_protocol::record::{Encoding, RecordView, Run, TIME_BYTES};
+use waltz_protocol::record::{RecordView, Run, TIME_BYTES};
 use waltz_protocol::search::Page;
 use waltz_protocol::time::{Time, WallTime};
-use waltz_protocol::wire::{ReplicaAnswer, ReplicaRequest, ToReplica, Version};
+use waltz_protocol::wire::{ReplicaAnswer, ReplicaRequest, ToReplica};
 
 use crate::planted::LeaderBug;
 
@@ -159,7 +158,7 @@ impl Sequencer {
     /// Makes this session a recovery by force, for when too many replicas are permanently lost. The session continues
     /// the greatest log among exactly these nodes, as far as they can read it, and they become the replica set.
     /// Committed records that none of them holds are lost, so the log forks, unless an ordinary session would choose
-    /// the same log or a survivor's version does not support forks. Must be called before any node is reported as
+    /// the same log. Must be called before any node is reported as
     /// reachable.
     pub fn force(&mut self, survivors: BTreeSet<NodeId>) {
         let reached = self.replicas.values().any(|p| p.stage != Stage::Unreachable);
@@ -201,13 +200,6 @@ impl Sequencer {
         }
     }
 
-    /// Whether every replica that has answered in this session supports this protocol version. A replica that returns
-    /// later with an older version lags until it is upgraded.
-    pub fn speaks(&self, version: Version) -> bool {
-        let is_older = |p: &Progress| p.storage.is_some() && p.speaks < version;
-        !self.replicas.values().any(|progress| is_older(progress))
-    }
-
     /// The nodes that the session tracks.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.replicas.keys().copied()
@@ -229,11 +221,7 @@ impl Sequencer {
             self.flush(outputs);
         }
         if !self.pipeline.is_building() {
-            self.pipeline.begin(if self.speaks(Version::BUNDLES) {
-                Encoding::Bundled
-            } else {
-                Encoding::Plain
-            });
+            self.pipeline.begin();
         }
         self.pipeline.push(record, time)
     }
@@ -248,12 +236,11 @@ impl Sequencer {
         }
     }
 
-    /// A replica's node can be reached, over a new connection that speaks this version.
-    pub fn on_reachable(&mut self, node: NodeId, version: Version, outputs: &mut SequencerOutputs) {
+    /// A replica's node can be reached, over a new connection.
+    pub fn on_reachable(&mut self, node: NodeId, outputs: &mut SequencerOutputs) {
         if self.phase != Phase::Over && self.replicas.contains_key(&node) {
             let progress = self.progress(node);
             progress.keeps_index = false;
-            progress.speaks = version;
             progress.is_full = false;
             progress.is_over_quota = false;
             self.begin_with(node, outputs);
@@ -399,7 +386,6 @@ impl Sequencer {
         payload: Bytes,
         outputs: &mut SequencerOutputs,
     ) {
-        assert!(request.since() <= self.replicas[&node].speaks, "{node}: {request:?}");
         let partition = self.partition;
         let creation = self.creation;
         let session = self.session;

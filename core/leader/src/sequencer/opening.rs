@@ -9,7 +9,6 @@ use std::collections::btree_map::Entry;
 use waltz_protocol::id::{Mark, NodeId, TransactionId};
 use waltz_protocol::log::{LogSummary, SetChange};
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::Version;
 
 use super::choose::{Choice, Suspects, Vote, choose_within_room};
 use super::{Phase, Progress, Sequencer, SequencerOutput, SequencerOutputs, Stage};
@@ -30,13 +29,10 @@ impl Sequencer {
             self.rest(now, node);
             return;
         }
-        // From this version on, a replica that an unsafe recovery abandoned also starts over if it differs only by
-        // having trimmed more.
-        let is_upgraded = self.progress(node).speaks >= Version::HOLDS;
-        let starts_over = |log: &&LogSummary| is_upgraded && vote.is_given_up(log);
+        // A replica that an unsafe recovery abandoned starts over, also if it differs only by having trimmed more.
         let trimmed = self
             .log()
-            .filter(|log| !starts_over(log))
+            .filter(|log| !vote.is_given_up(log))
             .map_or(Mark::NONE, |log| vote.trimmed_of(log));
         let agreed = self.log().and_then(|log| log.common(&vote.log));
         let progress = self.progress(node);

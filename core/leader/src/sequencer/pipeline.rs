@@ -46,9 +46,9 @@ impl Pipeline {
     }
 
     /// Begins the next run.
-    pub(super) fn begin(&mut self, encoding: Encoding) {
+    pub(super) fn begin(&mut self) {
         assert_eq!(self.building.count(), 0, "the last run was sealed");
-        self.building = RunWriter::new(encoding);
+        self.building = RunWriter::new(Encoding::default());
         // Reserve the size of the previous run, which is usually similar, to avoid repeated reallocation.
         self.building.reserve(self.runs.back().map_or(0, |last| last.bytes.len()));
     }

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{IdRange, Mark, Position, SetVersion, StorageId};
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{ReplicaStatus, Version};
+use waltz_protocol::wire::{ReplicaStage, Shortage};
 
 /// A replica's stage in the session.
 ///
@@ -62,21 +62,21 @@ impl Stage {
         }
     }
 
-    /// The stage's name, for status output.
-    pub(super) fn word(self) -> &'static str {
+    /// The stage as operators see it.
+    pub(super) fn status(self) -> ReplicaStage {
         match self {
-            Self::Unreachable => "unreachable",
-            Self::Opening => "opening",
-            Self::Answered => "answered",
-            Self::Adopting => "adopting",
-            Self::Repairing => "repairing",
-            Self::Copying => "copying",
-            Self::Joining => "joining",
-            Self::Joined => "joined",
-            Self::Resuming => "resuming",
-            Self::Resting(_) => "resting",
-            Self::Foreign => "foreign",
-            Self::Suspect(_) => "suspect",
+            Self::Unreachable => ReplicaStage::Unreachable,
+            Self::Opening => ReplicaStage::Opening,
+            Self::Answered => ReplicaStage::Answered,
+            Self::Adopting => ReplicaStage::Adopting,
+            Self::Repairing => ReplicaStage::Repairing,
+            Self::Copying => ReplicaStage::Copying,
+            Self::Joining => ReplicaStage::Joining,
+            Self::Joined => ReplicaStage::Joined,
+            Self::Resuming => ReplicaStage::Resuming,
+            Self::Resting(_) => ReplicaStage::Resting,
+            Self::Foreign => ReplicaStage::Foreign,
+            Self::Suspect(_) => ReplicaStage::Suspect,
         }
     }
 }
@@ -85,8 +85,6 @@ impl Stage {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Progress {
     pub(super) stage: Stage,
-    /// The version of the protocol agreed on for its connection.
-    pub(super) speaks: Version,
     /// Whether it has promised this session.
     pub(super) promised: bool,
     /// The version of the replica set in the last `Open` that it was sent.
@@ -133,7 +131,6 @@ impl Progress {
     pub(super) fn new() -> Self {
         Self {
             stage: Stage::Unreachable,
-            speaks: Version::RELEASED,
             promised: false,
             opened_with: SetVersion::FIRST,
             storage: None,
@@ -157,14 +154,12 @@ impl Progress {
         }
     }
 
-    /// The stage as status text, with a note if the replica's disk is full or it is at its quota.
-    pub(super) fn words(&self) -> String {
-        let stage = self.stage.word();
+    /// Why the replica has no room for records, as far as is known now.
+    pub(super) fn shortage(&self) -> Option<Shortage> {
         match self.stage {
-            Stage::Unreachable => stage.to_owned(),
-            _ if self.is_full => format!("{stage}, {}", ReplicaStatus::DISK_FULL),
-            _ if self.is_over_quota => format!("{stage}, {}", ReplicaStatus::AT_QUOTA),
-            _ => stage.to_owned(),
+            Stage::Unreachable => None,
+            _ if self.is_full => Some(Shortage::DiskFull),
+            _ => self.is_over_quota.then_some(Shortage::AtQuota),
         }
     }
 

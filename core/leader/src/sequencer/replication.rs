@@ -112,8 +112,7 @@ impl Sequencer {
         let adopt = ReplicaRequest::Adopt { chosen };
         let is_deferred = self.recovery.deferred.contains(&node);
         let progress = self.progress(node);
-        if is_deferred || adopt.since() > progress.speaks {
-            // A replica whose version is too old for this request waits until it reconnects with a newer version.
+        if is_deferred {
             progress.stage = Stage::Answered;
             return;
         }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use waltz_protocol::id::NodeId;
 use waltz_protocol::search::{Page, Search};
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{FetchRefusal, ReplicaRequest, Version};
+use waltz_protocol::wire::{FetchRefusal, ReplicaRequest};
 
 use super::{ReadPurpose, Sequencer, SequencerOutput, SequencerOutputs, Stage};
 
@@ -13,12 +13,9 @@ impl Sequencer {
     /// Asks a replica for the first page of a search over committed, untrimmed records. `Searched` follows.
     pub fn search(&mut self, asked: u64, search: Search, outputs: &mut SequencerOutputs) {
         assert!(search.upto <= self.committed(), "only committed records are shown");
-        let mut has_older = false;
         for node in self.joined() {
             let progress = self.progress(node);
-            if progress.speaks < Version::QUERIES {
-                has_older = true;
-            } else if !std::mem::replace(&mut progress.keeps_index, true) {
+            if !std::mem::replace(&mut progress.keeps_index, true) {
                 self.ask(node, ReplicaRequest::Index, Bytes::new(), outputs);
             }
         }
@@ -27,21 +24,14 @@ impl Sequencer {
             return;
         }
         self.reads.end(request);
-        let is_able = |node: &NodeId| self.replicas[node].speaks >= Version::QUERIES;
-        let refusal = match has_older && !self.joined().iter().any(is_able) {
-            true => FetchRefusal::Failed("no replica's node can search yet; upgrade them".into()),
-            // A replica will have the records shortly. `NotOwner` makes the client retry.
-            false => FetchRefusal::NotOwner,
-        };
-        outputs.push(SequencerOutput::Searched { asked, result: Err(refusal) });
+        // A replica will have the records shortly. `NotOwner` makes the client retry.
+        outputs.push(SequencerOutput::Searched { asked, result: Err(FetchRefusal::NotOwner) });
     }
 
     /// Whether a replica's node can answer a search.
     pub(super) fn can_search(&self, node: NodeId, search: &Search) -> bool {
         let progress = &self.replicas[&node];
-        progress.stage == Stage::Joined
-            && progress.speaks >= Version::QUERIES
-            && progress.last >= search.upto
+        progress.stage == Stage::Joined && progress.last >= search.upto
     }
 
     /// A replica has found a page.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use waltz_protocol::id::{Mark, NodeId, TransactionId};
 use waltz_protocol::record::Run;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{FetchRefusal, ReplicaRequest, Version};
+use waltz_protocol::wire::{FetchRefusal, ReplicaRequest};
 
 use super::force::COMPARISON;
 use super::reads::Read;
@@ -149,9 +149,7 @@ impl Sequencer {
             }
             ReadPurpose::Search(asked) => {
                 // A replica that was not asked may have the records in a moment.
-                let is_left = |node: &NodeId| {
-                    !read.failed.contains(node) && self.replicas[node].speaks >= Version::QUERIES
-                };
+                let is_left = |node: &NodeId| !read.failed.contains(node);
                 let refusal = match self.joined().iter().any(is_left) {
                     true => FetchRefusal::NotOwner,
                     false => FetchRefusal::Failed(reason),

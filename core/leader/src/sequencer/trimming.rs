@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use waltz_protocol::id::{Mark, NodeId};
-use waltz_protocol::wire::{ReplicaRequest, Version};
+use waltz_protocol::wire::ReplicaRequest;
 
 use super::{Phase, Sequencer, SequencerOutputs, Stage};
 use crate::planted::LeaderBug;
@@ -67,12 +67,10 @@ impl Sequencer {
     }
 
     /// Asks a replica how far the log can be trimmed so that about `keep` bytes remain. `Weighed` follows, unless that
-    /// replica is lost or no joined replica supports the request.
+    /// replica is lost.
     pub fn weigh(&mut self, keep: u64, outputs: &mut SequencerOutputs) {
-        let can_say = |node: &NodeId| self.replicas[node].speaks >= Version::HISTORY;
         let own = self.config.node;
-        let able = self.joined().into_iter().filter(can_say);
-        if let Some(node) = able.max_by_key(|node| *node == own) {
+        if let Some(node) = self.joined().into_iter().max_by_key(|node| *node == own) {
             self.ask(node, ReplicaRequest::Weigh { keep }, Bytes::new(), outputs);
         }
     }
@@ -87,7 +85,7 @@ impl Sequencer {
         let progress = self.progress(node);
         let is_behind = progress.trimmed < start && progress.last >= start;
         let can_commit = progress.stage == Stage::Joined && start <= committed;
-        let needs_room = progress.waits_for_room() && progress.speaks >= Version::STANDING;
+        let needs_room = progress.waits_for_room();
         if is_behind && (can_commit || needs_room) {
             progress.trimmed = start;
             if can_commit && progress.told < start {

@@ -4,11 +4,9 @@
 //! monotonic during one assignment to this node, and restart with the next assignment. Export formats are defined
 //! elsewhere.
 
-mod health;
 mod readiness;
 mod trend;
 
-pub use health::HealthMeasurements;
 pub use readiness::Missing;
 use serde::{Deserialize, Serialize};
 pub(crate) use trend::Trend;
@@ -16,6 +14,7 @@ use waltz_cluster::placement::MissingReplicas;
 use waltz_leader::measure::PartitionMeasurements;
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::text::lists::LogNames;
+pub use waltz_protocol::wire::HealthMeasurements;
 use waltz_protocol::wire::stalls::StalledClient;
 use waltz_replica::storage::{StorageMeasurements, StoredReplica};
 

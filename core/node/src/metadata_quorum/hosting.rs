@@ -1,14 +1,14 @@
 //! The work of the metadata quorum's leader: it passes requests to the coordinator, persists the resulting changes,
 //! changes the set of voters, and creates the metadata log of a new cluster.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use waltz_cluster::coordinator::Coordinator;
 use waltz_cluster::metadata::{Directory, MetadataEntry, Name, bump_counters};
 use waltz_cluster::placement::target_voters;
-use waltz_io::{Caller, Context, Ticket};
+use waltz_io::{Caller, Context};
 use waltz_leader::sequencer::{Driver, Sequencer, SequencerOutputs};
 use waltz_protocol::cluster::Voters;
 use waltz_protocol::id::{CreationId, NodeId, ReplicaSet, SetVersion};
@@ -17,7 +17,7 @@ use waltz_protocol::record::Run;
 use waltz_protocol::report::Level;
 use waltz_protocol::text::lists::listed;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{FromCoordinator, ToCoordinator, Version};
+use waltz_protocol::wire::{FromCoordinator, ToCoordinator};
 
 use super::ledger::{Ledger, RecordLog};
 use super::reads::Reads;
@@ -49,10 +49,6 @@ impl Hosting {
         Self { coordinator, ledger, absent, reviews_at: None, told: None, unanswered, reads }
     }
 
-    pub(super) fn is_journalled(&self) -> bool {
-        matches!(self.ledger, Ledger::Journal { .. })
-    }
-
     pub(super) fn is_in_memory(&self) -> bool {
         self.ledger == Ledger::Memory
     }
@@ -60,14 +56,14 @@ impl Hosting {
     pub(super) fn sequencer(&self) -> Option<&Sequencer> {
         match &self.ledger {
             Ledger::Log(log) => Some(&log.sequencer),
-            Ledger::Memory | Ledger::Journal { .. } => None,
+            Ledger::Memory => None,
         }
     }
 
     pub(super) fn sequencer_mut(&mut self) -> Option<&mut Sequencer> {
         match &mut self.ledger {
             Ledger::Log(log) => Some(&mut log.sequencer),
-            Ledger::Memory | Ledger::Journal { .. } => None,
+            Ledger::Memory => None,
         }
     }
 
@@ -75,19 +71,6 @@ impl Hosting {
         let expiry = self.coordinator.deadline().map(|time| time.max(keeps_leases_until));
         let session = self.sequencer().and_then(Sequencer::deadline);
         session.into_iter().chain(expiry).chain(self.reviews_at).min()
-    }
-
-    pub(super) fn on_durable(&mut self, up_to: Ticket, out: &mut MetadataQuorumOutputs) {
-        let Ledger::Journal { awaited } = &mut self.ledger else { return };
-        let mut newest = None;
-        while let Some((_, revision)) = awaited.pop_front_if(|(ticket, _)| *ticket <= up_to) {
-            newest = Some(revision);
-        }
-        if let Some(revision) = newest {
-            let mut replies = Vec::new();
-            self.coordinator.on_recorded(revision, &mut replies);
-            reply(replies, out);
-        }
     }
 }
 
@@ -200,20 +183,13 @@ impl MetadataQuorum {
         }
     }
 
-    /// Coordinates where there is no cluster yet, or goes on with the metadata that an older version kept in this
+    /// Coordinates where there is no cluster yet, or goes on with the metadata that 0.1.0 (01b2313) kept in this
     /// node's journal.
     pub(super) fn found(&mut self, cx: &mut Context<'_>, out: &mut MetadataQuorumOutputs) {
-        let former = self.former();
-        let is_held_back = self.config.newest < Version::COUNCIL;
-        let (coordinator, ledger) = match former {
-            _ if is_held_back => {
-                (std::mem::take(&mut self.notes), Ledger::Journal { awaited: VecDeque::new() })
-            }
-            former => (former.map_or_else(Coordinator::new, Coordinator::restored), Ledger::Memory),
-        };
+        let coordinator = self.former().map_or_else(Coordinator::new, Coordinator::restored);
         let is_formed = coordinator.value(&Name::Cluster.key()).is_some();
-        self.begin_to_host(cx, Hosting::new(coordinator, ledger), out);
-        if is_formed && !is_held_back {
+        self.begin_to_host(cx, Hosting::new(coordinator, Ledger::Memory), out);
+        if is_formed {
             self.begin_record(cx, out);
         }
     }
@@ -265,7 +241,7 @@ impl MetadataQuorum {
                 coordinator.put(entry.name().key(), Some(entry.value()));
             }
         });
-        self.keep(cx, next, out);
+        self.keep(next, out);
     }
 
     fn begin_to_host(
@@ -323,24 +299,19 @@ impl MetadataQuorum {
         act(&mut hosting.coordinator, cx, &mut replies);
         reply(replies, out);
         let mut said = SequencerOutputs::new();
-        self.keep(cx, &mut said, out);
+        self.keep(&mut said, out);
         self.settle(cx, said, out);
     }
 
     /// Keeps what the coordinator has decided.
-    pub(super) fn keep(
-        &mut self,
-        cx: &mut Context<'_>,
-        said: &mut SequencerOutputs,
-        out: &mut MetadataQuorumOutputs,
-    ) {
+    pub(super) fn keep(&mut self, said: &mut SequencerOutputs, out: &mut MetadataQuorumOutputs) {
         let Role::Hosting(hosting) = &mut self.role else { return };
         let Hosting { coordinator, ledger, .. } = &mut **hosting;
-        ledger.keep(cx, coordinator, said);
-        let is_in_memory = *ledger == Ledger::Memory;
-        if is_in_memory {
-            coordinator.take_changes();
+        match ledger {
+            Ledger::Memory => drop(coordinator.take_changes()),
+            Ledger::Log(log) => log.write(coordinator, said),
         }
+        let is_in_memory = *ledger == Ledger::Memory;
         if is_in_memory || self.config.planted.has(NodeBug::AnswerUnrecorded) {
             let mut replies = Vec::new();
             coordinator.on_recorded(coordinator.revision(), &mut replies);

@@ -1,18 +1,14 @@
-//! Persists the embedded coordinator's changes and snapshots in the replicated metadata log. A node held at an old
-//! protocol version uses its local journal instead, and nothing is persisted before a cluster exists.
+//! Persists the embedded coordinator's changes and snapshots in the replicated metadata log. Nothing is persisted
+//! before a cluster exists.
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use waltz_cluster::coordinator::Coordinator;
-use waltz_io::journal::EntryHead;
-use waltz_io::{Context, Ticket};
 use waltz_leader::sequencer::{Sequencer, SequencerOutputs};
 use waltz_protocol::coordinator::Revision;
 use waltz_protocol::id::{Mark, TransactionId};
 use waltz_protocol::record::{RecordView, Run};
-use waltz_replica::journal;
 
 use super::entries::Entry;
 
@@ -27,11 +23,6 @@ const PART_BYTES: usize = 64 << 10;
 pub(super) enum Ledger {
     /// Nowhere: there is no cluster yet, and nodes say again what they have said of themselves.
     Memory,
-    /// This node's journal alone, as older versions have it: the node is held back to one of them.
-    Journal {
-        /// Changes that are on their way to the disk.
-        awaited: VecDeque<(Ticket, Revision)>,
-    },
     Log(Box<RecordLog>),
 }
 
@@ -51,29 +42,6 @@ pub(super) struct RecordLog {
     part_bytes: usize,
 }
 
-impl Ledger {
-    /// Keeps what the coordinator has decided.
-    pub(super) fn keep(
-        &mut self,
-        cx: &mut Context<'_>,
-        coordinator: &mut Coordinator,
-        outputs: &mut SequencerOutputs,
-    ) {
-        match self {
-            Self::Memory => {}
-            Self::Journal { awaited } => {
-                for change in coordinator.take_changes() {
-                    let revision = change.revision;
-                    let head = EntryHead::Coordinator(change);
-                    let ticket = cx.append(journal::Entry { head, body: Bytes::new() });
-                    awaited.push_back((ticket, revision));
-                }
-            }
-            Self::Log(log) => log.write(coordinator, outputs),
-        }
-    }
-}
-
 impl RecordLog {
     /// `is_founded`: the log was read, and the coordinator's state comes from it. `run_bytes` bounds the
     /// runs that the sequencer sends.
@@ -84,7 +52,7 @@ impl RecordLog {
     }
 
     /// Appends the changes, or all of the state where that is due.
-    fn write(&mut self, coordinator: &mut Coordinator, outputs: &mut SequencerOutputs) {
+    pub(super) fn write(&mut self, coordinator: &mut Coordinator, outputs: &mut SequencerOutputs) {
         if !self.sequencer.is_open() {
             return;
         }

@@ -53,7 +53,7 @@ use serde::{Deserialize, Serialize};
 use waltz_cluster::coordinator::Coordinator;
 use waltz_cluster::metadata::{MetadataEntry, Name};
 use waltz_io::outputs::Outputs;
-use waltz_io::{Caller, Context, Ticket};
+use waltz_io::{Caller, Context};
 use waltz_leader::sequencer::{Driver, Sequencer, SequencerConfig};
 use waltz_protocol::cluster::{MetadataCopy, Voters};
 use waltz_protocol::id::{CreationId, Epoch, Member, NodeId, SessionId};
@@ -62,7 +62,7 @@ use waltz_protocol::net::Address;
 use waltz_protocol::planted::Planted;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{FromCoordinator, Version};
+use waltz_protocol::wire::FromCoordinator;
 
 use crate::planted::NodeBug;
 
@@ -83,8 +83,6 @@ pub struct MetadataQuorumConfig {
     pub founds: bool,
     /// Whether its journal can be written.
     pub writes: bool,
-    /// The newest version of the protocol that it speaks.
-    pub newest: Version,
     /// How its sessions replicate.
     pub sequencer: Arc<SequencerConfig>,
     /// The rule broken on purpose, in simulations.
@@ -149,10 +147,10 @@ pub struct MetadataQuorum {
     lost: Option<Voters>,
     /// Where nodes listen that have said so. They may be members that the metadata does not name yet.
     addresses: BTreeMap<NodeId, Address>,
-    /// Which nodes can be asked, and in which version.
-    reachable: BTreeMap<NodeId, Version>,
-    /// Node-local state in the journal: the voters, the disk generations, and any cluster metadata that an older
-    /// version stored there as the only coordinator.
+    /// Which nodes can be asked.
+    reachable: BTreeSet<NodeId>,
+    /// Node-local state in the journal: the voters, the disk generations, and any cluster metadata that 0.1.0
+    /// (01b2313) stored there as the only coordinator.
     notes: Coordinator,
     /// The on-disk copy of the metadata, as stored in `notes`.
     metadata_copy: Option<MetadataCopy>,
@@ -180,7 +178,7 @@ impl MetadataQuorum {
         search.set_members(voters.iter().flat_map(Voters::addresses));
         Self {
             addresses: BTreeMap::new(),
-            reachable: BTreeMap::from([(config.member.node, config.newest)]),
+            reachable: BTreeSet::from([config.member.node]),
             config,
             role: Role::Follower,
             voters,
@@ -228,10 +226,7 @@ impl MetadataQuorum {
 
     /// Returns what this node's journal holds of a coordinator, for its checkpoints.
     pub fn journalled(&self) -> &Coordinator {
-        match &self.role {
-            Role::Hosting(hosting) if hosting.is_journalled() => &hosting.coordinator,
-            _ => &self.notes,
-        }
+        &self.notes
     }
 
     /// The voters, as far as this node knows.
@@ -373,7 +368,7 @@ impl MetadataQuorum {
     /// Another node says where it listens. A session may want it.
     pub fn on_address(&mut self, node: NodeId, address: Address, out: &mut MetadataQuorumOutputs) {
         let is_wanted = self.sequencer().is_some_and(|one| one.nodes().any(|other| other == node));
-        if is_wanted && !self.reachable.contains_key(&node) {
+        if is_wanted && !self.reachable.contains(&node) {
             out.push(MetadataQuorumOutput::Reach { node });
         }
         self.addresses.insert(node, address);
@@ -442,30 +437,19 @@ impl MetadataQuorum {
         }
     }
 
-    /// A node can be asked in this version of the protocol, or no more.
+    /// Notes that a node can be asked, or no longer can.
     pub fn on_reachable(
         &mut self,
         cx: &mut Context<'_>,
         node: NodeId,
-        version: Option<Version>,
+        is_up: bool,
         out: &mut MetadataQuorumOutputs,
     ) {
-        match version {
-            Some(version) => self.reachable.insert(node, version),
-            None => self.reachable.remove(&node),
+        match is_up {
+            true => self.reachable.insert(node),
+            false => self.reachable.remove(&node),
         };
-        // A change of the voters may have begun before any connection showed that a node is too old for it.
-        if self.is_hosting() && version.is_some_and(|version| version < Version::COUNCIL) {
-            self.with_sequencer(cx, out, |sequencer, said| sequencer.aim(None, said));
-        }
-        self.on_link(cx, node, version, out);
-    }
-
-    /// Everything up to a ticket is durable in this node's journal.
-    pub fn on_durable(&mut self, up_to: Ticket, out: &mut MetadataQuorumOutputs) {
-        if let Role::Hosting(hosting) = &mut self.role {
-            hosting.on_durable(up_to, out);
-        }
+        self.on_link(cx, node, is_up, out);
     }
 
     /// Sends what was held back to be batched.

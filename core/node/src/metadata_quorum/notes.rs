@@ -5,8 +5,7 @@
 //!
 //! Version 0.1.0 (01b2313) stored all cluster metadata in one node's journal. Newer versions copy it into the metadata
 //! log as the first snapshot, and delete the local entries once that is committed. After an interruption one of the two
-//! copies is complete, and the next start continues from it. A node held at an older protocol version leaves the
-//! metadata in its journal.
+//! copies is complete, and the next start continues from it.
 
 use bytes::Bytes;
 use waltz_cluster::coordinator::Coordinator;
@@ -69,7 +68,7 @@ impl MetadataQuorum {
         self.notes.on_recorded(self.notes.revision(), &mut Vec::new());
     }
 
-    /// The metadata as an older version has left it in this node's journal.
+    /// The metadata as 0.1.0 (01b2313) has left it in this node's journal.
     pub(super) fn former(&self) -> Option<Snapshot> {
         let mut snapshot = self.notes.snapshot();
         snapshot.entries.remove(&Name::Council.key());

@@ -47,11 +47,11 @@ impl MetadataQuorum {
     pub(super) fn reach_members(&mut self, cx: &mut Context<'_>, out: &mut MetadataQuorumOutputs) {
         let reachable = self.reachable.clone();
         let members = self.sequencer().into_iter().flat_map(Sequencer::nodes);
-        let others = members.filter(|node| !reachable.contains_key(node));
+        let others = members.filter(|node| !reachable.contains(node));
         out.extend(others.map(|node| MetadataQuorumOutput::Reach { node }));
         self.with_sequencer(cx, out, |sequencer, said| {
-            for (node, version) in reachable {
-                sequencer.on_reachable(node, version, said);
+            for node in reachable {
+                sequencer.on_reachable(node, said);
             }
         });
     }
@@ -82,7 +82,7 @@ impl MetadataQuorum {
                 if let Some(set) = set {
                     self.on_set_committed(cx, &set, out);
                 }
-                self.keep(cx, next, out);
+                self.keep(next, out);
             }
         }
     }

@@ -113,7 +113,6 @@ fn voters_that_only_the_replica_names_keep_their_addresses_after_a_restart() {
         seeds: vec![address(1)],
         founds: false,
         writes: true,
-        newest: Version::HOLDS,
         sequencer: Arc::new(SequencerConfig::new(NodeId(2))),
         planted: Planted::NONE,
     };

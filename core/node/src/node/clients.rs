@@ -12,14 +12,12 @@ use waltz_protocol::id::{ClientId, Member, PartitionId};
 use waltz_protocol::locks::HotLock;
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::record::{HEADER_BYTES, said_count};
-use waltz_protocol::time::Time;
-use waltz_protocol::wire::stalls::REPORT_CALL;
 use waltz_protocol::wire::{
     AppendRefusal, ClientRequest, FetchRefusal, Lineages, Message, MountRefusal, NodeStatus,
     OperatorRefusal, OperatorRequest, PartitionStatus, ServerReply,
 };
 
-use super::{Body, attachment};
+use super::Body;
 use crate::planted::NodeBug;
 
 /// How many hot locks a node tells of.
@@ -51,7 +49,9 @@ impl Body {
                 self.links.send(cx, conn, &Message::Server(ServerReply::Cluster(view)));
                 return;
             }
-            ClientRequest::UseLog { name, id } => return self.use_log(cx, conn, name, *id),
+            ClientRequest::UseLog { name, id, check } => {
+                return self.use_log(cx, conn, name, *id, *check);
+            }
             ClientRequest::Logs { call } => {
                 let call = *call;
                 let directory = self.agent.directory();
@@ -72,21 +72,24 @@ impl Body {
                 self.links.send(cx, conn, &Message::Server(reply));
                 return;
             }
-            ClientRequest::Standing { call: REPORT_CALL } => {
-                return self.on_stall_report(cx.now, conn, payload);
+            ClientRequest::ReportStalls(report) => {
+                return self.on_stall_report(cx.now, conn, report.clone());
             }
-            ClientRequest::Standing { call } => {
-                if *call == 0
-                    && let Some(node) = attachment::decode(payload)
-                {
-                    if self.agent.directory().is_up(node) {
-                        self.client_reports.record(cx.now, client, node);
-                    }
-                    return;
+            &ClientRequest::ReportUnreachable(node) => {
+                if self.agent.directory().is_up(node) {
+                    self.client_reports.record(cx.now, client, node);
                 }
-                let reply = ServerReply::Standing { call: *call, standing: self.node_info() };
-                let attachments = self.standing_attachments(cx.now, conn, payload);
-                self.links.send_with(cx, conn, &Message::Server(reply), attachments);
+                return;
+            }
+            &ClientRequest::Standing { call } => {
+                let reply = ServerReply::Standing { call, standing: self.node_info(cx.now, conn) };
+                self.links.send(cx, conn, &Message::Server(reply));
+                return;
+            }
+            &ClientRequest::IsConnected { call, client } => {
+                let is_connected = self.is_connected(client, self.links.scope(conn));
+                let reply = ServerReply::IsConnected { call, is_connected };
+                self.links.send(cx, conn, &Message::Server(reply));
                 return;
             }
             ClientRequest::Trend { call } => {
@@ -108,11 +111,7 @@ impl Body {
             }
             ClientRequest::Lineages { call, partition } => {
                 let reply = self.lineages(*call, *partition);
-                let warning = match partition.is_some_and(|one| self.are_names_at_risk(one)) {
-                    true => attachment::encode(&true, self.links.agreed(conn)),
-                    false => Bytes::new(),
-                };
-                self.links.send_with(cx, conn, &Message::Server(reply), warning);
+                self.links.send(cx, conn, &Message::Server(reply));
                 return;
             }
             &ClientRequest::Kafka { call, question } => {
@@ -131,8 +130,8 @@ impl Body {
                 self.links.send(cx, conn, &Message::Server(reply));
                 return;
             }
-            &ClientRequest::Consumers { call } => {
-                return self.on_consumers_request(cx, (conn, call), payload);
+            &ClientRequest::Consumers { call, confirm } => {
+                return self.on_consumers_request(cx, (conn, call), confirm);
             }
             ClientRequest::HotLocks { call } => {
                 let call = *call;
@@ -154,12 +153,6 @@ impl Body {
                 request: OperatorRequest::Copy { step: CopyStep::Records { partition, .. } },
                 ..
             } => *partition,
-            &ClientRequest::Operate {
-                call,
-                request: OperatorRequest::Upgrade { node, to, restart },
-            } => {
-                return self.on_upgrade(cx, (conn, call), (node, to), restart);
-            }
             ClientRequest::Operate { call, request } => {
                 let call = *call;
                 let request = request.clone();
@@ -176,7 +169,6 @@ impl Body {
                 };
             }
             ClientRequest::Mount { partition, .. }
-            | ClientRequest::MountLog { partition, .. }
             | ClientRequest::Credit { partition, .. }
             | ClientRequest::Skip { partition, .. }
             | ClientRequest::Unmount { partition, .. }
@@ -211,23 +203,17 @@ impl Body {
         self.post(cx, outputs.letters);
     }
 
-    /// Says whether the client that the request names is connected, or else reports the node's health.
-    fn standing_attachments(&self, now: Time, conn: ConnectionId, request: &[u8]) -> Bytes {
-        let scope = self.links.scope(conn);
-        let version = self.links.agreed(conn);
-        if let Some(client) = attachment::decode::<ClientId>(request) {
-            let is_connected = self.links.clients().any(|other| {
-                self.links.client(other) == Some(client)
-                    && [Scope::All, self.links.scope(other)].contains(&scope)
-            });
-            return attachment::encode(&is_connected, version);
-        }
-        let health = attachment::encode(&self.health_in_scope(now, scope), version);
-        [health, self.stalls_attachment(now, conn)].concat().into()
+    /// Whether a client is connected to a log in this scope.
+    fn is_connected(&self, client: ClientId, scope: Scope) -> bool {
+        self.links.clients().any(|conn| {
+            self.links.client(conn) == Some(client)
+                && [Scope::All, self.links.scope(conn)].contains(&scope)
+        })
     }
 
     fn status(&self, scope: Scope) -> NodeStatus {
         NodeStatus {
+            protocol: self.links.oldest(),
             node: self.config.node,
             cluster: self.agent.directory().view(scope),
             partitions: self.partitions.values().map(|server| self.partition(server)).collect(),
@@ -244,9 +230,10 @@ impl Body {
         let all = directory.partitions().map(|(partition, _)| partition);
         let asked = only.into_iter().chain(all.take_while(|_| only.is_none()));
         let partitions = asked.filter_map(|one| Some((one, directory.lineage(one)?))).collect();
+        let are_names_at_risk = only.is_some_and(|one| self.are_names_at_risk(one));
         ServerReply::Lineages {
             call,
-            lineages: Lineages { source: directory.source(), partitions },
+            lineages: Lineages { source: directory.source(), partitions, are_names_at_risk },
         }
     }
 

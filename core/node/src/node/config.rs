@@ -19,7 +19,6 @@ use waltz_protocol::limits::Limits;
 use waltz_protocol::net::Address;
 use waltz_protocol::planted::Planted;
 use waltz_protocol::wire::Version;
-use waltz_replica::journal::HeaderVersion;
 use waltz_replica::storage::StorageConfig;
 
 use super::links::LinkConfig;
@@ -86,11 +85,10 @@ pub struct NodeConfig {
     /// The bytes of records that a disk is to keep of all partitions together. They get equal shares, by which
     /// those are trimmed whose logs name no size.
     pub kept_bytes: Option<u64>,
-    /// The newest version of the protocol to speak, one [that is spoken](Version::is_spoken). It is held back while a
-    /// cluster is upgraded, so that the older version can still come back.
+    /// The oldest protocol version to accept, as the data directory has recorded it. The cluster metadata may raise it.
+    pub oldest: Version,
+    /// The newest protocol version to speak. Only simulations lower it, to stand in for the previous release.
     pub newest: Version,
-    /// Whether an admin may have the node restarted with the newest version, because no setting holds it back.
-    pub awaits_upgrade: bool,
     /// How connections are kept.
     pub links: LinkConfig,
     /// Who may do what.
@@ -132,8 +130,8 @@ impl NodeConfig {
             heal_after: Some(HEAL_AFTER),
             archives: false,
             kept_bytes: None,
+            oldest: Version::PREVIOUS,
             newest: Version::NEWEST,
-            awaits_upgrade: false,
             links: LinkConfig::default(),
             access: AccessConfig::default(),
             partition: PartitionConfig {
@@ -153,12 +151,6 @@ impl NodeConfig {
             limits,
             planted: Planted::NONE,
         }
-    }
-
-    /// How new segments of its journal are written: as an older version reads them, while it is held back to a version
-    /// of the protocol that such a release speaks.
-    pub fn journal_version(&self) -> HeaderVersion {
-        HeaderVersion::of_protocol(self.newest)
     }
 
     /// Applies other limits everywhere.

@@ -3,24 +3,23 @@
 use waltz_cluster::metadata::Name;
 use waltz_io::Context;
 use waltz_protocol::id::PartitionId;
-use waltz_protocol::wire::{ConsumerStatus, FetchRefusal, Message, ServerReply, attachment};
+use waltz_protocol::wire::{ConsumerStatus, FetchRefusal, Message, ServerReply};
 
 use super::Body;
 use super::operators::{Asked, Question, READ_TIMEOUT};
 
 impl Body {
-    /// Answers from the node's copy of the metadata. If the request's attachment names a partition, the coordinator
+    /// Answers from the node's copy of the metadata. If the request names a partition, the coordinator
     /// first has to confirm that partition's consumers.
     pub(super) fn on_consumers_request(
         &mut self,
         cx: &mut Context<'_>,
         asked: Asked,
-        payload: &[u8],
+        confirm: Option<PartitionId>,
     ) {
-        let Some(partition) = attachment::decode(payload) else {
+        let Some(partition) = confirm else {
             return self.list_consumers(cx, asked);
         };
-        let partition = self.links.scope(asked.0).id(partition);
         let deadline = cx.now + READ_TIMEOUT;
         if self.partitions.contains_key(&partition)
             && let Ok(read) = self.agent.read(Name::Consumers(partition), partition.log(), deadline)

@@ -24,6 +24,7 @@ use crate::planted::NodeBug;
 impl Body {
     /// The cluster changed: connects to who is new, serves what is assigned here and nothing else.
     pub(super) fn on_directory(&mut self, cx: &mut Context<'_>) {
+        self.follow_protocol(cx);
         self.learn_names();
         self.take_over(cx);
         self.watch_majorities(cx);
@@ -187,9 +188,9 @@ impl Body {
 
     /// Connects to a node that a partition's server wants to reach, or says that it is reached.
     pub(super) fn reach(&mut self, cx: &mut Context<'_>, partition: PartitionId, node: NodeId) {
-        if let Some(version) = self.reachable(node) {
+        if self.is_reachable(node) {
             self.with_partition(cx, partition, |server, cx, out| {
-                server.on_link(cx, node, Some(version), out);
+                server.on_link(cx, node, true, out);
             });
         } else if let Some(address) = self.agent.directory().address(node).cloned() {
             self.want_node(cx, node, &address);

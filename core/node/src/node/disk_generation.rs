@@ -16,8 +16,8 @@ impl Body {
             _ => {}
         }
         if self.agent.is_disk_known() {
-            for ((caller, _), (request, payload)) in std::mem::take(&mut self.waiting) {
-                self.ask_replica(cx, caller, request, payload);
+            for ((caller, _), call) in std::mem::take(&mut self.waiting) {
+                self.ask_replica(cx, caller, call);
             }
         }
     }

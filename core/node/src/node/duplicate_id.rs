@@ -4,7 +4,6 @@ use bytes::Bytes;
 use waltz_io::{Context, Effect};
 use waltz_protocol::net::{Address, ConnectionId};
 use waltz_protocol::report::Level;
-use waltz_protocol::wire::Version;
 
 use super::Body;
 use super::links::Peer;
@@ -17,13 +16,9 @@ impl Body {
         }
     }
 
-    /// Somebody answers with this node's number: it is to say where it listens, which an older version can't.
-    pub(super) fn on_duplicate_reached(&mut self, cx: &mut Context<'_>, version: Version) {
-        let introduction = self.introduction();
-        match introduction.since() <= version {
-            true => self.links.send_to(cx, Peer::DuplicateId, &introduction, Bytes::new()),
-            false => self.on_duplicate_gone(),
-        }
+    /// Asks the process that answers with this node's id for its address.
+    pub(super) fn on_duplicate_reached(&mut self, cx: &mut Context<'_>) {
+        self.links.send_to(cx, Peer::DuplicateId, &self.introduction(), Bytes::new());
     }
 
     /// Somebody dials who goes by this node's number: it is told where this one listens.

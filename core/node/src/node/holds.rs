@@ -5,7 +5,7 @@ use waltz_protocol::access::{Rights, Role};
 use waltz_protocol::cluster::{NodeHoldName, is_system_consumer};
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
-use waltz_protocol::wire::{OperatorRefusal, OperatorRequest, Version};
+use waltz_protocol::wire::{OperatorRefusal, OperatorRequest};
 
 use super::Body;
 use crate::planted::NodeBug;
@@ -74,37 +74,20 @@ impl Body {
         }
     }
 
-    /// Refuses to migrate the hold while a server may still write it under its legacy name, and explains why the
-    /// legacy name does not remove it.
+    /// Explains why the legacy name does not remove the hold of the nodes' archive.
     pub(super) fn check_hold(&self, request: &OperatorRequest) -> Result<(), OperatorRefusal> {
-        let directory = self.agent.directory();
-        let reason = match request {
+        match request {
             OperatorRequest::RemoveConsumer { partition, consumer }
                 if consumer == ARCHIVE_CONSUMER
-                    && directory.is_legacy_name_an_alias(partition.log()) =>
+                    && self.agent.directory().is_legacy_name_an_alias(partition.log()) =>
             {
-                format!(
+                let reason = format!(
                     "{consumer:?} is the retention hold of the archive that the nodes write: turn \
                      archiving off on all nodes first, or exclude this log from the archive"
-                )
+                );
+                Err(OperatorRefusal::Refused { reason })
             }
-            OperatorRequest::ChangeTerms { .. }
-                if request.since() == Version::HOLDS
-                    && directory.terms().archive_hold() != ARCHIVE_HOLD =>
-            {
-                let others = directory.nodes().filter(|(node, _)| !self.is_here(*node));
-                let mut servers = others.filter(|(_, record)| record.server);
-                let is_old = |node| self.links.version_of(node) < Some(Version::HOLDS);
-                let Some((node, _)) = servers.find(|(node, _)| is_old(*node)) else {
-                    return Ok(());
-                };
-                format!(
-                    "{node} is not known to speak version {} of the protocol: upgrade it first",
-                    Version::HOLDS
-                )
-            }
-            _ => return Ok(()),
-        };
-        Err(OperatorRefusal::Refused { reason })
+            _ => Ok(()),
+        }
     }
 }

@@ -2,8 +2,10 @@
 //! its release, the voters and the nodes' health.
 
 use waltz_cluster::placement::target_voters;
+use waltz_protocol::access::Role;
 use waltz_protocol::cluster::{Scope, Voters};
 use waltz_protocol::id::{Member, NodeId, PartitionId, ReplicaSet};
+use waltz_protocol::net::ConnectionId;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{NodeInfo, NodeInspection, NodeRegistration, ReplicaInspection};
 use waltz_replica::storage::Replica;
@@ -35,7 +37,7 @@ impl Body {
     }
 
     /// Returns this node's release, and the current and next voters.
-    pub(super) fn node_info(&self) -> NodeInfo {
+    pub(super) fn node_info(&self, now: Time, conn: ConnectionId) -> NodeInfo {
         let directory = self.agent.directory();
         let current = directory.council().map(Voters::replicas);
         let next = current.as_ref().filter(|_| self.may_move_record());
@@ -48,7 +50,11 @@ impl Body {
                 |one: &Member| self.is_here(one.node) && self.storage.identity() != Some(*one);
             ReplicaSet(voters.replicas().0.into_iter().filter(|one| !is_former(one)).collect())
         });
+        let scope = self.links.scope(conn);
+        let is_admin = self.links.rights(conn).may(Role::Admin);
         NodeInfo {
+            health: self.health_in_scope(now, scope),
+            stalled_clients: self.stalls_in_scope(now, scope, is_admin),
             release: env!("CARGO_PKG_VERSION").to_owned(),
             keepers: current.or(on_disk).iter().flat_map(ReplicaSet::nodes).collect(),
             next_keepers: next.map(|next| next.nodes().collect()),
@@ -56,7 +62,7 @@ impl Body {
     }
 
     /// [`Self::measure_health`] for a client, with only the lagging replicas of the partitions that it sees.
-    pub(super) fn health_in_scope(&self, now: Time, scope: Scope) -> HealthMeasurements {
+    fn health_in_scope(&self, now: Time, scope: Scope) -> HealthMeasurements {
         let mut health = self.measure_health(now);
         health.replica_lags.retain(|(partition, _, lag)| scope.has(*partition) && !lag.is_zero());
         for (partition, ..) in &mut health.replica_lags {

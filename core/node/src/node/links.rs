@@ -5,7 +5,7 @@
 //! a jittered backoff. Idle connections are pinged and silent ones are closed, which detects a network partition even
 //! without a socket error.
 //!
-//! A connection sends and accepts only the messages of its negotiated protocol version.
+//! Each connection encodes messages in its negotiated protocol version.
 
 mod access;
 mod clocks;
@@ -15,9 +15,11 @@ mod probes;
 mod round_trips;
 mod scopes;
 mod trouble;
+mod versions;
 mod watch;
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 pub(super) use access::Shown;
@@ -30,13 +32,12 @@ use waltz_protocol::cluster::Scope;
 use waltz_protocol::id::{ClientId, ClusterKey, NodeId, PartitionId};
 use waltz_protocol::net::{Address, ConnectionId};
 use waltz_protocol::planted::Planted;
-use waltz_protocol::record::without_digests_and_groups;
 use waltz_protocol::report::Level;
 use waltz_protocol::text::repeats::Repeats;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{
     ClientRequest, Frame, Hello, Message, MessageError, Refusal, ReplicaRequest, ServerReply,
-    Version, Who, records_for,
+    Version, Who,
 };
 pub(super) use watch::Loss;
 use watch::{Pulse, WatchTimes};
@@ -72,8 +73,8 @@ pub(super) enum Origin {
 /// What became of a connection, or came over it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum LinkEvent {
-    /// A peer can be asked, in this version of the protocol.
-    Up(Peer, Version),
+    /// A peer can be asked.
+    Up(Peer),
     /// It no longer can; what was asked may be lost.
     Down(Peer),
     /// A node is gone, so that others may take over from it; since when, as far as this one can tell.
@@ -130,7 +131,7 @@ enum State {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Link {
     state: State,
-    /// Agreed on; until then the one that hellos are in.
+    /// The negotiated version. The handshake is the same in all versions.
     version: Version,
     /// What the other end may ask.
     rights: Rights,
@@ -157,7 +158,7 @@ impl Link {
 
     /// One on which no hello was answered yet.
     fn strange(state: State, now: Time) -> Self {
-        Self::new(state, Version::RELEASED, Rights::default(), now)
+        Self::new(state, Version::NEWEST, Rights::default(), now)
     }
 
     /// Whether a version was agreed on.
@@ -168,14 +169,11 @@ impl Link {
     /// The message in a frame, and what comes along. A long one takes up much before anything can be
     /// said of it: of clients, only operators may send any.
     fn open(&self, frame: Frame) -> Result<(Message, Bytes), MessageError> {
-        let head = Message::decode(&frame.head)?.within(self.version)?;
-        if let (State::Client(_), Message::Long { .. }) = (self.state, &head)
-            && !self.rights.may(Role::Admin)
-        {
+        let is_client = matches!(self.state, State::Client(_));
+        if is_client && !self.rights.may(Role::Admin) && frame.is_long() {
             return Err(MessageError::NotAdmin { bytes: frame.payload.len() });
         }
-        let (message, payload) = head.open(frame.payload)?;
-        Ok((message.within(self.version)?, payload))
+        frame.open(self.version)
     }
 }
 
@@ -185,8 +183,8 @@ struct Wanted {
     /// Where it may listen instead: both are dialled by turns.
     elsewhere: Option<Address>,
     link: Option<ConnectionId>,
-    /// The version agreed on, while it can be asked.
-    up: Option<Version>,
+    /// Whether it can be asked.
+    is_up: bool,
     redial_at: Time,
     pause: Duration,
     /// When it came up, or when its connection broke after that; or when it was dialled first.
@@ -208,7 +206,7 @@ pub(super) struct Links {
     cluster: ClusterKey,
     /// The newest version that it speaks; at most the newest of the program.
     newest: Version,
-    /// The oldest version that other nodes have to speak.
+    /// The oldest version that it accepts.
     oldest: Version,
     config: LinkConfig,
     times: WatchTimes,
@@ -242,16 +240,20 @@ impl Links {
     pub(super) fn new(
         node: NodeId,
         cluster: ClusterKey,
-        newest: Version,
+        versions: RangeInclusive<Version>,
         config: LinkConfig,
         access: AccessConfig,
     ) -> Self {
-        assert!(newest.is_spoken(), "a node is held back to a version that it speaks");
+        let (oldest, newest) = versions.into_inner();
+        assert!(
+            oldest.is_spoken() && newest.is_spoken(),
+            "a node accepts only versions that it speaks"
+        );
         Self {
             node,
             cluster,
             newest,
-            oldest: Version::OLDEST,
+            oldest,
             config,
             times: WatchTimes::of(&config),
             access,
@@ -272,21 +274,9 @@ impl Links {
         }
     }
 
-    /// Talks only to nodes that speak this version from now on: others would take what the cluster has for
-    /// something else.
-    pub(super) fn require(&mut self, oldest: Version) {
-        self.oldest = oldest.min(self.newest);
-    }
-
-    /// The oldest version in which anyone is talked to now.
-    pub(super) fn oldest_agreed(&self) -> Option<Version> {
-        let greeted = self.links.values().filter(|link| link.is_greeted());
-        greeted.map(|link| link.version).min()
-    }
-
-    /// The version that a peer can be asked in, if it can be.
-    pub(super) fn version(&self, peer: Peer) -> Option<Version> {
-        self.wanted.get(&peer)?.up
+    /// Whether a peer can be asked.
+    pub(super) fn is_up(&self, peer: Peer) -> bool {
+        self.wanted.get(&peer).is_some_and(|wanted| wanted.is_up)
     }
 
     /// Counts the connections by their purpose, except for those that are still being dialed.
@@ -302,27 +292,6 @@ impl Links {
             }
         }
         connections
-    }
-
-    /// The oldest version in which any other node is talked to now.
-    pub(super) fn oldest_node(&self) -> Option<Version> {
-        let is_node = |link: &&Link| matches!(link.state, State::Ours(_) | State::Node(_));
-        self.links.values().filter(is_node).map(|link| link.version).min()
-    }
-
-    /// The version that is spoken with a node, if this one has a connection to it.
-    pub(super) fn version_of(&self, node: NodeId) -> Option<Version> {
-        self.wanted.get(&Peer::Node(node))?.up
-    }
-
-    /// Whether there is a connection over which this message can be sent.
-    pub(super) fn takes(&self, conn: ConnectionId, message: &Message) -> bool {
-        self.links.get(&conn).is_some_and(|link| message.since() <= link.version)
-    }
-
-    /// The version of the protocol that a connection has agreed on.
-    pub(super) fn agreed(&self, conn: ConnectionId) -> Option<Version> {
-        self.links.get(&conn).map(|link| link.version)
     }
 
     /// The client at the other end, if it is one.
@@ -341,7 +310,7 @@ impl Links {
         message: &Message,
         payload: Bytes,
     ) {
-        let wanted = self.wanted.get(&peer).filter(|wanted| wanted.up.is_some());
+        let wanted = self.wanted.get(&peer).filter(|wanted| wanted.is_up);
         if let Some(conn) = wanted.and_then(|wanted| wanted.link) {
             self.send_with(cx, conn, message, payload);
         }
@@ -352,41 +321,29 @@ impl Links {
         self.send_with(cx, conn, message, Bytes::new());
     }
 
-    /// Sends with records on a connection, if it still is, in the words of the peer's version. How many bytes of
-    /// the records a client is spared that does not know all of them.
+    /// Sends a message with records on a connection, if it is still open.
     pub(super) fn send_with(
         &mut self,
         cx: &mut Context<'_>,
         conn: ConnectionId,
         message: &Message,
         payload: Bytes,
-    ) -> usize {
-        let Some(link) = self.links.get_mut(&conn) else { return 0 };
-        let Some(message) = message.in_words_of(link.version) else { return 0 };
+    ) {
+        let Some(link) = self.links.get_mut(&conn) else { return };
         link.sent = cx.now;
-        let is_client = matches!(link.state, State::Client(_));
-        // If this node is the one that is held back, its client may be a current one, such as its own archiver.
-        let (payload, removed) = match is_client && link.version < Version::HOLDS.min(self.newest) {
-            true => without_digests_and_groups(payload),
-            false => (payload, 0),
-        };
-        let (payload, spared) = records_for(link.version, is_client, payload);
-        let named = match &*message {
+        let named = match message {
             Message::Server(reply) if link.scope != Scope::default() || is_of_all(reply) => {
                 Some(Message::Server(reply.clone().for_scope(link.scope)))
             }
             _ => None,
         };
-        let message = named.as_ref().unwrap_or(&message);
-        let frame = message.framed(payload).unwrap_or_else(|error| {
+        let message = named.as_ref().unwrap_or(message);
+        let frame = message.framed(link.version, payload).unwrap_or_else(|error| {
             // Whoever is told this closes the connection.
             cx.report(Level::Error, None, format!("can't send a message to a peer: {error}"));
-            let oldest = Version::OLDEST;
-            let newest = self.newest;
-            Message::Refused(Refusal::Version { oldest, newest }).frame()
+            Message::Refused(Refusal::Protocol).frame()
         });
         cx.effects.push(Effect::Send { conn, frame });
-        removed + spared
     }
 
     pub(super) fn on_opened(
@@ -607,7 +564,10 @@ fn origin(state: State, conn: ConnectionId, message: &Message) -> Option<Origin>
         ) => Some(Origin::Peer(peer)),
         (
             State::Node(_),
-            Message::ToReplica(_) | Message::ToCoordinator(_) | Message::Council { .. },
+            Message::ToReplica(_)
+            | Message::ToReplicaWithGoal { .. }
+            | Message::ToCoordinator(_)
+            | Message::Council { .. },
         ) => Some(Origin::Node(conn)),
         _ => None,
     }

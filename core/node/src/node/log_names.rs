@@ -6,11 +6,11 @@
 //! node that is cut off, it has been deposed, and its clients move on to a node that knows of the change.
 
 use waltz_io::Context;
-use waltz_protocol::cluster::{ALL_LOGS_OF_COPY, CONFIRM_NAME, LogRefusal, Scope, WHILE_NAMED};
+use waltz_protocol::cluster::{ALL_LOGS_OF_COPY, LogRefusal, Scope};
 use waltz_protocol::id::LogId;
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply};
+use waltz_protocol::wire::{Message, NameCheck, OperatorRefusal, OperatorRequest, ServerReply};
 
 use super::Body;
 use crate::planted::NodeBug;
@@ -23,11 +23,11 @@ impl Body {
         conn: ConnectionId,
         name: &str,
         id: Option<LogId>,
+        check: NameCheck,
     ) {
-        let to_confirm = name.strip_prefix(CONFIRM_NAME).filter(|_| id.is_some());
-        let insisted = to_confirm.or(name.strip_prefix(WHILE_NAMED));
+        let insisted = (check != NameCheck::Lookup).then_some(name);
         let directory = self.agent.directory();
-        let scope = directory.scope(insisted.unwrap_or(name), id).and_then(|scope| {
+        let scope = directory.scope(name, id).and_then(|scope| {
             // Either this node or another one has not heard of the new name yet.
             let is_it = insisted.is_none_or(|name| directory.log_name(scope) == Some(name));
             is_it.then_some(scope).ok_or(LogRefusal::Unknown)
@@ -41,7 +41,7 @@ impl Body {
         self.links.insist(conn, insisted.filter(|_| scope.is_ok()));
         self.links.set_scope(conn, scope.unwrap_or(Scope::Nothing));
         self.unconfirmed_names.remove(&conn);
-        if to_confirm.is_some() && scope.is_ok() {
+        if check == NameCheck::Confirm && scope.is_ok() {
             self.unconfirmed_names.insert(conn);
             return self.confirm_names(cx);
         }
@@ -52,7 +52,7 @@ impl Body {
         self.links.send(cx, conn, &Message::Server(ServerReply::Log { result }));
     }
 
-    /// Answers pending `CONFIRM_NAME` requests if this node has a lease. A later rename does not unbind a connection
+    /// Answers pending requests with [`NameCheck::Confirm`] if this node has a lease. A later rename does not unbind a connection
     /// whose name was confirmed.
     pub(super) fn confirm_names(&mut self, cx: &mut Context<'_>) {
         let may_confirm = self.agent.is_current(cx.now)

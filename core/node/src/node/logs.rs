@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use waltz_io::Context;
 use waltz_protocol::cluster::{LogRefusal, Scope};
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply, Version};
+use waltz_protocol::wire::{Message, ServerReply};
 
 use super::Body;
 use super::directory::hint;
@@ -56,10 +56,6 @@ impl Body {
     /// Gives up what this node's disk has of deleted logs, and goes by the quotas of the others.
     pub(super) fn tell_storage_of_logs(&mut self, cx: &mut Context<'_>) {
         let logs = self.agent.directory().logs();
-        if logs.has_deleted() || logs.partitions() > 0 {
-            // Others take the partitions of named logs for those of the log `default`.
-            self.links.require(Version::LOGS);
-        }
         if logs.has_deleted() {
             self.storage.discard(cx, |partition| logs.is_deleted(partition.log()));
         }
@@ -76,10 +72,6 @@ impl Body {
     /// Tells the storage which partitions the metadata has on other disks.
     fn compare_sets(&mut self, cx: &Context<'_>) {
         let Some(member) = self.storage.identity() else { return };
-        if self.config.newest < Version::QUERIES {
-            // An older version, to which the node may go back, takes no replica anew that it has.
-            return;
-        }
         let directory = self.agent.directory();
         self.storage.compare_sets(cx.now, |partition| {
             let meta = directory.partition(partition)?;
@@ -88,26 +80,5 @@ impl Body {
                 target.into_iter().chain([&meta.replicas]).any(|set| set.contains(member));
             (!is_here).then(|| (meta.creation, hint(meta)))
         });
-    }
-
-    /// Whether every node can tell the partitions of named logs from others, and a copy from a cluster that takes
-    /// appends.
-    pub(super) fn check_version(&self, request: &OperatorRequest) -> Result<(), OperatorRefusal> {
-        let needed = request.since();
-        let oldest = self.links.oldest_node().into_iter().chain([self.config.newest]).min();
-        match oldest.filter(|oldest| needed == Version::LOGS && *oldest < needed) {
-            Some(spoken) => Err(OperatorRefusal::NodeTooOld { needed, spoken }),
-            None if matches!(
-                request,
-                OperatorRequest::Copy { .. } | OperatorRequest::Seal { .. }
-            ) && oldest < Some(needed) =>
-            {
-                let reason = format!(
-                    "some node does not speak version {needed} of the protocol: upgrade it first"
-                );
-                Err(OperatorRefusal::Refused { reason })
-            }
-            None => Ok(()),
-        }
     }
 }

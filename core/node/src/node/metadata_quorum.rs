@@ -10,7 +10,7 @@ use waltz_protocol::id::{NodeId, PartitionId};
 use waltz_protocol::net::{Address, ConnectionId};
 use waltz_protocol::report::Level;
 use waltz_protocol::wire::{
-    FromCoordinator, Message, OperatorRefusal, OperatorRequest, ReplicaRequest, ToReplica, Version,
+    FromCoordinator, Message, OperatorRefusal, OperatorRequest, ReplicaRequest, ToReplica,
 };
 
 use super::links::Peer;
@@ -57,7 +57,7 @@ impl Body {
                 self.agent.on_disconnected();
                 self.want(cx, Peer::Coordinator, &address);
                 // Who has answered before on this connection is asked once more.
-                if self.links.version(Peer::Coordinator).is_some() {
+                if self.links.is_up(Peer::Coordinator) {
                     self.on_coordinator_up(cx);
                 }
             }
@@ -93,14 +93,11 @@ impl Body {
         });
     }
 
-    /// The metadata is spread over other nodes once all of those can ask for the coordinator wherever it is. Until
-    /// there is a cluster, only this node may know how many partitions it is to have.
+    /// Whether the metadata may be spread over other nodes. Until there is a cluster, only this node may know how many
+    /// partitions it is to have.
     pub(super) fn may_move_record(&self) -> bool {
-        let newest = self.config.newest;
-        let oldest = self.links.oldest_agreed().map_or(newest, |oldest| oldest.min(newest));
-        let has_cluster = self.agent.directory().cluster().is_some()
-            || self.config.planted.has(NodeBug::SpreadBeforeBootstrap);
-        oldest >= Version::COUNCIL && has_cluster
+        self.agent.directory().cluster().is_some()
+            || self.config.planted.has(NodeBug::SpreadBeforeBootstrap)
     }
 
     /// The voters that an operator has removed for good. Metadata that is not read yet tells of none.
@@ -292,10 +289,8 @@ impl Body {
     }
 
     fn reach_member(&mut self, cx: &mut Context<'_>, node: NodeId) {
-        if let Some(version) = self.reachable(node) {
-            self.with_quorum(cx, |quorum, cx, out| {
-                quorum.on_reachable(cx, node, Some(version), out)
-            });
+        if self.is_reachable(node) {
+            self.with_quorum(cx, |quorum, cx, out| quorum.on_reachable(cx, node, true, out));
             return;
         }
         let address = self.agent.directory().address(node).or(self.quorum.address(node));

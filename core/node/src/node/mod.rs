@@ -47,7 +47,6 @@ mod upgrade;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use client_reports::ClientReports;
 pub use config::{CoordinatorAt, NodeConfig, Roles};
 use health::HealthSensors;
@@ -59,15 +58,15 @@ use lost_nodes::Takeovers;
 use operators::Operators;
 use recent::RecentRecords;
 pub use recovered::Recovered;
+use replicas::ReplicaCall;
 use returned::Returned;
 use serde::{Deserialize, Serialize};
 use stall::StallReport;
 use stalled_clients::StalledClients;
 use tasks::Task;
 use timers::{Alarm, Timers};
-pub use upgrade::STOPS_TO_UPGRADE;
 use waltz_cluster::agent::{Agent, AgentConfig};
-use waltz_cluster::controller::Control;
+use waltz_cluster::controller::{Control, ControllerConfig};
 use waltz_cluster::coordinator::Coordinator;
 use waltz_io::journal::Place;
 use waltz_io::{Caller, Context, Effect, Input, Ticket, Tickets};
@@ -78,8 +77,7 @@ use waltz_protocol::id::{Mark, Member, NodeId, PartitionId, StorageId};
 use waltz_protocol::net::{Address, ConnectionId};
 use waltz_protocol::text::lists::LogNames;
 use waltz_protocol::time::{Random, Time};
-pub use waltz_protocol::wire::attachment;
-use waltz_protocol::wire::{ClusterView, ToReplica, Version};
+use waltz_protocol::wire::ClusterView;
 use waltz_replica::storage::Storage;
 
 use crate::measure::Trend;
@@ -135,7 +133,7 @@ struct Body {
     client_reports: ClientReports,
     stalled_clients: StalledClients,
     /// Who asks replicas here while it is not known whether the disk was set back.
-    waiting: BTreeMap<(Caller, PartitionId), (ToReplica, Bytes)>,
+    waiting: BTreeMap<(Caller, PartitionId), ReplicaCall>,
     /// The last entry with disk generations, until it is durable.
     stamped_at: Option<Ticket>,
     timers: Timers,
@@ -152,17 +150,19 @@ impl Node {
         let Recovered { storage: mut replicas, coordinator } = recovered;
         replicas.identify(Member { node: config.node, storage }, config.storage);
         let mut random = Random::new(seed);
+        let versioned = |bootstrap: ControllerConfig| bootstrap.with_protocol(config.newest);
         let control = match config.coordinator {
-            CoordinatorAt::Here(bootstrap) => Control::Hosting { bootstrap: Some(bootstrap) },
+            CoordinatorAt::Here(bootstrap) => {
+                Control::Hosting { bootstrap: Some(versioned(bootstrap)) }
+            }
             CoordinatorAt::Remote(_) => Control::Hosting { bootstrap: None },
-            CoordinatorAt::Outside { bootstrap } => Control::Elected { bootstrap },
+            CoordinatorAt::Outside { bootstrap } => {
+                Control::Elected { bootstrap: bootstrap.map(versioned) }
+            }
         };
-        // An older version knows no disk generations.
-        let tracks_generations = config.newest >= Version::COUNCIL;
-        let generations = tracks_generations.then(|| noted_stamps(&coordinator)).flatten();
         let agent = AgentConfig {
             node: config.node,
-            kafka: config.kafka.clone().filter(|_| config.newest >= Version::HOLDS),
+            kafka: config.kafka.clone(),
             address: Some(config.address.clone()),
             storage: config.roles.storage.then_some(storage),
             used: replicas.is_used(),
@@ -172,14 +172,14 @@ impl Node {
             lease_ttl: config.lease,
             control,
             heal_after: config.heal_after,
-            stamps: generations,
+            stamps: noted_stamps(&coordinator),
             is_suspect: replicas.is_suspect(),
         };
         let agent = Agent::new(agent, &mut random).with_planted(config.planted);
         let mut links = Links::new(
             config.node,
             config.cluster,
-            config.newest,
+            config.oldest..=config.newest,
             config.links,
             config.access.clone(),
         );
@@ -193,7 +193,6 @@ impl Node {
             },
             founds: matches!(config.coordinator, CoordinatorAt::Here(_)),
             writes: !replicas.is_suspect(),
-            newest: config.newest,
             sequencer: Arc::clone(&config.partition.sequencer),
             planted: config.planted,
         };
@@ -331,7 +330,7 @@ impl Body {
             Input::Clock { time } => self.links.on_clock(cx, time),
             Input::Timer => self.on_timer(cx),
             Input::EndOfTurn => self.on_end_of_turn(cx),
-            Input::Shutdown => self.shut_down(cx, "asked to stop"),
+            Input::Shutdown => self.shut_down(cx),
         }
         self.run_tasks(cx);
         self.health.after_step(cx);
@@ -350,7 +349,6 @@ impl Body {
         self.storage.on_durable(cx, up_to, places, &mut replies);
         self.answer(cx, replies);
         self.storage.checkpoint(cx, self.quorum.journalled());
-        self.with_quorum(cx, |quorum, _, out| quorum.on_durable(up_to, out));
         self.on_generations_durable(up_to);
     }
 
@@ -362,7 +360,7 @@ impl Body {
         cx.effects.push(Effect::Stop { reason });
     }
 
-    fn shut_down(&mut self, cx: &mut Context<'_>, reason: &str) {
+    fn shut_down(&mut self, cx: &mut Context<'_>) {
         self.links.take_leave(cx);
         let mut out = Vec::new();
         self.agent.release(&mut out);
@@ -373,7 +371,7 @@ impl Body {
         }
         self.run_tasks(cx);
         self.stopped = true;
-        cx.effects.push(Effect::Stop { reason: reason.to_owned() });
+        cx.effects.push(Effect::Stop { reason: "asked to stop".to_owned() });
     }
 
     fn on_timer(&mut self, cx: &mut Context<'_>) {
@@ -488,12 +486,9 @@ impl Body {
         self.tasks.extend(events.into_iter().map(Task::Link));
     }
 
-    /// The version that a node's replicas can be asked in, if they can be.
-    fn reachable(&self, node: NodeId) -> Option<Version> {
-        match self.is_here(node) {
-            true => Some(self.config.newest),
-            false => self.links.version(Peer::Node(node)),
-        }
+    /// Whether a node's replicas can be asked.
+    fn is_reachable(&self, node: NodeId) -> bool {
+        self.is_here(node) || self.links.is_up(Peer::Node(node))
     }
 
     fn is_here(&self, node: NodeId) -> bool {

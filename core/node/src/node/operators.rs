@@ -8,11 +8,10 @@ use serde::{Deserialize, Serialize};
 use waltz_cluster::admin::{edits_of, edits_of_restore};
 use waltz_cluster::metadata::{Edit, EditId, Name};
 use waltz_io::Context;
-use waltz_protocol::cluster::CopyStep;
 use waltz_protocol::cluster::kafka::KafkaQuestion;
 use waltz_protocol::id::{LogId, PartitionId};
 use waltz_protocol::net::ConnectionId;
-use waltz_protocol::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply, Version};
+use waltz_protocol::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply};
 
 use super::Body;
 use crate::planted::NodeBug;
@@ -100,19 +99,13 @@ impl Body {
         call: u64,
         request: OperatorRequest,
     ) {
-        // Before this version a restore does not say what it is. Its first step tells, on that connection only.
-        if let OperatorRequest::Copy { step } = &request
-            && self.links.agreed(conn).is_some_and(|agreed| agreed < Version::HOLDS)
-        {
-            self.operators.set_restore(conn, !matches!(step, CopyStep::End { .. }));
-        }
         let is_fenced = !self.config.planted.has(NodeBug::FollowAfterTakeover);
         let edits_of = match self.operators.restores.contains(&conn) && is_fenced {
             true => edits_of_restore,
             false => edits_of,
         };
         let name_in_doubt = self.name_in_doubt(cx.now, conn, &request);
-        let allowed = self.check_version(&request);
+        let allowed = self.check_upgrade(&request);
         let recovered = allowed.and_then(|()| self.recover_record(cx, &request));
         match recovered.and_then(|()| edits_of(self.agent.directory(), request)) {
             Ok(steps) => {

@@ -2,34 +2,39 @@
 //! until the disk has been checked for a rollback.
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use waltz_io::{Caller, Context};
-use waltz_protocol::id::PartitionId;
+use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::wire::{FromReplica, Message, ReplicaAnswer, ReplicaRequest, ToReplica};
 use waltz_replica::storage::StorageReply;
 
 use super::Body;
 use super::tasks::Task;
 
+/// A request to a local replica, with all that came along.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ReplicaCall {
+    pub(super) request: ToReplica,
+    pub(super) payload: Bytes,
+    /// The server's committed mark, if the request precedes the join.
+    pub(super) goal: Mark,
+}
+
 impl Body {
     /// Passes a request to a local replica, or queues it until the disk has been checked for a rollback. Reads and
     /// requests to the replica of the metadata log never wait.
-    pub(super) fn ask_replica(
-        &mut self,
-        cx: &mut Context<'_>,
-        caller: Caller,
-        request: ToReplica,
-        payload: Bytes,
-    ) {
+    pub(super) fn ask_replica(&mut self, cx: &mut Context<'_>, caller: Caller, call: ReplicaCall) {
+        let request = &call.request;
         if self.agent.directory().logs().is_deleted(request.partition.log()) {
             // Whoever asks will hear of it, too. Until then nothing more comes on this disk.
             return;
         }
-        let refusal = self.may_have_missed_deletion(&request).then(|| {
+        let refusal = self.may_have_missed_deletion(request).then(|| {
             let reason = "the log is being deleted, and this server has no lease".to_owned();
             ReplicaAnswer::OutOfPlace { reason }
         });
-        if let Some(answer) = refusal.or_else(|| self.refuse_for_disk(cx.now, &request)) {
-            let ToReplica { partition, session, .. } = request;
+        if let Some(answer) = refusal.or_else(|| self.refuse_for_disk(cx.now, request)) {
+            let ToReplica { partition, session, .. } = *request;
             let message = FromReplica { partition, session, answer };
             return self
                 .answer(cx, vec![StorageReply { to: caller, message, payload: Bytes::new() }]);
@@ -38,12 +43,12 @@ impl Body {
         let is_free = is_read || request.partition == PartitionId::RECORD;
         if !is_free && !self.agent.is_disk_known() {
             // Whoever asks again has given up what it asked before.
-            self.waiting.insert((caller, request.partition), (request, payload));
+            self.waiting.insert((caller, request.partition), call);
             return;
         }
-        self.returned.on_request(&self.storage, &request, &payload);
+        self.returned.on_request(&self.storage, request, call.goal);
         let mut replies = Vec::new();
-        self.storage.on_request(cx, caller, request, payload, &mut replies);
+        self.storage.on_request(cx, caller, call.request, call.payload, &mut replies);
         self.answer(cx, replies);
         if self.storage.take_kept() {
             self.agent.on_kept();

@@ -3,19 +3,18 @@
 //!
 //! A replica has caught up once it has joined its session and has synced a committed mark that its server has sent.
 //! Joining alone proves nothing: a replica joins at the position where the session began, which may be an empty log. So
-//! the server attaches its committed mark to the requests that precede the join.
+//! the server sends its committed mark with the requests that precede the join.
 //!
 //! Replicas that are moved to the node later do not count, because other nodes store them during the copy.
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use waltz_protocol::id::{Mark, NodeId, PartitionId};
-use waltz_protocol::wire::{FromReplica, ReplicaAnswer, ReplicaRequest, ToReplica};
+use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::wire::{FromReplica, ReplicaAnswer, ToReplica};
 use waltz_replica::storage::Storage;
 
-use super::{Body, attachment};
+use super::Body;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Returned {
@@ -41,16 +40,9 @@ impl CatchUp {
     }
 }
 
-fn precedes_join(request: &ReplicaRequest) -> bool {
-    matches!(
-        request,
-        ReplicaRequest::Open { .. } | ReplicaRequest::Resume | ReplicaRequest::Join { .. }
-    )
-}
-
 impl Returned {
     /// Updates a replica's goal, before `storage` gets the request.
-    pub(super) fn on_request(&mut self, storage: &Storage, message: &ToReplica, payload: &Bytes) {
+    pub(super) fn on_request(&mut self, storage: &Storage, message: &ToReplica, goal: Mark) {
         let partition = message.partition;
         if !self.knows_cluster {
             self.replicas.entry(partition).or_insert(CatchUp::UNKNOWN);
@@ -60,13 +52,13 @@ impl Returned {
         if replica.and_then(|replica| replica.promise()) > Some(message.session) {
             return;
         }
-        // An empty replica stays tracked, because a server of 0.1.3 attaches no mark.
+        // An empty replica stays tracked, because a server of protocol 14 may send no goal.
         let has_received_all =
             storage.has_caught_up(partition) && replica.is_some_and(|one| one.last() != Mark::NONE);
         if self.knows_cluster && has_received_all && progress.is_done(storage, partition) {
             self.replicas.remove(&partition);
-        } else if precedes_join(&message.request) {
-            progress.goal = attachment::decode(payload).unwrap_or(Mark::NONE);
+        } else if message.request.precedes_join() {
+            progress.goal = goal;
         } else if !has_received_all && let Some(committed) = message.request.committed() {
             // The goal then stops moving, or the slowest disk of a busy partition would never reach it.
             progress.goal = progress.goal.max(committed);
@@ -86,15 +78,13 @@ impl Returned {
 }
 
 impl Body {
-    /// The attachment for a request of this server to the replica on `node`, if the request takes one.
-    pub(super) fn catch_up_goal(&self, node: NodeId, message: &ToReplica) -> Option<Bytes> {
-        if !precedes_join(&message.request) {
-            return None;
+    /// The goal to send with a request of this server. It is `Mark::NONE` unless the request precedes the join.
+    pub(super) fn catch_up_goal(&self, message: &ToReplica) -> Mark {
+        if !message.request.precedes_join() {
+            return Mark::NONE;
         }
-        let committed = self.partitions.get(&message.partition)?.status().committed;
-        let version =
-            if self.is_here(node) { Some(self.config.newest) } else { self.links.version_of(node) };
-        (committed != Mark::NONE).then(|| attachment::encode(&committed, version))
+        let server = self.partitions.get(&message.partition);
+        server.map_or(Mark::NONE, |server| server.status().committed)
     }
 
     /// The cluster changed.

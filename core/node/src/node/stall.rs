@@ -63,7 +63,7 @@ impl Body {
             served.filter_map(|one| Some((*one, self.agent.directory().partition(*one)?)))
         {
             let nodes = meta.replicas.nodes();
-            let missing: Vec<_> = nodes.filter(|node| self.reachable(*node).is_none()).collect();
+            let missing: Vec<_> = nodes.filter(|node| !self.is_reachable(*node)).collect();
             if meta.replicas.0.len() - missing.len() < meta.replicas.quorum() {
                 stall.partitions.insert(partition);
                 stall.missing.extend(missing);

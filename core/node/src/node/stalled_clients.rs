@@ -4,15 +4,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use waltz_protocol::access::Role;
 use waltz_protocol::cluster::Scope;
 use waltz_protocol::id::LogId;
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::attachment;
-use waltz_protocol::wire::stalls::{MAX_REPORT_BYTES, StallReport, StalledClient};
+use waltz_protocol::wire::stalls::{StallReport, StalledClient};
 
 use super::Body;
 
@@ -54,26 +51,16 @@ impl StalledClients {
 }
 
 impl Body {
-    pub(super) fn on_stall_report(&mut self, now: Time, conn: ConnectionId, payload: &[u8]) {
-        let scope @ Scope::Log(log) = self.links.scope(conn) else { return };
-        let payload = Some(payload).filter(|payload| payload.len() <= MAX_REPORT_BYTES);
-        let Some(mut report) = payload.and_then(attachment::decode::<StallReport>) else { return };
+    pub(super) fn on_stall_report(
+        &mut self,
+        now: Time,
+        conn: ConnectionId,
+        mut report: StallReport,
+    ) {
+        let Scope::Log(log) = self.links.scope(conn) else { return };
         report.truncate();
-        report.stalls.retain_mut(|stall| {
-            stall.partition = scope.id(stall.partition);
-            self.agent.directory().partition(stall.partition).is_some()
-        });
+        report.stalls.retain(|stall| self.agent.directory().partition(stall.partition).is_some());
         self.stalled_clients.replace(conn, ReceivedReport { at: now, log, report });
-    }
-
-    /// The attachment with the reports that a client may see. It is empty if there are none.
-    pub(super) fn stalls_attachment(&self, now: Time, conn: ConnectionId) -> Bytes {
-        let is_admin = self.links.rights(conn).may(Role::Admin);
-        let clients = self.stalls_in_scope(now, self.links.scope(conn), is_admin);
-        match clients.is_empty() {
-            true => Bytes::new(),
-            false => attachment::encode(&clients, self.links.agreed(conn)),
-        }
     }
 
     pub(super) fn stalls_in_scope(

@@ -7,15 +7,14 @@ use waltz_io::outputs::OutboundMessage;
 use waltz_io::{Caller, Context, CoordinatorEvent, Effect};
 use waltz_leader::partition::server::{PartitionOutput, PartitionOutputs, PartitionServer};
 use waltz_leader::sequencer::Driver;
-use waltz_protocol::id::{NodeId, PartitionId};
+use waltz_protocol::id::{Mark, NodeId, PartitionId};
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::report::Level;
-use waltz_protocol::wire::{
-    ClientRequest, FromCoordinator, FromReplica, Message, ServerReply, ToCoordinator, Version,
-};
+use waltz_protocol::wire::{FromCoordinator, FromReplica, Message, ToCoordinator, ToReplica};
 
 use super::Body;
 use super::links::{LinkEvent, Links, Origin, Peer};
+use super::replicas::ReplicaCall;
 use crate::metadata_quorum::MetadataQuorum;
 
 /// Something to deliver within the step.
@@ -125,15 +124,18 @@ impl Body {
         for message in messages {
             match message {
                 OutboundMessage::ToReplica { node, request, payload } if self.is_here(node) => {
-                    let payload = self.catch_up_goal(node, &request).unwrap_or(payload);
-                    self.ask_replica(cx, Caller::Local, request, payload);
+                    let goal = self.catch_up_goal(&request);
+                    self.ask_replica(cx, Caller::Local, ReplicaCall { request, payload, goal });
                 }
                 OutboundMessage::ToReplica { node, request, payload } => {
-                    let payload = self.catch_up_goal(node, &request).unwrap_or(payload);
-                    self.links.send_to(cx, Peer::Node(node), &Message::ToReplica(request), payload);
+                    let message = match self.catch_up_goal(&request) {
+                        Mark::NONE => Message::ToReplica(request),
+                        goal => Message::ToReplicaWithGoal { request, goal },
+                    };
+                    self.links.send_to(cx, Peer::Node(node), &message, payload);
                 }
                 OutboundMessage::Reply { conn, reply, payload } => {
-                    self.reply(cx, conn, reply, payload);
+                    self.links.send_with(cx, conn, &Message::Server(reply), payload);
                 }
                 OutboundMessage::SearchArchive { ticket, creation, search } => {
                     cx.effects.push(Effect::SearchArchive { ticket, creation, search });
@@ -142,30 +144,6 @@ impl Body {
                     cx.effects.push(Effect::ReadArchive { ticket, read });
                 }
             }
-        }
-    }
-
-    /// By how much a feed is shorter for a client that does not know all that records have, its mount gets back as
-    /// credit: the client never sees those bytes.
-    fn reply(
-        &mut self,
-        cx: &mut Context<'_>,
-        conn: ConnectionId,
-        reply: ServerReply,
-        records: Bytes,
-    ) {
-        let feed = match reply {
-            ServerReply::Feed { partition, mount, .. } => Some((partition, mount)),
-            _ => None,
-        };
-        let spared = self.links.send_with(cx, conn, &Message::Server(reply), records);
-        if let Some((partition, mount)) = feed.filter(|_| spared > 0)
-            && let Some(client) = self.links.client(conn)
-        {
-            let bytes = spared as u32;
-            let credit = Message::Client(ClientRequest::Credit { partition, mount, bytes });
-            let origin = Origin::Client(conn, client);
-            self.tasks.push_back(Task::Link(LinkEvent::Message(origin, credit, Bytes::new())));
         }
     }
 
@@ -228,7 +206,7 @@ impl Body {
 
     fn on_link(&mut self, cx: &mut Context<'_>, event: LinkEvent) {
         match event {
-            LinkEvent::Up(Peer::Coordinator, _) => {
+            LinkEvent::Up(Peer::Coordinator) => {
                 self.introduce(cx, Peer::Coordinator);
                 self.on_coordinator_up(cx);
             }
@@ -238,15 +216,15 @@ impl Body {
                 }
                 self.with_quorum(cx, MetadataQuorum::on_lost);
             }
-            LinkEvent::Up(Peer::Node(node), version) => {
+            LinkEvent::Up(Peer::Node(node)) => {
                 self.introduce(cx, Peer::Node(node));
                 self.is_directory_stale |= self.agent.on_found(node);
-                self.on_reachable(cx, node, Some(version));
+                self.on_reachable(cx, node, true);
             }
-            LinkEvent::Down(Peer::Node(node)) => self.on_reachable(cx, node, None),
-            LinkEvent::Up(Peer::DuplicateId, version) => self.on_duplicate_reached(cx, version),
+            LinkEvent::Down(Peer::Node(node)) => self.on_reachable(cx, node, false),
+            LinkEvent::Up(Peer::DuplicateId) => self.on_duplicate_reached(cx),
             LinkEvent::Down(Peer::DuplicateId) => self.on_duplicate_gone(),
-            LinkEvent::Up(seed @ Peer::Seed(_), _) => self.introduce(cx, seed),
+            LinkEvent::Up(seed @ Peer::Seed(_)) => self.introduce(cx, seed),
             LinkEvent::Down(Peer::Seed(_)) => {}
             LinkEvent::Lost(node, how, since) => self.on_lost(node, how, since),
             LinkEvent::Gone(conn) => self.on_gone(conn),
@@ -266,10 +244,10 @@ impl Body {
     ) {
         match (origin, message) {
             (Origin::Node(conn), Message::ToReplica(request)) => {
-                if request.partition == PartitionId::RECORD {
-                    self.on_metadata_request(cx, &request);
-                }
-                self.ask_replica(cx, Caller::Peer(conn), request, payload);
+                self.on_replica_request(cx, conn, request, payload, Mark::NONE);
+            }
+            (Origin::Node(conn), Message::ToReplicaWithGoal { request, goal }) => {
+                self.on_replica_request(cx, conn, request, payload, goal);
             }
             (Origin::Node(conn), Message::ToCoordinator(request)) => {
                 self.tasks.push_back(Task::ToCoordinator(Caller::Peer(conn), request));
@@ -315,6 +293,20 @@ impl Body {
         }
     }
 
+    fn on_replica_request(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnectionId,
+        request: ToReplica,
+        payload: Bytes,
+        goal: Mark,
+    ) {
+        if request.partition == PartitionId::RECORD {
+            self.on_metadata_request(cx, &request);
+        }
+        self.ask_replica(cx, Caller::Peer(conn), ReplicaCall { request, payload, goal });
+    }
+
     fn on_gone(&mut self, conn: ConnectionId) {
         self.waiting.retain(|(caller, _), _| *caller != Caller::Peer(conn));
         self.storage.on_closed(Caller::Peer(conn));
@@ -328,13 +320,13 @@ impl Body {
         }
     }
 
-    fn on_reachable(&mut self, cx: &mut Context<'_>, node: NodeId, version: Option<Version>) {
+    fn on_reachable(&mut self, cx: &mut Context<'_>, node: NodeId, is_up: bool) {
         self.watch_majorities(cx);
-        self.with_quorum(cx, |quorum, cx, out| quorum.on_reachable(cx, node, version, out));
+        self.with_quorum(cx, |quorum, cx, out| quorum.on_reachable(cx, node, is_up, out));
         let partitions: Vec<_> = self.partitions.keys().copied().collect();
         for partition in partitions {
             self.with_partition(cx, partition, |server, cx, out| {
-                server.on_link(cx, node, version, out)
+                server.on_link(cx, node, is_up, out)
             });
         }
     }
@@ -346,8 +338,8 @@ impl Body {
                 let Some(server) = self.partitions.get(&partition) else {
                     return;
                 };
-                let reachable = |node| Some((node, self.reachable(node)?));
-                let reachable: Vec<_> = server.nodes().into_iter().filter_map(reachable).collect();
+                let is_reachable = |node: &NodeId| self.is_reachable(*node);
+                let reachable: Vec<_> = server.nodes().into_iter().filter(is_reachable).collect();
                 self.with_partition(cx, partition, |server, cx, out| {
                     server.on_epoch(cx, epoch, reachable.into_iter(), out);
                 });

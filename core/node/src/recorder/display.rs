@@ -9,7 +9,7 @@ use waltz_io::{
 };
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::report::{Level, Report};
-use waltz_protocol::wire::{Frame, FromReplica, Message, ToReplica};
+use waltz_protocol::wire::{Frame, FromReplica, Message, ToReplica, Version};
 
 /// An input in words.
 pub fn input_text(input: &Input) -> String {
@@ -81,6 +81,7 @@ pub fn effect_text(effect: &Effect) -> String {
         Effect::Report(report) => report_text(report),
         Effect::Stop { reason } => format!("stop: {reason}"),
         Effect::Coordinate(request) => format!("ask the coordinator {request:?}"),
+        Effect::RecordProtocol(version) => format!("record protocol version {version}"),
         Effect::LiftBounds { conn } => format!("lift the bounds of {}", connection(*conn)),
     }
 }
@@ -158,10 +159,15 @@ fn report_text(report: &Report) -> String {
 
 /// A frame's message, and how many bytes come along.
 fn frame_text(frame: &Frame) -> String {
-    let message = Message::decode(&frame.head);
-    let opened = message.and_then(|message| message.open(frame.payload.clone()));
+    let opened = frame.clone().open(Version::NEWEST);
     let text = match opened.map(|(message, _)| message) {
-        Ok(Message::ToReplica(ToReplica { partition, session, request, .. })) => {
+        Ok(
+            Message::ToReplica(ToReplica { partition, session, request, .. })
+            | Message::ToReplicaWithGoal {
+                request: ToReplica { partition, session, request, .. },
+                ..
+            },
+        ) => {
             format!("{partition} {}: {}", short(&session), request_text(&request))
         }
         Ok(Message::FromReplica(FromReplica { partition, session, answer })) => {

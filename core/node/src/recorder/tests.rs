@@ -231,7 +231,7 @@ fn tokens_are_not_recorded_and_the_node_behaves_as_without_a_recorder() {
         let mut host = Host::new(generation_bytes);
         let mut rules = waltz_protocol::access::AccessConfig::default();
         rules.allow(Bearer::Token(TokenHash::of("sesame-valid")), Role::Admin);
-        let oldest = Version::OLDEST;
+        let oldest = Version::PREVIOUS;
         let newest = Version::NEWEST;
         let who = Who::Client(ClientId(5));
         let hello = Message::Hello(Hello { oldest, newest, cluster: None, who });
@@ -249,7 +249,8 @@ fn tokens_are_not_recorded_and_the_node_behaves_as_without_a_recorder() {
         for (number, messages) in (0..).zip(connections) {
             let conn = ConnectionId::accepted(number);
             inputs.push(Input::Opened { conn, identity: None, from: None });
-            let frames = messages.iter().map(|message| message.framed(Default::default()).unwrap());
+            let frames =
+                messages.iter().map(|message| message.framed(newest, Default::default()).unwrap());
             inputs.extend(frames.map(|frame| Input::Received { conn, frame }));
         }
         let mut unrecorded = host.node.clone();

@@ -70,10 +70,6 @@ pub enum CopyStep {
 }
 
 impl CopyStep {
-    /// The reason that servers give when they refuse copied records for lack of disk space or quota.
-    #[doc(hidden)]
-    pub const NO_ROOM: &str = "too few of the partition's disks have room";
-
     /// Returns the affected partition, if this applies to a single partition.
     pub fn partition(&self) -> Option<PartitionId> {
         match self {

@@ -27,10 +27,6 @@ pub const ALL_LOGS_OF_COPY: &str = "*copy";
 /// The names of staging logs begin with this, which no other name can. A restore of one log fills a staging log, which
 /// takes no appends, and then renames it. So applications never see a partly restored log.
 pub const STAGING_PREFIX: &str = "restoring~";
-/// What a client puts before the name of a log that it wants only while the log is called so.
-pub const WHILE_NAMED: char = '=';
-/// What a client puts before the name of a log to have a node with a lease confirm that the name belongs to its id.
-pub const CONFIRM_NAME: char = '?';
 
 /// A named log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -22,9 +22,8 @@ pub use copy_step::CopyStep;
 pub use disk_copy::{MetadataCopy, MetadataCopyAge};
 pub use holds::{ArchiveHold, HoldsChange, LogHolds, NodeHoldName, RetentionHolds};
 pub use logs::{
-    ALL_LOGS, ALL_LOGS_OF_COPY, CONFIRM_NAME, Log, LogChange, LogRefusal, LogSettings, Logs,
-    MAX_LOG_NAME, MAX_LOGS, Rename, STAGING_PREFIX, WHILE_NAMED, check_size, is_log_name,
-    placeholder, unknown,
+    ALL_LOGS, ALL_LOGS_OF_COPY, Log, LogChange, LogRefusal, LogSettings, Logs, MAX_LOG_NAME,
+    MAX_LOGS, Rename, STAGING_PREFIX, check_size, is_log_name, placeholder, unknown,
 };
 pub use node_settings::{
     Locality, LocalityError, MAX_LOCALITY_NAME, Operations, PlacementStorage, is_locality_name,

@@ -5,7 +5,6 @@ use thiserror::Error;
 
 use crate::id::{ArchiveId, CreationId, LogId, Mark, NodeId, PartitionId, SetVersion};
 use crate::text::lists::number;
-use crate::version::Version;
 
 fn too_many_logs(most: u32) -> String {
     match LogId(most) {
@@ -203,19 +202,9 @@ pub enum OperatorRefusal {
         /// The maximum length in bytes.
         most: u32,
     },
-    /// The protocol version of a connected node or client does not support this many partitions.
-    #[error(
-        "{count} partitions require version {needed} of the protocol, but a connected node or \
-         client speaks {spoken}: upgrade it first"
-    )]
-    TooOld {
-        /// How many partitions there would be.
-        count: u32,
-        /// The required protocol version.
-        needed: Version,
-        /// The peer's protocol version.
-        spoken: Version,
-    },
+    /// Copied records were refused for lack of disk space or quota.
+    #[error("too few of the partition's disks have room")]
+    NoRoom,
     /// A consumer can't have applied what is not committed.
     #[error("the log ends at {committed}: no consumer can have applied more")]
     ConsumerBeyondLog {
@@ -277,17 +266,9 @@ pub enum OperatorRefusal {
         /// The maximum.
         most: u32,
     },
-    /// A node's protocol version lacks named logs, so it would mistake their partitions for those of `default`.
-    #[error(
-        "named logs require version {needed} of the protocol, but a node speaks {spoken}: \
-         upgrade it first"
-    )]
-    NodeTooOld {
-        /// The required protocol version.
-        needed: Version,
-        /// The peer's protocol version.
-        spoken: Version,
-    },
+    /// The offsets of a Kafka consumer group were written after another coordinator had taken the group over.
+    #[error("another node coordinates this consumer group")]
+    GroupFenced,
     /// The retention hold with this name belongs to a different archive.
     #[error(
         "the log's retention hold {consumer:?} belongs to archive {known}, but this is a \

@@ -183,15 +183,16 @@ pub enum OperatorRequest {
         /// Whether appends are refused.
         sealed: bool,
     },
-    /// Restarts a node that still speaks the protocol version of an older release. A node that speaks `to` already
-    /// answers [`Unchanged`](crate::cluster::OperatorRefusal::Unchanged). Releases before 0.1.2 close the connection.
+    /// Finishes a rolling upgrade: all nodes refuse older protocol versions from then on. A node that already does
+    /// answers [`Unchanged`](crate::cluster::OperatorRefusal::Unchanged). A node refuses the request if it does not
+    /// speak that version, or is connected to a peer that does not.
     Upgrade {
         /// The node, which answers this itself.
         node: NodeId,
-        /// The minimum protocol version after the restart.
+        /// The oldest protocol version to accept.
         to: Version,
-        /// If `false`, the node only checks whether it could restart.
-        restart: bool,
+        /// If `false`, the node only checks whether it would agree.
+        finish: bool,
     },
     /// Writes the offsets of a Kafka consumer group. The Kafka listener sends it on behalf of a reader of the topic.
     #[doc(hidden)]

@@ -134,11 +134,6 @@ impl LogSummary {
         (last >= self.start.max(other.start)).then_some(Position { last, version })
     }
 
-    /// Whether it tells of a fork, after a set of the log that was left.
-    pub fn tells_of_fork(&self) -> bool {
-        self.sets.windows(2).any(|pair| pair[1].version.forks(pair[0].version))
-    }
-
     /// Whether everything is in order: sessions, first ids and sets ascend and are of this log.
     pub fn is_sound(&self) -> bool {
         self.sessions_are_valid() && self.sets_are_valid() && self.start <= self.last

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{
     Encoding, HEADER_BYTES, Labels, NewRecord, RecordError, RecordHead, RecordView, Records, Run,
-    RunWriter, bundle, known_to, parse,
+    RunWriter, bundle, parse, unbundled,
 };
 use crate::id::{
     ClientId, Epoch, Generation, Mark, NodeId, PartitionId, ReqId, SessionId, TransactionId,
@@ -12,7 +12,6 @@ use crate::id::{
 use crate::limits::Limits;
 use crate::locks::{LockId, LockKind};
 use crate::time::WallTime;
-use crate::version::Version;
 
 const SESSION: SessionId = SessionId { epoch: Epoch(1), server: NodeId(1), nonce: 1 };
 const FIRST: TransactionId = TransactionId(10);
@@ -93,8 +92,7 @@ fn both_encodings_say_and_count_the_same() {
     assert!(plain.records().eq(bundled.records()));
     assert_eq!(plain.bytes.len(), plain.plain_bytes());
     assert_eq!(plain.plain_bytes(), bundled.plain_bytes());
-    assert_eq!(known_to(Version::LABELS, &bundled.bytes), plain.bytes);
-    assert_eq!(known_to(Version::BUNDLES, &bundled.bytes), bundled.bytes);
+    assert_eq!(unbundled(&bundled.bytes), plain.bytes);
 }
 
 #[test]

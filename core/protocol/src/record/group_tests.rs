@@ -27,15 +27,3 @@ fn a_size_limit_never_splits_a_group() {
         assert_eq!(cut.last_boundary(), TransactionId(4).mark());
     }
 }
-
-#[test]
-fn older_clients_get_neither_digests_nor_groups() {
-    let run = groups(Encoding::Bundled, &[2]);
-    let (bytes, removed) = without_digests_and_groups(run.bytes.clone());
-    let older = Run::verify(run.session, run.first, 2, bytes).unwrap();
-    assert_eq!(older.plain_bytes() + removed, run.plain_bytes());
-    for (older, record) in older.records().zip(run.records()) {
-        assert_eq!((older.group(), older.digest_bytes(), older.data()), (None, 0, record.data()));
-        assert!(older.locks().eq(record.locks()));
-    }
-}

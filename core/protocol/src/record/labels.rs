@@ -168,10 +168,6 @@ impl Labels {
         self.digests.get(index).copied().unwrap_or(LockDigest::UNKNOWN)
     }
 
-    pub fn without_digests(&self) -> Self {
-        Self { texts: self.texts.clone(), ..Self::default() }
-    }
-
     pub(crate) fn add_tag(&mut self, tag: &Tag) {
         self.texts
             .entry(TAGS.to_owned())
@@ -180,7 +176,11 @@ impl Labels {
     }
 
     pub fn in_group(&self, position: GroupPosition) -> Self {
-        let mut labels = Self { digests: self.digests.clone(), ..self.without_digests() };
+        let mut labels = Self {
+            digests: self.digests.clone(),
+            texts: self.texts.clone(),
+            preceding: Vec::new(),
+        };
         labels.texts.insert(GROUP.to_owned(), position.to_string());
         labels
     }

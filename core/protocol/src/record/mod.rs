@@ -9,11 +9,8 @@
 //! records are bounded only by their buffer; [`Limits`](crate::limits::Limits) apply to new records. Limits, windows
 //! and flow-control credit use a record's plain size, so they mean the same to every peer whatever the encoding.
 //!
-//! Records for older peers omit the features that they do not support: bundles (before protocol version 10), labels (9)
-//! and timestamps (6). While such a replica responds to a server, the server writes only plain records, and refuses
-//! labels if the replica lacks them. Before version 6 it also assigns no timestamps and refuses records over 1 MiB.
-//!
-//! Within a log, timestamps never decrease, and records without a timestamp come first.
+//! Within a log, timestamps never decrease, and records without a timestamp come first. Only 0.1.0 (01b2313), and
+//! later releases during an upgrade from it, wrote such records.
 
 mod bundle;
 mod draft;
@@ -38,7 +35,6 @@ use crate::id::{ClientId, Generation, IdRange, Mark, PartitionId, ReqId, Transac
 pub use crate::limits::TIME_BYTES;
 use crate::locks::{LockDigest, LockId, LockKind, PartitionLocalLock};
 use crate::time::WallTime;
-use crate::version::Version;
 
 /// Why a record, the encoded form of a transaction, is invalid or can't be accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -84,11 +80,6 @@ pub enum RecordError {
         /// The record's length, in bytes.
         length: usize,
     },
-    /// The record has labels or an event name, which the version of the partition's server does not support.
-    #[error(
-        "the node that serves the partition does not support labels and event names; upgrade it first"
-    )]
-    LabelsUnknown,
     /// The checksum does not match, because of corruption or a faulty peer.
     #[error("record checksum is {found:08x}, computed {computed:08x}")]
     Checksum {
@@ -357,48 +348,17 @@ impl<'a> RecordView<'a> {
     }
 }
 
-/// Verified records, end to end, as a peer knows them that speaks this version of the protocol: older ones know
-/// no bundles, no labels, or no times at which records were numbered.
-pub fn known_to(peer: Version, records: &Bytes) -> Bytes {
-    let is_known = |record: RecordView<'_>| {
-        (peer >= Version::LABELS || !record.is_labelled())
-            && (peer >= Version::HISTORY || record.time().is_none())
-    };
+/// Encodes verified records as plain records, without bundles.
+pub fn unbundled(records: &Bytes) -> Bytes {
     let all = || Records::of_verified(records);
-    if peer >= Version::BUNDLES || all().are_plain() && all().all(is_known) {
+    if all().are_plain() {
         return records.clone();
     }
     let mut bytes = BytesMut::with_capacity(all().map(|record| record.plain_bytes()).sum());
     for record in all() {
-        plain::write_known_to(peer, &record, &mut bytes);
+        plain::write(&record.head, record.split(), &mut bytes);
     }
     bytes.freeze()
-}
-
-/// Removes lock digests and group positions from verified records. Clients before protocol 14 would pass them to their
-/// applications as labels. Also returns by how many bytes the plain records have shrunk.
-pub fn without_digests_and_groups(records: Bytes) -> (Bytes, usize) {
-    let all = || Records::of_verified(&records);
-    if all().all(|record| record.digest_bytes() == 0 && record.group().is_none()) {
-        return (records, 0);
-    }
-    let former_bytes = all().map(|record| record.plain_bytes()).sum();
-    let mut bytes = BytesMut::with_capacity(former_bytes);
-    let mut before_data = BytesMut::new();
-    for record in all() {
-        let labels = Labels::from(record.labels()).without_digests();
-        before_data.clear();
-        before_data.extend_from_slice(&record.body[..record.lock_count() * 8]);
-        labels.encode(&[], &mut before_data);
-        let head = RecordHead { labels_bytes: labels.text_bytes() as u32, ..record.head };
-        plain::write(
-            &head,
-            Body { locks_and_labels: &before_data, data: record.data() },
-            &mut bytes,
-        );
-    }
-    let removed = former_bytes - bytes.len();
-    (bytes.freeze(), removed)
 }
 
 #[cfg(test)]

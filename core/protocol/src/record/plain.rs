@@ -30,7 +30,6 @@ use crate::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
 use crate::limits::{Limits, TIME_BYTES};
 use crate::locks::{LockId, LockKind};
 use crate::time::WallTime;
-use crate::version::Version;
 
 /// Length of the fixed part of a record as clients send it, in bytes: the shortest there is.
 pub const HEADER_BYTES: usize = 64;
@@ -210,20 +209,6 @@ pub(super) fn write(head: &RecordHead, body: Body<'_>, out: &mut BytesMut) {
     write_fixed(head, out);
     out.put_slice(body.locks_and_labels);
     out.put_slice(body.data);
-    finish(&mut out[start..]);
-}
-
-/// Appends what a peer knows of a record that speaks this version of the protocol.
-pub(super) fn write_known_to(peer: Version, record: &RecordView<'_>, out: &mut BytesMut) {
-    let time = record.time().filter(|_| peer >= Version::HISTORY);
-    let head = RecordHead { time, ..record.head };
-    if peer >= Version::LABELS || !record.is_labelled() {
-        return write(&head, record.split(), out);
-    }
-    let start = out.len();
-    write_fixed(&RecordHead { labels_bytes: 0, ..head }, out);
-    out.put_slice(&record.body[..record.lock_count() * 8]);
-    out.put_slice(record.data());
     finish(&mut out[start..]);
 }
 

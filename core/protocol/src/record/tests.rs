@@ -1,13 +1,12 @@
 use bytes::{Bytes, BytesMut};
 
-use super::{Labels, NewRecord, RecordError, RecordView, Run, append_with_id, known_to};
+use super::{Labels, NewRecord, RecordError, RecordView, Run, append_with_id};
 use crate::id::{
     ClientId, Epoch, Generation, Mark, NodeId, PartitionId, ReqId, SessionId, TransactionId,
 };
 use crate::limits::Limits;
 use crate::locks::{LockId, LockKind};
 use crate::time::WallTime;
-use crate::version::Version;
 
 const LOCKS: [(LockKind, LockId); 2] = [(LockKind::Read, LockId(7)), (LockKind::Write, LockId(8))];
 
@@ -84,16 +83,6 @@ fn labels_travel_with_headers() {
         (Some(WallTime(9)), Labels::default(), 2, b""),
     ];
     assert_eq!(contents(&headers), expected);
-}
-
-#[test]
-fn a_peer_gets_what_its_version_has() {
-    let run = run(Some(WallTime(9)));
-    let known = |version| verified(known_to(version, &run.bytes));
-    assert_eq!(known(Version::LABELS), run);
-    let without = |time| vec![(time, Labels::default(), 2, &b"ten"[..]); 2];
-    assert_eq!(contents(&known(Version::LOGS)), without(Some(WallTime(9))));
-    assert_eq!(contents(&known(Version::RELEASED)), without(None));
 }
 
 #[test]

@@ -8,23 +8,15 @@ use super::{Body, NewRecord, RecordError, RecordHead, RecordView, Run, plain};
 use crate::id::{SessionId, TransactionId};
 use crate::limits::Limits;
 use crate::time::WallTime;
-use crate::version::Version;
 
 /// How the records of a run are encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum Encoding {
-    /// Each by itself, as every peer knows them.
+    /// Each by itself.
     Plain,
     /// Small ones in bundles.
     #[default]
     Bundled,
-}
-
-impl Encoding {
-    /// The newest one that a peer knows which speaks this version of the protocol.
-    pub fn known_to(peer: Version) -> Self {
-        if peer >= Version::BUNDLES { Self::Bundled } else { Self::Plain }
-    }
 }
 
 /// A run that is being written.

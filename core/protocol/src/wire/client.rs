@@ -33,27 +33,28 @@
 //! node sends `Log` again when the log is deleted, or renamed if the client requires the name.
 //!
 //! A node without a lease may resolve a name to a log that had it earlier. The client therefore repeats `UseLog` with
-//! the id, and with `CONFIRM_NAME` before the name. The node serves the log only while it has that name, until it has a
-//! lease and answers with the id. Nodes before 0.1.3 ignore such a name, and answer at once.
+//! the id, and with [`NameCheck::Confirm`]. The node serves the log only while it has that name, until it has a lease
+//! and answers with the id.
 //!
 //! `Operate` is answered once the request is in the cluster metadata, and `Status` shows its progress. `ForgetNode` and
 //! `RestoreCluster` change several keys, and can be repeated after an interruption.
 
 use serde::{Deserialize, Serialize};
-use thiserror::Error;
 
 use crate::access::AccessRefusal;
 use crate::cluster::kafka::{KafkaQuestion, KafkaView};
 use crate::cluster::{Log, LogRefusal, MetadataCopy, RetentionHolds};
 use crate::id::{
-    CreationId, Generation, LogId, Mark, MountId, PartitionId, SessionId, TransactionId,
+    ClientId, CreationId, Generation, LogId, Mark, MountId, NodeId, PartitionId, SessionId,
+    TransactionId,
 };
 use crate::locks::{HotLock, LockId};
 use crate::search::Search;
 use crate::text::secret::Secret;
+use crate::wire::stalls::StallReport;
 use crate::wire::{
-    ClusterView, ConsumerStatus, Lineages, NodeInfo, NodeInspection, NodeStatus, NodeTrend,
-    OperatorRefusal, OperatorRequest,
+    AppendRefusal, ClusterView, ConsumerStatus, FetchRefusal, Lineages, MountRefusal, NodeInfo,
+    NodeInspection, NodeStatus, NodeTrend, OperatorRefusal, OperatorRequest,
 };
 
 /// A request from a client to a node.
@@ -62,20 +63,12 @@ pub enum ClientRequest {
     /// Which partitions are there, and whose are they? Answered by `Cluster`, now and whenever it
     /// changes on this connection.
     Describe,
-    /// Attach to a partition. The client's newest mount counts, older ones end.
-    Mount {
-        /// The partition.
-        partition: PartitionId,
-        /// The assignment the client knows.
-        generation: Generation,
-        /// Numbers the client's mounts of this partition; grows.
-        mount: MountId,
-        /// What the client has applied; the feed starts after it.
-        after: Mark,
-        /// What the feed carries.
-        mode: FeedMode,
-        /// How many bytes of feed payload the server may send before more credit comes.
-        credit: u32,
+    /// Asks whether a client of the same log is connected to this node. Answered by `IsConnected`.
+    IsConnected {
+        /// Numbers the call.
+        call: u64,
+        /// The client.
+        client: ClientId,
     },
     /// More feed is welcome.
     Credit {
@@ -146,8 +139,8 @@ pub enum ClientRequest {
         #[serde(with = "super::token")]
         token: Secret,
     },
-    /// Attach to a partition as with `Mount`, and say which log the mark is of.
-    MountLog {
+    /// Attaches to a partition. The client's newest mount counts, and its older ones end.
+    Mount {
         /// The partition.
         partition: PartitionId,
         /// The assignment the client knows.
@@ -168,18 +161,18 @@ pub enum ClientRequest {
     Consumers {
         /// Numbers the call.
         call: u64,
+        /// A partition whose consumers the node has to read linearizably first. If it can't, it refuses.
+        confirm: Option<PartitionId>,
     },
     /// Use this log from now on, on this connection: partitions are those of the log, by their numbers.
     /// Answered by `Log`.
     UseLog {
-        /// Its name; [`ALL_LOGS`](crate::cluster::ALL_LOGS): all partitions, by their ids. After
-        /// [`WHILE_NAMED`](crate::cluster::WHILE_NAMED), which nodes know since
-        /// [`Version::IDENTITIES`](crate::version::Version::IDENTITIES), the log is used only while it has this name.
-        /// Nodes know [`ALL_LOGS_OF_COPY`](crate::cluster::ALL_LOGS_OF_COPY) since
-        /// [`Version::HOLDS`](crate::version::Version::HOLDS).
+        /// Its name; [`ALL_LOGS`](crate::cluster::ALL_LOGS): all partitions, by their ids.
         name: String,
         /// Its number, if the client was told it before.
         id: Option<LogId>,
+        /// For how long the log must have this name.
+        check: NameCheck,
     },
     /// Which named logs there are. Answered by `Logs`.
     Logs {
@@ -202,7 +195,7 @@ pub enum ClientRequest {
         /// Numbers the call.
         call: u64,
     },
-    /// Which release this node runs, and who the voters are. Answered by `Standing`.
+    /// Requests the node's release, the voters and its health measurements. Answered by `Standing`.
     Standing {
         /// Numbers the call.
         call: u64,
@@ -254,6 +247,21 @@ pub enum ClientRequest {
         /// Which records.
         skip: Skip,
     },
+    /// Reports a live node that this client can't reach. There is no reply.
+    ReportUnreachable(NodeId),
+    /// Reports the partitions that the client's application does not apply. There is no reply.
+    ReportStalls(StallReport),
+}
+
+/// For how long a node requires a client's log to have the name that the client gave.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NameCheck {
+    /// The name only finds the log. A client that knows the log's id keeps the log after a rename.
+    Lookup,
+    /// The name must belong to the id until a node with a lease has confirmed that. The node then replies.
+    Confirm,
+    /// The client uses the log only while it has this name.
+    Always,
 }
 
 /// The records that a mount does not need.
@@ -292,14 +300,12 @@ pub enum FeedMode {
 pub enum ServerReply {
     /// The cluster as this node knows it.
     Cluster(ClusterView),
-    /// The mount counts from now on. Appends may name it and the session once `Ready` came.
-    Mounted {
-        /// The partition.
-        partition: PartitionId,
-        /// The mount.
-        mount: MountId,
-        /// The serving session; a client that has seen a higher one closes the connection.
-        session: SessionId,
+    /// Whether the client that was asked for is connected.
+    IsConnected {
+        /// The call.
+        call: u64,
+        /// Whether it is.
+        is_connected: bool,
     },
     /// There is no such mount, or no more.
     Unmounted {
@@ -411,8 +417,8 @@ pub enum ServerReply {
         /// Why not.
         refusal: AccessRefusal,
     },
-    /// As `Mounted`, to who has asked with `MountLog`.
-    MountedLog {
+    /// The mount counts from now on. Appends may name it and the session once `Ready` came.
+    Mounted {
         /// The partition.
         partition: PartitionId,
         /// The mount.
@@ -462,7 +468,7 @@ pub enum ServerReply {
         /// The copy.
         recollection: MetadataCopy,
     },
-    /// The node's release and the voters.
+    /// The node's release, the voters and its health measurements.
     Standing {
         /// The call.
         call: u64,
@@ -514,170 +520,4 @@ pub enum ServerReply {
         /// All records of this mount among them, ascending.
         own: Vec<Receipt>,
     },
-}
-
-/// Why a mount was not made or has ended.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Error)]
-pub enum MountRefusal {
-    /// Another node serves the partition, or none does now.
-    #[error("this node does not serve the partition")]
-    NotOwner,
-    /// The request names another assignment than the current one.
-    #[error("the partition's assignment is {current}")]
-    Generation {
-        /// The current assignment.
-        current: Generation,
-    },
-    /// The client has seen more than a log that a quorum has just confirmed.
-    #[error(
-        "the client is at {client} and the log, confirmed by a quorum, ends at {log}: the client's database is from another cluster, or the log was reset to an earlier state"
-    )]
-    AheadOfLog {
-        /// What the client says it has applied.
-        client: Mark,
-        /// The high-water mark.
-        log: Mark,
-    },
-    /// What the client has not applied yet was trimmed: it can't go on from where it is.
-    #[error("everything up to {start} was trimmed, and the client has not applied that")]
-    Trimmed {
-        /// The last missing transaction: the log's start mark, or the end of a gap in its archive.
-        start: Mark,
-    },
-    /// The session ended; mount again.
-    #[error("the session ended")]
-    SessionEnded,
-    /// A newer mount of this client took its place.
-    #[error("a newer mount took its place")]
-    Replaced,
-    /// Asked for.
-    #[error("unmounted")]
-    Asked,
-    /// As many clients are mounted as this partition takes.
-    #[error("the partition has reached its limit of mounts; try again later")]
-    Busy,
-    /// The client's mark is of another log than the partition's.
-    #[error("the client's database follows log {client}, and this is log {log}")]
-    OtherLog {
-        /// The one that the client has named.
-        client: CreationId,
-        /// The partition's.
-        log: CreationId,
-    },
-    /// The client's mark is of what the partition's log was before a recovery by force.
-    #[error(
-        "the client's database follows log {client}, which continues as log {log} after {shared}"
-    )]
-    Forked {
-        /// The one that the client has named.
-        client: CreationId,
-        /// What it goes on as.
-        log: CreationId,
-        /// Up to here both are the same.
-        shared: Mark,
-    },
-}
-
-/// Why appended records were refused.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Error)]
-pub enum AppendRefusal {
-    /// The append names an outdated mount or session.
-    #[error("the mount or session is not the current one")]
-    Stale,
-    /// The server does not take this record, and sending it again won't help: it is
-    /// [over a limit](Self::is_over_limit), the cluster is a read-only copy, or a node has to be upgraded first.
-    #[error("{}{}", if self.is_over_limit() { "record over the limit: " } else { "" }, .0)]
-    Limit(String),
-    /// Too many appends are in flight, or the log has reached its rate limit. Retry later.
-    #[error(
-        "too many appends are in flight in this partition, or its log has reached its rate limit"
-    )]
-    Busy,
-    /// The record was computed at a mark beyond the end of the log.
-    #[error("it was computed at {computed_at}, and the log ends at {log}")]
-    Ahead {
-        /// The mark that the record names.
-        computed_at: Mark,
-        /// The last committed transaction.
-        log: Mark,
-    },
-    /// The client is not allowed to append.
-    #[error("access denied: {0}")]
-    Access(AccessRefusal),
-    /// Too many of the partition's replicas have full disks or are over the quota. Reads and trims continue, and
-    /// appends resume when space is available.
-    #[error(
-        "the disks of the partition's replicas are full, or it has reached its quota; trim, \
-         or allow it more space"
-    )]
-    Full,
-}
-
-impl AppendRefusal {
-    /// The reason given for a record whose condition is over the limit of queries.
-    #[doc(hidden)]
-    pub const LONG_CONDITION: &str = "its condition has too many alternatives, events and locks";
-
-    /// What separates the two numbers in the reason for a record that is too long.
-    #[doc(hidden)]
-    pub const BYTES_OVER_LIMIT: &str = " bytes; the server takes ";
-
-    /// The reason given while the cluster is being restored.
-    #[doc(hidden)]
-    pub const BEING_RESTORED: &str =
-        "the cluster is a copy of an archive, and takes no appends until `waltz restore` has ended";
-
-    /// The reason given while the cluster is sealed.
-    #[doc(hidden)]
-    pub const SEALED: &str = "the cluster is sealed, because another cluster replaces it: append there, or run \
-        `waltz admin cluster seal --undo`";
-
-    /// The reason given while the log's deletion waits for its archives.
-    #[doc(hidden)]
-    pub const BEING_DELETED: &str = "the log is being deleted. If `waltz admin log delete` was interrupted, run it \
-        again, or add --cancel to keep the log";
-
-    /// Whether the log refuses all appends for now, so that the refusal says nothing about the record.
-    #[doc(hidden)]
-    pub fn is_read_only(&self) -> bool {
-        let reasons = [Self::BEING_RESTORED, Self::SEALED, Self::BEING_DELETED];
-        matches!(self, Self::Limit(reason) if reasons.contains(&reason.as_str()))
-    }
-
-    /// The record's length and the server's limit, if the record was refused for its length.
-    #[doc(hidden)]
-    pub fn record_over_limit(&self) -> Option<(usize, u32)> {
-        let Self::Limit(reason) = self else { return None };
-        let (length, limit) = reason.split_once(Self::BYTES_OVER_LIMIT)?;
-        length.parse().ok().zip(limit.parse().ok())
-    }
-
-    /// Whether the record was refused for its size, its number of locks or the size of its condition.
-    ///
-    /// The protocol has only [`Self::Limit`] for all permanent refusals, so the text has to tell them apart. In
-    /// every version, the reason for too many bytes or locks begins with their number.
-    pub fn is_over_limit(&self) -> bool {
-        let Self::Limit(reason) = self else { return false };
-        reason.starts_with(|first: char| first.is_ascii_digit()) || reason == Self::LONG_CONDITION
-    }
-}
-
-/// Why a record or the high-water mark could not be fetched.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize, Error)]
-pub enum FetchRefusal {
-    /// This node does not serve the partition.
-    #[error("this node does not serve the partition")]
-    NotOwner,
-    /// Not committed yet, or never.
-    #[error("the transaction is not committed")]
-    NotCommitted,
-    /// It was trimmed.
-    #[error("everything up to {start} was trimmed")]
-    Trimmed {
-        /// The log's start mark. A fetch that meets a gap in the archive gets the end of that gap.
-        start: Mark,
-    },
-    /// It could not be read.
-    #[error("the record could not be read: {0}")]
-    Failed(String),
 }

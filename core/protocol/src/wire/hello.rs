@@ -15,6 +15,8 @@
 //! that finds its id registered by another process probes that process in the same way. If the reply names another
 //! address, the later process stops.
 
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -60,7 +62,8 @@ pub struct Welcome {
 pub enum Refusal {
     /// The two share no protocol version.
     #[error(
-        "no common protocol version: this node speaks {oldest} to {newest}; upgrade the older side"
+        "no common protocol version: the node accepts {oldest} to {newest}; install the newer release on the older \
+         side, as docs/upgrading.md describes"
     )]
     Version {
         /// The oldest version the refusing side speaks.
@@ -77,7 +80,7 @@ pub enum Refusal {
     /// The dialler was denied access.
     #[error("access denied: {0}")]
     Access(AccessRefusal),
-    /// The node has reached its client limit. Older clients treat this as a broken connection, with the same effect.
+    /// The node has reached its client limit.
     #[error(
         "this node has {most} clients, which is its limit; try again later, or raise the limit"
     )]
@@ -94,54 +97,15 @@ impl Refusal {
     }
 }
 
-/// The version that the dialler and a node that speaks none after `newest` talk in: the newest that both
-/// know.
+/// Chooses the newest version that the dialler speaks and the node accepts.
 ///
 /// # Errors
 /// [`Refusal::Version`] when there is none.
-pub fn agree(hello: &Hello, newest: Version) -> Result<Version, Refusal> {
+pub fn agree(hello: &Hello, accepted: RangeInclusive<Version>) -> Result<Version, Refusal> {
+    let (oldest, newest) = accepted.into_inner();
     let version = hello.newest.min(newest);
-    let oldest = Version::OLDEST;
     if version < hello.oldest || version < oldest {
         return Err(Refusal::Version { oldest, newest });
     }
     Ok(version)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn two_peers_speak_the_newest_version_that_both_know() {
-        let agreed = |(oldest, newest), own| {
-            let oldest = Version(oldest);
-            let newest = Version(newest);
-            let hello = Hello { oldest, newest, cluster: None, who: Who::Node(NodeId(1)) };
-            agree(&hello, Version(own))
-        };
-        assert_eq!(agreed((1, 5), 6), Ok(Version(5)));
-        assert_eq!(agreed((5, 6), 5), Ok(Version(5)));
-        assert_eq!(agreed((1, 9), 6), Ok(Version(6)));
-        let refused = |own| Err(Refusal::Version { oldest: Version(5), newest: Version(own) });
-        assert_eq!(agreed((6, 6), 5), refused(5), "the dialler is too new");
-        assert_eq!(agreed((1, 4), 6), refused(6), "the dialler is too old");
-    }
-
-    #[test]
-    fn numbers_of_other_versions_are_none() {
-        assert_eq!(Version::try_from(5), Ok(Version::RELEASED));
-        assert_eq!(Version::try_from(6), Ok(Version::HISTORY));
-        assert_eq!(Version::try_from(7), Ok(Version::COUNCIL));
-        assert_eq!(Version::try_from(8), Ok(Version::LOGS));
-        assert_eq!(Version::try_from(9), Ok(Version::LABELS));
-        assert_eq!(Version::try_from(10), Ok(Version::BUNDLES));
-        assert_eq!(Version::try_from(11), Ok(Version::IDENTITIES));
-        assert_eq!(Version::try_from(12), Ok(Version::STANDING));
-        assert_eq!(Version::try_from(13), Ok(Version::QUERIES));
-        assert_eq!(Version::try_from(14), Ok(Version::HOLDS));
-        for number in [0, 4, 15] {
-            assert!(Version::try_from(number).is_err(), "{number}");
-        }
-    }
 }

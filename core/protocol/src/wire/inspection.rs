@@ -13,6 +13,8 @@ use crate::id::{
     StorageId,
 };
 use crate::net::Address;
+use crate::wire::HealthMeasurements;
+use crate::wire::stalls::StalledClient;
 
 /// A node's view of the cluster metadata, and the state of its replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,15 +42,19 @@ pub struct NodeInspection {
     pub replicas: Vec<ReplicaInspection>,
 }
 
-/// A node's release, and the voters of the metadata quorum as that node knows them.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A node's release, and what it knows of the voters and of the health of nodes and services.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeInfo {
-    /// The version of its program, such as `0.1.1`.
+    /// The version of its program, such as `0.2.0`.
     pub release: String,
     /// The voters. Empty if etcd or ZooKeeper stores the metadata.
     pub keepers: BTreeSet<NodeId>,
     /// The target voters during a membership change, which may also just replace the disk of one node.
     pub next_keepers: Option<BTreeSet<NodeId>>,
+    /// The sick nodes, and the lagging replicas of the partitions that the asking client sees.
+    pub health: HealthMeasurements,
+    /// The node's clients that report a stall in a log that the asking client sees.
+    pub stalled_clients: Vec<StalledClient>,
 }
 
 /// One node, as the coordinator knows it.

@@ -13,14 +13,17 @@
 //!
 //! Coordinator messages and admin requests are defined in `coordinator` and `cluster`; this module only carries them.
 //!
-//! `versions` lists the protocol version that introduced each message, and downgrades messages for older peers.
+//! The encoding numbers the variants of an enum in their order, so changing that order needs a new protocol version.
+//! `previous` translates messages for peers of the previous release. All other code sees only current messages.
 
-pub mod attachment;
 mod client;
 mod frame;
+mod health;
 mod hello;
 mod inspection;
 mod preface;
+mod previous;
+mod refusals;
 mod replica;
 mod rights;
 mod scope;
@@ -28,24 +31,24 @@ pub mod stalls;
 mod status;
 mod token;
 mod trend;
-mod versions;
 
 use bytes::Bytes;
-pub use client::{
-    AppendRefusal, ClientRequest, FeedMode, FetchRefusal, MountRefusal, Receipt, ServerReply, Skip,
-};
+pub use client::{ClientRequest, FeedMode, NameCheck, Receipt, ServerReply, Skip};
 pub use frame::{FRAME_HEADER_BYTES, Frame, FrameError, announced_frame_bytes, split_frame};
+pub use health::{HealthMeasurements, NodeHealth, Sickness};
 pub use hello::{Hello, Refusal, Welcome, Who, agree};
 pub use inspection::{NodeInfo, NodeInspection, NodeRegistration, ReplicaInspection};
 pub use preface::{PREFACE_BYTES, may_be_preface, preface, shard_of};
+pub use refusals::{AppendRefusal, FetchRefusal, MountRefusal, OverLimit, ReadOnly};
 pub use replica::{FromReplica, MAX_RANGES, ReplicaAnswer, ReplicaRequest, ToReplica};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 pub use status::{
-    ConsumerLag, ConsumerStatus, Lineages, NodeStatus, NodeTrend, PartitionStatus, ReplicaStatus,
+    ConsumerLag, ConsumerStatus, Lineages, NodeStatus, NodeTrend, PartitionStatus, ReplicaStage,
+    ReplicaStatus, Shortage,
 };
 use thiserror::Error;
 pub use trend::TrendStep;
-pub use versions::records_for;
 
 use crate::cluster::Voters;
 pub use crate::cluster::{
@@ -54,11 +57,11 @@ pub use crate::cluster::{
 use crate::codec::crc::crc32c;
 use crate::codec::encoding;
 pub use crate::coordinator::{CoordinatorRefusal, FromCoordinator, ToCoordinator};
-use crate::id::NodeId;
+use crate::id::{Mark, NodeId};
 use crate::limits::Limits;
 use crate::net::Address;
 use crate::time::WallTime;
-pub use crate::version::{Unspoken, Version};
+pub use crate::version::Version;
 
 /// The head of every frame.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,6 +123,12 @@ pub enum Message {
     },
     /// The node that accepted the connection stops: others may take over what it served.
     Leaving,
+    /// Like `ToReplica`, for a request that precedes the replica's join.
+    ToReplicaWithGoal {
+        request: ToReplica,
+        /// The server's committed mark. A restarted node is ready once its replica has synced the log up to it.
+        goal: Mark,
+    },
 }
 
 /// A frame's head is not a message of the agreed version.
@@ -149,14 +158,6 @@ pub enum MessageError {
         /// How long it is.
         bytes: usize,
     },
-    /// It is one of a later version.
-    #[error("message of protocol version {since}, where version {agreed} was agreed on")]
-    TooNew {
-        /// The version that it came with.
-        since: Version,
-        /// The version of the connection.
-        agreed: Version,
-    },
 }
 
 /// A message is too long for a frame.
@@ -167,26 +168,24 @@ pub struct TooLong {
     pub bytes: usize,
     /// The maximum length in bytes.
     pub limit: u32,
-    /// The newest version that this program speaks: no older one takes longer messages.
-    pub agreed: Version,
 }
 
 /// The longest head, in bytes: what is longer is sent as [`Message::Long`].
 const HEAD_BYTES: usize = 4 << 10;
 
 impl Message {
-    /// The message as a frame; without a payload a long one is sent as one.
+    /// Encodes the message for a connection of this version. A long message without a payload is sent as one.
     ///
     /// # Errors
-    /// When no frame takes it.
-    pub fn framed(&self, payload: Bytes) -> Result<Frame, TooLong> {
+    /// When the message exceeds the frame limits.
+    pub fn framed(&self, version: Version, payload: Bytes) -> Result<Frame, TooLong> {
         let Limits { frame_head, frame_payload, .. } = Limits::default();
-        let frame = self.with(payload);
+        let frame = self.in_head(version, payload);
         let bytes = frame.head.len();
         let is_long = bytes > HEAD_BYTES && frame.payload.is_empty();
         let limit = if is_long { frame_payload } else { frame_head };
         if bytes > limit as usize {
-            return Err(TooLong { bytes, limit, agreed: Version::NEWEST });
+            return Err(TooLong { bytes, limit });
         }
         match is_long {
             true => Ok(Self::Long { checksum: crc32c(&frame.head) }.with(frame.head)),
@@ -194,44 +193,69 @@ impl Message {
         }
     }
 
-    /// The message that came, and what came along, after [`Self::decode`] of a frame's head: a long one
-    /// is the frame's payload.
-    ///
-    /// # Errors
-    /// When the payload is damaged, or no message.
-    pub fn open(self, payload: Bytes) -> Result<(Self, Bytes), MessageError> {
-        let Self::Long { checksum: found } = self else { return Ok((self, payload)) };
-        let bytes = payload.len();
-        let computed = crc32c(&payload);
-        if found != computed {
-            return Err(MessageError::Damaged { bytes, found, computed });
+    /// Like [`Self::framed`], for a message that is known to fit a frame's head.
+    pub fn in_head(&self, version: Version, payload: Bytes) -> Frame {
+        match version {
+            Version::PREVIOUS => previous::encode(self, payload),
+            _ => self.with(payload),
         }
-        Ok((Self::decode(&payload)?, Bytes::new()))
     }
 
-    /// The message as a frame with a payload.
+    /// The message as a frame of the newest version, with a payload.
     pub fn with(&self, payload: Bytes) -> Frame {
         Frame { head: encoding::encoded(self).into(), payload }
     }
 
-    /// The message as a frame without a payload.
+    /// The message as a frame of the newest version, without a payload.
     pub fn frame(&self) -> Frame {
         self.with(Bytes::new())
     }
 
-    /// The message in a frame's head; its checksum was verified before.
+    /// Decodes the head of a frame of the newest version.
     ///
     /// # Errors
     /// When the bytes are no message, or more than one.
     pub fn decode(head: &[u8]) -> Result<Self, MessageError> {
-        let error = |error: String| MessageError::Malformed { bytes: head.len(), error };
-        let (message, rest) =
-            postcard::take_from_bytes(head).map_err(|reason| error(reason.to_string()))?;
-        if !rest.is_empty() {
-            return Err(error(format!("{} bytes are left over", rest.len())));
-        }
-        Ok(message)
+        decode_all(head)
     }
+}
+
+impl Frame {
+    /// Whether the frame's message is its payload.
+    pub fn is_long(&self) -> bool {
+        !self.payload.is_empty() && matches!(Message::decode(&self.head), Ok(Message::Long { .. }))
+    }
+
+    /// Decodes a frame that has arrived on a connection of this version. Returns the message and its records.
+    ///
+    /// # Errors
+    /// When the frame is damaged, or has no message of that version.
+    pub fn open(self, version: Version) -> Result<(Message, Bytes), MessageError> {
+        let decode = |head: &[u8], payload| match version {
+            Version::PREVIOUS => previous::decode(head, payload),
+            _ => Ok((Message::decode(head)?, payload)),
+        };
+        match decode(&self.head, self.payload)? {
+            (Message::Long { checksum: found }, message) => {
+                let computed = crc32c(&message);
+                if found != computed {
+                    return Err(MessageError::Damaged { bytes: message.len(), found, computed });
+                }
+                decode(&message, Bytes::new())
+            }
+            opened => Ok(opened),
+        }
+    }
+}
+
+fn decode_all<T: DeserializeOwned>(head: &[u8]) -> Result<T, MessageError> {
+    let error = |error: String| MessageError::Malformed { bytes: head.len(), error };
+    let (value, rest) =
+        postcard::take_from_bytes(head).map_err(|reason| error(reason.to_string()))?;
+    if !rest.is_empty() {
+        return Err(error(format!("{} bytes are left over", rest.len())));
+    }
+    Ok(value)
 }
 
 #[cfg(test)]
@@ -251,20 +275,22 @@ mod tests {
 
     #[test]
     fn a_long_message_travels_as_a_payload() {
-        assert!(long(9 << 20).framed(Bytes::new()).is_err(), "it fits no frame");
-        let frame = long(2 << 20).framed(Bytes::new()).expect("it is a payload");
-        let head = Message::decode(&frame.head).expect("a head");
-        assert_eq!(head.clone().open(frame.payload.clone()), Ok((long(2 << 20), Bytes::new())));
-        let short = frame.payload.slice(1..);
-        assert!(matches!(head.open(short), Err(MessageError::Damaged { .. })));
+        for version in [Version::PREVIOUS, Version::NEWEST] {
+            assert!(long(9 << 20).framed(version, Bytes::new()).is_err(), "it fits no frame");
+            let frame = long(2 << 20).framed(version, Bytes::new()).expect("it is a payload");
+            assert!(frame.is_long());
+            assert_eq!(frame.clone().open(version), Ok((long(2 << 20), Bytes::new())));
+            let short = Frame { payload: frame.payload.slice(1..), ..frame };
+            assert!(matches!(short.open(version), Err(MessageError::Damaged { .. })));
+        }
     }
 
     #[test]
     fn a_short_message_is_a_head() {
         let message = long(100);
         let payload = Bytes::from_static(b"records");
-        let frame = message.framed(payload.clone()).expect("it is short");
+        let frame = message.framed(Version::NEWEST, payload.clone()).expect("it is short");
         assert_eq!(frame, message.with(payload.clone()));
-        assert_eq!(message.clone().open(payload.clone()), Ok((message, payload)));
+        assert_eq!(frame.open(Version::NEWEST), Ok((message, payload)));
     }
 }

@@ -148,6 +148,11 @@ impl ReplicaRequest {
         matches!(self, Self::Append { .. } | Self::Copy { .. } | Self::Repair { .. })
     }
 
+    /// Whether a server sends it to a replica that has yet to join the session, or to join it again.
+    pub fn precedes_join(&self) -> bool {
+        matches!(self, Self::Open { .. } | Self::Resume | Self::Join { .. })
+    }
+
     /// Whether it changes nothing that a replica keeps on its disk, and needs no vote.
     pub fn only_reads(&self) -> bool {
         matches!(self, Self::Read { .. } | Self::Index | Self::Search { .. })

@@ -25,7 +25,9 @@ impl Role {
             // No wildcard: a new request must not be open to readers by default.
             ClientRequest::Describe
             | ClientRequest::Mount { .. }
-            | ClientRequest::MountLog { .. }
+            | ClientRequest::IsConnected { .. }
+            | ClientRequest::ReportUnreachable(_)
+            | ClientRequest::ReportStalls(_)
             | ClientRequest::Credit { .. }
             | ClientRequest::Skip { .. }
             | ClientRequest::Unmount { .. }

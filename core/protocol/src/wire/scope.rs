@@ -15,7 +15,6 @@ impl ClientRequest {
         };
         match &mut request {
             Self::Mount { partition, .. }
-            | Self::MountLog { partition, .. }
             | Self::Skip { partition, .. }
             | Self::Credit { partition, .. }
             | Self::Unmount { partition, .. }
@@ -24,13 +23,19 @@ impl ClientRequest {
             | Self::Search { partition, .. }
             | Self::SearchArchive { partition, .. }
             | Self::Current { partition, .. } => *partition = scope.id(*partition),
-            Self::Lineages { partition, .. } => *partition = partition.map(|one| scope.id(one)),
+            Self::Lineages { partition, .. } | Self::Consumers { confirm: partition, .. } => {
+                *partition = partition.map(|one| scope.id(one));
+            }
+            Self::ReportStalls(report) => {
+                report.stalls.iter_mut().for_each(|one| one.partition = scope.id(one.partition));
+            }
             Self::Describe
             | Self::Status { .. }
             | Self::Operate { .. }
             | Self::Inspect { .. }
             | Self::Authenticate { .. }
-            | Self::Consumers { .. }
+            | Self::IsConnected { .. }
+            | Self::ReportUnreachable(_)
             | Self::UseLog { .. }
             | Self::Logs { .. }
             | Self::HotLocks { .. }
@@ -50,7 +55,6 @@ impl ServerReply {
     pub fn for_scope(mut self, scope: Scope) -> Self {
         match &mut self {
             Self::Mounted { partition, .. }
-            | Self::MountedLog { partition, .. }
             | Self::Unmounted { partition, .. }
             | Self::Skipped { partition, .. }
             | Self::Feed { partition, .. }
@@ -82,6 +86,7 @@ impl ServerReply {
                 partitions.for_each(|(partition, _)| *partition = scope.name(*partition));
             }
             Self::Fetched { .. }
+            | Self::IsConnected { .. }
             | Self::Found { .. }
             | Self::FetchRefused { .. }
             | Self::Current { .. }

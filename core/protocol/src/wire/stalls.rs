@@ -1,16 +1,11 @@
-//! The reports in which a client tells nodes that its application has stopped applying a log. They travel as
-//! [attachments](super::attachment), so their encoding must not change. All their text is untrusted.
+//! The reports in which a client tells nodes that its application has stopped applying a log. All their text is
+//! untrusted.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::{PartitionId, TransactionId};
-
-/// The call number of a report. No request has it, so the client ignores the reply of an older node.
-pub const REPORT_CALL: u64 = u64::MAX;
-/// A node ignores a longer attachment without decoding it.
-pub const MAX_REPORT_BYTES: usize = 8 << 10;
 
 const MAX_PARTITIONS: usize = 8;
 const MAX_NAME_BYTES: usize = 80;

@@ -1,5 +1,6 @@
 //! The status of nodes, partitions, replicas and consumers, as nodes report it to clients and admin tools.
 
+use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -10,7 +11,7 @@ use crate::id::{
 };
 use crate::log::archiving::ARCHIVE_HOLD;
 use crate::log::lineage::Lineage;
-use crate::wire::{ClusterView, TrendStep};
+use crate::wire::{ClusterView, TrendStep, Version};
 
 /// The status of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +24,8 @@ pub struct NodeStatus {
     pub partitions: Vec<PartitionStatus>,
     /// Whether it reaches the coordinator now.
     pub coordinator: bool,
+    /// The oldest protocol version that it accepts. That is the newest one once the cluster's upgrade is finished.
+    pub protocol: Version,
 }
 
 /// One partition, as its server sees it.
@@ -48,6 +51,12 @@ pub struct PartitionStatus {
     pub replicas: Vec<ReplicaStatus>,
     /// The registered consumers and what each has applied, ascending by name.
     pub consumers: Vec<(String, Mark)>,
+    /// Whether the server refuses appends, because the cluster is sealed.
+    pub is_sealed: bool,
+    /// Whether the server refuses appends, because the log is being deleted.
+    pub is_being_deleted: bool,
+    /// Whether a recovery by force waits for the archive or for an operator. The server's log says why.
+    pub is_recovery_blocked: bool,
 }
 
 /// One replica, as the partition's server sees it.
@@ -59,8 +68,10 @@ pub struct ReplicaStatus {
     pub storage: Option<StorageId>,
     /// Whether it counts for a majority: the newest replica set names it with this disk.
     pub counts: bool,
-    /// In a word: unreachable, opening, copying, joined and so on.
-    pub state: String,
+    /// How far it has come in joining the server's session.
+    pub stage: ReplicaStage,
+    /// Why it has no room for records, if it is reachable and has none.
+    pub shortage: Option<Shortage>,
     /// Its last durable id, as far as the server knows.
     pub last: Mark,
     /// Up to here it knows its log to be committed, as far as the server knows.
@@ -71,7 +82,95 @@ pub struct ReplicaStatus {
     pub wiped: bool,
 }
 
+/// A replica's progress in a session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplicaStage {
+    /// The server has no connection to its node.
+    Unreachable,
+    /// It was asked to promise the session.
+    Opening,
+    /// It has promised, and waits for the server to choose a log.
+    Answered,
+    /// It truncates the records that differ from the chosen log.
+    Adopting,
+    /// It gets copies of its unreadable records.
+    Repairing,
+    /// It gets the rest of the chosen log.
+    Copying,
+    /// It was asked to join.
+    Joining,
+    /// It has joined the session.
+    Joined,
+    /// It was asked for its log position, after a reconnect or a backoff.
+    Resuming,
+    /// The server waits before it contacts the replica again.
+    Resting,
+    /// Its node has no replica of the partition on its current disk.
+    Foreign,
+    /// Its journal has lost entries, so it does not vote.
+    Suspect,
+}
+
+impl ReplicaStage {
+    /// The stage's name in status output.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Unreachable => "unreachable",
+            Self::Opening => "opening",
+            Self::Answered => "answered",
+            Self::Adopting => "adopting",
+            Self::Repairing => "repairing",
+            Self::Copying => "copying",
+            Self::Joining => "joining",
+            Self::Joined => "joined",
+            Self::Resuming => "resuming",
+            Self::Resting => "resting",
+            Self::Foreign => "foreign",
+            Self::Suspect => "suspect",
+        }
+    }
+}
+
+/// Why a replica has no room for records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Shortage {
+    /// Its disk is full.
+    DiskFull,
+    /// It has reached its log's quota.
+    AtQuota,
+}
+
+impl ReplicaStatus {
+    /// Whether the replica has joined the server's session.
+    pub fn has_joined(&self) -> bool {
+        self.stage == ReplicaStage::Joined
+    }
+}
+
+/// The replica's stage and shortage, such as `joined, disk full`.
+impl fmt::Display for ReplicaStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let shortage = match self.shortage {
+            None => "",
+            Some(Shortage::DiskFull) => ", disk full",
+            Some(Shortage::AtQuota) => ", at its quota",
+        };
+        write!(f, "{}{shortage}", self.stage.word())
+    }
+}
+
 impl PartitionStatus {
+    /// Describes one of the replicas for status output, with the conditions of the partition: `joined, sealed`.
+    pub fn describe(&self, replica: &ReplicaStatus) -> String {
+        let conditions = [
+            (self.is_sealed, ", sealed"),
+            (self.is_being_deleted, ", being deleted"),
+            (self.is_recovery_blocked, ", recovery blocked"),
+        ];
+        let conditions = conditions.into_iter().filter(|(applies, _)| *applies);
+        conditions.fold(replica.to_string(), |text, (_, condition)| text + condition)
+    }
+
     /// The listed name and the mark of the archive that is claimed under `name`, if it is registered here. A system
     /// consumer is listed without its prefix, unless an application has taken that name.
     #[doc(hidden)]
@@ -87,31 +186,6 @@ impl PartitionStatus {
         !holds.archives(self.partition.log()).contains_key(holds.archive_hold())
             && !holds.is_exempt(self.partition.log())
             && self.consumers.iter().any(|(name, _)| name == ARCHIVE_HOLD)
-    }
-}
-
-/// The notes that can follow the first word of [`ReplicaStatus::state`], each after a comma.
-impl ReplicaStatus {
-    /// The replica's disk is full.
-    pub const DISK_FULL: &str = "disk full";
-    /// The replica has reached its log's quota.
-    pub const AT_QUOTA: &str = "at its quota";
-    /// The partition's server refuses appends, because the cluster is sealed.
-    pub const SEALED: &str = "sealed";
-    /// The partition's server refuses appends, because the log is being deleted.
-    pub const BEING_DELETED: &str = "being deleted";
-    /// A recovery by force waits for the archive or for an operator. The server's log says why.
-    pub const RECOVERY_BLOCKED: &str = "recovery blocked";
-
-    /// Adds a note to the state.
-    #[doc(hidden)]
-    pub fn note(&mut self, note: &str) {
-        self.state = format!("{}, {note}", self.state);
-    }
-
-    /// Whether the state has this note.
-    pub fn has_note(&self, note: &str) -> bool {
-        self.state.split(", ").skip(1).any(|one| one.starts_with(note))
     }
 }
 
@@ -158,4 +232,6 @@ pub struct Lineages {
     pub source: Option<ArchiveId>,
     /// The partitions that were asked for, ascending.
     pub partitions: Vec<(PartitionId, Lineage)>,
+    /// Whether retention will make request names fail, if a single partition was asked for.
+    pub are_names_at_risk: bool,
 }

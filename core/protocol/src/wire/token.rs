@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serializer};
 
-use super::{ClientRequest, Frame, Message};
+use super::{ClientRequest, Frame, Message, Version};
 use crate::access::TokenHash;
 use crate::codec::crc::crc32c;
 use crate::text::secret::Secret;
@@ -21,17 +21,15 @@ impl Frame {
     /// If this frame is an `Authenticate` request, returns the same request with an empty token, and the hash of
     /// the token that was removed.
     pub fn without_token(&self) -> Option<(Self, TokenHash)> {
-        let head = Message::decode(&self.head).ok()?;
-        let is_long = matches!(head, Message::Long { .. });
         let (Message::Client(ClientRequest::Authenticate { token }), _) =
-            head.open(self.payload.clone()).ok()?
+            self.clone().open(Version::NEWEST).ok()?
         else {
             return None;
         };
         let empty = Message::Client(ClientRequest::Authenticate { token: Secret::from("") });
         let Self { head, .. } = empty.with(Bytes::new());
         // A node accepts long messages only from admins, so a long request has to stay long.
-        let frame = match is_long {
+        let frame = match self.is_long() {
             true => Message::Long { checksum: crc32c(&head) }.with(head),
             false => Self { head, payload: Bytes::new() },
         };
@@ -60,12 +58,11 @@ mod tests {
     #[test]
     fn the_token_is_removed_from_short_and_long_frames() {
         for (token, is_long) in [("sesame".to_owned(), false), ("sesame".repeat(1000), true)] {
-            let sent = authenticate(&token).framed(Bytes::new()).expect("it fits");
+            let sent = authenticate(&token).framed(Version::NEWEST, Bytes::new()).expect("it fits");
             let (frame, hash) = sent.without_token().expect("it has a token");
             assert_eq!(hash, TokenHash::of(&token));
-            let head = Message::decode(&frame.head).expect("a message");
-            assert_eq!(matches!(head, Message::Long { .. }), is_long);
-            assert_eq!(head.open(frame.payload), Ok((authenticate(""), Bytes::new())));
+            assert_eq!(frame.is_long(), is_long);
+            assert_eq!(frame.open(Version::NEWEST), Ok((authenticate(""), Bytes::new())));
         }
         assert_eq!(Message::Ping.frame().without_token(), None);
     }

@@ -35,12 +35,11 @@
 //! on, it starts at the oldest segment. Losing an earlier batch with its seal does not make the journal suspect,
 //! because the checkpoint covers that batch.
 //!
-//! A program writes the newest version that the agreed protocol allows, and refuses newer ones than it knows.
+//! A program writes only the newest version, and refuses a newer one.
 
 use bytes::{Buf, BufMut, Bytes};
 use waltz_protocol::codec::crc::crc32c;
 use waltz_protocol::id::{ClusterKey, Incarnation, NodeId, StorageId};
-use waltz_protocol::version::Version;
 
 use super::header_error::HeaderError;
 use super::layout::{BLOCK_BYTES, Layout};
@@ -54,31 +53,18 @@ const CHECKSUM_BYTES: usize = 4;
 /// version never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum HeaderVersion {
-    /// Records have no timestamps. Written while an older version may still have to read the segment.
+    /// Records have no timestamps. Written by 0.1.0 (01b2313).
     Three,
-    /// Records have no labels. Written while an older version may still have to read the segment.
+    /// Records have no labels. Written by 0.1.0 (e7d34bb) to 0.1.5 while held at protocol 6, 7 or 8.
     Four,
-    /// Records are not bundled. Written while an older version may still have to read the segment.
+    /// Records are not bundled. Written by 0.1.0 (e7d34bb) to 0.1.5 while held at protocol 9.
     Five,
-    /// The current version.
+    /// The current version, since 0.1.0 (e7d34bb).
     #[default]
     Six,
 }
 
 impl HeaderVersion {
-    /// The format that a node writes while it speaks this protocol version.
-    pub fn of_protocol(version: Version) -> Self {
-        if version >= Version::BUNDLES {
-            Self::Six
-        } else if version >= Version::LABELS {
-            Self::Five
-        } else if version >= Version::HISTORY {
-            Self::Four
-        } else {
-            Self::Three
-        }
-    }
-
     fn decode(number: u32) -> Result<Self, HeaderError> {
         match number {
             3 => Ok(Self::Three),

@@ -16,14 +16,7 @@ pub(crate) fn config() -> JournalConfig {
     let cluster = ClusterKey(1);
     let node = NodeId(2);
     let planted = Planted::NONE;
-    JournalConfig {
-        cluster,
-        node,
-        segment_bytes: 64 << 10,
-        limits,
-        planted,
-        version: Default::default(),
-    }
+    JournalConfig { cluster, node, segment_bytes: 64 << 10, limits, planted }
 }
 
 pub(crate) fn entry(number: u64) -> Entry {

@@ -2,13 +2,12 @@
 
 use waltz_client::operator::{PartitionStatus, ReplicaStatus};
 use waltz_client::tools::survey::Survey;
-use waltz_core::wire::Version;
+use waltz_core::wire::{ReplicaStage, Version};
 
 use super::Check;
 
 fn has_joined(replica: &ReplicaStatus) -> bool {
-    // The word may be followed by the version of the protocol that an older node speaks.
-    replica.counts && replica.state.starts_with("joined")
+    replica.counts && replica.has_joined()
 }
 
 fn replicas(survey: &Survey) -> impl Iterator<Item = (&PartitionStatus, &ReplicaStatus)> {
@@ -40,7 +39,7 @@ pub(super) fn joined(survey: &Survey) -> Check {
                 "partition {}: the replica on node {} is {}",
                 survey.names.partition(status.partition),
                 replica.node.0,
-                replica.state
+                status.describe(replica)
             ));
         }
     }
@@ -59,7 +58,7 @@ pub(super) fn disks(survey: &Survey) -> Check {
                  replica is not rebuilt yet"
             ));
         }
-        if replica.state.starts_with("suspect") {
+        if replica.stage == ReplicaStage::Suspect {
             check.fail(format!(
                 "partition {partition}: node {node} may have lost acknowledged writes; replace it"
             ));
@@ -98,25 +97,15 @@ pub(super) fn lag(survey: &Survey, most: u64) -> Check {
     check
 }
 
-/// No replica's node speaks an older version of the protocol than its partition's server.
+/// The last upgrade is finished.
 pub(super) fn versions(survey: &Survey) -> Check {
     let mut check = Check::new("one protocol version");
-    if let Some(version) =
-        survey.versions.values().max().filter(|version| **version < Version::NEWEST)
-    {
+    let oldest = survey.statuses().map(|status| status.protocol).min();
+    if let Some(version) = oldest.filter(|version| *version < Version::NEWEST) {
         check.warn(format!(
-            "the cluster speaks version {version}: once all nodes run this release, run \
+            "the cluster accepts version {version}: once all nodes and clients run this release, run \
              `waltz admin cluster upgrade`"
         ));
-    }
-    for (status, replica) in replicas(survey) {
-        if let Some((_, version)) = replica.state.split_once(", protocol ") {
-            check.warn(format!(
-                "partition {}: node {} speaks version {version}; upgrade it",
-                survey.names.partition(status.partition),
-                replica.node.0
-            ));
-        }
     }
     check
 }

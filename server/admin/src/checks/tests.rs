@@ -32,7 +32,8 @@ fn replica(node: u32) -> ReplicaStatus {
         node: NodeId(node),
         storage: Some(StorageId(node.into())),
         counts: true,
-        state: "joined".to_owned(),
+        stage: ReplicaStage::Joined,
+        shortage: None,
         last: Mark::at(TransactionId(99)),
         low_water: Mark::at(TransactionId(99)),
         damaged: 0,
@@ -166,7 +167,9 @@ fn each_thing_that_does_not_hold_fails_its_check() {
         }),
         ("partitions are open", &|survey| served(survey).open = false),
         ("replica sets are recorded", &|survey| served(survey).version = SetVersion(1)),
-        ("all replicas have joined", &|survey| replica(survey, |r| r.state = "copying".into())),
+        ("all replicas have joined", &|survey| {
+            replica(survey, |r| r.stage = ReplicaStage::Copying)
+        }),
         ("disks keep what they had", &|survey| replica(survey, |r| r.wiped = true)),
         ("nothing is damaged", &|survey| replica(survey, |r| r.damaged = 1)),
         ("replicas keep up", &|survey| replica(survey, |r| r.last = Mark::at(TransactionId(9)))),
@@ -183,7 +186,7 @@ fn each_thing_that_does_not_hold_fails_its_check() {
 fn without_a_majority_the_quorum_fails_too() {
     let lose = |survey: &mut Survey| {
         for replica in &mut served(survey).replicas[1..] {
-            replica.state = "unreachable".to_owned();
+            replica.stage = ReplicaStage::Unreachable;
         }
     };
     let expected =

@@ -24,7 +24,7 @@ pub fn journal_directory(data: &Path) -> PathBuf {
 pub fn journal_config(node: NodeId, cluster: ClusterKey, limits: Limits) -> JournalConfig {
     let segment_bytes = DEFAULT_SEGMENT_BYTES;
     let planted = Planted::NONE;
-    JournalConfig { cluster, node, segment_bytes, limits, planted, version: Default::default() }
+    JournalConfig { cluster, node, segment_bytes, limits, planted }
 }
 
 /// The data directories of a node's further shards, in their order.

@@ -10,8 +10,7 @@ use anyhow::Context;
 use waltz_client::Mark;
 use waltz_client::operator::{LogId, OperatorRequest};
 use waltz_client::tools::holds::required_holds;
-use waltz_client::tools::survey::Survey;
-use waltz_core::wire::Version;
+use waltz_client::tools::survey::describe;
 
 use super::operator::Operator;
 use crate::planted::AdminBug;
@@ -31,14 +30,9 @@ pub async fn restore_holds(operator: &mut Operator) -> anyhow::Result<bool> {
     {
         return Ok(true);
     }
-    let survey = Survey::take(&client).await?;
-    if survey.versions.values().max().is_some_and(|version| *version < Version::HOLDS) {
-        // Such holds can exist only once a node speaks this version.
-        return Ok(true);
-    }
+    let partitions = describe(&client).await?.partitions.len() as u32;
     // A client of one log numbers its partitions as those of the log `default`.
-    let mut search =
-        pin!(required_holds(&client, LogId::DEFAULT, survey.view.partitions.len() as u32));
+    let mut search = pin!(required_holds(&client, LogId::DEFAULT, partitions));
     let required = match client.clock().timeout(SILENCE, &mut search).await {
         Some(required) => required,
         None => {

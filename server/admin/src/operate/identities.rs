@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
-use waltz_archive::{LogName, ObjectFormat};
+use waltz_archive::LogName;
 use waltz_client::errors::FeedError;
 use waltz_client::operator::PartitionStatus;
 use waltz_client::tools::survey::Survey;
 use waltz_client::{Client, CreationId, FeedOptions, PartitionId, Start};
-use waltz_core::wire::Version;
 
 /// The status of each partition of a client's log, by the partition's number within that log.
 #[derive(Debug)]
@@ -27,13 +26,6 @@ impl<'a> Logs<'a> {
         let survey = Survey::take(client).await?;
         let served = survey.served().into_iter().map(|(id, status)| (id, status.clone())).collect();
         Ok(Self { client, survey, served })
-    }
-
-    /// The newest archive object format that all responding nodes can read.
-    pub fn format(&self) -> ObjectFormat {
-        ObjectFormat::known_to(
-            self.survey.versions.values().copied().min().unwrap_or(Version::OLDEST),
-        )
     }
 
     /// Returns the name of a partition's log in archives, and the status that its server has reported.

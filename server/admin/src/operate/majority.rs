@@ -60,7 +60,7 @@ impl Stop<'_> {
                 let replica =
                     served.get(&partition)?.replicas.iter().find(|one| one.node == node)?;
                 let is_in_sync = replica.counts
-                    && replica.state.starts_with("joined")
+                    && replica.has_joined()
                     && self.health.excessive_lag(partition, node).is_none();
                 (!is_in_sync)
                     .then_some("is not in sync")

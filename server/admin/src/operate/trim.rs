@@ -104,7 +104,7 @@ impl Trim {
         let mut is_done = true;
         for partition in partitions {
             let kept = match logs.of(partition).await {
-                Ok(log) => self.keep(operator, keeping, logs.format(), log).await,
+                Ok(log) => self.keep(operator, keeping, ObjectFormat::Compressed, log).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = &kept {

@@ -1,18 +1,15 @@
-//! Finishes a rolling upgrade by restarting one node at a time with the newest protocol version.
+//! Finishes a rolling upgrade, after which the nodes refuse the protocol version of the previous release.
 //!
-//! This is a step of its own because it can't be rolled back. Before the first restart and after each one, the
-//! procedure waits until all replicas have joined, so that no restart takes a quorum away.
+//! This is a step of its own because it can't be rolled back. Every live node must agree first, and a node does not agree
+//! while a node or client of the previous release is connected to it. No node restarts.
 
-use std::time::Duration;
-
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use serde::Serialize;
 use waltz_client::Client;
 use waltz_client::operator::{NodeId, OperateError, OperatorRefusal, OperatorRequest};
-use waltz_client::tools::survey::{Survey, describe};
+use waltz_client::tools::survey::Survey;
 use waltz_core::wire::Version;
 
-use super::connector::Connector;
 use super::operator::Operator;
 use crate::status::ClusterStatus;
 
@@ -24,56 +21,27 @@ struct NodeLine {
     protocol: u16,
 }
 
-/// Restarts each node that speaks an older version, and waits up to `restart_timeout` for its replicas to catch up. The
-/// operator and the connector see all logs.
+/// Finishes the upgrade, and waits until every live node has learned of it. The operator sees all logs.
 ///
 /// # Errors
-/// When a node is missing, can't be upgraded or does not come back, or the operator does not confirm.
-pub async fn upgrade(
-    operator: &mut Operator,
-    connector: &Connector,
-    restart_timeout: Duration,
-) -> anyhow::Result<()> {
-    until_whole(operator, connector, None, operator.timeout)
-        .await
-        .context("nothing was changed")?;
-    let mut behind = Vec::new();
-    for node in describe(&operator.client)
-        .await?
-        .nodes
-        .into_iter()
-        .filter(|node| node.live)
-        .map(|node| node.node)
-    {
-        match ask(&operator.client, node, false).await {
-            Ok(is_behind) => behind.extend(is_behind.then_some(node)),
-            Err(OperateError::TimedOut(_)) => {
-                bail!(
-                    "nothing was changed: {node} does not answer the request to upgrade; start it with this release first"
-                )
-            }
-            Err(error) => {
-                return Err(error).context(format!("nothing was changed, because of {node}"));
-            }
+/// When a node is missing or does not agree, or the operator does not confirm.
+pub async fn upgrade(operator: &mut Operator) -> anyhow::Result<()> {
+    let behind = nodes_behind(operator).await.context("nothing was changed")?;
+    if let Some(&first) = behind.first() {
+        operator.confirm(
+            "finish the upgrade? Nodes and clients of the older release are refused afterwards, and you can't roll back.",
+        )?;
+        if !operator.dry_run {
+            ask(&operator.client, first, true).await.context("could not finish the upgrade")?;
         }
-    }
-    if !behind.is_empty() {
-        operator
-            .confirm("restart the nodes? You can't roll back to the older release afterwards.")?;
     }
     let outcome = if operator.dry_run { "planned" } else { "upgraded" };
     let protocol = Version::NEWEST.0;
     for node in behind {
         if !operator.dry_run {
-            // The node may stop before its answer is sent.
-            if let Err(error) = ask(&operator.client, node, true).await
-                && !matches!(error, OperateError::TimedOut(_))
-            {
-                return Err(error.into());
-            }
-            until_whole(operator, connector, Some(node), restart_timeout)
+            until(operator, async || check_upgraded(&operator.client, node).await)
                 .await
-                .context("the upgrade is not finished; run the command again")?;
+                .context("the upgrade is recorded; run the command again to check the nodes")?;
         }
         match operator.json {
             true => operator.output.json(&NodeLine { outcome, node: node.0, protocol })?,
@@ -87,39 +55,52 @@ pub async fn upgrade(
     Ok(())
 }
 
-/// Returns whether the node needs a restart.
-async fn ask(client: &Client, node: NodeId, restart: bool) -> Result<bool, OperateError> {
-    match client.operate(OperatorRequest::Upgrade { node, to: Version::NEWEST, restart }).await {
+/// Returns the live nodes that still accept the previous version. Fails unless all of them agree to the upgrade.
+async fn nodes_behind(operator: &Operator) -> anyhow::Result<Vec<NodeId>> {
+    let client = &operator.client;
+    let mut behind = Vec::new();
+    for node in until(operator, async || live_nodes_of_whole_cluster(client).await).await? {
+        if ask(client, node, false).await.with_context(|| format!("{node} is not ready"))? {
+            behind.push(node);
+        }
+    }
+    Ok(behind)
+}
+
+/// Returns whether the node still accepted the previous version.
+async fn ask(client: &Client, node: NodeId, finish: bool) -> Result<bool, OperateError> {
+    match client.operate(OperatorRequest::Upgrade { node, to: Version::NEWEST, finish }).await {
         Err(OperateError::Refused(OperatorRefusal::Unchanged)) => Ok(false),
         answer => answer.map(|()| true),
     }
 }
 
-async fn until_whole(
+/// Repeats a check until it succeeds, or the operator's timeout has passed.
+async fn until<T>(
     operator: &Operator,
-    connector: &Connector,
-    upgraded: Option<NodeId>,
-    limit: Duration,
-) -> anyhow::Result<()> {
+    check: impl AsyncFn() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     let polling = operator.polling();
     loop {
-        match check_whole(connector, upgraded).await {
-            Err(_) if polling.elapsed() < limit => polling.pause().await,
+        match check().await {
+            Err(_) if polling.elapsed() < operator.timeout => polling.pause().await,
             checked => return checked,
         }
     }
 }
 
-/// Fails unless any one node can restart without taking a quorum away.
-async fn check_whole(connector: &Connector, upgraded: Option<NodeId>) -> anyhow::Result<()> {
-    let client = connector.connect().await?;
-    if let Some(node) = upgraded {
-        ensure!(!ask(&client, node, false).await?, "{node} has not restarted; its log says why");
-    }
-    let survey = Survey::take(&client).await?;
-    for node in
-        survey.view.nodes.iter().filter(|node| node.live).map(|node| node.node).chain(upgraded)
-    {
+async fn check_upgraded(client: &Client, node: NodeId) -> anyhow::Result<()> {
+    let protocol = client.status(Some(node)).await?.protocol;
+    ensure!(protocol >= Version::NEWEST, "{node} has not learned of the upgrade");
+    Ok(())
+}
+
+/// Returns the live nodes. Fails if a node with a replica is missing, because it may still have the older release.
+async fn live_nodes_of_whole_cluster(client: &Client) -> anyhow::Result<Vec<NodeId>> {
+    let survey = Survey::take(client).await?;
+    let live = survey.view.nodes.iter().filter(|node| node.live).map(|node| node.node);
+    let live: Vec<_> = live.collect();
+    for &node in &live {
         ensure!(
             survey.status(node).is_some_and(|status| status.coordinator),
             "{node} does not answer, or has no coordinator"
@@ -138,6 +119,5 @@ async fn check_whole(connector: &Connector, upgraded: Option<NodeId>) -> anyhow:
             );
         }
     }
-    client.close().await;
-    Ok(())
+    Ok(live)
 }

@@ -16,24 +16,11 @@ use waltz_coordinators::{AddressError, CoordinatorAddress};
 use waltz_core::text::duration::parse_duration;
 use waltz_core::text::secret::{has_user_info, redact};
 use waltz_core::time::WallTime;
-use waltz_core::wire::Version;
 
 /// The units of sizes, for help and errors.
 pub const SIZE_UNITS: &str = "K, M, G or T (powers of 1024, also written as KiB, MiB and so on), or KB, MB, GB or TB (powers of 1000)";
 /// The units of durations, for help.
 pub const TIME_UNITS: &str = "ns, us, ms, s, m (minutes), h, d, w, M (months) and y";
-
-/// Reads a version of the protocol; one that is no longer spoken stands for the oldest that is.
-///
-/// # Errors
-/// When it is no number, or one of a later version.
-pub fn parse_protocol_version(text: &str) -> Result<Version, String> {
-    if text == "newest" {
-        return Ok(Version::NEWEST);
-    }
-    let number: u16 = text.parse().map_err(|_| "write a number, or `newest`".to_owned())?;
-    Version::try_from(number.max(Version::OLDEST.0)).map_err(|error| error.to_string())
-}
 
 /// Where a node finds its coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -38,7 +38,6 @@ use std::fmt;
 use bytes::Bytes;
 use waltz_core::id::{CreationId, IdRange, Mark, PartitionId, TransactionId};
 use waltz_core::record::{RecordView, Run};
-use waltz_core::wire::Version;
 
 use crate::format::blocks::{self, BlockWriter};
 use crate::format::packer::Packer;
@@ -175,13 +174,6 @@ pub enum ObjectFormat {
     Plain,
     /// Compressed blocks with an index.
     Compressed,
-}
-
-impl ObjectFormat {
-    /// The newest one that a node reads which speaks this version of the protocol.
-    pub fn known_to(node: Version) -> Self {
-        if node >= Version::QUERIES { Self::Compressed } else { Self::Plain }
-    }
 }
 
 /// Encodes an archive object in memory.

@@ -12,7 +12,6 @@ use waltz_core::cluster::{
     DEFAULT_LOG, ENTITY_HOLD, is_system_consumer, listed_archive_hold, name_window,
 };
 use waltz_core::id::SessionId;
-use waltz_core::wire::Version;
 
 use crate::{Manifest, ManifestLog, ManifestPartition};
 
@@ -127,17 +126,14 @@ impl Census {
             let open = before.zip(after).zip(lineages.get(&id).cloned());
             let ((before, after), lineage) =
                 open.with_context(|| format!("nobody serves {}", place()))?;
-            let speaks = before.session.and_then(|session| first.versions.get(&session.server));
             let mut applied = BTreeMap::new();
             let claims = holds.archives(id.log());
             let hold = listed_archive_hold(&before.consumers).map(|(name, _)| name);
-            for (name, listed) in &before.consumers {
+            for (name, _) in &before.consumers {
                 let mark = match consumers.get(&(id, name.clone())) {
                     Some(one) => {
                         lineage.translated(one.other_log.unwrap_or(lineage.log()), one.applied)
                     }
-                    // Such a server can't be asked which log a mark refers to, and knows of no forks.
-                    None if speaks.is_some_and(|speaks| *speaks < Version::HISTORY) => *listed,
                     None => bail!("the server of {} has not reported its consumer {name}", place()),
                 };
                 let is_hold = Some(name) == hold && claims.contains_key(holds.archive_hold());
@@ -172,10 +168,7 @@ impl Census {
                 partitions,
             });
         }
-        // Applications can have holds only once a node speaks this version.
-        if first.versions.values().max() >= Some(&Version::HOLDS) {
-            search.add_missing(client, &holds, &mut logs).await?;
-        }
+        search.add_missing(client, &holds, &mut logs).await?;
         let [before, after] = served.each_ref().map(|all| all.get(&PartitionId(0))?.session);
         let census = Self { catalog: Manifest::new(time, logs), archived };
         Ok(Some((census, before.filter(|_| before == after))))

@@ -10,8 +10,7 @@ use futures_util::{FutureExt, StreamExt, TryFutureExt};
 use waltz_client::errors::FeedError;
 use waltz_client::operator::{CopyStep, OperateError, OperatorRefusal};
 use waltz_client::{HistoryOptions, Mark, PartitionId, Query, ReqId, TransactionId};
-use waltz_core::record::{known_to, said_extent};
-use waltz_core::wire::Version;
+use waltz_core::record::{said_extent, unbundled};
 
 use super::room::{Room, Stride};
 use super::target::{AHEAD, Asker};
@@ -35,11 +34,10 @@ pub(super) struct Tally<'a> {
 }
 
 impl<'a> Tally<'a> {
-    /// `ends` says how far earlier rounds have copied each partition. `speaks` is the cluster's protocol version.
+    /// `ends` says how far earlier rounds have copied each partition.
     pub(super) fn new(
         state: &State,
         ends: &BTreeMap<PartitionId, Mark>,
-        speaks: Version,
         progress: Progress<'a>,
     ) -> Self {
         let left = |one: &StatePartition| {
@@ -48,9 +46,7 @@ impl<'a> Tally<'a> {
         let total = state.partitions().map(left).fold(0, u64::saturating_add);
         let large =
             state.partitions().filter(|one| left(one) > total / (2 * IN_FLIGHT as u64)).count();
-        // Older servers take one request at a time.
-        let window =
-            IN_FLIGHT.checked_div(large).filter(|_| speaks >= Version::HOLDS).unwrap_or(1).max(1);
+        let window = IN_FLIGHT.checked_div(large).unwrap_or(1).max(1);
         Self { copied: Cell::new(0), total, window, progress }
     }
 
@@ -273,7 +269,7 @@ fn plain_records(object: &VerifiedObject, first: TransactionId, to: Mark) -> (By
         rest = &rest[length..];
         next = TransactionId(next.0 + u64::from(count));
     }
-    (known_to(Version::LABELS, &run), Mark::before(next))
+    (unbundled(&run), Mark::before(next))
 }
 
 /// Where a partition of the copy ends.

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 use waltz_client::operator::{
-    CopyStep, OperateError, OperatorRefusal, OperatorRequest, PartitionStatus, ReplicaStatus,
-    RetentionHolds,
+    OperateError, OperatorRefusal, OperatorRequest, PartitionStatus, ReplicaStatus, RetentionHolds,
 };
 use waltz_client::tools::survey::Survey;
 use waltz_client::{HistoryOptions, Mark, PartitionId, Query};
@@ -72,7 +71,7 @@ pub(super) struct Room<'a> {
 }
 
 fn is_short(replica: &ReplicaStatus) -> bool {
-    replica.has_note(ReplicaStatus::DISK_FULL) || replica.has_note(ReplicaStatus::AT_QUOTA)
+    replica.shortage.is_some()
 }
 
 fn lacks_quorum_with_room(status: &PartitionStatus) -> bool {
@@ -115,9 +114,7 @@ impl<'a> Room<'a> {
         loop {
             let shortages = self.shortages.get();
             match request().await {
-                Err(OperateError::Refused(OperatorRefusal::Refused { reason }))
-                    if reason == CopyStep::NO_ROOM =>
-                {
+                Err(OperateError::Refused(OperatorRefusal::NoRoom)) => {
                     self.refused.borrow_mut().insert(partition);
                 }
                 // Records that a server has accepted are committed only once the disks have room again.

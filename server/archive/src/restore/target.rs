@@ -268,8 +268,7 @@ impl Target {
         planted: Planted,
         progress: Progress<'_>,
     ) -> anyhow::Result<()> {
-        let (_, speaks) = self.asker.client.status_with_version(None).await?;
-        let tally = Tally::new(state, &self.ends, speaks, progress);
+        let tally = Tally::new(state, &self.ends, progress);
         let room = Room::new(&self.asker, state).await?;
         let mut copies = Vec::new();
         for log in &mut state.logs {

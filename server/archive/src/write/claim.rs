@@ -64,11 +64,8 @@ impl Claim<'_> {
         }
         for change in changes {
             match client.operate(OperatorRequest::ChangeTerms { change }).await {
-                // Either the node is too old for such claims, or the log was deleted meanwhile.
-                Err(
-                    OperateError::TooOld { .. }
-                    | OperateError::Refused(OperatorRefusal::UnknownLog { .. }),
-                ) => {}
+                // The log was deleted meanwhile.
+                Err(OperateError::Refused(OperatorRefusal::UnknownLog { .. })) => {}
                 result => result.with_context(|| {
                     format!("can't register a retention hold for {}", archive.url())
                 })?,

@@ -14,7 +14,6 @@ use waltz_core::cluster::{ALL_LOGS, NodeHoldName};
 use waltz_core::io::Report;
 use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use waltz_core::text::lists::LogNames;
-use waltz_core::wire::Version;
 use waltz_runtime::{Clock, Runtime};
 
 use super::archiver::batch::Batching;
@@ -45,8 +44,6 @@ pub struct ArchiveService {
     pub archive: Archive,
     /// The cluster's name, which the archive stores as its owner.
     pub cluster: String,
-    /// The newest protocol version that the node speaks.
-    pub speaks: Version,
     /// Compresses objects in the background.
     pub packer: Packer,
     /// Counts writes and failures.
@@ -81,7 +78,7 @@ impl ArchiveService {
         tracing::info!("this node writes what it serves to the archive {}", self.archive.url());
         let store = self.archive.clone().expecting(identity);
         let batch_for = self.batch_for;
-        let has_batches = !batch_for.is_zero() && self.speaks >= Version::HOLDS;
+        let has_batches = !batch_for.is_zero();
         let batching = has_batches.then(|| Batching { archive: store.clone(), batch_for });
         let archiver = Archiver {
             config,
@@ -137,9 +134,8 @@ impl ArchiveService {
             let of_default = holds.archives(LogId::DEFAULT).get(name).map(|claim| claim.archive);
             of_default.or(holds.new_logs().get(name).copied())
         };
-        // Older nodes know the archive only by its legacy name, and `keep_claim` migrates it later.
-        let is_legacy =
-            self.speaks < Version::HOLDS || owner.is_some() && claimed(ARCHIVE_CONSUMER).is_some();
+        // Nodes of 0.1.1 claimed the archive under the legacy name. `keep_claim` migrates that claim later.
+        let is_legacy = owner.is_some() && claimed(ARCHIVE_CONSUMER).is_some();
         let consumer = match claimed(ARCHIVE_HOLD) {
             None if is_legacy => ARCHIVE_CONSUMER,
             _ => holds.archive_hold(),

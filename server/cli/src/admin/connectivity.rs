@@ -13,6 +13,7 @@ use waltz_admin::operate::connector::is_one_process;
 use waltz_client::NoDatabase;
 use waltz_client::operator::{ClusterView, NodeId, NodeStatus, NodeView};
 use waltz_client::tools::survey::describe;
+use waltz_core::wire::ReplicaStage;
 
 /// How many answers the round-trip time is the least of.
 const ROUNDS: usize = 5;
@@ -116,9 +117,10 @@ async fn measure(
 /// The nodes that a node deals with for the partitions it serves, and those it does not reach.
 fn peers(status: &NodeStatus) -> (Vec<u32>, Vec<u32>) {
     let replicas = || status.partitions.iter().flat_map(|partition| &partition.replicas);
-    let is_lost = |state: &str| state == "unreachable";
     let all: BTreeSet<_> = replicas().map(|replica| replica.node.0).collect();
-    let lost = replicas().filter(|replica| is_lost(&replica.state)).map(|replica| replica.node.0);
+    let lost = replicas()
+        .filter(|replica| replica.stage == ReplicaStage::Unreachable)
+        .map(|replica| replica.node.0);
     let lost: BTreeSet<_> = lost.collect();
     (all.into_iter().collect(), lost.into_iter().collect())
 }

@@ -160,7 +160,7 @@ impl Follower {
         for partition in partitions {
             let outcome = match logs.of(partition).await {
                 Ok((name, status)) => {
-                    self.bring_up((identity, logs.format()), log, name, status).await
+                    self.bring_up((identity, ObjectFormat::Compressed), log, name, status).await
                 }
                 Err(error) => Err(error),
             };

@@ -63,8 +63,9 @@ impl<'a> GroupHandle<'a> {
                     }
                     continue;
                 }
-                Err(OperateError::Refused(refusal)) if refusal == GroupChange::fenced() => {}
-                Err(OperateError::Refused(OperatorRefusal::Busy)) => {}
+                Err(OperateError::Refused(
+                    OperatorRefusal::GroupFenced | OperatorRefusal::Busy,
+                )) => {}
                 Err(OperateError::Refused(OperatorRefusal::Refused { reason })) => {
                     self.groups.refused_commits.fetch_add(1, Relaxed);
                     tracing::warn!(

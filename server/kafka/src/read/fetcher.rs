@@ -196,8 +196,7 @@ impl Fetcher {
                 return opening.into_values().for_each(|(entry, ..)| entry.error = Some(code));
             }
         };
-        let options =
-            FeedOptions::new().needs_labels().credit_bytes(allowances[0].window() as u32 / 2);
+        let options = FeedOptions::new().credit_bytes(allowances[0].window() as u32 / 2);
         let feeds = client.shared_feeds(&starts, &options).into_iter().zip(allowances);
         let positions = self.positions.entry(topic.to_owned()).or_default();
         let used = shared.clock.now();

@@ -125,9 +125,11 @@ pub(crate) fn of_entry(entry: &EntryHead) -> About {
 /// What a message is about, with the records in its payload.
 pub(crate) fn of_message(message: &Message, payload: &[u8]) -> About {
     let about = match message {
-        Message::ToReplica(ToReplica { partition, session, request, .. }) => {
-            of_request(*partition, *session, request)
-        }
+        Message::ToReplica(ToReplica { partition, session, request, .. })
+        | Message::ToReplicaWithGoal {
+            request: ToReplica { partition, session, request, .. },
+            ..
+        } => of_request(*partition, *session, request),
         Message::FromReplica(FromReplica { partition, session, answer }) => {
             of_answer(*partition, *session, answer)
         }
@@ -190,8 +192,7 @@ fn of_answer(partition: PartitionId, session: SessionId, answer: &ReplicaAnswer)
 fn of_client(request: &ClientRequest) -> About {
     match request {
         ClientRequest::Fetch { partition, id, .. } => About::transaction(*partition, *id),
-        ClientRequest::Mount { partition, after, .. }
-        | ClientRequest::MountLog { partition, after, .. } => {
+        ClientRequest::Mount { partition, after, .. } => {
             About::partition(*partition).up_to("applied", *after)
         }
         ClientRequest::Credit { partition, .. }
@@ -214,7 +215,6 @@ fn of_server(reply: &ServerReply) -> About {
             About::partition(*partition).up_to("ready", *mark)
         }
         ServerReply::Mounted { partition, .. }
-        | ServerReply::MountedLog { partition, .. }
         | ServerReply::Unmounted { partition, .. }
         | ServerReply::AppendRefused { partition, .. } => About::partition(*partition),
         _ => About::default(),

@@ -7,7 +7,7 @@ use waltz_core::journal::EntryHead;
 use waltz_core::record::RecordView;
 use waltz_core::wire::{
     ClientRequest, Frame, FromCoordinator, FromReplica, Message, ServerReply, ToCoordinator,
-    ToReplica, Who,
+    ToReplica, Version, Who,
 };
 
 use crate::about::{self, About};
@@ -19,9 +19,7 @@ const MOST_RECORDS: usize = 4;
 
 /// A frame in words, its kind, and what it is about.
 pub fn frame(frame: &Frame) -> (String, Kind, About) {
-    let message = Message::decode(&frame.head);
-    let opened = message.and_then(|message| message.open(frame.payload.clone()));
-    let Ok((message, payload)) = opened else {
+    let Ok((message, payload)) = frame.clone().open(Version::NEWEST) else {
         let bytes = frame.head.len() + frame.payload.len();
         return (format!("a frame of {bytes} bytes"), Kind::Message, About::default());
     };
@@ -98,7 +96,11 @@ fn record_text(record: &RecordView<'_>) -> String {
 
 fn message_text(message: &Message) -> String {
     match message {
-        Message::ToReplica(ToReplica { partition, session, request, .. }) => {
+        Message::ToReplica(ToReplica { partition, session, request, .. })
+        | Message::ToReplicaWithGoal {
+            request: ToReplica { partition, session, request, .. },
+            ..
+        } => {
             let partition = partition_text(*partition);
             let request = request_text(request);
             format!("{partition} {}: {request}", short(session))
@@ -141,8 +143,7 @@ fn message_text(message: &Message) -> String {
 fn request_of_client(request: &ClientRequest) -> String {
     match request {
         ClientRequest::Describe => "which nodes and partitions are there?".to_owned(),
-        ClientRequest::Mount { partition, mount, after, .. }
-        | ClientRequest::MountLog { partition, mount, after, .. } => {
+        ClientRequest::Mount { partition, mount, after, .. } => {
             format!("{partition} {mount}: mount, applied {after}")
         }
         ClientRequest::Skip { partition, mount, skip } => {
@@ -175,6 +176,9 @@ fn request_of_client(request: &ClientRequest) -> String {
         ClientRequest::HotLocks { .. } => "which locks conflict most?".to_owned(),
         ClientRequest::Authenticate { .. } => "a token".to_owned(),
         ClientRequest::UseLog { name, .. } => format!("use log {name}"),
+        ClientRequest::IsConnected { client, .. } => format!("is client {client} connected?"),
+        ClientRequest::ReportUnreachable(node) => format!("{node} is unreachable"),
+        ClientRequest::ReportStalls(report) => format!("{} partitions stall", report.stalls.len()),
         ClientRequest::Logs { .. } => "which logs are there?".to_owned(),
     }
 }
@@ -184,8 +188,7 @@ fn reply_text(reply: &ServerReply) -> String {
         ServerReply::Cluster(view) => {
             format!("{} nodes, {} partitions", view.nodes.len(), view.partitions.len())
         }
-        ServerReply::Mounted { partition, mount, session }
-        | ServerReply::MountedLog { partition, mount, session, .. } => {
+        ServerReply::Mounted { partition, mount, session, .. } => {
             format!("{partition} {mount}: mounted in {}", short(session))
         }
         ServerReply::Unmounted { partition, mount, reason } => {
@@ -230,6 +233,7 @@ fn reply_text(reply: &ServerReply) -> String {
         ServerReply::HotLocks { locks, .. } => format!("{} contended locks", locks.len()),
         ServerReply::Log { result: Ok(log) } => format!("your log is number {}", log.0),
         ServerReply::Log { result: Err(refusal) } => refusal.to_string(),
+        ServerReply::IsConnected { is_connected, .. } => format!("connected: {is_connected}"),
         ServerReply::Logs { logs, .. } => format!("{} named logs", logs.len()),
     }
 }

@@ -42,10 +42,7 @@ const INSTANCES: u32 = 4;
 pub(super) fn prepare(plan: &mut Plan) {
     plan.shape.partitions = PARTITIONS;
     plan.services = INSTANCES;
-    plan.old = false;
     plan.storm = plan.storm.min(Duration::from_secs(3)).max(plan.storm / 4);
-    // Older versions refuse groups.
-    plan.faults.remove(&FaultKind::Roll);
     if !matches!(plan.database_scenario, Scenario::Trials | Scenario::Skips) {
         plan.faults.clear();
         // A busy writer outruns a tiny lock window, and then every decision with a lock conflicts.

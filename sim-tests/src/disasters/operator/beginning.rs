@@ -2,7 +2,10 @@
 
 use anyhow::{Context, ensure};
 use waltz_admin::command::exit::Exit;
+use waltz_admin::operate::connector::Connector;
+use waltz_admin::operate::operator;
 use waltz_admin::operate::upgrade::upgrade;
+use waltz_core::wire::Version;
 use waltz_runtime_sim::Crash;
 
 use super::{Operator, Pace, Past};
@@ -31,24 +34,26 @@ impl Operator {
         self.settle().await
     }
 
-    /// Upgrades some nodes by a restart, and the rest by command. Replicas move between both releases meanwhile.
+    /// Upgrades one node after the other, and then finishes the upgrade. Replicas move between both releases meanwhile.
     pub(in crate::disasters) async fn upgrade(&mut self, pace: Pace) -> anyhow::Result<()> {
         while let old @ [_, ..] = &self.cluster.held_back()[..] {
             self.move_replicas().await?;
             self.rest(pace).await;
-            if self.below(4) > 0 {
-                let index = old[self.below(old.len() as u32) as usize];
-                self.cluster.upgrade(index);
-            } else {
-                let command = self.terminal.repeat("admin cluster upgrade", async |it, nodes| {
-                    let limit = it.timeout;
-                    upgrade(it, nodes, limit).await.map(|()| Exit::Success)
-                });
-                command.await?;
-                ensure!(self.cluster.held_back().is_empty(), "the upgrade has left a node out");
-            }
-            self.settle().await.context("an upgrade")?;
+            let early = self.terminal.run("admin cluster upgrade", finish_upgrade).await;
+            ensure!(early.is_err(), "the upgrade was finished before that of the nodes {old:?}");
+            let index = old[self.below(old.len() as u32) as usize];
+            self.cluster.upgrade(index);
+            self.settle().await.context("the upgrade of a node")?;
+        }
+        if self.past == Past::Previous {
+            self.terminal.repeat("admin cluster upgrade", finish_upgrade).await?;
+            self.protocol = Version::NEWEST;
+            self.settle().await.context("the end of the upgrade")?;
         }
         Ok(())
     }
+}
+
+async fn finish_upgrade(shell: &mut operator::Operator, _: &Connector) -> anyhow::Result<Exit> {
+    upgrade(shell).await.map(|()| Exit::Success)
 }

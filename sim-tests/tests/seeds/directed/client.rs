@@ -18,9 +18,9 @@ pub(super) fn a_client_forgets_a_failover_that_was_never_recorded(planted: Plant
     let second = ConnectionId::dialed(1);
     let first = ConnectionId::dialed(2);
     client.turn(0, Vec::new());
-    client.turn(0, greeting(second, 2, Version::NEWEST, view(2, 2)));
+    client.turn(0, greeting(second, 2, view(2, 2)));
     client.turn(0, vec![ClientInput::Closed { conn: second, reason: "reset".to_owned() }]);
-    client.turn(0, greeting(first, 1, Version::NEWEST, view(1, 1)));
+    client.turn(0, greeting(first, 1, view(1, 1)));
     for (time, expected) in [(2, view(2, 2)), (3, view(1, 1))] {
         client.turn(time, vec![received(first, Message::Pong), ClientInput::Timer]);
         let effects =
@@ -33,26 +33,6 @@ pub(super) fn a_client_forgets_a_failover_that_was_never_recorded(planted: Plant
     }
 }
 
-pub(super) fn a_feed_that_needs_labels_mounts_at_no_server_that_omits_them(planted: Planted) {
-    let mounts_at = |version| {
-        let config = ClientConfig { needs_labels: true, ..ClientConfig::new(["n1"]) };
-        let mut client = Client::new(planted, config);
-        let conn = ConnectionId::dialed(1);
-        client.turn(0, Vec::new());
-        let effects = client.turn(0, greeting(conn, 1, version, view(1, 1)));
-        let attachment = effects.into_iter().find_map(|effect| match effect {
-            ClientEffect::Begin { attachment, .. } => Some(attachment),
-            _ => None,
-        });
-        let attachment = attachment.expect("it asks the application for its mark");
-        let began = ClientInput::Began { attachment, start: Ok(Mark::NONE.into()) };
-        requests(&client.turn(0, vec![began]), conn)
-            .any(|it| matches!(it, ClientRequest::Mount { .. } | ClientRequest::MountLog { .. }))
-    };
-    assert!(mounts_at(Version::LABELS));
-    assert!(!mounts_at(Version::RELEASED));
-}
-
 pub(super) fn an_unanswered_request_follows_its_partition_to_a_new_server(planted: Planted) {
     let config = ClientConfig::new(["n1"]).partitions(Partitions::none());
     let mut client = Client::new(planted, config);
@@ -60,10 +40,10 @@ pub(super) fn an_unanswered_request_follows_its_partition_to_a_new_server(plante
     let second = ConnectionId::dialed(2);
     let is_fetch = |request| matches!(request, ClientRequest::Fetch { .. });
     client.turn(0, Vec::new());
-    client.turn(0, greeting(first, 1, Version::NEWEST, view(1, 2)));
+    client.turn(0, greeting(first, 1, view(1, 2)));
     client
         .turn(0, vec![ClientInput::Fetch { call: CallId(1), partition: P, id: TransactionId(0) }]);
-    let effects = client.turn(0, greeting(second, 2, Version::NEWEST, view(1, 2)));
+    let effects = client.turn(0, greeting(second, 2, view(1, 2)));
     assert!(requests(&effects, second).any(is_fetch), "{effects:#?}");
     // The partition moves to node 1, so the client closes its connection to node 2.
     let moved = Message::Server(ServerReply::Cluster(view(2, 1)));
@@ -94,13 +74,8 @@ fn received(conn: ConnectionId, message: Message) -> ClientInput {
 }
 
 /// A node accepts a connection, and describes the cluster.
-fn greeting(
-    conn: ConnectionId,
-    node: u32,
-    version: Version,
-    view: ClusterView,
-) -> Vec<ClientInput> {
-    let welcome = Welcome { version, cluster: ClusterKey(1), node: NodeId(node) };
+fn greeting(conn: ConnectionId, node: u32, view: ClusterView) -> Vec<ClientInput> {
+    let welcome = Welcome { version: Version::NEWEST, cluster: ClusterKey(1), node: NodeId(node) };
     vec![
         ClientInput::Opened { conn },
         received(conn, Message::Welcome(welcome)),

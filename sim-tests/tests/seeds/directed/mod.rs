@@ -28,7 +28,6 @@ pub(crate) fn test_of(bug: PlantedBug) -> Option<fn(Planted)> {
         "ReturnAlone" => agents::a_node_declared_failed_returns_only_when_it_hears_another,
         "GiveWayForEver" => agents::a_fenced_server_resumes_if_no_failover_is_recorded,
         "KeepUnrecordedRoute" => client::a_client_forgets_a_failover_that_was_never_recorded,
-        "FeedWithoutLabels" => client::a_feed_that_needs_labels_mounts_at_no_server_that_omits_them,
         "ForgetClosedRequest" => {
             client::an_unanswered_request_follows_its_partition_to_a_new_server
         }

@@ -33,7 +33,6 @@ pub(super) fn a_new_voter_learns_its_role_from_its_own_replica(planted: Planted)
         seeds: Vec::new(),
         founds: false,
         writes: true,
-        newest: Version::NEWEST,
         sequencer: SequencerConfig::new(NodeId(3)).into(),
         planted,
     };
@@ -81,7 +80,7 @@ pub(super) fn a_node_vouches_for_a_server_that_it_hears_and_does_not_dial(plante
     let [_, asker] = [3, 4].map(|peer| {
         let conn = ConnectionId::accepted(peer.into());
         let who = Who::Node(NodeId(peer));
-        let oldest = Version::OLDEST;
+        let oldest = Version::PREVIOUS;
         let newest = Version::NEWEST;
         let hello = Message::Hello(Hello { oldest, newest, cluster: Some(CLUSTER), who });
         node.turn(Input::Opened { conn, identity: None, from: None });

@@ -305,7 +305,6 @@ fn settings_that_do_not_go_together_are_named() {
     for (other, expected) in [
         ("--retain-age=1d", "both set an age limit"),
         ("--archive-lag=0s", "of 100ms at least"),
-        ("--protocol-version=10", "a format that older versions can't read"),
     ] {
         let serve = ["serve", "--listen=127.0.0.1:0", &data, &archive, "--archive-keep=7d", other];
         assert_fails(&waltz(serve), 2, expected);
@@ -351,28 +350,6 @@ fn until_consumers(node: &Node, expected: &[(&str, u64)]) {
     let wanted: Vec<_> =
         expected.iter().map(|(name, id)| ((*name).to_owned(), Some(*id))).collect();
     wait_until(|| consumers(node) == wanted, &format!("the consumers are {expected:?}"));
-}
-
-#[test]
-fn an_upgraded_cluster_keeps_its_hold_and_frees_the_name_archive() {
-    let site = Site::new();
-    let mut node = site.start("node", &["--protocol-version=13"]);
-    append(&node, 0, 10);
-    until_consumers(&node, &[("archive", 9)]);
-    let second = site.path("second");
-    fs::create_dir(&second).unwrap();
-    let follow = ["archive", "follow", second.to_str().unwrap(), "--once"];
-    assert_fails(&node.run(follow), 1, "is registered as \"archive\"");
-
-    node.stop();
-    let node = site.start("node", &[]);
-    wait_until(|| node.run(follow).status.success(), "the name is free for the command");
-    until_consumers(&node, &[("__waltz.archive", 9), ("archive", 9)]);
-    append(&node, 0, 5);
-    until_consumers(&node, &[("__waltz.archive", 14), ("archive", 9)]);
-    assert!(node.run(["consumer", "remove", "--partition=all", "--name=archive"]).status.success());
-    until_consumers(&node, &[("archive", 14)]);
-    site.until_archived(&[15]);
 }
 
 #[test]

@@ -228,11 +228,11 @@ fn a_follower_behind_an_expiry_takes_over_with_what_it_can_continue() {
 }
 
 #[test]
-fn a_deletion_waits_for_the_archive_before_an_upgrade_and_for_that_of_a_command() {
+fn a_deletion_waits_for_the_archive_of_the_nodes_and_for_that_of_a_command() {
     let site = Site::new();
     let of_nodes = site.archive("old");
     let of_command = site.archive("command");
-    let old = site.archiving_with("old", &["--protocol-version=13"]);
+    let old = site.archiving("old");
     let plain = site.plain("plain");
     site.until_whole("old", 0);
     for node in [&old, &plain] {

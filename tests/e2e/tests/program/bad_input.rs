@@ -30,10 +30,6 @@ fn wrong_usage_ends_with_2() {
         "is not an IP address; use an address",
     );
     assert_fails(&waltz(["feed", "--partition=0", "--after=-1"]), 2, "write a transaction id");
-    let oldest = Version::OLDEST;
-    let newest = Version::NEWEST;
-    let spoken = format!("does not speak version 900 of the protocol, only {oldest} to {newest}");
-    assert_fails(&waltz(["serve", "--protocol-version=900"]), 2, &spoken);
 }
 
 #[test]
@@ -198,7 +194,7 @@ async fn what_is_no_frame_ends_its_connection_only() {
 }
 
 /// What a node says to a client's hello.
-fn greeted(node: &Node, versions: (u16, u16)) -> Message {
+pub(crate) fn greeted(node: &Node, versions: (u16, u16)) -> Message {
     let mut stream = TcpStream::connect(&node.address).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     stream.write_all(&hello(versions)).unwrap();
@@ -215,23 +211,12 @@ fn greeted(node: &Node, versions: (u16, u16)) -> Message {
 }
 
 #[test]
-fn a_client_of_a_future_version_is_told_which_are_spoken() {
+fn a_new_cluster_tells_older_and_newer_clients_which_version_it_speaks() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), &[]);
-    let refused = Refusal::Version { oldest: Version::OLDEST, newest: Version::NEWEST };
-    assert_eq!(greeted(&node, (900, 900)), Message::Refused(refused));
-}
-
-#[test]
-fn a_node_that_is_held_back_speaks_no_newer_version() {
-    let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), &["--protocol-version=1"]);
-    let welcome = |versions| match greeted(&node, versions) {
-        Message::Welcome(welcome) => Ok(welcome.version),
-        Message::Refused(refusal) => Err(refusal),
-        other => panic!("{other:?}"),
-    };
-    assert_eq!(welcome((1, 7)), Ok(Version::OLDEST), "version 1 stands for the oldest");
-    let refused = Refusal::Version { oldest: Version::OLDEST, newest: Version::OLDEST };
-    assert_eq!(welcome((6, 7)), Err(refused));
+    assert!(node.run(["feed", "--partition=0"]).status.success());
+    let refused = Refusal::Version { oldest: Version::NEWEST, newest: Version::NEWEST };
+    for versions in [(5, 14), (900, 900)] {
+        assert_eq!(greeted(&node, versions), Message::Refused(refused));
+    }
 }

@@ -142,14 +142,6 @@ fn every_change_can_be_confirmed_beforehand() {
 }
 
 #[test]
-fn status_tells_who_still_speaks_an_older_protocol() {
-    let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), &["--protocol-version=5"]);
-    let status = node.run(["status", "--json"]);
-    assert_eq!(json_lines(&status)[0]["nodes"][0]["protocol"], 5);
-}
-
-#[test]
 fn a_partition_that_is_not_there_is_said_to_be() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), &["--partitions=2"]);

@@ -168,7 +168,7 @@ impl Link {
         let mut link = Self { stream: TcpStream::connect(address).await?, buffer: BytesMut::new() };
         let who = Who::Node(node);
         let cluster = Some(cluster_key("waltz"));
-        let hello = Hello { oldest: Version::OLDEST, newest: Version::NEWEST, cluster, who };
+        let hello = Hello { oldest: Version::NEWEST, newest: Version::NEWEST, cluster, who };
         link.send(&Message::Hello(hello)).await?;
         link.send(&Message::ToCoordinator(ToCoordinator::Get { request: 0, key: "x".into() }))
             .await?;
@@ -178,7 +178,7 @@ impl Link {
 
     async fn send(&mut self, message: &Message) -> std::io::Result<()> {
         let mut bytes = BytesMut::new();
-        message.framed(Bytes::new()).expect("it is short").encode(&mut bytes);
+        message.framed(Version::NEWEST, Bytes::new()).expect("it is short").encode(&mut bytes);
         self.stream.write_all(&bytes).await
     }
 
@@ -186,7 +186,7 @@ impl Link {
     async fn answer(&mut self) -> std::io::Result<FromCoordinator> {
         loop {
             while let Some(frame) = split_frame(&mut self.buffer, &Limits::WIDEST).unwrap() {
-                match Message::decode(&frame.head).unwrap().open(frame.payload).unwrap().0 {
+                match frame.open(Version::NEWEST).unwrap().0 {
                     Message::FromCoordinator(answer) => return Ok(answer),
                     Message::Ping => self.send(&Message::Pong).await?,
                     _ => {}

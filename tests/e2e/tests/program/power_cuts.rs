@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use waltz_core::wire::Version;
 use waltz_bench::cluster::{ClusterPlan, LocalCluster, Place};
 use waltz_client::operator::{NodeId, OperatorRequest};
 use waltz_client::{
@@ -169,7 +170,7 @@ fn a_finished_upgrade_stays_finished() {
     let Some(disk) = mount(site.path("")) else { return };
     upgrade::unpack("e7d34bb", &site);
     disk.sync();
-    for (version, finishes) in [(10, false), (10, true), (14, false)] {
+    for (version, finishes) in [(Version::PREVIOUS, false), (Version::PREVIOUS, true), (Version::NEWEST, false)] {
         let nodes = upgrade::start(&site, &[]);
         upgrade::until_all_speak(&nodes[0], version);
         assert_eq!(upgrade::count(&nodes[0], "orders"), 20);

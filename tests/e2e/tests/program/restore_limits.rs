@@ -7,39 +7,33 @@ use waltz_client::operator::{
     ArchiveId, CopyStep, LogId, OperateError, OperatorRefusal, OperatorRequest,
 };
 use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
-use waltz_core::cluster::{ALL_LOGS, ALL_LOGS_OF_COPY};
+use waltz_core::cluster::{ALL_LOGS_OF_COPY};
 
 use super::archive::objects;
 use super::archive_follow::{append, bounds, log, wait_until};
 use super::restore::{Follower, Site, done, now, order, orders};
 use super::support::{Node, assert_fails, json_lines, stdout, waltz};
 
-/// A follower of protocol version 13 uses all logs like any operator, and is recognized by its first step.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cluster_refuses_a_leftover_follower_after_a_takeover() {
     let site = Site::new();
-    for (version, logs) in [("13", ALL_LOGS), ("14", ALL_LOGS_OF_COPY)] {
-        let protocol = format!("--protocol-version={version}");
-        let node = Node::start(&site.path(version), &["--partitions=1", &protocol]);
+let node = Node::start(&site.path("node"), &["--partitions=1"]);
         done(node.run(["feed", "--partition=0"]));
         let connect = async || {
             let config = ClientConfig::new([node.address.clone()]).partitions(Partitions::none());
-            Client::connect(config.log(logs), NoDatabase::newest()).await.unwrap()
+            Client::connect(config.log(ALL_LOGS_OF_COPY), NoDatabase::newest()).await.unwrap()
         };
-        let mut follower = connect().await;
+        let follower = connect().await;
         let step = CopyStep::Begin { archive: ArchiveId(1) };
         follower.operate(OperatorRequest::Copy { step }).await.unwrap();
         done(node.run(["restore", "--take-over", "--without-archive"]));
         done(node.run(["admin", "log", "create", "orders", "--partitions=2"]));
         order(&node, "orders", "paid");
-        if logs == ALL_LOGS_OF_COPY {
-            follower = connect().await;
-        }
+let follower = connect().await;
         let delete = OperatorRequest::DeleteLog { name: "orders".to_owned(), id: LogId(1) };
         let refused = Err(OperateError::Refused(OperatorRefusal::NoCopy));
-        assert_eq!(follower.operate(delete).await, refused, "version {version}");
+        assert_eq!(follower.operate(delete).await, refused);
         assert_eq!(orders(&node, "orders").len(), 1);
-    }
 }
 
 fn held(node: &Node) -> Vec<Value> {

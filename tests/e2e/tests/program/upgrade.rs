@@ -1,8 +1,11 @@
-//! Tests upgrades from each release's data: nodes keep the old protocol version until a command finishes the upgrade.
+//! Tests the end of an upgrade, on the data of 0.1.0 and 0.1.1. `.ci/parts/upgrade` runs the previous release itself.
 
 use std::fs;
 use std::process::Command;
 
+use waltz_core::wire::{Message, Refusal, Version};
+
+use super::bad_input::greeted;
 use super::archive_follow::{append, wait_until};
 use super::first_release::{data, sample};
 use super::restore::{Site, done};
@@ -32,12 +35,12 @@ pub(crate) fn start(site: &Site, flags: &[&str]) -> [Node; 3] {
     [first, second, third]
 }
 
-pub(crate) fn until_all_speak(node: &Node, version: u64) {
+pub(crate) fn until_all_speak(node: &Node, version: Version) {
     let speak = || {
         let status = json_lines(&node.run(["status", "--json"])).pop().unwrap_or_default();
         status["nodes"]
             .as_array()
-            .is_some_and(|nodes| nodes.iter().filter(|one| one["protocol"] == version).count() == 3)
+            .is_some_and(|nodes| nodes.iter().filter(|one| one["protocol"] == version.0).count() == 3)
     };
     wait_until(speak, &format!("all nodes speak version {version}"));
 }
@@ -47,64 +50,66 @@ pub(crate) fn count(node: &Node, log: &str) -> usize {
         .len()
 }
 
+/// What a node answers to the hello of a client of 0.1.5.
+fn welcome(node: &Node) -> Result<Version, Refusal> {
+    match greeted(node, (5, 14)) {
+        Message::Welcome(welcome) => Ok(welcome.version),
+        Message::Refused(refusal) => Err(refusal),
+        other => panic!("{other:?}"),
+    }
+}
+
 #[test]
-fn nodes_keep_the_version_of_each_release_until_the_command() {
-    for (release, version, log) in
-        [("cluster", 5, "default"), ("e7d34bb", 10, "orders"), ("6456851f", 13, "orders")]
-    {
+fn nodes_accept_the_previous_release_until_the_command() {
+    let refused = Err(Refusal::Version { oldest: Version::NEWEST, newest: Version::NEWEST });
+    for (release, log) in [("cluster", "default"), ("e7d34bb", "orders"), ("6456851f", "orders")] {
         let site = site_of(release);
-        until_all_speak(&start(&site, &[])[0], version);
+        let recorded = |node| fs::read_to_string(site.path(node).join("protocol-version")).unwrap();
+        until_all_speak(&start(&site, &[])[0], Version::PREVIOUS);
         let nodes = start(&site, &[]);
-        until_all_speak(&nodes[0], version);
+        until_all_speak(&nodes[0], Version::PREVIOUS);
         assert_eq!(count(&nodes[0], log), 20);
+        assert_eq!(recorded("node-2"), "14\n");
+
         done(nodes[0].run(UPGRADE));
-        until_all_speak(&nodes[0], 14);
-        done(nodes[0].run([
-            "append",
-            "--log",
-            log,
-            "--partition=0",
-            "--event=new",
-            "--data=today",
-        ]));
+        assert!(nodes.iter().all(|node| welcome(node) == refused));
+        assert_eq!(["node-1", "node-2", "node-3"].map(recorded), ["15\n"; 3]);
+        let append = ["append", "--log", log, "--partition=0", "--event=new", "--data=today"];
+        done(nodes[0].run(append));
         drop(nodes);
+
+        // Alone, a node can't read the cluster metadata.
+        assert_eq!(welcome(&Node::start(&site.path("node-1"), &[])), refused);
         let nodes = start(&site, &[]);
-        until_all_speak(&nodes[0], 14);
+        until_all_speak(&nodes[0], Version::NEWEST);
         assert_eq!(count(&nodes[0], log), 21);
     }
 }
 
 #[test]
-fn the_number_from_the_old_manual_takes_no_named_log_down() {
-    let site = site_of("e7d34bb");
-    let nodes = start(&site, &["--protocol-version=5"]);
-    until_all_speak(&nodes[0], 10);
-    assert_eq!(count(&nodes[0], "orders"), 20);
-    drop(nodes);
-    until_all_speak(&start(&site, &["--protocol-version=newest"])[0], 14);
-}
-
-#[test]
-fn the_command_changes_nothing_while_a_node_is_pinned_or_away() {
+fn the_command_changes_nothing_while_a_node_is_away() {
     let site = site_of("e7d34bb");
     let [first, _second, third] = start(&site, &[]);
-    until_all_speak(&first, 10);
+    until_all_speak(&first, Version::PREVIOUS);
     drop(third);
-    assert_fails(
-        &first.run(["admin", "cluster", "upgrade", "--yes", "--timeout=2s"]),
-        1,
-        "nothing was changed",
-    );
-    let _third = Node::start(
-        &site.path("node-3"),
-        &["--node=3", "--coordinator", &first.address, "--protocol-version=10"],
-    );
-    assert_fails(&first.run(UPGRADE), 1, "it was started with --protocol-version");
-    until_all_speak(&first, 10);
+    let upgrade = ["admin", "cluster", "upgrade", "--yes", "--timeout=2s"];
+    assert_fails(&first.run(upgrade), 1, "nothing was changed");
+    assert_eq!(welcome(&first), Ok(Version::PREVIOUS));
 }
 
 #[test]
-fn the_archive_and_the_backup_of_0_1_1_restore_and_batches_wait_for_the_upgrade() {
+fn a_data_directory_of_a_newer_release_is_refused() {
+    let site = site_of("e7d34bb");
+    let data = site.path("node-1");
+    let serve = ["serve", "--listen=127.0.0.1:0", "--data", data.to_str().unwrap()];
+    for (text, cause) in [("\u{feff}16\r\n", "start the node with that release"), ("", "is damaged")] {
+        fs::write(data.join("protocol-version"), text).unwrap();
+        assert_fails(&waltz(serve), 1, cause);
+    }
+}
+
+#[test]
+fn the_archive_and_the_backup_of_0_1_1_restore_and_the_archive_continues() {
     let site = site_of("6456851f");
     for kind in ["archive", "backup"] {
         let node = site.plain(kind);
@@ -124,12 +129,10 @@ fn the_archive_and_the_backup_of_0_1_1_restore_and_batches_wait_for_the_upgrade(
             .unwrap(),
     );
     let nodes = start(&site, &["--archive", &archive, "--archive-keep=all", "--archive-lag=200ms"]);
-    until_all_speak(&nodes[0], 13);
+    until_all_speak(&nodes[0], Version::PREVIOUS);
     append(&nodes[0], 0, 1);
     site.until_whole("old", 22);
     let has_batches = || fs::exists(format!("{archive}/batches")).unwrap();
-    assert!(!has_batches(), "0.1.1 can't read them");
-    done(nodes[0].run(UPGRADE));
     wait_until(
         || {
             append(&nodes[0], 0, 1);
@@ -138,4 +141,12 @@ fn the_archive_and_the_backup_of_0_1_1_restore_and_batches_wait_for_the_upgrade(
         "nodes write batches",
     );
     done(waltz(["archive", "verify", &archive]));
+
+    // The nodes of 0.1.1 had their hold under the name `archive`, which is also the default of this command.
+    let second = site.archive("second");
+    let follow = ["archive", "follow", &second, "--once"];
+    wait_until(|| nodes[0].run(follow).status.success(), "the name is free for the command");
+    let consumers = json_lines(&done(nodes[0].run(["consumer", "list", "--json"])));
+    let names: Vec<_> = consumers.iter().map(|line| line["name"].as_str().unwrap()).collect();
+    assert_eq!(names, ["__waltz.archive", "archive"]);
 }

@@ -47,7 +47,6 @@ impl TestNode {
             segment_bytes: 32 << 20,
             limits,
             planted: Planted::NONE,
-            version: Default::default(),
         };
         let random = waltz_runtime_tokio::runtime::random;
         let mut recovered = Recovered::new(limits, Planted::NONE);
@@ -60,6 +59,7 @@ impl TestNode {
                 let net = TcpNet::listening(listener, limits).expect("it listens");
                 let journal = JournalThread::start(journal, disk).expect("threads are to be had");
                 let world = World {
+                    protocol: None,
                     net,
                     journal,
                     timer: TokioTimer::new(),

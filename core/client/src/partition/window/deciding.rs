@@ -130,7 +130,11 @@ impl Window {
         let is_shared = self.outstanding.range(start..end).all(|one| one.is_shared);
         let refused = self.decide_all(base, start..end);
         self.progress = base.now;
-        if is_shared && matches!(reason, AppendRefusal::Limit(_)) {
+        let is_permanent = matches!(
+            reason,
+            AppendRefusal::Other(_) | AppendRefusal::OverLimit(_) | AppendRefusal::ReadOnly(_)
+        );
+        if is_shared && is_permanent {
             self.note_verdict(last, TrialVerdict::Refused);
             return self.wait_again(base, refused);
         }
@@ -145,7 +149,9 @@ impl Window {
                 }
                 (
                     AppendRefusal::Busy
-                    | AppendRefusal::Limit(_)
+                    | AppendRefusal::Other(_)
+                    | AppendRefusal::OverLimit(_)
+                    | AppendRefusal::ReadOnly(_)
                     | AppendRefusal::Ahead { .. }
                     | AppendRefusal::Access(_)
                     | AppendRefusal::Full,

@@ -1,15 +1,12 @@
 //! Encodes drafts as records, and collects them in frames. An atomic group is always sent in one frame.
 
 use waltz_protocol::id::{Mark, ReqId};
-use waltz_protocol::record::{
-    Encoding, GroupPosition, Labels, NewRecord, RecordError, RunWriter, TIME_BYTES,
-};
-use waltz_protocol::wire::{AppendRefusal, ClientRequest, Message, Version};
+use waltz_protocol::record::{Encoding, GroupPosition, Labels, NewRecord, RunWriter, TIME_BYTES};
+use waltz_protocol::wire::{AppendRefusal, ClientRequest, Message, OverLimit};
 
 use super::{Gate, Window};
 use crate::base::Base;
 use crate::call::{Draft, Failure};
-use crate::io::ClientEffect;
 
 /// The size in bytes beyond which appends go into a new frame.
 const FRAME_BYTES: usize = 1 << 20;
@@ -27,15 +24,10 @@ impl Window {
         let partition = self.partition;
         let sequence = self.next_sequence;
         let first = ReqId { client: base.id, generation: gate.generation, partition, sequence };
-        if gate.version < Version::HOLDS {
-            check_older_server(gate.version, draft)?;
-            let labels = draft.labels.without_digests();
-            return self.push(base, gate, &[record(first, draft, &labels, at)]);
-        }
         if draft.labels.preceding.is_empty() {
             return self.push(base, gate, &[record(first, draft, &draft.labels, at)]);
         }
-        let limits = &base.config.limits_for(gate.version);
+        let limits = &base.config.checked_limits();
         let length = draft.labels.preceding.len() as u32 + 1;
         let labels: Vec<_> = (0..)
             .zip(draft.members())
@@ -50,10 +42,8 @@ impl Window {
             records.push(record);
         }
         if bytes > limits.group() as usize {
-            return Err(refused(format!(
-                "{bytes} bytes in an atomic group; the limit is {}",
-                limits.group()
-            )));
+            let over = OverLimit::Group { bytes, limit: limits.group() };
+            return Err(Failure::Refused(AppendRefusal::OverLimit(over)));
         }
         self.push(base, gate, &records)
     }
@@ -71,10 +61,10 @@ impl Window {
             self.send(base, gate);
         }
         if self.frame.count() == 0 {
-            self.frame = RunWriter::new(Encoding::known_to(gate.version));
+            self.frame = RunWriter::new(Encoding::default());
             self.frame.reserve(self.last_frame_bytes);
         }
-        let limits = base.config.limits_for(gate.version);
+        let limits = base.config.checked_limits();
         for record in records {
             self.frame.push_new(record, &limits).map_err(Failure::Record)?;
             self.next_sequence += 1;
@@ -92,8 +82,7 @@ impl Window {
             session: gate.session,
             count: run.count,
         });
-        let frame = message.with(run.bytes);
-        base.push(ClientEffect::Send { conn: gate.conn, frame });
+        base.send_with(gate.conn, &message, run.bytes);
     }
 }
 
@@ -111,24 +100,4 @@ fn record<'a>(
         labels,
         data: &draft.data,
     }
-}
-
-/// An older server would accept the records, and ignore their group or condition.
-fn check_older_server(version: Version, draft: &Draft) -> Result<(), Failure> {
-    let unsupported = |what| {
-        Err(refused(format!("the partition's server does not support {what}; upgrade it first")))
-    };
-    if !draft.labels.preceding.is_empty() {
-        unsupported("atomic groups")
-    } else if version < Version::LABELS && !draft.labels.is_empty() {
-        Err(Failure::Record(RecordError::LabelsUnknown))
-    } else if version < Version::QUERIES && draft.labels.has_condition() {
-        unsupported("conditions")
-    } else {
-        Ok(())
-    }
-}
-
-fn refused(reason: String) -> Failure {
-    Failure::Refused(AppendRefusal::Limit(reason))
 }

@@ -44,7 +44,6 @@ use waltz_protocol::id::{Generation, Mark, MountId, PartitionId, SessionId, Tran
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::record::{Encoding, RunWriter};
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::Version;
 
 use crate::base::Base;
 use crate::call::{CallId, CallLimits, Draft, Ending, Executed, Failure};
@@ -66,8 +65,6 @@ pub(super) struct Gate {
     pub(super) mount: MountId,
     pub(super) session: SessionId,
     pub(super) generation: Generation,
-    /// The protocol version negotiated with the server.
-    pub(super) version: Version,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -8,6 +8,7 @@ use waltz_protocol::cluster::{
     OperatorRefusal, RESTORED, RetentionHolds,
 };
 use waltz_protocol::id::{Epoch, Generation, LogId, NodeId, PartitionId};
+use waltz_protocol::version::Version;
 
 use crate::metadata::schema::Role;
 use crate::metadata::{Assignment, Directory, Edit, MetadataEntry, Name};
@@ -29,7 +30,7 @@ pub(super) fn create(
     directory: &Directory,
     partitions: u32,
     replicas: u32,
-) -> Result<Edit, OperatorRefusal> {
+) -> Result<Vec<Vec<Edit>>, OperatorRefusal> {
     check_absent(directory)?;
     check_partitions(partitions)?;
     check_replicas(replicas)?;
@@ -42,7 +43,8 @@ pub(super) fn create(
     if registered < replicas {
         return Err(OperatorRefusal::TooFewStorages { registered, needed: replicas });
     }
-    Ok(Edit::CreateCluster(Cluster { partitions, replicas }))
+    let cluster = Edit::CreateCluster(Cluster { partitions, replicas });
+    Ok(vec![vec![Edit::RaiseProtocol(Version::NEWEST)], vec![cluster]])
 }
 
 /// The cluster's figures come last: until then nothing is assigned or created, and an operator who

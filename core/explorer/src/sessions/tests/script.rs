@@ -62,7 +62,7 @@ fn show(cluster: &Cluster) -> Vec<String> {
 fn session_text(sequencer: &Sequencer) -> String {
     let phase = sequencer.phase_text();
     let replicas = sequencer.replicas();
-    let replicas = replicas.iter().map(|r| format!("{} {} at {}", r.node.short(), r.state, r.last));
+    let replicas = replicas.iter().map(|r| format!("{} {} at {}", r.node.short(), r, r.last));
     let replicas = replicas.collect::<Vec<_>>().join(", ");
     format!("{}: {phase}; {replicas}", short(&sequencer.session()))
 }

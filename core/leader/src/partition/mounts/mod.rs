@@ -129,18 +129,7 @@ pub struct MountRequest {
     /// The initial flow-control credit, in bytes of payload.
     pub credit: u32,
     /// The log that `after` refers to, according to the client.
-    pub log: NamedLog,
-}
-
-/// The log identity that a client sends with its mark.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum NamedLog {
-    /// The client's version predates log identities, so none is sent to it.
-    Never,
-    /// The client does not know the log's identity yet, and learns it from the reply.
-    Unknown,
-    /// The client's mark belongs to this log.
-    Known(CreationId),
+    pub log: Option<CreationId>,
 }
 
 /// An event from the mounts for their owner. Messages to clients are separate.
@@ -321,7 +310,7 @@ impl Mounts {
 
     /// Handles a client's mount request.
     pub fn mount(&mut self, request: MountRequest, out: &mut MountsOutputs) {
-        let MountRequest { name, after, mode, credit, log, .. } = request;
+        let MountRequest { name, after, mode, credit, .. } = request;
         let source = self.archive_read_after(name.client, after).unwrap_or(Source::Any);
         if let Err(reason) = self.make_room(&request, out) {
             return self.refuse_mount(name.conn, name.mount, reason, out);
@@ -354,12 +343,7 @@ impl Mounts {
         let partition = self.partition;
         let mount = name.mount;
         let session = self.session;
-        let mounted = match log {
-            NamedLog::Never => ServerReply::Mounted { partition, mount, session },
-            NamedLog::Unknown | NamedLog::Known(_) => {
-                ServerReply::MountedLog { partition, mount, session, log: self.lineage.log() }
-            }
-        };
+        let mounted = ServerReply::Mounted { partition, mount, session, log: self.lineage.log() };
         out.send(OutboundMessage::reply(name.conn, mounted));
         self.feed(name.client, out);
         self.begin_round(out);
@@ -391,7 +375,7 @@ impl Mounts {
         // Marks of different logs can't be compared. The client must first learn the new identity, and then decides
         // whether its mark from an ancestor is valid in this log.
         let own = self.lineage.log();
-        if let NamedLog::Known(client) = log
+        if let Some(client) = log
             && client != own
         {
             return Err(match self.lineage.forked_after(client) {

@@ -39,7 +39,7 @@ pub(super) fn name(n: u64, mount: u64) -> MountName {
 
 pub(super) fn request(name: MountName, after: u64, credit: u32) -> MountRequest {
     let mode = FeedMode::Records;
-    let log = NamedLog::Never;
+    let log = None;
     MountRequest { name, generation: GENERATION, after: mark(after), mode, credit, log }
 }
 
@@ -64,8 +64,8 @@ fn message_text(message: &OutboundMessage) -> String {
     };
     let to = (1..10).find(|n| *conn == self::conn(*n)).expect("a known connection");
     match reply {
-        ServerReply::Mounted { mount, .. } => format!("{to}: mounted {mount}"),
-        ServerReply::MountedLog { mount, log, .. } => format!("{to}: mounted {mount} of {log}"),
+        ServerReply::Mounted { mount, log: LOG, .. } => format!("{to}: mounted {mount}"),
+        ServerReply::Mounted { mount, log, .. } => format!("{to}: mounted {mount} of {log}"),
         ServerReply::Unmounted { mount, reason, .. } => {
             format!("{to}: unmounted {mount}, {reason:?}")
         }
@@ -569,13 +569,13 @@ fn duplicate_or_out_of_order_request_ids_are_rejected() {
 fn a_mark_from_another_log_is_refused_even_if_this_log_is_long_enough() {
     let mut rig = Rig::new(9, MountsConfig::default());
     let of = |number, mount, log| MountRequest { log, ..request(name(number, mount), 3, PLENTY) };
-    let foreign = of(1, 2, NamedLog::Known(CreationId(8)));
+    let foreign = of(1, 2, Some(CreationId(8)));
     let refusal = "1: unmounted m2, OtherLog { client: CreationId(8), log: CreationId(7) }";
     rig.expect_after_round(|m, out| m.mount(foreign, out), [refusal]);
     assert!(!rig.mounts.admits(name(1, 2), SESSION));
     let told = |number: u64| format!("{number}: mounted m1 of {LOG}");
-    let unknown = of(2, 1, NamedLog::Unknown);
-    let known = of(3, 1, NamedLog::Known(LOG));
+    let unknown = of(2, 1, None);
+    let known = of(3, 1, Some(LOG));
     let read = "read 1: 3 to 8, 1048576 bytes";
     rig.expect(|m, out| m.mount(unknown, out), [&told(2), read, "round 2"]);
     rig.expect(|m, out| m.mount(known, out), [&told(3), "read 2: 3 to 8, 1048576 bytes"]);
@@ -588,7 +588,7 @@ fn a_mark_from_before_a_fork_is_refused_with_the_fork_point() {
     let mut forks = Forks::default();
     forks.add(ForkPoint { from: Fork::NONE, to: Fork(3), at: mark(5) });
     rig.mounts = rig.mounts.with_lineage(forks.lineage(creation, Fork(3)));
-    let of = |log| MountRequest { log: NamedLog::Known(log), ..request(name(1, 1), 3, PLENTY) };
+    let of = |log| MountRequest { log: Some(log), ..request(name(1, 1), 3, PLENTY) };
     let log = creation.forked(Fork(3));
     let forked = format!(
         "1: unmounted m1, {:?}",
@@ -606,7 +606,7 @@ fn a_mark_from_before_a_fork_is_refused_with_the_fork_point() {
 fn a_mount_request_for_another_log_still_ends_the_previous_mount() {
     let mut rig = rig();
     rig.ready(name(1, 1));
-    let log = NamedLog::Known(CreationId(8));
+    let log = Some(CreationId(8));
     let foreign = MountRequest { log, ..request(name(1, 2), 0, PLENTY) };
     rig.expect(|m, out| m.mount(foreign, out), ["1: unmounted m1, Replaced", "round 2"]);
     rig.expect_rounds(["1: unmounted m2, OtherLog { client: CreationId(8), log: CreationId(7) }"]);

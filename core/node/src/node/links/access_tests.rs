@@ -20,7 +20,7 @@ fn greeted(name: Option<&str>, who: Who, newest: Version) -> (Rig, Message) {
     let mut rig = Rig::with_access(ACCEPTOR, Version::NEWEST, rules());
     let shown = Shown::of(name.map(|name| [name].into_iter().collect()), None);
     rig.step(|links, cx, events| links.on_opened(cx, accepted_end(), shown, events));
-    let hello = Hello { oldest: Version::OLDEST, newest, cluster: Some(CLUSTER), who };
+    let hello = Hello { oldest: Version::PREVIOUS, newest, cluster: Some(CLUSTER), who };
     rig.receive(accepted_end(), &Message::Hello(hello));
     let answer = rig.effects.iter().find_map(|effect| match effect {
         Effect::Send { frame, .. } => Some(Message::decode(&frame.head).expect("sound")),
@@ -48,7 +48,7 @@ fn only_who_has_the_role_speaks_as_a_node() {
 #[test]
 fn a_client_without_a_role_is_let_in_only_if_it_can_present_a_token() {
     let client = Who::Client(ClientId(5));
-    let (_, answer) = greeted(Some("reader"), client, Version::OLDEST);
+    let (_, answer) = greeted(Some("reader"), client, Version::PREVIOUS);
     assert!(matches!(answer, Message::Welcome(_)), "{answer:?}");
     let (mut rig, answer) = greeted(None, client, Version::NEWEST);
     assert!(matches!(answer, Message::Welcome(_)), "{answer:?}");
@@ -71,7 +71,7 @@ fn a_client_without_a_role_is_let_in_only_if_it_can_present_a_token() {
 fn of_clients_only_operators_say_anything_long() {
     let loads = (0..9000).map(|one| (PartitionId(one), 7)).collect();
     let request = ClientRequest::Operate { call: 1, request: OperatorRequest::SetLoads { loads } };
-    let frame = Message::Client(request).framed(Bytes::new()).expect("it fits");
+    let frame = Message::Client(request).framed(Version::NEWEST, Bytes::new()).expect("it fits");
     for (is_admin, heard) in [(true, 1), (false, 0)] {
         let (mut rig, _) = greeted(Some("reader"), Who::Client(ClientId(5)), Version::NEWEST);
         rig.step(|links, cx, events| {
@@ -152,7 +152,13 @@ fn new_rules_are_about_those_who_are_connected_too() {
 fn clients_beyond_the_bound_are_told_so_and_nodes_find_a_place() {
     let config = LinkConfig { clients: 2, ..LinkConfig::default() };
     let mut rig = Rig::with_access(ACCEPTOR, Version::NEWEST, AccessConfig::default());
-    rig.links = Links::new(ACCEPTOR, CLUSTER, Version::NEWEST, config, AccessConfig::default());
+    rig.links = Links::new(
+        ACCEPTOR,
+        CLUSTER,
+        Version::PREVIOUS..=Version::NEWEST,
+        config,
+        AccessConfig::default(),
+    );
     let client = Who::Client(ClientId(5));
     let full = Message::Refused(Refusal::Full { most: 2 });
     for number in 0..2 {
@@ -169,7 +175,7 @@ fn clients_beyond_the_bound_are_told_so_and_nodes_find_a_place() {
 fn greet(rig: &mut Rig, number: u64, who: Who) -> Message {
     let conn = ConnectionId::accepted(number);
     rig.step(|links, cx, events| links.on_opened(cx, conn, Shown::default(), events));
-    let oldest = Version::OLDEST;
+    let oldest = Version::PREVIOUS;
     let newest = Version::NEWEST;
     rig.receive(conn, &Message::Hello(Hello { oldest, newest, cluster: None, who }));
     rig.sent().pop().expect("a hello is answered")

@@ -25,7 +25,7 @@ impl Links {
         let mut events = Vec::new();
         match self.wanted.get_mut(&peer) {
             Some(wanted) if wanted.address == *address => {
-                wanted.elsewhere.take_if(|_| wanted.up.is_some());
+                wanted.elsewhere.take_if(|_| wanted.is_up);
                 return events;
             }
             Some(wanted) if wanted.elsewhere.as_ref() == Some(address) => return events,
@@ -50,7 +50,7 @@ impl Links {
                     address: address.clone(),
                     elsewhere: None,
                     link: None,
-                    up: None,
+                    is_up: false,
                     redial_at: cx.now,
                     pause: self.config.redial_min,
                     since: cx.now,
@@ -80,7 +80,7 @@ impl Links {
         if wanted.address == *address || wanted.elsewhere.as_ref() == Some(address) {
             return events;
         }
-        if wanted.up.is_some() {
+        if wanted.is_up {
             wanted.elsewhere = Some(address.clone());
             return events;
         }
@@ -174,7 +174,7 @@ impl Links {
         if let Peer::Node(node) = peer {
             self.clocks.lost(node);
         }
-        if wanted.up.take().is_some() {
+        if std::mem::take(&mut wanted.is_up) {
             // One that comes up and breaks again and again is not dialled without a pause.
             if cx.now.since(wanted.since) >= self.config.redial_max {
                 wanted.redial_at = cx.now;

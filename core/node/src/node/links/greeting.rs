@@ -18,13 +18,8 @@ impl Links {
     ) {
         let foreign = hello.cluster.is_some_and(|cluster| cluster != self.cluster);
         let foreign = foreign.then_some(Refusal::Cluster(self.cluster));
-        let version = foreign.map_or_else(|| agree(&hello, self.newest), Err);
-        let version = version.and_then(|version| match hello.who {
-            Who::Node(_) if version < self.oldest => {
-                Err(Refusal::Version { oldest: self.oldest, newest: self.newest })
-            }
-            who => self.has_place(who).map(|()| version),
-        });
+        let version = foreign.map_or_else(|| agree(&hello, self.oldest..=self.newest), Err);
+        let version = version.and_then(|version| self.has_place(hello.who).map(|()| version));
         match version {
             Ok(version) => {
                 let rights = self.rights(conn);
@@ -51,8 +46,11 @@ impl Links {
                         format!("turned a client away: the limit of {most} clients is reached");
                     cx.report(Level::Warning, None, text);
                 }
-                if let (Refusal::Version { .. }, Who::Node(node)) = (refusal, hello.who) {
-                    let text = format!("turned {node} away: {refusal}");
+                if let Refusal::Version { .. } = refusal {
+                    let text = match hello.who {
+                        Who::Node(node) => format!("turned {node} away: {refusal}"),
+                        Who::Client(_) => format!("turned a client away: {refusal}"),
+                    };
                     self.complain(cx, Level::Warning, text);
                 }
                 self.send(cx, conn, &Message::Refused(refusal));
@@ -105,7 +103,7 @@ impl Links {
         else {
             return;
         };
-        wanted.up = Some(version);
+        wanted.is_up = true;
         wanted.pause = self.config.redial_min;
         wanted.since = cx.now;
         wanted.has_answered = true;
@@ -114,6 +112,6 @@ impl Links {
         wanted.round_trips.on_connected(cx.now);
         let rights = self.rights(conn);
         self.links.insert(conn, Link::new(State::Ours(peer), version, rights, cx.now));
-        events.push(LinkEvent::Up(peer, version));
+        events.push(LinkEvent::Up(peer));
     }
 }

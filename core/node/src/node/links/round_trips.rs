@@ -82,7 +82,7 @@ impl Links {
     pub(in crate::node) fn responses(&self, now: Time) -> BTreeMap<NodeId, Response> {
         let responses = self.wanted.iter().filter_map(|(peer, wanted)| {
             let Peer::Node(node) = *peer else { return None };
-            let link = wanted.up.and(wanted.link).and_then(|conn| self.links.get(&conn));
+            let link = wanted.link.filter(|_| wanted.is_up).and_then(|conn| self.links.get(&conn));
             // A peer that was not asked, as during a pause of this node, is not silent.
             let silence =
                 link.map(|link| now.since(link.answered).min(wanted.round_trips.wait(now)));

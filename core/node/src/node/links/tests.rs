@@ -1,9 +1,8 @@
 //! Tests the connections of two nodes against each other: version negotiation and refusals.
 
 use waltz_io::Tickets;
-use waltz_protocol::id::{CreationId, Epoch, Mark, PartitionId, SessionId};
 use waltz_protocol::time::Random;
-use waltz_protocol::wire::{FromReplica, ReplicaAnswer, ReplicaRequest, ToReplica, Welcome};
+use waltz_protocol::wire::Welcome;
 
 use super::*;
 
@@ -36,7 +35,8 @@ impl Rig {
     }
 
     pub(super) fn with_access(node: NodeId, newest: Version, access: AccessConfig) -> Self {
-        let links = Links::new(node, CLUSTER, newest, LinkConfig::default(), access);
+        let links =
+            Links::new(node, CLUSTER, Version::PREVIOUS..=newest, LinkConfig::default(), access);
         let random = Random::new(1);
         let tickets = Tickets::default();
         Self { links, random, tickets, effects: Vec::new(), events: Vec::new() }
@@ -97,62 +97,27 @@ fn connected(dialler: Version, acceptor: Version) -> (Rig, Rig) {
     (dialler, acceptor)
 }
 
-fn asks(request: ReplicaRequest) -> Message {
-    let session = SessionId { epoch: Epoch(1), server: DIALLER, nonce: 1 };
-    let partition = PartitionId(0);
-    let creation = CreationId(1);
-    Message::ToReplica(ToReplica { partition, creation, session, request })
-}
-
-fn answers(answer: ReplicaAnswer) -> Message {
-    let session = SessionId { epoch: Epoch(1), server: DIALLER, nonce: 1 };
-    Message::FromReplica(FromReplica { partition: PartitionId(0), session, answer })
-}
-
 #[test]
 fn the_newest_common_version_is_spoken_in_both_directions() {
-    let old = Version::RELEASED;
-    let new = Version::HISTORY;
+    let old = Version::PREVIOUS;
+    let new = Version::NEWEST;
     for (here, there, agreed) in
         [(old, old, old), (old, new, old), (new, old, old), (new, new, new)]
     {
         let (dialler, acceptor) = connected(here, there);
-        assert_eq!(dialler.events, [LinkEvent::Up(Peer::Node(ACCEPTOR), agreed)]);
-        assert_eq!(dialler.links.version(Peer::Node(ACCEPTOR)), Some(agreed));
-        let weighed = answers(ReplicaAnswer::Weighed { surplus: Mark::NONE });
-        assert_eq!(acceptor.links.takes(accepted_end(), &weighed), agreed == new);
-        assert!(acceptor.links.takes(accepted_end(), &answers(ReplicaAnswer::Joined)));
+        assert_eq!(dialler.events, [LinkEvent::Up(Peer::Node(ACCEPTOR))]);
+        assert_eq!(dialler.links.links[&dialled_end()].version, agreed);
+        assert_eq!(acceptor.links.links[&accepted_end()].version, agreed);
     }
 }
 
 #[test]
-fn what_is_newer_than_agreed_is_refused_and_its_connection_closed() {
-    let weigh = asks(ReplicaRequest::Weigh { keep: 3 });
-    let (_, mut acceptor) = connected(Version::NEWEST, Version::RELEASED);
-    acceptor.receive(accepted_end(), &asks(ReplicaRequest::Resume));
-    assert_eq!(acceptor.events.len(), 1, "what both know is taken");
-    acceptor.receive(accepted_end(), &weigh);
-    let reason = "message of protocol version 6, where version 5 was agreed on";
-    assert_eq!(acceptor.closed(), [reason]);
-    assert_eq!(acceptor.events[1..], [LinkEvent::Gone(accepted_end())]);
-
-    let (mut dialler, _) = connected(Version::RELEASED, Version::NEWEST);
-    dialler.receive(dialled_end(), &answers(ReplicaAnswer::Weighed { surplus: Mark::NONE }));
-    assert_eq!(dialler.closed(), [reason]);
-    assert_eq!(dialler.events.last(), Some(&LinkEvent::Down(Peer::Node(ACCEPTOR))));
-
-    let (_, mut acceptor) = connected(Version::NEWEST, Version::NEWEST);
-    acceptor.receive(accepted_end(), &weigh);
-    assert_eq!((acceptor.closed(), acceptor.events.len()), (Vec::new(), 1));
-}
-
-#[test]
 fn a_welcome_in_a_version_that_was_not_offered_is_not_taken() {
-    for version in [0, 4, 6] {
-        let (mut dialler, _) = dialled(Version::RELEASED);
+    for version in [0, 13, 15] {
+        let (mut dialler, _) = dialled(Version::PREVIOUS);
         let welcome = Welcome { version: Version(version), cluster: CLUSTER, node: ACCEPTOR };
         dialler.receive(dialled_end(), &Message::Welcome(welcome));
-        assert_eq!(dialler.links.version(Peer::Node(ACCEPTOR)), None);
+        assert!(!dialler.links.is_up(Peer::Node(ACCEPTOR)));
         assert_eq!(dialler.closed(), ["it wants to speak a version that was not offered"]);
     }
 }

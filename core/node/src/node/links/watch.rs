@@ -216,7 +216,7 @@ impl Links {
     /// When it is looked again at who is silent; never, while nobody can be.
     pub(super) fn watch_deadline(&self) -> Option<Time> {
         let is_watched = |(peer, one): (&Peer, &Wanted)| {
-            matches!(peer, Peer::Node(_)) && (one.up.is_some() || one.is_broken)
+            matches!(peer, Peer::Node(_)) && (one.is_up || one.is_broken)
         };
         self.wanted.iter().any(is_watched).then_some(self.watch_at)
     }
@@ -239,7 +239,7 @@ impl Links {
         let mut silent = Vec::new();
         for (peer, wanted) in &mut self.wanted {
             let Peer::Node(node) = *peer else { continue };
-            let up = wanted.link.filter(|_| wanted.up.is_some());
+            let up = wanted.link.filter(|_| wanted.is_up);
             let heard = match up.and_then(|conn| self.links.get(&conn)) {
                 Some(link) => link.heard,
                 None if wanted.is_broken && wanted.is_overdue(cx.now) => wanted.since,
@@ -269,12 +269,12 @@ impl Links {
     }
 
     fn ask_about(&mut self, cx: &mut Context<'_>, node: NodeId) {
-        let others = self.wanted.iter().filter(|(peer, one)| {
-            matches!(peer, Peer::Node(other) if *other != node) && one.up.is_some()
-        });
+        let others = self
+            .wanted
+            .iter()
+            .filter(|(peer, one)| matches!(peer, Peer::Node(other) if *other != node) && one.is_up);
         let asked = Message::AskHeard { node };
-        let others = others.filter_map(|(_, one)| one.link);
-        let others: Vec<_> = others.filter(|conn| self.takes(*conn, &asked)).collect();
+        let others: Vec<_> = others.filter_map(|(_, one)| one.link).collect();
         for conn in &others {
             self.send(cx, *conn, &asked);
         }
@@ -296,7 +296,7 @@ impl Links {
     /// The silence of a node as it is reported to others, or `None` without a connection to it.
     fn silence_of(&self, now: Time, node: NodeId) -> Option<Duration> {
         if let Some(wanted) = self.wanted.get(&Peer::Node(node)) {
-            let link = wanted.up.and(wanted.link).and_then(|conn| self.links.get(&conn));
+            let link = wanted.link.filter(|_| wanted.is_up).and_then(|conn| self.links.get(&conn));
             let heard = link.map_or(wanted.heard, |link| link.heard);
             return Some(wanted.pulse.testify(now.since(heard)));
         }
@@ -353,7 +353,7 @@ impl Links {
         wanted.pulse = wanted.pulse.patient(cx.now, wanted.pulse.limit() * 3 / 4);
         let conn = wanted.link;
         let broke = wanted.since;
-        let up = conn.filter(|_| wanted.up.is_some()).and_then(|conn| self.links.get(&conn));
+        let up = conn.filter(|_| wanted.is_up).and_then(|conn| self.links.get(&conn));
         let since = up.map_or(broke, |link| link.heard);
         if let Some(conn) = conn {
             self.close(cx, conn, "neither this node nor others hear it", events);

@@ -24,8 +24,13 @@ impl Watch {
     /// Both are connected.
     fn new() -> Self {
         let config = LinkConfig::default();
-        let links =
-            Links::new(NodeId(1), CLUSTER, Version::NEWEST, config, AccessConfig::default());
+        let links = Links::new(
+            NodeId(1),
+            CLUSTER,
+            Version::PREVIOUS..=Version::NEWEST,
+            config,
+            AccessConfig::default(),
+        );
         let random = Random::new(1);
         let tickets = Tickets::default();
         let effects = Vec::new();

@@ -7,7 +7,7 @@ use super::stored::{DELETION, deletion_attempt, deletion_name};
 impl HoldsChange {
     /// Returns the change in the form that a peer of protocol 14 understands.
     #[must_use]
-    pub fn into_protocol_14(self) -> Self {
+    pub(crate) fn into_protocol_14(self) -> Self {
         match self {
             Self::BeginDeletion { log, attempt } => {
                 Self::Archive { log, consumer: deletion_name(&attempt), hold: DELETION }
@@ -21,7 +21,7 @@ impl HoldsChange {
 
     /// Returns what a change means that a peer of protocol 14 has sent.
     #[must_use]
-    pub fn from_protocol_14(change: Self) -> Self {
+    pub(crate) fn from_protocol_14(change: Self) -> Self {
         match &change {
             Self::Archive { log, consumer, .. } => deletion_attempt(consumer)
                 .map(|attempt| Self::BeginDeletion { log: *log, attempt: attempt.to_owned() }),

@@ -102,13 +102,6 @@ pub enum GroupAction {
 }
 
 impl GroupChange {
-    /// The refusal of a write after another coordinator has taken over.
-    pub fn fenced() -> OperatorRefusal {
-        OperatorRefusal::Refused {
-            reason: "another node coordinates this consumer group".to_owned(),
-        }
-    }
-
     pub fn key(&self) -> GroupKey {
         GroupKey::new(&self.topic, &self.group)
     }
@@ -143,7 +136,7 @@ impl GroupChange {
             }
             Some(last) if last.term == self.token.term => {}
             last if self.action == GroupAction::TakeOver(last) => {}
-            _ => return Err(Self::fenced()),
+            _ => return Err(OperatorRefusal::GroupFenced),
         }
         let mut offsets = current.unwrap_or_default().offsets;
         if let GroupAction::Set(changes) = &self.action {
@@ -180,7 +173,7 @@ mod tests {
             change.apply(LogId::DEFAULT, current.cloned())
         };
         let set = || GroupAction::Set(Vec::new());
-        let fenced = Err(GroupChange::fenced());
+        let fenced = Err(OperatorRefusal::GroupFenced);
         assert_eq!(write(1, 1, set(), None), fenced);
         let first = write(1, 1, GroupAction::TakeOver(None), None).unwrap();
         let later = write(1, 3, set(), Some(&first)).unwrap();

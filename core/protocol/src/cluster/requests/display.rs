@@ -186,9 +186,11 @@ impl OperatorRequest {
             ),
             Self::Seal { sealed: true } => "seal the cluster against appends".to_owned(),
             Self::Seal { sealed: false } => "unseal the cluster".to_owned(),
-            Self::Upgrade { node, to, restart } => {
-                let action = if *restart { "upgrade" } else { "check the upgrade of" };
-                format!("{action} node {} to protocol version {to}", node.0)
+            Self::Upgrade { to, finish: true, .. } => {
+                format!("finish the upgrade to protocol version {to}")
+            }
+            Self::Upgrade { node, to, finish: false } => {
+                format!("check the upgrade of node {} to protocol version {to}", node.0)
             }
             Self::RecoverCluster { survivors } => {
                 format!(

@@ -6,8 +6,8 @@ use super::*;
 use crate::cluster::{MAX_LOCALITY_NAME, MAX_PARTITIONS, MAX_REPLICAS};
 use crate::id::{Epoch, MAX_MEMBERS, TransactionId};
 use crate::wire::{
-    ClusterView, Message, NodeStatus, NodeView, PartitionStatus, PartitionView, ReplicaStatus,
-    ServerReply, Version,
+    ClusterView, Message, NodeStatus, NodeView, PartitionStatus, PartitionView, ReplicaStage,
+    ReplicaStatus, ServerReply, Version,
 };
 
 const NODES: u32 = 128;
@@ -77,7 +77,8 @@ fn status(partition: PartitionId) -> PartitionStatus {
         node: NodeId(u32::MAX),
         storage: Some(StorageId(u64::MAX)),
         counts: true,
-        state: "unreachable".to_owned(),
+        stage: ReplicaStage::Unreachable,
+        shortage: None,
         last: mark,
         low_water: mark,
         damaged: MANY,
@@ -94,16 +95,19 @@ fn status(partition: PartitionId) -> PartitionStatus {
         target: Some(members()),
         replicas: vec![replica; MAX_REPLICAS as usize],
         consumers: vec![("a consumer".to_owned(), mark)],
+        is_sealed: false,
+        is_being_deleted: false,
+        is_recovery_blocked: false,
     }
 }
 
 /// It comes through.
 fn check_long(reply: ServerReply) {
     let message = Message::Server(reply);
-    let frame = message.framed(Bytes::new()).expect("it fits a frame");
-    let head = Message::decode(&frame.head).expect("a head");
-    assert_eq!(head.since(), Version::RELEASED);
-    assert_eq!(head.open(frame.payload), Ok((message.clone(), Bytes::new())));
+    for version in [Version::PREVIOUS, Version::NEWEST] {
+        let frame = message.framed(version, Bytes::new()).expect("it fits a frame");
+        assert_eq!(frame.open(version), Ok((message.clone(), Bytes::new())));
+    }
 }
 
 #[test]
@@ -128,6 +132,7 @@ fn the_largest_cluster_fits_one_long_message() {
         cluster: view(),
         partitions: partitions().map(status).collect(),
         coordinator: true,
+        protocol: Version::PREVIOUS,
     };
     check_long(ServerReply::Status { call: u64::MAX, status });
 }

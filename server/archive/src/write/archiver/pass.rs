@@ -40,7 +40,7 @@ fn of_cluster(error: impl Display) -> Failure {
 
 /// Reads all that the records of a log have.
 fn whole(log: LogName) -> FeedOptions {
-    FeedOptions::new().log(log.creation).needs_labels()
+    FeedOptions::new().log(log.creation)
 }
 
 impl<R: Runtime, S: ObjectSource> Archiver<R, S> {

@@ -78,19 +78,3 @@ fn with(mut transaction: Value, field: &str, value: Value) -> Value {
     transaction
 }
 
-/// Such a server would commit the record, whatever its condition says.
-#[test]
-fn a_server_of_a_former_protocol_gets_no_condition() {
-    let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), &["--http=0", "--protocol-version=12"]);
-    let address = node.http.clone().unwrap();
-    let sale = json!({"at": "none", "event": "sold", "append": ["seat:1"], "data": "Ada"});
-    post(&address, 0, &sale).of_status(201);
-    let again = post(&address, 0, &with(sale, "unless", json!([{"events": ["sold"]}])));
-    assert!(again.status >= 400, "{}", again.status);
-    let status = again.status;
-    let error = again.of_status(status)["error"].to_string();
-    assert!(error.contains("does not support conditions"), "{error}");
-    let page = get(&address, "/v1/partitions/0/transactions").of_status(200);
-    assert_eq!(ids(&page), [0]);
-}
