@@ -82,8 +82,8 @@ fn all_examples_run_on_one_node_at_once() {
     let statements = server.create_database("statements").expect("a database");
     let bank = ["--accounts", &accounts, "--statements", &statements, "--transfers", "100"];
     let directory = TempDir::new().expect("a directory");
-    let examples: [(_, &[&str]); 5] =
-        [(BANK, &bank), (BRANCHES, &[]), (ORDERS, &[]), (REBUILD, &[]), (READ_MODEL, &[])];
+    let examples: [(_, &[&str]); 4] =
+        [(BANK, &bank), (ORDERS, &[]), (REBUILD, &[]), (READ_MODEL, &[])];
     std::thread::scope(|scope| {
         for (program, arguments) in examples {
             let node = &node;

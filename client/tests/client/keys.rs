@@ -45,13 +45,13 @@ async fn colliding_keys_have_separate_histories_and_still_conflict() {
     assert_eq!(feed.next().await.unwrap().unwrap().id().0, 1);
     assert!(feed.next().await.is_none());
 
-    // Older clients send only the id.
-    let older = request.clone().write_lock(bob.id());
+    // A lock can also be given by its id alone.
+    let by_id = request.clone().write_lock(bob.id());
     assert!(matches!(
-        client.append(P, older.clone().at(Mark::NONE)).await,
+        client.append(P, by_id.clone().at(Mark::NONE)).await,
         Err(AppendError::Conflict { .. })
     ));
-    client.append(P, older).await.unwrap();
+    client.append(P, by_id).await.unwrap();
     assert_eq!(ids(&client, &of_bob, HistoryOptions::new()).await, [1, 3]);
     assert_eq!(
         ids(&client, &Query::new().lock(bob.id()), HistoryOptions::new()).await,

@@ -253,7 +253,7 @@ async fn a_rebuild_that_stops_making_progress_says_why_and_gives_no_estimate() {
     }
 }
 
-/// A copy that implements `stored_mark`, as programs for 0.1.3 could.
+/// A copy that implements `stored_mark`, and stores no facts.
 #[derive(Clone, Default)]
 struct MarksTable(Tables);
 

@@ -9,7 +9,7 @@ use waltz_client::operator::{
 use waltz_client::tools::survey::{Survey, consumer_lags};
 use waltz_client::{Client, Mark, PartitionId};
 use waltz_core::id::{Member, ReplicaSet};
-use waltz_core::wire::AppendRefusal;
+use waltz_core::wire::ReadOnly;
 
 use crate::health::{ClusterHealth, HealthLines};
 
@@ -58,7 +58,7 @@ pub struct NodeLine {
     pub live: bool,
     /// Whether it reaches the coordinator; `None` when it did not answer.
     pub coordinator: Option<bool>,
-    /// The newest version of the protocol that it and whoever asked speak; `None` when it did not answer.
+    /// The oldest protocol version that it accepts; `None` when it did not answer.
     pub protocol: Option<u16>,
     /// The version of its program; `None` when it did not answer.
     pub release: Option<String>,
@@ -189,7 +189,7 @@ impl std::fmt::Display for Obstacle {
                 "the recovery by force waits, because it can't read transactions that it needs. The \
                  log of the partition's server says why, and how to go on"
             }
-            Self::BeingDeleted => AppendRefusal::BEING_DELETED,
+            Self::BeingDeleted => return ReadOnly::BeingDeleted.fmt(f),
             Self::NoRoom => {
                 "too few replicas have room. Free disk space, raise the log's quota, or run `waltz \
                  admin partition trim`"
@@ -313,7 +313,6 @@ fn partition_line(
         Some(status) => (status.version, &status.members),
         None => (view.version, &view.replicas),
     };
-    let replicas = status.map_or(&[][..], |status| &status.replicas);
     let consumers = status.map_or(&[][..], |status| &status.consumers);
     PartitionLine {
         partition: view.partition.0,
@@ -328,13 +327,15 @@ fn partition_line(
         version: version.0,
         members: members_of(members),
         target: status.and_then(|status| status.target.as_ref()).map(members_of),
-        replicas: replicas.iter().map(|replica| replica_line(replica, status)).collect(),
+        replicas: status.map_or_else(Vec::new, |status| {
+            status.replicas.iter().map(|replica| replica_line(replica, status)).collect()
+        }),
         consumers: consumers
             .iter()
             .map(|(name, mark)| ConsumerLine {
                 name: name.clone(),
                 applied: number(*mark),
-                lag: partition.committed.count().saturating_sub(mark.count()),
+                lag: committed.count().saturating_sub(mark.count()),
                 lag_seconds: None,
             })
             .collect(),
@@ -366,7 +367,7 @@ fn replica_line(replica: &ReplicaStatus, partition: &PartitionStatus) -> Replica
         state,
         stage: replica.stage,
         last: number(replica.last),
-        lag: committed.count().saturating_sub(replica.last.count()),
+        lag: partition.committed.count().saturating_sub(replica.last.count()),
         damaged: replica.damaged,
         low_water: number(replica.low_water),
     }

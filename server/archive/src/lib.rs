@@ -45,7 +45,7 @@ pub use backup::BACKUP_CONSUMER;
 pub use config::ArchiverConfig;
 pub use error::ArchiveError;
 pub use expiry::{Expiry, Shortened};
-pub use format::object::{ArchiveObject, LogName, ObjectFormat, ObjectWriter, PIECE_BYTES};
+pub use format::object::{ArchiveObject, LogName, ObjectWriter, PIECE_BYTES};
 pub use format::packer::Packer;
 pub use format::stream;
 pub use format::verified::VerifiedObject;

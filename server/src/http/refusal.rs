@@ -300,8 +300,7 @@ impl From<OperateError> for Refusal {
 
 #[cfg(test)]
 mod tests {
-    use waltz_client::errors::RecordError;
-    use waltz_core::wire::Version;
+    use waltz_core::wire::{OverLimit, ReadOnly};
 
     use super::*;
 

@@ -36,7 +36,7 @@ const SHORTEST_LAG: Duration = Duration::from_millis(100);
 /// # Errors
 /// When settings don't go together.
 pub(super) fn check(settings: &Settings) -> Result<(), Conflict> {
-    let Settings { archive, retention, node, access, .. } = settings;
+    let Settings { archive, retention, access, .. } = settings;
     let Some(keep) = archive.keep else { return Ok(()) };
     let has_rules = security::has_rules(access);
     let reason = if archive.url.is_none() {

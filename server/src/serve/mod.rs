@@ -26,7 +26,7 @@ mod threads;
 mod validation;
 mod watchdog;
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
 use std::path::PathBuf;
 use std::thread;
 
@@ -87,7 +87,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     fit_memory(&mut loaded);
     let memory = loaded.describe_memory();
     let warnings = loaded.warnings();
-    let mut settings = loaded.settings;
+    let settings = loaded.settings;
     let has_empty_file = loaded.has_empty_file;
     waltz_admin::command::logging::start_with(
         &settings.log.filter.0,

@@ -74,7 +74,7 @@ mod tests {
         let text = String::new();
         let refused =
             Refused { partition: P0, needs, kind, text, committed, trimmed, was_narrowed: false };
-        was_true(&refused, false)
+        was_true(&refused)
     }
 
     #[test]

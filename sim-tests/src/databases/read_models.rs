@@ -30,7 +30,6 @@ use waltz_runtime_sim::SimHost;
 use super::database::Connection;
 use super::service::Application;
 use super::{Database, PARTITIONS, PAUSE, Service};
-use crate::plan::{FaultKind, Plan};
 use crate::workloads::{Stage, TIMEOUT, service_host};
 
 /// The keys of each pair have the same home.

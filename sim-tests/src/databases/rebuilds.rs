@@ -27,7 +27,6 @@ use waltz_runtime_sim::{Crash, SimHost};
 
 use super::database::Migration;
 use super::{Database, PARTITIONS, PAUSE, Service, imports, start};
-use crate::plan::{FaultKind, Plan};
 use crate::workloads::{Stage, TIMEOUT, late_host, service_host};
 
 /// The rebuild's number among the users of a database.

@@ -53,9 +53,9 @@ pub(super) struct Database {
 }
 
 impl Database {
-    /// An empty one that begins after a mark.
-    pub(super) fn empty(mark: Mark) -> Self {
-        Self { mark, ..Self::default() }
+    /// An empty one that begins after a mark, for this log if its name is known.
+    pub(super) fn empty(log: Option<CreationId>, mark: Mark) -> Self {
+        Self { log, mark, ..Self::default() }
     }
 
     /// A decision that rests on everything here.

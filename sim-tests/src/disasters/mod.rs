@@ -87,7 +87,7 @@ pub(crate) async fn happen(
     let mut services = Vec::new();
     let mut first = None;
     let mut serve = async |log| {
-        let database = Database::empty(plan.past.origin(log));
+        let database = Database::empty(None, plan.past.origin(log));
         for number in 1..=SERVICES {
             let job = (format!("{log}-service-{number}"), log, database.clone(), pace);
             services.push(service::start(world, cluster, job, (register.clone(), is_over.clone())));

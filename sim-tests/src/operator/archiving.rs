@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use madsim::time::timeout;
-use waltz_archive::{ArchiveObject, LogName, ObjectFormat, ObjectSource, ObjectWriter};
+use waltz_archive::{ArchiveObject, LogName, ObjectSource, ObjectWriter};
 use waltz_client::{FeedOptions, Mark, PartitionId};
 use waltz_core::id::TransactionId;
 
@@ -47,7 +47,7 @@ impl Operator {
         let next = end(objects.map_err(|error| error.to_string())?);
         let options = FeedOptions::new().until_now();
         let mut feed = client.feed_with(partition, Mark::before(next), options);
-        let mut writer = ObjectWriter::new(ObjectFormat::Plain, log, next);
+        let mut writer = ObjectWriter::new(log, next);
         let mut first = next;
         while to.includes(writer.next()) {
             let next = feed.next().await.ok_or("the log ends")?;
@@ -55,8 +55,7 @@ impl Operator {
             writer.push(&next.view());
             let following = writer.next();
             if following.0 - first.0 == OBJECT_RECORDS || !to.includes(following) {
-                // Readers meet both formats.
-                let next = ObjectWriter::new(ObjectFormat::Compressed, log, following);
+                let next = ObjectWriter::new(log, following);
                 let full = std::mem::replace(&mut writer, next);
                 archive.finish(log, full).await?;
                 first = following;

@@ -236,7 +236,7 @@ impl Operator {
         let version = retry(async || {
             let survey = Survey::take(&self.connect().await?).await?;
             let status = *survey.served().get(&partition).context("it has no server")?;
-            let joined = status.replicas.iter().filter(|one| one.counts && one.state == "joined");
+            let joined = status.replicas.iter().filter(|one| one.counts && one.has_joined());
             ensure!(joined.count() == self.site.hosts.len(), "a replica is missing");
             Ok(status.version)
         })

@@ -42,7 +42,7 @@ use crate::cluster::Cluster;
 use crate::history::JournalHistory;
 use crate::operations::Operations;
 use crate::operator::Operator;
-use crate::plan::{FaultKind, Plan};
+use crate::plan::Plan;
 use crate::witness::Witness;
 
 /// How long, after the faults have stopped, everything begun may take to end.

@@ -136,7 +136,9 @@ impl Server {
             ClientRequest::Status { call } => {
                 let cluster = cluster();
                 let partitions = Vec::new();
-                let status = NodeStatus { node: NODE, cluster, partitions, coordinator: true };
+                let protocol = Version::NEWEST;
+                let status =
+                    NodeStatus { node: NODE, cluster, partitions, coordinator: true, protocol };
                 self.reply(conn, ServerReply::Status { call, status });
             }
             ClientRequest::Operate { call, request } => {

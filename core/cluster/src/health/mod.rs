@@ -2,7 +2,7 @@
 //!
 //! A node measures its own pauses and its disk best, and its peers measure its network best. It publishes its symptoms
 //! first, and calls itself sick only if most nodes answer with much better reports. So a fault that strikes all nodes
-//! makes no node sick, and nodes of older versions, which publish nothing, do not look healthy. Clients contribute nothing.
+//! makes no node sick, and nodes that publish nothing do not look healthy. Clients contribute nothing.
 
 mod gauge;
 mod peers;

@@ -364,8 +364,8 @@ pub fn placeholder(id: LogId) -> String {
     format!("restored-{}", id.0)
 }
 
-/// Whether a log may be called this from now on. Logs of older versions may be called `.` or `..`, which no path can
-/// name: browsers and `curl` leave them out.
+/// Whether a new log may have this name. A log that 0.1.0 (e7d34bb) created may be called
+/// `.` or `..`, which no path can name: browsers and `curl` leave them out.
 pub fn is_log_name(name: &str) -> bool {
     let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
     (1..=MAX_LOG_NAME).contains(&name.len())

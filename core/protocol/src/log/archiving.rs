@@ -23,7 +23,7 @@ use crate::planted::ProtocolBug;
 /// The system consumer whose mark says how much of a partition's log the nodes have archived.
 pub const ARCHIVE_HOLD: &str = "__waltz.archive";
 
-/// The name that [`ARCHIVE_HOLD`] had up to protocol 13. Listings still use it, unless an application does.
+/// The name under which 0.1.1 stored [`ARCHIVE_HOLD`]. Listings use it too, unless an application does.
 pub const ARCHIVE_CONSUMER: &str = "archive";
 
 /// Two overlapping objects stay apart if their records have more bytes than this. Readers refuse much larger objects.

@@ -140,7 +140,8 @@ impl Storage {
     }
 
     /// Prepares an emptied replica for a session that opens it or has it adopt a log. Returns false if the session
-    /// neither adds the replica again nor knows a newer set. Servers up to 0.1.2 would count its vote in any set.
+    /// neither adds the replica again nor knows a newer set. Protocol 14 admits servers of 0.1.2, which
+    /// would count its vote in any set.
     pub(super) fn readmit(
         &mut self,
         cx: &mut Context<'_>,
@@ -164,8 +165,8 @@ impl Storage {
         if votes_in.is_some_and(|version| version <= set.version) {
             return false;
         }
-        // Versions up to 0.1.2 don't flag a replica as emptied. `Create` flags a replica that they have emptied, and
-        // lets them replay a second `Join` of one session after a downgrade. It makes them forget the promise.
+        // Releases up to 0.1.2 stored an emptied replica without its flag. `Create` sets the flag, and clears the promise,
+        // so the promise is written again.
         if let Some(session) = replica.promise().filter(|promise| *promise <= session) {
             for head in [
                 EntryHead::Create { partition, creation, set },

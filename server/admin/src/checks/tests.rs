@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use waltz_client::errors::ClientError;
 use waltz_client::operator::{
     ClusterView, NodeId, NodeInspection, NodeRegistration, NodeStatus, NodeView, PartitionStatus,
-    PartitionView, ReplicaInspection, ReplicaStatus,
+    PartitionView, ReplicaInspection, ReplicaStage, ReplicaStatus,
 };
 use waltz_client::{Address, Mark, PartitionId, TransactionId};
 use waltz_core::cluster::{Cluster, Locality, Operations};
 use waltz_core::id::{CreationId, Generation, Member, ReplicaSet, SetVersion, StorageId};
 use waltz_core::text::lists::LogNames;
+use waltz_core::wire::Version;
 
 use super::*;
 
@@ -68,15 +69,19 @@ fn healthy() -> Survey {
         target: Some(set()),
         replicas: (1..=3).map(replica).collect(),
         consumers: Vec::new(),
+        is_sealed: false,
+        is_being_deleted: false,
+        is_recovery_blocked: false,
     };
     let status = |number: u32| NodeStatus {
         node: NodeId(number),
         cluster: view.clone(),
         partitions: if NodeId(number) == OWNER { vec![served.clone()] } else { Vec::new() },
         coordinator: true,
+        protocol: Version::NEWEST,
     };
     let answers = (1..=4).map(|number| (NodeId(number), Ok(status(number)))).collect();
-    Survey { view, answers, versions: [].into(), standings: [].into(), names: LogNames::default() }
+    Survey { view, answers, standings: [].into(), names: LogNames::default() }
 }
 
 fn status(survey: &mut Survey, node: u32) -> &mut NodeStatus {

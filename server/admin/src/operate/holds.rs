@@ -10,7 +10,7 @@ use anyhow::Context;
 use waltz_client::Mark;
 use waltz_client::operator::{LogId, OperatorRequest};
 use waltz_client::tools::holds::required_holds;
-use waltz_client::tools::survey::describe;
+use waltz_client::tools::survey::Survey;
 
 use super::operator::Operator;
 use crate::planted::AdminBug;
@@ -30,7 +30,8 @@ pub async fn restore_holds(operator: &mut Operator) -> anyhow::Result<bool> {
     {
         return Ok(true);
     }
-    let partitions = describe(&client).await?.partitions.len() as u32;
+    let survey = Survey::take(&client).await?;
+    let partitions = survey.view.partitions.len() as u32;
     // A client of one log numbers its partitions as those of the log `default`.
     let mut search = pin!(required_holds(&client, LogId::DEFAULT, partitions));
     let required = match client.clock().timeout(SILENCE, &mut search).await {

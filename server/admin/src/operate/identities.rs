@@ -13,7 +13,6 @@ use waltz_client::{Client, CreationId, FeedOptions, PartitionId, Start};
 #[derive(Debug)]
 pub struct Logs<'a> {
     client: &'a Client,
-    survey: Survey,
     served: BTreeMap<PartitionId, PartitionStatus>,
 }
 
@@ -25,7 +24,7 @@ impl<'a> Logs<'a> {
     pub async fn ask(client: &'a Client) -> anyhow::Result<Self> {
         let survey = Survey::take(client).await?;
         let served = survey.served().into_iter().map(|(id, status)| (id, status.clone())).collect();
-        Ok(Self { client, survey, served })
+        Ok(Self { client, served })
     }
 
     /// Returns the name of a partition's log in archives, and the status that its server has reported.

@@ -192,8 +192,7 @@ mod tests {
         let partitions = (0..).zip(sets).map(partition).collect();
         let view = ClusterView { partitions, nodes: (1..=4).map(node).collect() };
         let answers = BTreeMap::new();
-        let versions = BTreeMap::new();
-        Survey { view, answers, versions, standings: [].into(), names: LogNames::default() }
+        Survey { view, answers, standings: [].into(), names: LogNames::default() }
     }
 
     #[test]

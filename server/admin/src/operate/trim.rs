@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context, ensure};
 use serde::Serialize;
 use waltz_archive::claim::check;
-use waltz_archive::{Archive, Archived, LogName, ObjectFormat, Progress, Upload};
+use waltz_archive::{Archive, Archived, LogName, Progress, Upload};
 use waltz_client::operator::{OperatorRequest, PartitionStatus};
 use waltz_client::tools::survey::{Survey, describe};
 use waltz_client::{Mark, PartitionId, TransactionId};
@@ -104,7 +104,7 @@ impl Trim {
         let mut is_done = true;
         for partition in partitions {
             let kept = match logs.of(partition).await {
-                Ok(log) => self.keep(operator, keeping, ObjectFormat::Compressed, log).await,
+                Ok(log) => self.keep(operator, keeping, log).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = &kept {
@@ -139,7 +139,6 @@ impl Trim {
         &self,
         operator: &mut Operator,
         Keeping { archive, accept_gap, progress, .. }: Keeping<'_>,
-        format: ObjectFormat,
         (log, status): (LogName, &PartitionStatus),
     ) -> anyhow::Result<()> {
         let to = self.to;
@@ -151,8 +150,7 @@ impl Trim {
                 let start = status.start;
                 let timeout = operator.timeout;
                 let archive = &archive.clone().expecting(archive.identify().await?);
-                let upload =
-                    Upload { client, archive, format, log, start, to, accept_gap, timeout };
+                let upload = Upload { client, archive, log, start, to, accept_gap, timeout };
                 let archived = upload.run(progress).await;
                 Some(archived.context("nothing was trimmed; run the command again to continue")?)
             }

@@ -1,4 +1,4 @@
-//! Parsers for user input: times, sizes, addresses, marks, locks and protocol versions.
+//! Parsers for user input: times, sizes, addresses, marks and locks.
 
 pub mod address;
 pub mod lock_name;

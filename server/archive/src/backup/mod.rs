@@ -14,9 +14,7 @@ use waltz_client::{Client, Mark, PartitionId};
 use crate::census::{Census, HoldSearch};
 use crate::planted::ArchiveBug;
 use crate::polling::retry_for;
-use crate::{
-    Archive, LogName, ManifestLog, ManifestPartition, ObjectFormat, ObjectSource, Progress, Upload,
-};
+use crate::{Archive, LogName, ManifestLog, ManifestPartition, ObjectSource, Progress, Upload};
 
 /// The consumer that keeps partitions from being trimmed while a backup reads them. It is never restored.
 pub const BACKUP_CONSUMER: &str = waltz_core::cluster::BACKUP_CONSUMER;
@@ -108,9 +106,7 @@ impl Backup<'_> {
                 start <= listed.start || start < listed.before,
                 "it was trimmed up to {start} before the backup had read it"
             );
-            let format = ObjectFormat::Compressed;
-            let upload =
-                Upload { client, archive, format, log, start, to, accept_gap: false, timeout };
+            let upload = Upload { client, archive, log, start, to, accept_gap: false, timeout };
             let written = upload.write(start.next(), self.progress).await;
             let Err(error) = written else { return Ok(start) };
             start = match error.downcast_ref() {

@@ -20,8 +20,8 @@
 //! - `PREFIX/batches/` contains recent records of many partitions in shared objects (`batch.rs`).
 //! - `PREFIX/pruned/` names the folders of pruned logs (`store/tombstones.rs`).
 //!
-//! `blocks.rs` describes format version 2. Version 1 is a record stream (`stream.rs`) with the fields below. In both
-//! versions, the fields must match the object's name.
+//! `blocks.rs` describes format version 2. Version 1, which 0.1.0 (01b2313) wrote, is a record stream (`stream.rs`) with
+//! the fields below. In both versions, the fields must match the object's name.
 //!
 //! ```text
 //!  0  magic      "WALTZARC"
@@ -41,7 +41,7 @@ use waltz_core::record::{RecordView, Run};
 
 use crate::format::blocks::{self, BlockWriter};
 use crate::format::packer::Packer;
-use crate::format::stream::{Format, Holding, RecordReader, RecordWriter, StreamError};
+use crate::format::stream::{Format, Holding, RecordReader, StreamError};
 use crate::format::verified::{Seams, VerifiedObject};
 
 pub(crate) const MAGIC: [u8; 8] = *b"WALTZARC";
@@ -167,55 +167,33 @@ impl From<ArchiveObject> for IdRange {
     }
 }
 
-/// The formats of objects.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ObjectFormat {
-    /// Version 1: uncompressed records. Such an object is always read whole.
-    Plain,
-    /// Compressed blocks with an index.
-    Compressed,
-}
-
 /// Encodes an archive object in memory.
 #[derive(Debug)]
 pub struct ObjectWriter {
     first: TransactionId,
     next: TransactionId,
     is_inside_group: bool,
-    out: Out,
-}
-
-#[derive(Debug)]
-enum Out {
-    /// With the bytes of its records.
-    Plain(RecordWriter<Vec<u8>>, u64),
-    Compressed(BlockWriter),
+    blocks: BlockWriter,
 }
 
 impl ObjectWriter {
     /// Begins an object with the record of this id.
-    pub fn new(format: ObjectFormat, log: LogName, first: TransactionId) -> Self {
-        Self::packed_by(Packer::default(), format, log, first)
+    pub fn new(log: LogName, first: TransactionId) -> Self {
+        Self::packed_by(Packer::default(), log, first)
     }
 
     /// The same, with help for its blocks.
-    pub(crate) fn packed_by(
-        packer: Packer,
-        format: ObjectFormat,
-        log: LogName,
-        first: TransactionId,
-    ) -> Self {
+    pub(crate) fn packed_by(packer: Packer, log: LogName, first: TransactionId) -> Self {
         let mut fields = Vec::with_capacity(20);
         fields.extend_from_slice(&log.partition.0.to_le_bytes());
         fields.extend_from_slice(&log.creation.0.to_le_bytes());
         fields.extend_from_slice(&first.0.to_le_bytes());
-        let out = match format {
-            ObjectFormat::Plain => {
-                Out::Plain(RecordWriter::begin(Vec::new(), FORMAT, &fields).expect(IN_MEMORY), 0)
-            }
-            ObjectFormat::Compressed => Out::Compressed(BlockWriter::new(&fields, packer)),
-        };
-        Self { first, next: first, is_inside_group: false, out }
+        Self {
+            first,
+            next: first,
+            is_inside_group: false,
+            blocks: BlockWriter::new(&fields, packer),
+        }
     }
 
     /// Adds the log's next record.
@@ -226,13 +204,7 @@ impl ObjectWriter {
         assert_eq!(record.id(), self.next, "an archive object has consecutive ids");
         self.next = self.next.next();
         self.is_inside_group = record.group_continues();
-        match &mut self.out {
-            Out::Plain(records, bytes) => {
-                records.push(&record.to_plain()).expect(IN_MEMORY);
-                *bytes += record.plain_bytes() as u64;
-            }
-            Out::Compressed(blocks) => blocks.push(record),
-        }
+        self.blocks.push(record);
     }
 
     /// Adds the log's next records, until the object has `most_bytes` of records and its last group is complete.
@@ -240,20 +212,16 @@ impl ObjectWriter {
     /// # Panics
     /// When the run does not start at the next id.
     pub fn push_run(&mut self, run: &Run, most_bytes: u64) {
-        let fits = self.unpacked_bytes() + (run.bytes.len() as u64) < most_bytes;
-        match &mut self.out {
-            Out::Compressed(blocks) if fits => {
-                assert_eq!(run.first, self.next, "an archive object has consecutive ids");
-                self.next = run.last().next();
-                self.is_inside_group = run.ends_inside_group();
-                blocks.push_run(run);
-            }
-            _ => {
-                for record in run.records() {
-                    if self.unpacked_bytes() < most_bytes || self.is_inside_group {
-                        self.push(&record);
-                    }
-                }
+        if self.unpacked_bytes() + (run.bytes.len() as u64) < most_bytes {
+            assert_eq!(run.first, self.next, "an archive object has consecutive ids");
+            self.next = run.last().next();
+            self.is_inside_group = run.ends_inside_group();
+            self.blocks.push_run(run);
+            return;
+        }
+        for record in run.records() {
+            if self.unpacked_bytes() < most_bytes || self.is_inside_group {
+                self.push(&record);
             }
         }
     }
@@ -271,10 +239,7 @@ impl ObjectWriter {
 
     /// How many bytes its records have.
     pub fn unpacked_bytes(&self) -> u64 {
-        match &self.out {
-            Out::Plain(_, bytes) => *bytes,
-            Out::Compressed(blocks) => blocks.unpacked_bytes(),
-        }
+        self.blocks.unpacked_bytes()
     }
 
     /// Whether it is long enough.
@@ -285,15 +250,9 @@ impl ObjectWriter {
     /// Ends the object, unless it is empty.
     pub fn end(self) -> Option<(ArchiveObject, Bytes)> {
         let last = Mark::before(self.next).id().filter(|last| *last >= self.first)?;
-        let bytes = match self.out {
-            Out::Plain(records, _) => records.end().expect(IN_MEMORY),
-            Out::Compressed(blocks) => blocks.end(),
-        };
-        Some((ArchiveObject { first: self.first, last }, Bytes::from(bytes)))
+        Some((ArchiveObject { first: self.first, last }, Bytes::from(self.blocks.end())))
     }
 }
-
-const IN_MEMORY: &str = "writing to memory can't fail";
 
 /// Verifies that bytes are this object of this log in the first format, whole.
 pub(crate) fn verify_plain(
@@ -338,7 +297,7 @@ mod tests {
     use waltz_core::record::{Encoding, RunWriter};
 
     use super::*;
-    use crate::testing::{FORMATS, LOG, object_in, plain, record, test_object};
+    use crate::testing::{LOG, in_both_formats, plain, record, test_object, version_1_object};
 
     fn verify(bytes: &[u8]) -> Result<VerifiedObject, StreamError> {
         let name = test_object(10..14).0;
@@ -365,13 +324,13 @@ mod tests {
         assert_eq!(read(11, 99, two).unwrap(), [record(11), record(12)].concat());
         assert_eq!(read(11, 99, two - 1).unwrap(), record(11));
         assert_eq!((read(9, 13, 1), read(14, 99, 1), read(12, 11, 1)), (None, None, None));
-        assert!(ObjectWriter::new(ObjectFormat::Compressed, LOG, TransactionId(3)).end().is_none());
+        assert!(ObjectWriter::new(LOG, TransactionId(3)).end().is_none());
     }
 
     #[test]
     fn runs_of_any_length_make_an_object_that_ends_at_its_size() {
         let session = SessionId { epoch: Epoch(1), server: NodeId(1), nonce: 0 };
-        let mut writer = ObjectWriter::new(ObjectFormat::Compressed, LOG, TransactionId(0));
+        let mut writer = ObjectWriter::new(LOG, TransactionId(0));
         for count in [1, 3, 500, 1, 9_000, 2, 40, 9_000] {
             let mut run = RunWriter::new(Encoding::Bundled);
             for id in writer.next().0..writer.next().0 + count {
@@ -401,14 +360,14 @@ mod tests {
                 verify(bytes).unwrap().records(TransactionId(10), TransactionId(13).mark(), 999);
             assert_eq!(plain(read.unwrap()), all);
         }
-        assert_eq!(object_in(ObjectFormat::Plain, 10..14).1, golden[0]);
+        assert_eq!(version_1_object(LOG, 10..14, record).1, golden[0]);
         // What follows depends on the version of zstd.
-        assert_eq!(object_in(ObjectFormat::Compressed, 10..14).1[..44], golden[1][..44]);
+        assert_eq!(test_object(10..14).1[..44], golden[1][..44]);
     }
 
     #[test]
     fn no_changed_missing_or_added_byte_goes_unnoticed() {
-        for (_, intact) in FORMATS.map(|format| object_in(format, 10..14)) {
+        for (_, intact) in in_both_formats(10..14) {
             for at in 0..intact.len() {
                 for bit in 0..8 {
                     let mut bytes = intact.to_vec();
@@ -435,7 +394,7 @@ mod tests {
 
     #[test]
     fn an_object_of_another_log_or_another_name_is_refused() {
-        for (name, bytes) in FORMATS.map(|format| object_in(format, 10..14)) {
+        for (name, bytes) in in_both_formats(10..14) {
             let other = LogName { creation: CreationId(4), ..LOG };
             let error = VerifiedObject::verify(other, name, bytes.clone()).unwrap_err();
             assert!(error.to_string().contains("creation-"), "{error}");

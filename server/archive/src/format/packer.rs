@@ -112,7 +112,7 @@ mod tests {
     use waltz_core::record::RecordView;
 
     use super::*;
-    use crate::format::object::{ObjectFormat, ObjectWriter};
+    use crate::format::object::ObjectWriter;
     use crate::testing::{LOG, record, test_object};
 
     #[test]
@@ -124,8 +124,7 @@ mod tests {
         };
         for packer in [Packer::start(|| ()).unwrap(), Packer::start(starve).unwrap()] {
             let lead = packer.lead() as u64;
-            let format = ObjectFormat::Compressed;
-            let mut writer = ObjectWriter::packed_by(packer, format, LOG, TransactionId::FIRST);
+            let mut writer = ObjectWriter::packed_by(packer, LOG, TransactionId::FIRST);
             ids.clone().for_each(|id| writer.push(&RecordView::parse(&record(id)).unwrap().0));
             assert!(writer.unpacked_bytes() > (lead + 2) << 17, "more blocks than may wait");
             assert!(writer.end().unwrap() == alone);

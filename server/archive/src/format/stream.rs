@@ -1,5 +1,6 @@
 //! The record stream format: records with consecutive ids in one file or object, with a count and checksums that prove
-//! it complete. Backup files of single partitions and version 1 archive objects use it. All numbers are little-endian.
+//! it complete. Releases 0.1.0 (01b2313) to 0.1.5 wrote it, for backup files of single partitions and for version 1 archive
+//! objects. All numbers are little-endian.
 //!
 //! ```text
 //!  0  magic      8 bytes: what it is
@@ -14,7 +15,7 @@
 //!
 //! Every record also has a checksum of its own. The stream is known to be complete only once it was read to its end.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -30,7 +31,7 @@ pub(crate) const LONGEST_RECORD: u32 = 16 << 20;
 pub struct Format {
     /// How it begins.
     pub magic: [u8; 8],
-    /// The version that this program writes and reads.
+    /// The version that this program reads.
     pub version: u32,
 }
 
@@ -46,7 +47,7 @@ pub struct Holding {
 /// Why bytes are not a valid stream of records.
 #[derive(Debug, Error)]
 pub enum StreamError {
-    /// They can't be read or written.
+    /// They can't be read.
     #[error(transparent)]
     Io(#[from] io::Error),
     /// It is something else.
@@ -68,62 +69,6 @@ pub enum StreamError {
         /// What is wrong.
         reason: String,
     },
-}
-
-/// Writes a stream.
-#[derive(Debug)]
-pub struct RecordWriter<W> {
-    out: W,
-    checksum: u32,
-    count: u64,
-}
-
-impl<W: Write> RecordWriter<W> {
-    /// Begins a stream.
-    ///
-    /// # Errors
-    /// When nothing can be written.
-    pub fn begin(out: W, format: Format, fields: &[u8]) -> io::Result<Self> {
-        let mut writer = Self { out, checksum: 0, count: 0 };
-        writer.write(&format.magic)?;
-        writer.write(&format.version.to_le_bytes())?;
-        writer.write(fields)?;
-        let checksum = writer.checksum;
-        writer.write(&checksum.to_le_bytes())?;
-        Ok(writer)
-    }
-
-    /// Adds the log's next record.
-    ///
-    /// # Errors
-    /// When nothing can be written.
-    pub fn push(&mut self, record: &[u8]) -> io::Result<()> {
-        self.count += 1;
-        self.write(record)
-    }
-
-    /// How many records there are so far.
-    pub fn count(&self) -> u64 {
-        self.count
-    }
-
-    /// Ends the stream.
-    ///
-    /// # Errors
-    /// When nothing can be written.
-    pub fn end(mut self) -> io::Result<W> {
-        let count = self.count;
-        self.write(&0_u32.to_le_bytes())?;
-        self.write(&count.to_le_bytes())?;
-        let checksum = self.checksum;
-        self.write(&checksum.to_le_bytes())?;
-        Ok(self.out)
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.checksum = crc32c_append(self.checksum, bytes);
-        self.out.write_all(bytes)
-    }
 }
 
 /// Reads a stream from its beginning to its end, and checks all of it on the way.

@@ -172,13 +172,13 @@ impl VerifiedObject {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{FORMATS, LOG, object_in, plain, record};
+    use crate::testing::{LOG, in_both_formats, plain, record};
 
     #[test]
     fn reads_of_any_length_from_anywhere_add_up_to_the_log() {
         let length = record(0).len();
         let to = Mark::before(TransactionId(9_990));
-        for (name, bytes) in FORMATS.map(|format| object_in(format, 10..10_000)) {
+        for (name, bytes) in in_both_formats(10..10_000) {
             let verified = VerifiedObject::verify(LOG, name, bytes).unwrap();
             for (first, most) in [(10, u32::MAX), (11, 0), (500, 999), (9_000, 50_000)] {
                 let mut next = first;

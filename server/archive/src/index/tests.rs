@@ -15,7 +15,7 @@ use waltz_core::record::{Encoding, Labels, NewRecord, RecordView, RunWriter, par
 use super::indexer::index_log;
 use crate::store::index_files::IndexSource;
 use crate::testing::LOG;
-use crate::{Archive, ArchiveReader, ArchiveStatistics, ObjectFormat, ObjectSource, ObjectWriter};
+use crate::{Archive, ArchiveReader, ArchiveStatistics, ObjectSource, ObjectWriter};
 
 const KEYS: u64 = 1000;
 const RECORDS: u64 = 20 * KEYS;
@@ -47,7 +47,7 @@ async fn store(archive: &Archive, ids: Range<u64>) {
         record.encode(&Limits::default(), &mut plain).unwrap();
         run.push(&RecordView::parse(&plain).unwrap().0, TransactionId(id), None);
     }
-    let mut object = ObjectWriter::new(ObjectFormat::Compressed, LOG, TransactionId(ids.start));
+    let mut object = ObjectWriter::new(LOG, TransactionId(ids.start));
     parse(&run.finish_bytes()).for_each(|record| object.push(&record.unwrap()));
     let (name, bytes) = object.end().unwrap();
     archive.write(LOG, name, bytes).await.unwrap();

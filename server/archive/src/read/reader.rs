@@ -341,9 +341,8 @@ impl Memory {
 mod tests {
     use super::*;
     use crate::error::ArchiveError;
-    use crate::format::object::ObjectFormat;
     use crate::store::Archive;
-    use crate::testing::{LOG, object_in, plain, record, test_object};
+    use crate::testing::{LOG, plain, record, test_object, version_1_object};
 
     /// What a reader reads from 0 on, until there is nothing more or it fails.
     async fn all(reader: &ArchiveReader<Archive>, to: u64) -> (Vec<u8>, Option<ArchiveError>) {
@@ -415,7 +414,7 @@ mod tests {
     async fn objects_of_both_formats_follow_each_other() {
         let (_directory, reader) = rig(&[0..10, 1000..1010]).await;
         for ids in [10..20, 20..1000] {
-            let (name, bytes) = object_in(ObjectFormat::Plain, ids);
+            let (name, bytes) = version_1_object(LOG, ids, record);
             reader.archive.write(LOG, name, bytes).await.unwrap();
         }
         assert!(all(&reader, 1010).await.0 == records(0..1010));

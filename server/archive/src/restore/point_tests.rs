@@ -10,7 +10,7 @@ use waltz_core::log::lineage::Lineage;
 use waltz_core::record::RecordView;
 use waltz_core::time::WallTime;
 
-use crate::testing::{FORMATS, LOG, record_at};
+use crate::testing::{LOG, record_at, version_1_object};
 use crate::{
     Archive, LogName, Manifest, ManifestLog, ManifestPartition, ObjectSource, ObjectWriter,
     RestoreTime, RestoreTimeError, State,
@@ -54,12 +54,14 @@ impl Site {
     /// Record `n` is committed at `10 * n + late`. Objects have both formats.
     async fn write(&self, name: u64, ids: Range<u64>, late: u64) {
         let log = LogName { creation: CreationId(name), ..LOG };
-        let format = FORMATS[ids.start as usize % 2];
-        let mut writer = ObjectWriter::new(format, log, TransactionId(ids.start));
-        for record in ids.map(|id| record_at(id, Some(WallTime(10 * id + late)))) {
-            writer.push(&RecordView::parse(&record).unwrap().0);
-        }
-        let (object, bytes) = writer.end().unwrap();
+        let record = |id| record_at(id, Some(WallTime(10 * id + late)));
+        let (object, bytes) = if ids.start.is_multiple_of(2) {
+            version_1_object(log, ids, record)
+        } else {
+            let mut writer = ObjectWriter::new(log, TransactionId(ids.start));
+            ids.for_each(|id| writer.push(&RecordView::parse(&record(id)).unwrap().0));
+            writer.end().unwrap()
+        };
         self.archive().write(log, object, bytes).await.unwrap();
     }
 

@@ -30,7 +30,7 @@ pub struct Claim<'a> {
 
 impl Claim<'_> {
     /// Registers the retention hold, and returns the archive's id. From then on, trims by age, size and consumers wait
-    /// for the archive. Nodes of older versions wait only in partitions where it is registered as a consumer.
+    /// for the archive.
     ///
     /// # Errors
     /// When another archive has a hold under the same name, or the hold can't be recorded.

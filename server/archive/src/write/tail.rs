@@ -10,7 +10,7 @@ use waltz_client::errors::FeedError;
 use waltz_core::id::{Mark, TransactionId};
 use waltz_core::record::Run;
 
-use crate::format::object::{LogName, ObjectFormat, ObjectWriter};
+use crate::format::object::{LogName, ObjectWriter};
 use crate::format::packer::Packer;
 
 #[derive(Debug)]
@@ -19,7 +19,6 @@ pub(super) struct Tail {
     /// The object begins after this.
     after: Mark,
     writer: ObjectWriter,
-    format: ObjectFormat,
     /// It is full with so many bytes.
     most_bytes: u64,
     /// What has come, and is for later objects.
@@ -34,11 +33,11 @@ impl Tail {
         log: LogName,
         after: Mark,
         feed: Feed,
-        (format, most_bytes): (ObjectFormat, u64),
+        most_bytes: u64,
         packer: Packer,
     ) -> Self {
-        let writer = ObjectWriter::packed_by(packer.clone(), format, log, after.next());
-        Self { log, after, writer, format, most_bytes, surplus: VecDeque::new(), feed, packer }
+        let writer = ObjectWriter::packed_by(packer.clone(), log, after.next());
+        Self { log, after, writer, most_bytes, surplus: VecDeque::new(), feed, packer }
     }
 
     pub(super) fn begins(&self, log: LogName, after: Mark) -> bool {
@@ -83,7 +82,7 @@ impl Tail {
     /// Takes its object, and begins the next one.
     pub(super) fn cut(&mut self) -> ObjectWriter {
         self.after = Mark::before(self.next());
-        let next = ObjectWriter::packed_by(self.packer.clone(), self.format, self.log, self.next());
+        let next = ObjectWriter::packed_by(self.packer.clone(), self.log, self.next());
         std::mem::replace(&mut self.writer, next)
     }
 }

@@ -15,8 +15,7 @@ use super::tail::Tail;
 use super::writer::{check_own, store, wait_until_listed};
 use crate::read::resolver::Resolver;
 use crate::{
-    Archive, ArchiveError, LogName, ObjectFormat, ObjectSource, PIECE_BYTES, Packer, Progress,
-    VerifiedObject,
+    Archive, ArchiveError, LogName, ObjectSource, PIECE_BYTES, Packer, Progress, VerifiedObject,
 };
 
 /// The pause before a store is asked again whether it lists a new object.
@@ -29,8 +28,6 @@ pub struct Upload<'a> {
     pub client: &'a Client,
     /// Where it goes.
     pub archive: &'a Archive,
-    /// In which format.
-    pub format: ObjectFormat,
     /// Whose log it is.
     pub log: LogName,
     /// What was trimmed of it.
@@ -158,8 +155,7 @@ impl Upload<'_> {
         let after = Mark::before(next);
         let options = FeedOptions::new().until_now().log(log.creation);
         let feed = client.feed_with(log.partition, after, options);
-        let mut tail =
-            Tail::new(log, after, feed, (self.format, PIECE_BYTES as u64), Packer::default());
+        let mut tail = Tail::new(log, after, feed, PIECE_BYTES as u64, Packer::default());
         let mut archived = Archived::default();
         loop {
             self.fill(&mut tail).await?;

@@ -17,7 +17,7 @@ use waltz_admin::command::exit::{Exit, explain};
 use waltz_admin::command::output::Output;
 use waltz_admin::values::ranges::PartitionRanges;
 use waltz_archive::claim::{Claim, logs_of};
-use waltz_archive::{Archive, Archived, LogName, ObjectFormat, Upload};
+use waltz_archive::{Archive, Archived, LogName, Upload};
 use waltz_client::operator::{ArchiveId, LogId, PartitionStatus};
 use waltz_client::tools::survey::describe;
 use waltz_client::{Client, Mark, NoDatabase, PartitionId, Partitions};
@@ -159,9 +159,7 @@ impl Follower {
         let mut exit = Exit::Success;
         for partition in partitions {
             let outcome = match logs.of(partition).await {
-                Ok((name, status)) => {
-                    self.bring_up((identity, ObjectFormat::Compressed), log, name, status).await
-                }
+                Ok((name, status)) => self.bring_up(identity, log, name, status).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = outcome {
@@ -182,7 +180,7 @@ impl Follower {
 
     async fn bring_up(
         &mut self,
-        (identity, format): (ArchiveId, ObjectFormat),
+        identity: ArchiveId,
         followed: &Followed,
         log: LogName,
         status: &PartitionStatus,
@@ -208,7 +206,7 @@ impl Follower {
             false => ProgressBar::hidden(),
         };
         let timeout = self.args.server.timeout;
-        let upload = Upload { client, archive, format, log, start, to, accept_gap, timeout };
+        let upload = Upload { client, archive, log, start, to, accept_gap, timeout };
         let added = match archived {
             Some(_) => upload.write(start.next(), &shown_in(&bar)).await?,
             None => upload.run(&shown_in(&bar)).await?,

@@ -70,7 +70,7 @@ async fn deleted_logs_leave_no_znodes() {
     logs.delete("drafts", drafts).expect("it is there");
 
     let mut node = Node::open(&address).await;
-    // This one stays, as all did in older versions.
+    // This znode stays, because the deletion of its log is not recorded yet.
     come_and_go(&mut node, drafts, 0).await;
     node.write(&Name::Logs.key(), None, Some(MetadataEntry::Logs(logs).value()), None)
         .await

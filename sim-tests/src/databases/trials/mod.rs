@@ -33,7 +33,7 @@ use waltz_marks::SkipTransactions;
 use waltz_runtime_sim::{Crash, SimHost};
 
 use super::{Database, PAUSE, Scenario};
-use crate::plan::{FaultKind, Plan};
+use crate::plan::Plan;
 use crate::workloads::{Stage, late_host, service_host};
 
 const PARTITIONS: u32 = 2;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Error, bail};
-use waltz_archive::{LogName, ObjectFormat, ObjectWriter};
+use waltz_archive::{LogName, ObjectWriter};
 use waltz_client::operator::LogId;
 use waltz_client::{CreationId, FeedOptions, Mark, PartitionId, TransactionId};
 use waltz_core::cluster::DEFAULT_LOG;
@@ -30,9 +30,8 @@ impl Operator {
         while let Some(transaction) = feed.next().await {
             let transaction = transaction?;
             let log = LogName { partition: P, creation: feed.log().expect("it has answered") };
-            let (_, writer) = object.get_or_insert_with(|| {
-                (log, ObjectWriter::new(ObjectFormat::Compressed, log, start.next()))
-            });
+            let (_, writer) =
+                object.get_or_insert_with(|| (log, ObjectWriter::new(log, start.next())));
             writer.push(&transaction.view());
         }
         let Some((log, writer)) = object else { return Ok(()) };

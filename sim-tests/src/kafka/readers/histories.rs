@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use madsim::time::{sleep, timeout};
-use waltz_archive::{LogName, ObjectFormat, ObjectWriter};
+use waltz_archive::{LogName, ObjectWriter};
 use waltz_client::errors::FeedError;
 use waltz_client::operator::{NodeId, OperatorRequest};
 use waltz_client::{Mark, PartitionId, Transaction, TransactionId};
@@ -64,7 +64,7 @@ pub(super) async fn leave_gaps(site: &Site) {
             records.push(feed.next().await.expect("the log has more").expect("nothing fails now"));
         }
         let log = LogName { partition, creation: feed.log().expect("the feed has begun") };
-        let mut object = ObjectWriter::new(ObjectFormat::Plain, log, mark(range.start).next());
+        let mut object = ObjectWriter::new(log, mark(range.start).next());
         records.iter().for_each(|record| object.push(&record.view()));
         let archive = site.stage.cluster.archive().expect("these runs have an archive");
         archive.finish(log, object).await.expect("nothing fails now");

@@ -6,7 +6,7 @@ use waltz_core::client::testing::{ME, P, view};
 use waltz_core::client::{
     Answer, CallId, ClientConfig, ClientEffect, ClientInput, ClientMachine, Partitions,
 };
-use waltz_core::id::{ClusterKey, Mark, NodeId, TransactionId};
+use waltz_core::id::{ClusterKey, NodeId, TransactionId};
 use waltz_core::io::ConnectionId;
 use waltz_core::planted::Planted;
 use waltz_core::time::Time;

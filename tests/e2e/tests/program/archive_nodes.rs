@@ -302,10 +302,9 @@ fn settings_that_do_not_go_together_are_named() {
     ] {
         assert_fails(&waltz(["serve", "--listen=127.0.0.1:0", &data, one, other]), 2, expected);
     }
-    for (other, expected) in [
-        ("--retain-age=1d", "both set an age limit"),
-        ("--archive-lag=0s", "of 100ms at least"),
-    ] {
+    for (other, expected) in
+        [("--retain-age=1d", "both set an age limit"), ("--archive-lag=0s", "of 100ms at least")]
+    {
         let serve = ["serve", "--listen=127.0.0.1:0", &data, &archive, "--archive-keep=7d", other];
         assert_fails(&waltz(serve), 2, expected);
     }

@@ -9,7 +9,6 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use waltz_core::wire::Version;
 use waltz_bench::cluster::{ClusterPlan, LocalCluster, Place};
 use waltz_client::operator::{NodeId, OperatorRequest};
 use waltz_client::{
@@ -18,6 +17,7 @@ use waltz_client::{
 };
 use waltz_core::index::TableFile;
 use waltz_core::journal::DEFAULT_SEGMENT_BYTES;
+use waltz_core::wire::Version;
 
 use super::archive_follow::{append, bounds, log, wait_until};
 use super::restore::{Site, done};
@@ -170,7 +170,9 @@ fn a_finished_upgrade_stays_finished() {
     let Some(disk) = mount(site.path("")) else { return };
     upgrade::unpack("e7d34bb", &site);
     disk.sync();
-    for (version, finishes) in [(Version::PREVIOUS, false), (Version::PREVIOUS, true), (Version::NEWEST, false)] {
+    for (version, finishes) in
+        [(Version::PREVIOUS, false), (Version::PREVIOUS, true), (Version::NEWEST, false)]
+    {
         let nodes = upgrade::start(&site, &[]);
         upgrade::until_all_speak(&nodes[0], version);
         assert_eq!(upgrade::count(&nodes[0], "orders"), 20);

@@ -7,7 +7,7 @@ use waltz_client::operator::{
     ArchiveId, CopyStep, LogId, OperateError, OperatorRefusal, OperatorRequest,
 };
 use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
-use waltz_core::cluster::{ALL_LOGS_OF_COPY};
+use waltz_core::cluster::ALL_LOGS_OF_COPY;
 
 use super::archive::objects;
 use super::archive_follow::{append, bounds, log, wait_until};
@@ -17,23 +17,23 @@ use super::support::{Node, assert_fails, json_lines, stdout, waltz};
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cluster_refuses_a_leftover_follower_after_a_takeover() {
     let site = Site::new();
-let node = Node::start(&site.path("node"), &["--partitions=1"]);
-        done(node.run(["feed", "--partition=0"]));
-        let connect = async || {
-            let config = ClientConfig::new([node.address.clone()]).partitions(Partitions::none());
-            Client::connect(config.log(ALL_LOGS_OF_COPY), NoDatabase::newest()).await.unwrap()
-        };
-        let follower = connect().await;
-        let step = CopyStep::Begin { archive: ArchiveId(1) };
-        follower.operate(OperatorRequest::Copy { step }).await.unwrap();
-        done(node.run(["restore", "--take-over", "--without-archive"]));
-        done(node.run(["admin", "log", "create", "orders", "--partitions=2"]));
-        order(&node, "orders", "paid");
-let follower = connect().await;
-        let delete = OperatorRequest::DeleteLog { name: "orders".to_owned(), id: LogId(1) };
-        let refused = Err(OperateError::Refused(OperatorRefusal::NoCopy));
-        assert_eq!(follower.operate(delete).await, refused);
-        assert_eq!(orders(&node, "orders").len(), 1);
+    let node = Node::start(&site.path("node"), &["--partitions=1"]);
+    done(node.run(["feed", "--partition=0"]));
+    let connect = async || {
+        let config = ClientConfig::new([node.address.clone()]).partitions(Partitions::none());
+        Client::connect(config.log(ALL_LOGS_OF_COPY), NoDatabase::newest()).await.unwrap()
+    };
+    let follower = connect().await;
+    let step = CopyStep::Begin { archive: ArchiveId(1) };
+    follower.operate(OperatorRequest::Copy { step }).await.unwrap();
+    done(node.run(["restore", "--take-over", "--without-archive"]));
+    done(node.run(["admin", "log", "create", "orders", "--partitions=2"]));
+    order(&node, "orders", "paid");
+    let follower = connect().await;
+    let delete = OperatorRequest::DeleteLog { name: "orders".to_owned(), id: LogId(1) };
+    let refused = Err(OperateError::Refused(OperatorRefusal::NoCopy));
+    assert_eq!(follower.operate(delete).await, refused);
+    assert_eq!(orders(&node, "orders").len(), 1);
 }
 
 fn held(node: &Node) -> Vec<Value> {

@@ -5,8 +5,8 @@ use std::process::Command;
 
 use waltz_core::wire::{Message, Refusal, Version};
 
-use super::bad_input::greeted;
 use super::archive_follow::{append, wait_until};
+use super::bad_input::greeted;
 use super::first_release::{data, sample};
 use super::restore::{Site, done};
 use super::support::{Node, assert_fails, json_lines, waltz};
@@ -38,9 +38,9 @@ pub(crate) fn start(site: &Site, flags: &[&str]) -> [Node; 3] {
 pub(crate) fn until_all_speak(node: &Node, version: Version) {
     let speak = || {
         let status = json_lines(&node.run(["status", "--json"])).pop().unwrap_or_default();
-        status["nodes"]
-            .as_array()
-            .is_some_and(|nodes| nodes.iter().filter(|one| one["protocol"] == version.0).count() == 3)
+        status["nodes"].as_array().is_some_and(|nodes| {
+            nodes.iter().filter(|one| one["protocol"] == version.0).count() == 3
+        })
     };
     wait_until(speak, &format!("all nodes speak version {version}"));
 }
@@ -102,7 +102,9 @@ fn a_data_directory_of_a_newer_release_is_refused() {
     let site = site_of("e7d34bb");
     let data = site.path("node-1");
     let serve = ["serve", "--listen=127.0.0.1:0", "--data", data.to_str().unwrap()];
-    for (text, cause) in [("\u{feff}16\r\n", "start the node with that release"), ("", "is damaged")] {
+    for (text, cause) in
+        [("\u{feff}16\r\n", "start the node with that release"), ("", "is damaged")]
+    {
         fs::write(data.join("protocol-version"), text).unwrap();
         assert_fails(&waltz(serve), 1, cause);
     }

@@ -88,7 +88,7 @@ impl Consumers {
 }
 
 /// Which log each registered consumer's mark is of, by its name; one that is not there follows the log that it advances
-/// in next. It is kept beside [`Consumers`], which older versions read, too.
+/// in next. It is stored under a key of its own, because postcard can't extend [`Consumers`].
 pub type ConsumerLogs = BTreeMap<String, CreationId>;
 
 #[cfg(test)]

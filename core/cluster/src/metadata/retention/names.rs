@@ -1,8 +1,8 @@
 //! The retention hold of request names, in a log that has a window for them.
 //!
 //! The hold is a system consumer whose name contains the window. Its mark says that the names of all transactions up
-//! to there have expired, and the partition's server advances it. Version 0.1.3 treats it like any other consumer: it
-//! trims nothing beyond the mark, and does not advance it. A partition has two holds while its window is being changed.
+//! to there have expired, and the partition's server advances it. A partition has two holds while its window is being
+//! changed.
 
 use std::time::Duration;
 

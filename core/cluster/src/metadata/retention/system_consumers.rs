@@ -1,13 +1,12 @@
 //! Retention holds that belong to the nodes: system consumers, which only an admin can change.
 //!
 //! A system consumer is stored beside the consumers of applications, under a name that begins with
-//! `SYSTEM_PREFIX`. They hold entities (`entities.rs`), request names (`names.rs`) and the archive. Up to protocol 13 the
-//! nodes registered [`ARCHIVE_HOLD`] as the ordinary consumer [`ARCHIVE_CONSUMER`], which leaves two rules:
+//! `SYSTEM_PREFIX`. They hold entities (`entities.rs`), request names (`names.rs`) and the archive. Release 0.1.1
+//! registered [`ARCHIVE_HOLD`] as the ordinary consumer [`ARCHIVE_CONSUMER`], which leaves two rules:
 //!
-//! - A cluster that has claimed its archive under that legacy name keeps the hold there until all servers speak
-//!   protocol 14. Requests always name [`ARCHIVE_HOLD`], and [`Edit::with_stored_name`] translates them.
-//! - Listings show the hold under the legacy name unless an application uses that name, so that existing
-//!   dashboards keep working.
+//! - A cluster that has claimed its archive under that legacy name keeps the hold there until its nodes claim the archive
+//!   again. Requests always name [`ARCHIVE_HOLD`], and [`Edit::with_stored_name`] translates them.
+//! - Listings show the hold as `archive`, as the manual calls it, unless an application uses that name.
 
 use std::borrow::Cow;
 

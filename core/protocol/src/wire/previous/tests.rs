@@ -125,6 +125,17 @@ fn health_and_stalls_are_attachments_of_standing() {
 }
 
 #[test]
+fn small_attachments_keep_their_bytes() {
+    assert_eq!(attachment::encode(&PartitionId(300))[..], [1, 172, 2, 186, 249, 178, 188, 4]);
+    assert_eq!(attachment::encode(&false)[..], [1, 0, 209, 166, 245, 147, 5]);
+    assert_eq!(attachment::encode(&true)[..], [1, 1, 210, 160, 219, 128, 10]);
+    assert_eq!(
+        attachment::encode(&ClientId(0x0123_4567_89ab_cdef))[..],
+        [1, 239, 155, 175, 205, 248, 172, 209, 145, 1, 238, 184, 139, 199, 7]
+    );
+}
+
+#[test]
 fn a_damaged_attachment_is_ignored() {
     for index in 0..HEALTH.len() {
         let mut damaged = HEALTH.to_vec();

@@ -147,6 +147,8 @@ mod tests {
     use waltz_client::operator::NodeId;
     use waltz_core::id::{Member, StorageId};
 
+    use waltz_client::operator::ReplicaStage;
+
     use super::*;
 
     fn member(node: u32) -> Member {
@@ -159,6 +161,7 @@ mod tests {
             disk: Some(MemberLine::from(member(node)).disk),
             counts: state == "joined",
             state: state.to_owned(),
+            stage: if state == "joined" { ReplicaStage::Joined } else { ReplicaStage::Copying },
             last,
             lag: 0,
             damaged: 0,

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use serde::Serialize;
-use waltz_client::operator::NodeInspection;
+use waltz_client::operator::{NodeInspection, ReplicaStage};
 use waltz_client::{Mark, PartitionId};
 
 use crate::command::output::Output;
@@ -47,6 +47,7 @@ pub(super) fn hear(line: &mut PartitionLine, partition: PartitionId, node: &Node
         disk,
         counts: true,
         state: "heard".to_owned(),
+        stage: ReplicaStage::Answered,
         last: number(kept.last),
         lag: 0,
         damaged: kept.damaged,
@@ -134,6 +135,7 @@ mod tests {
             disk: last.map(|_| node.to_string()),
             counts: last.is_some(),
             state: "answered".to_owned(),
+            stage: ReplicaStage::Answered,
             last,
             lag: 0,
             damaged: 0,

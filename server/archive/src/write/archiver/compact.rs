@@ -11,7 +11,7 @@ use waltz_runtime::Runtime;
 use super::pass::of_store;
 use super::{Archiver, Failure, Followed};
 use crate::format::blocks::{HEAD_BYTES, Index};
-use crate::format::object::{ArchiveObject, LogName, ObjectFormat, ObjectWriter};
+use crate::format::object::{ArchiveObject, LogName, ObjectWriter};
 use crate::format::verified::VerifiedObject;
 use crate::store::objects::ObjectSource;
 use crate::write::writer::check_own;
@@ -89,12 +89,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
         log: LogName,
         parts: &[IdRange],
     ) -> Result<(), Failure> {
-        let mut writer = ObjectWriter::packed_by(
-            self.packer.clone(),
-            ObjectFormat::Compressed,
-            log,
-            parts[0].first,
-        );
+        let mut writer = ObjectWriter::packed_by(self.packer.clone(), log, parts[0].first);
         let mut former: Option<VerifiedObject> = None;
         for part in parts.iter().map(|ids| ArchiveObject::from(*ids)) {
             let verified = self.store.read(log, part).await.map_err(of_store)?;

@@ -16,7 +16,7 @@ use waltz_runtime::{Runtime, Timer};
 
 use super::batch::Round;
 use super::{Archiver, Failure, Followed, Reporter};
-use crate::format::object::{ArchiveObject, LogName, ObjectFormat, ObjectWriter};
+use crate::format::object::{ArchiveObject, LogName, ObjectWriter};
 use crate::planted::ArchiveBug;
 use crate::read::resolver::Resolver;
 use crate::store::objects::ObjectSource;
@@ -244,13 +244,7 @@ impl<R: Runtime, S: ObjectSource> Archiver<R, S> {
             Some(tail) => tail,
             None => {
                 let feed = self.open(followed.status.partition, after.into(), whole(log)).await?;
-                Tail::new(
-                    log,
-                    after,
-                    feed,
-                    (ObjectFormat::Compressed, self.config.sizes.bytes),
-                    self.packer.clone(),
-                )
+                Tail::new(log, after, feed, self.config.sizes.bytes, self.packer.clone())
             }
         };
         while !tail.is_full() && followed.status.committed.includes(tail.next()) {

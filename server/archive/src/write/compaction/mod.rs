@@ -30,8 +30,8 @@ use crate::planted::ArchiveBug;
 use crate::store::batches::Batch;
 use crate::stream::StreamError;
 use crate::{
-    Archive, ArchiveError, ArchiveStatistics, ArchiverConfig, LogName, ObjectFormat, ObjectSource,
-    ObjectWriter, VerifiedObject,
+    Archive, ArchiveError, ArchiveStatistics, ArchiverConfig, LogName, ObjectSource, ObjectWriter,
+    VerifiedObject,
 };
 
 /// The batches are looked at once in this many times the archive's lag.
@@ -251,7 +251,7 @@ impl SectionMerger {
         self.cut();
         let mut writer = match continued {
             Some((_, writer, _)) => writer,
-            None => ObjectWriter::new(ObjectFormat::Compressed, log, object.first),
+            None => ObjectWriter::new(log, object.first),
         };
         section.views(writer.next()).for_each(|record| writer.push(&record));
         assert_eq!(writer.next(), object.last.next(), "a compaction leaves no transaction out");

@@ -27,7 +27,7 @@ fn foreign() -> (ArchiveObject, bytes::Bytes) {
         None,
         &mut renumbered,
     );
-    let mut writer = ObjectWriter::new(ObjectFormat::Compressed, LOG, TransactionId(3));
+    let mut writer = ObjectWriter::new(LOG, TransactionId(3));
     writer.push(&RecordView::parse(&renumbered).unwrap().0);
     writer.end().unwrap()
 }
@@ -85,7 +85,7 @@ const KEPT: LogName = LogName { creation: CreationId(1), ..LOG };
 
 /// Stores a batch with sections of `LOG` and `KEPT`. Returns `LOG` as a deleted log.
 async fn deleted_log_in_a_batch(archive: &Archive) -> DeletedLog {
-    let mut kept = ObjectWriter::new(ObjectFormat::Compressed, KEPT, TransactionId::FIRST);
+    let mut kept = ObjectWriter::new(KEPT, TransactionId::FIRST);
     kept.push(&RecordView::parse(&record(0)).unwrap().0);
     let objects = [(LOG, test_object(0..3)), (LOG, test_object(6..9)), (KEPT, kept.end().unwrap())];
     let sections = objects.map(|(log, (object, bytes))| ((log, object), bytes));

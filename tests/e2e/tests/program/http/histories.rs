@@ -77,4 +77,3 @@ fn with(mut transaction: Value, field: &str, value: Value) -> Value {
     transaction[field] = value;
     transaction
 }
-
