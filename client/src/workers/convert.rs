@@ -45,13 +45,15 @@ pub(super) fn database_check(checked: Checked) -> DatabaseCheck {
 
 /// Whether a smaller record might be accepted.
 pub(super) fn is_unfit(error: &AppendError) -> bool {
-    match error {
+    matches!(
+        error,
         AppendError::Refused(
-            RefusedAppend::Record(_) | RefusedAppend::Invalid(_) | RefusedAppend::TooLarge(_),
-        ) => true,
-        AppendError::Refused(RefusedAppend::Server(AppendRefusal::OverLimit(_))) => true,
-        _ => false,
-    }
+            RefusedAppend::Record(_)
+                | RefusedAppend::Invalid(_)
+                | RefusedAppend::TooLarge(_)
+                | RefusedAppend::Server(AppendRefusal::OverLimit(_))
+        )
+    )
 }
 
 pub(super) fn append_outcome(appended: &Result<TransactionId, AppendError>) -> AppendOutcome {
