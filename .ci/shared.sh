@@ -78,6 +78,19 @@ previous_release_sources() {
   unpack_commit "$commit" "$sources" && echo "$sources"
 }
 
+# Sets WALTZ_TEST_PREVIOUS_PROGRAM to the absolute path of the previous release's `waltz`. Builds it unless the variable
+# names it.
+need_previous_program() {
+  local sources
+  if [ -z "${WALTZ_TEST_PREVIOUS_PROGRAM:-}" ]; then
+    step 'build of the previous release'
+    sources=$(previous_release_sources)
+    (cd "$sources" && cargo build --release --locked -p waltz-server)
+    WALTZ_TEST_PREVIOUS_PROGRAM=$sources/target/release/waltz
+  fi
+  WALTZ_TEST_PREVIOUS_PROGRAM=$(realpath -e "$WALTZ_TEST_PREVIOUS_PROGRAM")
+}
+
 # Runs one test program. With --workspace, its crates have the features of `cargo test --workspace`, so all parts share
 # that build.
 run_test_program() { cargo test --workspace --locked --test "$1" -- "${@:2}"; } # PROGRAM [ARGUMENT...]
