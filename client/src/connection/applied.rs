@@ -78,7 +78,8 @@ impl Client {
     ///
     /// ```
     /// # use std::time::Duration;
-    /// # use waltz_client::{Client, PartitionId, TransactionId, WaitError};
+    /// # use waltz_client::errors::WaitError;
+    /// # use waltz_client::{Client, PartitionId, TransactionId};
     /// # async fn example(client: Client, written: TransactionId) -> Result<(), WaitError> {
     /// client.wait_until_applied(PartitionId(0), written, Duration::from_secs(2)).await?;
     /// # Ok(())

@@ -21,7 +21,8 @@ impl Client {
     /// registered have no mark.
     ///
     /// ```
-    /// # use waltz_client::{Client, FeedAll, FeedOptions, ClientError};
+    /// # use waltz_client::errors::ClientError;
+    /// # use waltz_client::{Client, FeedAll, FeedOptions};
     /// async fn audit(client: &Client) -> Result<FeedAll, ClientError> {
     ///     let marks = client.consumer_marks("audit").await?;
     ///     Ok(client.feed_all(marks, FeedOptions::new()))

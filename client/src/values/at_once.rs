@@ -13,7 +13,8 @@ use crate::values::trial::{Trial, TrialSettings};
 /// the database has fewer connections than there are partitions, or the machine has few cores.
 ///
 /// ```
-/// # use waltz_client::{AtOnce, Client, ClientCallbacks, ClientConfig, ConnectError};
+/// # use waltz_client::errors::ConnectError;
+/// # use waltz_client::{AtOnce, Client, ClientCallbacks, ClientConfig};
 /// async fn connect(callbacks: impl ClientCallbacks) -> Result<Client, ConnectError> {
 ///     Client::connect(ClientConfig::new(["127.0.0.1:7400"]), AtOnce::new(4, callbacks)).await
 /// }

@@ -35,7 +35,8 @@ impl Outcome {
     /// Returns the id of the committed transaction, or `None` if the context declined. Other outcomes become errors.
     ///
     /// ```no_run
-    /// # use waltz_client::{Client, OutcomeError, TransactionContext};
+    /// # use waltz_client::errors::OutcomeError;
+    /// # use waltz_client::{Client, TransactionContext};
     /// # async fn example<C: TransactionContext>(client: Client, context: C) -> Result<(), OutcomeError> {
     /// if let Some(id) = client.submit(context).await.into_result()? {
     ///     println!("committed as {id}");

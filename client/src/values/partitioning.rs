@@ -48,7 +48,7 @@ pub struct Layout(pub u16);
 /// assert_eq!(old, Layouts::new([4])?.partition(born_under, "customer/7")?);
 /// let new = layouts.partition(layouts.newest(), "customer/70001")?;
 /// assert!(old.0 < 4 && new.0 < 16);
-/// # Ok::<(), waltz_client::LayoutError>(())
+/// # Ok::<(), waltz_client::errors::LayoutError>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layouts(Vec<u32>);

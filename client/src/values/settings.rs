@@ -27,7 +27,7 @@ const LISTS: [&str; 2] = ["server", "partitions"];
 /// use waltz_client::{ClientConfig, FromSettings};
 ///
 /// let config = ClientConfig::from_env()?;
-/// # Ok::<(), waltz_client::SettingsError>(())
+/// # Ok::<(), waltz_client::errors::SettingsError>(())
 /// ```
 pub trait FromSettings: Sized {
     /// Reads environment variables such as `WALTZ_CLIENT_SERVER`. If `WALTZ_CLIENT_CONFIG` names a file, that is read
@@ -235,7 +235,7 @@ impl Settings {
 ///
 /// let token = Some(read_token("/run/secrets/waltz-token")?);
 /// let config = ClientConfig { token, ..ClientConfig::new(["127.0.0.1:7400"]) };
-/// # Ok::<(), waltz_client::SettingsError>(())
+/// # Ok::<(), waltz_client::errors::SettingsError>(())
 /// ```
 ///
 /// # Errors

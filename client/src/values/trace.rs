@@ -18,7 +18,7 @@ const TRACESTATE: &str = "tracestate";
 ///
 /// let transaction = Transaction::new(PartitionId(0), TransactionId(0), request)?;
 /// assert_eq!(transaction.trace_context(), Some(trace));
-/// # Ok::<(), waltz_client::RecordError>(())
+/// # Ok::<(), waltz_client::errors::RecordError>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct TraceContext {

@@ -101,7 +101,8 @@ impl Client {
     /// part of the log was trimmed. [`ClientError::OtherCluster`] if the attempt was sent to another cluster.
     ///
     /// ```
-    /// # use waltz_client::{AppendError, AppendRequest, Client, ClientError, PartitionId, Resolution};
+    /// # use waltz_client::errors::{AppendError, ClientError};
+    /// # use waltz_client::{AppendRequest, Client, PartitionId, Resolution};
     /// # async fn example(client: Client, other: Client) -> Result<(), ClientError> {
     /// let append = client.append(PartitionId(0), AppendRequest::new("data"));
     /// client.close().await;

@@ -22,7 +22,8 @@ impl Client {
     /// or [`decline`](TransactionBuilder::decline).
     ///
     /// ```
-    /// # use waltz_client::{CallbackError, Client, OutcomeError, PartitionId, PartitionLocalLock};
+    /// # use waltz_client::errors::OutcomeError;
+    /// # use waltz_client::{CallbackError, Client, PartitionId, PartitionLocalLock};
     /// # #[derive(Clone)]
     /// # struct Bank;
     /// # impl Bank {

@@ -30,7 +30,7 @@ async fn a_group_is_appended_whole_or_not_at_all() {
     ));
     let too_large = client.append(P, group(3, 400_000)).await.unwrap_err();
     assert!(
-        too_large.to_string().contains("bytes in an atomic group; the server takes 1048576"),
+        too_large.to_string().contains("bytes in an atomic group; the limit is 1048576"),
         "{too_large}"
     );
     assert_eq!(client.append(P, group(1, 0)).await, Ok(TransactionId(5)));

@@ -48,7 +48,8 @@ const BATCH: usize = 4096;
 /// dropping it does.
 ///
 /// ```no_run
-/// # use waltz_client::{Client, FeedError, Mark, PartitionId};
+/// # use waltz_client::errors::FeedError;
+/// # use waltz_client::{Client, Mark, PartitionId};
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let mut feed = client.feed(PartitionId(0), Mark::NONE);
 /// while let Some(transaction) = feed.next().await {

@@ -87,7 +87,7 @@ impl Transaction {
     /// let request = AppendRequest::new("25").event("deposited");
     /// let transaction = Transaction::new(PartitionId(0), TransactionId(7), request)?;
     /// assert_eq!(transaction.event(), Some("deposited"));
-    /// # Ok::<(), waltz_client::RecordError>(())
+    /// # Ok::<(), waltz_client::errors::RecordError>(())
     /// ```
     ///
     /// # Errors

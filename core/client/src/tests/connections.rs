@@ -113,7 +113,7 @@ fn denied_access_ends_a_partition_after_a_delay_only_if_configured() {
 fn renaming_the_log_stops_a_client_with_log_while_named() {
     let mut rig = Rig::with(ClientConfig::new(["n1"]).log_while_named("orders"));
     rig.turn([]);
-    assert_eq!(rig.welcome(1, 1), ["#1 use =orders None", "#1 describe"]);
+    assert_eq!(rig.welcome(1, 1), ["#1 use orders None Always", "#1 describe"]);
     rig.reply(1, ServerReply::Log { result: Ok(LogId(1)) });
     rig.reply(1, ServerReply::Cluster(view(1, 1)));
     assert_eq!(rig.machine.log_number(), Some(LogId(1)));
@@ -299,7 +299,7 @@ fn an_unreachable_node_is_reported_to_other_nodes_only_while_it_is_live() {
         let reported: Vec<_> = (1..=12)
             .filter(|_| {
                 rig.received(2, &Message::Pong, Bytes::new());
-                rig.after(seconds(1)).contains(&"#2 standing 0".to_owned())
+                rig.after(seconds(1)).contains(&format!("#2 unreachable {}", NodeId(1)))
             })
             .collect();
         assert_eq!(reported, if is_live { &[7, 11][..] } else { &[] }, "seconds after the loss");

@@ -22,10 +22,10 @@ fn unconfirmed() -> Rig {
     rig.turn([]);
     rig.welcome(1, 1);
     let asked = rig.reply(1, ServerReply::Log { result: Ok(OLD) });
-    assert_eq!(asked, [format!("#1 use ?orders {:?}", Some(OLD))]);
+    assert_eq!(asked, [format!("#1 use orders {:?} Confirm", Some(OLD))]);
     rig.reply(1, ServerReply::Cluster(view(1, 2)));
     rig.turn([began(1, Ok(Mark::NONE))]);
-    assert_eq!(rig.welcome(2, 2)[0], format!("#2 use ?orders {:?}", Some(OLD)));
+    assert_eq!(rig.welcome(2, 2)[0], format!("#2 use orders {:?} Confirm", Some(OLD)));
     rig
 }
 
@@ -70,9 +70,9 @@ fn a_confirmed_client_reconnects_if_a_late_answer_reports_a_later_rename() {
 #[test]
 fn a_feed_inherits_the_id_and_asks_for_a_confirmation_until_its_client_has_one() {
     let mut rig = unconfirmed();
-    assert_eq!(first_request_of_feed(&rig), format!("#1 use ?orders {:?}", Some(OLD)));
+    assert_eq!(first_request_of_feed(&rig), format!("#1 use orders {:?} Confirm", Some(OLD)));
     rig.reply(2, ServerReply::Log { result: Ok(OLD) });
-    assert_eq!(first_request_of_feed(&rig), format!("#1 use orders {:?}", Some(OLD)));
+    assert_eq!(first_request_of_feed(&rig), format!("#1 use orders {:?} Lookup", Some(OLD)));
 }
 
 #[test]

@@ -394,7 +394,7 @@ fn a_deleted_cluster_is_forgotten_and_no_other_is_made_of_its_disks() {
     let steps = steps.expect("there is one");
     assert_eq!(steps[0], [Edit::Delete(Name::Cluster)], "nothing is made again meanwhile");
     network.may_delete(|name| {
-        matches!(name, Name::Cluster | Name::Partition(_) | Name::Assignment(_))
+        matches!(name, Name::Cluster | Name::Protocol | Name::Partition(_) | Name::Assignment(_))
     });
     operate(&mut network, 2, OperatorRequest::DeleteCluster).expect("there is one");
     network.run(Duration::from_secs(30));

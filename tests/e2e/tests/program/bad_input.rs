@@ -124,7 +124,7 @@ fn oversized_records_are_refused_at_both_ends() {
     let at_server = node.run(["append", "--json", "--partition=0", &file]);
     assert_eq!(at_server.status.code(), Some(1));
     let error = json_lines(&at_server)[0]["error"].as_str().unwrap().to_owned();
-    assert!(error.contains("2064 bytes; the server takes 1000"), "{error}");
+    assert!(error.contains("2064 bytes; the limit is 1000"), "{error}");
     let at_client = node.run(["append", "--partition=0", "--max-record=1500", &file]);
     assert_eq!(at_client.status.code(), Some(1));
     let text = stdout(&at_client);

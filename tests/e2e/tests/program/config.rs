@@ -254,5 +254,5 @@ fn a_node_runs_as_its_file_says() {
     assert_fails(&node.run(["append", "--partition=2", "--data=a"]), 1, "no partition 2");
     let large = format!("--data={}", "a".repeat(2_000));
     let refused = node.run(["append", "--json", "--partition=0", &large]);
-    assert!(stdout(&refused).contains("the server takes 1024"), "{}", stdout(&refused));
+    assert!(stdout(&refused).contains("the limit is 1024"), "{}", stdout(&refused));
 }

@@ -86,7 +86,7 @@ fn a_lower_limit_refuses_new_records_and_reads_old_ones() {
     let mut node = Node::start(&data, &["--max-record=64K"]);
     let refused = node.run(["append", "--partition=0", &file]);
     assert_eq!(refused.status.code(), Some(1));
-    assert!(stdout(&refused).contains("the server takes 65536"), "{refused:?}");
+    assert!(stdout(&refused).contains("the limit is 65536"), "{refused:?}");
     assert!(node.run(["append", "--partition=0", "--data=small"]).status.success());
     let lines = json_lines(&node.run(["feed", "--partition=0", "--data", "--json"]));
     let lengths: Vec<_> = lines.iter().map(|line| line["data"].as_str().unwrap().len()).collect();

@@ -573,7 +573,7 @@ fn a_mark_from_another_log_is_refused_even_if_this_log_is_long_enough() {
     let refusal = "1: unmounted m2, OtherLog { client: CreationId(8), log: CreationId(7) }";
     rig.expect_after_round(|m, out| m.mount(foreign, out), [refusal]);
     assert!(!rig.mounts.admits(name(1, 2), SESSION));
-    let told = |number: u64| format!("{number}: mounted m1 of {LOG}");
+    let told = |number: u64| format!("{number}: mounted m1");
     let unknown = of(2, 1, None);
     let known = of(3, 1, Some(LOG));
     let read = "read 1: 3 to 8, 1048576 bytes";

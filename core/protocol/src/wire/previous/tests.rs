@@ -256,7 +256,7 @@ fn some_refusals_of_admin_requests_are_sentences() {
         (OperatorRefusal::NoRoom, "too few of the partition's disks have room"),
         (OperatorRefusal::GroupFenced, "another node coordinates this consumer group"),
     ] {
-        check(operated(refusal), &with_text(&[6, 11, 7, 1, 17], sentence, &[]), &[]);
+        check(operated(refusal), &with_text(&[6, 11, 7, 1, 16], sentence, &[]), &[]);
     }
     check(operated(OperatorRefusal::NoCopy), &[6, 11, 7, 1, 40], &[]);
 }
