@@ -274,7 +274,7 @@ impl Importers {
         loop {
             if let Ok(start) = client.end_of(partition).await {
                 // The next round tries again, and a trim takes a moment in any case.
-                let _ = client.operate(OperatorRequest::Trim { partition, start }).await;
+                let _ = client.operate(OperatorRequest::trim_by_force(partition, start)).await;
             }
             sleep(PAUSE).await;
             let mut import = match client.import(ImportOptions::new(IMPORT).tiny()).await {

@@ -212,7 +212,7 @@ impl Scene {
             sleep(random.between(PAUSE, 2 * window)).await;
             if let Ok(start) = client.end_of(TRIMMED).await {
                 // No check depends on whether the trim happens.
-                let _ = client.operate(OperatorRequest::Trim { partition: TRIMMED, start }).await;
+                let _ = client.operate(OperatorRequest::trim_by_force(TRIMMED, start)).await;
             }
         }
     }

@@ -26,7 +26,7 @@ pub use waltz_protocol::wire::{
     ClusterView, ConsumerLag, ConsumerStatus, KnownPartition, Lineages, NodeInfo, NodeInspection,
     NodeRegistration, NodeStatus, NodeTrend, NodeView, OperatorRefusal, OperatorRequest,
     PartitionStatus, PartitionView, ReplicaInspection, ReplicaStage, ReplicaStatus, Shortage,
-    TrendStep, Version,
+    TrendStep, TrimOptions, Version,
 };
 
 pub use crate::values::error::OperateError;

@@ -11,7 +11,9 @@ use waltz_protocol::net::ConnectionId;
 use waltz_protocol::record::RecordView;
 use waltz_protocol::search::Search;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{ClientRequest, FetchRefusal, OperatorRefusal, OperatorRequest};
+use waltz_protocol::wire::{
+    ClientRequest, FetchRefusal, OperatorRefusal, OperatorRequest, Version,
+};
 
 use super::base::Base;
 use super::call::{Answer, CallId, SearchPage, Unanswered};
@@ -161,7 +163,19 @@ impl Requests {
             let Some(conn) = conn else { continue };
             request.sent = Some(conn);
             self.unsent.remove(&number);
-            if let Err(error) = base.ask_long(conn, message) {
+            if matches!(
+                request.what,
+                What::Operate { request: OperatorRequest::TrimWith { .. }, .. }
+            ) && base.version(conn) == Version::PREVIOUS
+            {
+                let reason = "the partition's server runs 0.1.5, which does not check what consumers still need: \
+                              upgrade that node, or trim with the program of 0.1.5".to_owned();
+                self.end(
+                    base,
+                    number,
+                    Err(Unanswered::NotGranted(OperatorRefusal::Refused { reason })),
+                );
+            } else if let Err(error) = base.ask_long(conn, message) {
                 self.end(base, number, Err(Unanswered::TooLong(error)));
             }
         }

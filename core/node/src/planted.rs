@@ -12,7 +12,7 @@ waltz_protocol::planted_bugs! {
     TrimBeforeArchive,
     /// An application's consumer named `archive` moves the retention hold of the nodes' archive.
     ConsumerMovesHold,
-    /// A server ignores the retention hold of entities.
+    /// Retention ignores the hold of entities.
     TrimEntities,
     /// A Kafka group's offsets are read from a node's cache, without asking the coordinator whether it is current.
     OffsetsFromCache,
@@ -66,4 +66,6 @@ waltz_protocol::planted_bugs! {
     KeepOlderPeers,
     /// Metadata that was restored after a loss lets new nodes accept the previous release again.
     ForgetUpgrade,
+    /// An operator's trim removes transactions that a registered consumer still needs.
+    TrimPastConsumers,
 }

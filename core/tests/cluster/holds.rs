@@ -11,7 +11,8 @@ use waltz_core::cluster::{
 use waltz_core::id::{ArchiveId, LogId, Mark, PartitionId, TransactionId};
 use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use waltz_core::node::NodeConfig;
-use waltz_core::wire::{ClientRequest, OperatorRefusal, OperatorRequest, ServerReply};
+use waltz_core::planted::{NodeBug, Planted};
+use waltz_core::wire::{ClientRequest, OperatorRefusal, OperatorRequest, ServerReply, TrimOptions};
 
 use super::rig::{Mounted, Rig};
 
@@ -164,6 +165,72 @@ fn entities_are_trimmed_only_as_far_as_the_nodes_read_them_back() {
         assert!(refusal.to_string().contains("--force"), "{refusal}");
         assert_eq!(as_admin(&mut rig, set(mark(12))), Ok(()));
         assert_eq!(as_admin(&mut rig, trim(mark(12))), Ok(()));
+    }
+}
+
+fn trim(id: u64, options: TrimOptions) -> OperatorRequest {
+    OperatorRequest::TrimWith { partition: PARTITION, start: mark(id), options }
+}
+
+#[test]
+fn a_trim_passes_a_consumer_only_by_force() {
+    check_trim_past_consumer(Planted::NONE);
+}
+
+#[test]
+#[should_panic(expected = "the consumer needs transaction 5")]
+fn a_trim_past_a_consumer_is_detected() {
+    check_trim_past_consumer(Planted::bug(NodeBug::TrimPastConsumers));
+}
+
+fn check_trim_past_consumer(planted: Planted) {
+    let mut rig = Rig::with(1, 1, |config| config.planted = planted);
+    Mounted::new(&mut rig).grow(&mut rig, 0, 10);
+    assert_eq!(rig.operate(0, advance("audit", 4)), Ok(()));
+    let plain = OperatorRequest::Trim { partition: PARTITION, start: mark(5) };
+    let refusal = rig.operate(0, plain).expect_err("the consumer needs transaction 5");
+    assert!(refusal.to_string().contains("\"audit\" still needs transaction 5"), "{refusal}");
+
+    let dry_run = TrimOptions { dry_run: true, ..TrimOptions::default() };
+    let forced_dry_run = TrimOptions { force: true, ..dry_run };
+    assert_eq!(rig.operate(0, trim(5, dry_run)), Err(refusal));
+    assert_eq!(rig.operate(0, trim(4, dry_run)), Ok(()));
+    assert_eq!(rig.operate(0, trim(5, forced_dry_run)), Ok(()));
+    assert_eq!(
+        rig.operate(0, trim(10, forced_dry_run)),
+        Err(OperatorRefusal::BeyondLog { committed: mark(9) })
+    );
+    assert_eq!(rig.partition().start, Mark::NONE);
+
+    assert_eq!(rig.operate(0, OperatorRequest::trim_by_force(PARTITION, mark(5))), Ok(()));
+    assert_eq!(rig.partition().start, mark(5));
+}
+
+#[test]
+fn a_trim_waits_for_an_archive_unless_the_operator_has_written_that_archive() {
+    let mut rig = Rig::with(1, 1, archiving);
+    Mounted::new(&mut rig).grow(&mut rig, 0, 10);
+    let into = |archive| trim(5, TrimOptions { archived_in: archive, ..TrimOptions::default() });
+    assert!(as_admin(&mut rig, into(None)).is_err(), "the archive is not claimed yet");
+    assert_eq!(as_admin(&mut rig, claim_all(ARCHIVE_HOLD)), Ok(()));
+    assert!(as_admin(&mut rig, into(None)).is_err(), "the archive is not registered yet");
+    assert!(as_admin(&mut rig, into(Some(ArchiveId(8)))).is_err(), "that is another archive");
+    assert_eq!(as_admin(&mut rig, into(Some(ARCHIVE))), Ok(()));
+}
+
+#[test]
+fn a_trim_passes_a_consumer_that_can_read_the_archive() {
+    for reads_archive in [false, true] {
+        let mut rig = Rig::with(1, 1, |config| {
+            archiving(config);
+            Arc::make_mut(&mut config.partition.mounts).archive_reads = reads_archive.into();
+        });
+        assert_eq!(rig.operate(0, advance("audit", 0)), Ok(()));
+        Mounted::new(&mut rig).grow(&mut rig, 0, 10);
+        assert_eq!(as_admin(&mut rig, claim_all(ARCHIVE_HOLD)), Ok(()));
+        assert_eq!(as_admin(&mut rig, advance(ARCHIVE_HOLD, 5)), Ok(()));
+        assert!(as_admin(&mut rig, trim(6, TrimOptions::default())).is_err());
+        assert_eq!(as_admin(&mut rig, trim(5, TrimOptions::default())).is_ok(), reads_archive);
     }
 }
 

@@ -194,7 +194,7 @@ impl Operator {
             let client = self.connect().await?;
             let partition = PartitionId::of(log, 0);
             let start = committed(&client, partition).await?;
-            Ok(client.operate(OperatorRequest::Trim { partition, start }).await?)
+            Ok(client.operate(OperatorRequest::trim_by_force(partition, start)).await?)
         })
         .await
     }

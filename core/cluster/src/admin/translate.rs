@@ -71,7 +71,7 @@ pub fn edits_of(
         OperatorRequest::SetConsumer { partition, consumer, mark, log, back_from } => {
             return consumers::set(directory, (partition, consumer), (mark, log), back_from);
         }
-        OperatorRequest::Trim { partition, .. } => {
+        OperatorRequest::Trim { partition, .. } | OperatorRequest::TrimWith { partition, .. } => {
             meta(directory, partition)?;
             return Err(OperatorRefusal::NotOwner);
         }

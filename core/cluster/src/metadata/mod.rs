@@ -19,6 +19,7 @@ pub use edit_queue::EditId;
 pub use health::{HealthReport, NodeHealth, Sickness};
 pub use processes::Processes;
 pub use retention::consumers::{ConsumerLogs, Consumers};
+pub use retention::trims::ExplicitTrim;
 pub use schema::{
     Assignment, DiskGeneration, DiskRecord, MetadataEntry, Name, NodeRecord, SchemaError,
     StorageRecord, Survived,

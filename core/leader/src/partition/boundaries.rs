@@ -24,6 +24,7 @@ pub(super) struct TrimRequest {
     pub(super) conn: ConnectionId,
     pub(super) call: u64,
     pub(super) start: Mark,
+    pub(super) dry_run: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

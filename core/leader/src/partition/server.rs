@@ -288,8 +288,11 @@ impl PartitionServer {
                 serving.copy((conn, call), (after, previous), &records, &mut next, outputs);
                 return self.settle(cx, next, outputs);
             }
-            ClientRequest::Operate { call, request: OperatorRequest::Trim { start, .. } } => {
-                return self.on_trim_request(cx, TrimRequest { conn, call, start }, outputs);
+            ClientRequest::Operate { call, request }
+                if let Some((start, options)) = request.as_trim() =>
+            {
+                let request = TrimRequest { conn, call, start, dry_run: options.dry_run };
+                return self.on_trim_request(cx, request, outputs);
             }
             ClientRequest::Operate { call, .. } => {
                 let reply = ServerReply::Operated { call, result: Err(OperatorRefusal::NotOwner) };

@@ -95,7 +95,7 @@ impl PartitionServer {
                 return;
             };
             serving.boundaries.requests.pop_front();
-            if result.is_ok() {
+            if result.is_ok() && !request.dry_run {
                 self.trim(cx, request.start, outputs);
             }
             match result {

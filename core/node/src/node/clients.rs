@@ -140,12 +140,12 @@ impl Body {
                 self.links.send(cx, conn, &Message::Server(reply));
                 return;
             }
-            &ClientRequest::Operate {
-                call,
-                request: OperatorRequest::Trim { partition, start },
-            } => {
-                if let Err(refusal) = self.check_trim(partition, start) {
-                    return self.tell_operator(cx, (conn, call), Err(refusal));
+            ClientRequest::Operate { call, request }
+                if let Some(partition) = request.served()
+                    && let Some((start, options)) = request.as_trim() =>
+            {
+                if let Err(refusal) = self.check_trim(cx.now, partition, start, options) {
+                    return self.tell_operator(cx, (conn, *call), Err(refusal));
                 }
                 partition
             }

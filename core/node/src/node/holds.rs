@@ -1,11 +1,13 @@
 //! Protects the retention holds that reach beyond one log from the requests of a single log's writers, and the
-//! histories of entities from trims.
+//! transactions that consumers need from trims.
 
+use waltz_cluster::metadata::ExplicitTrim;
 use waltz_protocol::access::{Rights, Role};
-use waltz_protocol::cluster::{NodeHoldName, is_system_consumer};
+use waltz_protocol::cluster::{ENTITY_HOLD, NodeHoldName, is_system_consumer};
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
-use waltz_protocol::wire::{OperatorRefusal, OperatorRequest};
+use waltz_protocol::time::Time;
+use waltz_protocol::wire::{OperatorRefusal, OperatorRequest, TrimOptions};
 
 use super::Body;
 use crate::planted::NodeBug;
@@ -48,30 +50,55 @@ impl Body {
 
     /// Returns the mark up to which a partition may be trimmed, if it stores entities.
     pub(super) fn entity_trim_limit(&self, partition: PartitionId) -> Option<Mark> {
-        let reads_archive = self.config.partition.mounts.archive_reads > 0;
-        let limit = self.agent.directory().entity_trim_limit(partition, reads_archive);
+        let limit = self.agent.directory().entity_trim_limit(partition, self.reads_archive());
         limit.filter(|_| !self.config.planted.has(NodeBug::TrimEntities))
     }
 
-    /// Refuses a trim of a partition that this node serves, if entities could not be loaded afterwards.
+    /// Refuses a trim of a partition that this node serves, if a registered consumer could not continue afterwards.
     pub(super) fn check_trim(
         &self,
+        now: Time,
         partition: PartitionId,
         start: Mark,
+        options: TrimOptions,
     ) -> Result<(), OperatorRefusal> {
-        let is_served = self.partitions.contains_key(&partition);
-        match self.entity_trim_limit(partition) {
-            Some(limit) if is_served && start > limit => {
-                let reason = format!(
-                    "the partition stores entities, which can't be loaded without their whole history, and \
-                     no archive that the nodes read is known to have transaction {}: let the nodes archive \
-                     the log, or give the entities up with `waltz admin partition trim --force`",
-                    limit.count()
-                );
-                Err(OperatorRefusal::Refused { reason })
-            }
-            _ => Ok(()),
+        if options.force
+            || !self.partitions.contains_key(&partition)
+            || self.config.planted.has(NodeBug::TrimPastConsumers)
+        {
+            return Ok(());
         }
+        if !self.agent.is_current(now) {
+            // A consumer may have been registered that this node has not heard of. The client retries.
+            return Err(OperatorRefusal::NotOwner);
+        }
+        let directory = self.agent.directory();
+        let archives = self.config.archives && !directory.terms().is_exempt(partition.log());
+        let trim = ExplicitTrim {
+            partition,
+            start,
+            archived_in: options.archived_in,
+            awaited: archives.then(|| directory.terms().archive_hold()),
+            reads_archive: self.reads_archive(),
+        };
+        let overtaken: Vec<_> = directory
+            .overtaken_by(trim)
+            .into_iter()
+            .map(|(name, mark)| describe_need(name, mark))
+            .collect();
+        if overtaken.is_empty() {
+            return Ok(());
+        }
+        let reason = format!(
+            "{}. Wait for them to advance, remove those that are no longer used with `waltz consumer remove`, or give \
+             the transactions up with `waltz admin partition trim --force`",
+            overtaken.join("; ")
+        );
+        Err(OperatorRefusal::Refused { reason })
+    }
+
+    fn reads_archive(&self) -> bool {
+        self.config.partition.mounts.archive_reads > 0
     }
 
     /// Explains why the legacy name does not remove the hold of the nodes' archive.
@@ -89,5 +116,15 @@ impl Body {
             }
             _ => Ok(()),
         }
+    }
+}
+
+fn describe_need(consumer: &str, applied: Mark) -> String {
+    match consumer {
+        ENTITY_HOLD => {
+            "the partition stores entities, which can't be loaded without their whole history"
+                .to_owned()
+        }
+        _ => format!("the consumer {consumer:?} still needs transaction {}", applied.count()),
     }
 }

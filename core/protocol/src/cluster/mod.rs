@@ -30,7 +30,7 @@ pub use node_settings::{
 };
 pub use partitions::{Cluster, MAX_PARTITIONS, MAX_REPLICAS, PartitionMeta, RESTORED, Target};
 pub use refusal::OperatorRefusal;
-pub use requests::{KnownPartition, OperatorRequest};
+pub use requests::{KnownPartition, OperatorRequest, TrimOptions};
 pub use view::{ClusterView, NodeView, PartitionView, Scope};
 pub use voters::{Voter, Voters};
 

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::{
     CopyStep, ENTITY_HOLD, HoldsChange, Log, LogChange, MetadataCopy, PartitionMeta, Scope,
 };
-use crate::id::{CreationId, Generation, LogId, Mark, NodeId, PartitionId, SetVersion};
+use crate::id::{ArchiveId, CreationId, Generation, LogId, Mark, NodeId, PartitionId, SetVersion};
 use crate::version::Version;
 
-/// An admin request. Any node can handle it, except that [`Self::Trim`], [`Self::SetConsumer`] and
+/// An admin request. Any node can handle it, except that trims, [`Self::SetConsumer`] and
 /// [`CopyStep::Records`] must go to the partition's server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperatorRequest {
@@ -32,7 +32,8 @@ pub enum OperatorRequest {
         /// The newest replica set version that the operator has seen. No recovery is forced if a newer one exists.
         version: SetVersion,
     },
-    /// Removes a partition's oldest transactions.
+    /// Removes a partition's oldest transactions. The server refuses if a registered consumer still needs one of them, and
+    /// could not read it from an archive.
     Trim {
         /// The partition.
         partition: PartitionId,
@@ -200,6 +201,26 @@ pub enum OperatorRequest {
         /// The write.
         change: crate::cluster::kafka::GroupChange,
     },
+    /// As [`Self::Trim`], with options. Protocol 14 lacks this request.
+    TrimWith {
+        /// The partition.
+        partition: PartitionId,
+        /// Transactions up to and including this mark are removed.
+        start: Mark,
+        /// The options.
+        options: TrimOptions,
+    },
+}
+
+/// The options of [`OperatorRequest::TrimWith`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct TrimOptions {
+    /// Whether to remove transactions that registered consumers still need.
+    pub force: bool,
+    /// An archive to which the caller has written the transactions, so that the trim need not wait for it.
+    pub archived_in: Option<ArchiveId>,
+    /// Whether the server only answers as it would, and removes nothing.
+    pub dry_run: bool,
 }
 
 /// A partition's metadata as reconstructed from its replicas, after the cluster metadata was lost.
@@ -215,6 +236,25 @@ pub struct KnownPartition {
 }
 
 impl OperatorRequest {
+    /// A trim that also removes transactions which registered consumers still need.
+    pub fn trim_by_force(partition: PartitionId, start: Mark) -> Self {
+        Self::TrimWith {
+            partition,
+            start,
+            options: TrimOptions { force: true, ..TrimOptions::default() },
+        }
+    }
+
+    /// Returns the new start of the log and the options, if this is a trim.
+    #[doc(hidden)]
+    pub fn as_trim(&self) -> Option<(Mark, TrimOptions)> {
+        match *self {
+            Self::Trim { start, .. } => Some((start, TrimOptions::default())),
+            Self::TrimWith { start, options, .. } => Some((start, options)),
+            _ => None,
+        }
+    }
+
     /// Whether the request does nothing but register [`ENTITY_HOLD`].
     #[doc(hidden)]
     pub fn registers_entity_hold(&self) -> bool {
@@ -228,6 +268,7 @@ impl OperatorRequest {
             Self::SetReplicas { partition, .. }
             | Self::Recover { partition, .. }
             | Self::Trim { partition, .. }
+            | Self::TrimWith { partition, .. }
             | Self::AdvanceConsumer { partition, .. }
             | Self::RemoveConsumer { partition, .. }
             | Self::SetConsumer { partition, .. }
@@ -304,6 +345,7 @@ impl OperatorRequest {
     pub fn served(&self) -> Option<PartitionId> {
         match self {
             Self::Trim { partition, .. }
+            | Self::TrimWith { partition, .. }
             | Self::SetConsumer { partition, .. }
             | Self::Copy { step: CopyStep::Records { partition, .. } } => Some(*partition),
             _ => None,
@@ -317,6 +359,7 @@ impl OperatorRequest {
             Self::SetReplicas { partition, .. }
             | Self::Recover { partition, .. }
             | Self::Trim { partition, .. }
+            | Self::TrimWith { partition, .. }
             | Self::AdvanceConsumer { partition, .. }
             | Self::RemoveConsumer { partition, .. }
             | Self::SetConsumer { partition, .. }

@@ -53,6 +53,7 @@ pub use trend::TrendStep;
 use crate::cluster::Voters;
 pub use crate::cluster::{
     ClusterView, KnownPartition, NodeView, OperatorRefusal, OperatorRequest, PartitionView,
+    TrimOptions,
 };
 use crate::codec::crc::crc32c;
 use crate::codec::encoding;

@@ -1,10 +1,11 @@
-//! Warns before a drain if the remaining nodes can't form a working majority.
+//! Refuses a drain if the remaining nodes can't form a working majority.
 //!
-//! An operator usually drains a node in order to stop it. The drain can succeed while another replica is down, lagging
+//! An operator usually drains a node in order to stop it. A drain could succeed while another replica is down, lagging
 //! or full, and stopping the node would then stall the partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anyhow::ensure;
 use waltz_client::PartitionId;
 use waltz_client::operator::NodeId;
 use waltz_client::tools::survey::Survey;
@@ -14,22 +15,24 @@ use super::plan::{Layout, Move};
 use crate::health::ClusterHealth;
 use crate::status::is_full;
 
-/// Warns about the partitions, and the metadata quorum, that would stall if `node` were stopped. A drain of storage
-/// passes its `moves`, and is judged by the replica sets that they lead to.
-pub(super) async fn warn_if_needed(
-    operator: &mut Operator,
+/// Fails if a partition or the metadata quorum would stall once `node` is stopped. A drain of storage passes its
+/// `moves`, and is judged by the replica sets that they lead to.
+pub(super) async fn ensure_majority_without(
+    operator: &Operator,
     node: NodeId,
     moves: Option<&[Move]>,
 ) -> anyhow::Result<()> {
     let survey = Survey::take(&operator.client).await?;
     let health = ClusterHealth::gather(&operator.client, &survey).await?;
     let stop = Stop { survey: &survey, health: &health, shards: Layout::of(&survey).shards(node) };
-    for (what, why) in stop.stalled(moves) {
-        let node = node.0;
-        operator.warn(format_args!(
-            "don't stop node {node} yet: {what} would have no working majority, because {why}"
-        ))?;
-    }
+    let describe = |(what, why)| format!("{what} would have no working majority, because {why}");
+    let stalled: Vec<_> = stop.stalled(moves).into_iter().map(describe).collect();
+    ensure!(
+        stalled.is_empty(),
+        "nothing was changed, and node {} must not be stopped yet: {}. Repair that first, or drain with --force",
+        node.0,
+        stalled.join("; ")
+    );
     Ok(())
 }
 

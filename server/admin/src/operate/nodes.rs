@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use waltz_client::operator::{NodeId, OperatorRequest};
 use waltz_client::tools::survey::Survey;
 
-use super::majority::warn_if_needed;
+use super::majority::ensure_majority_without;
 use super::moves::{Pace, carry_out};
 use super::operator::Operator;
 use super::plan::Layout;
@@ -13,21 +13,44 @@ use super::replicas::drain;
 use super::roster::Roster;
 use crate::command::exit::Exit;
 
-/// Has other nodes serve a node's partitions, or with `undo` lets it serve again. With `detach` it does not wait.
+/// The change that a drain makes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Drain {
+    /// Drains the node, unless stopping it afterwards would end a majority.
+    Checked,
+    /// Drains the node in any case.
+    Forced,
+    /// Ends the node's drain.
+    Undo,
+}
+
+impl Drain {
+    /// The change that a command's flags ask for.
+    pub fn of(undo: bool, force: bool) -> Self {
+        match (undo, force) {
+            (true, _) => Self::Undo,
+            (false, true) => Self::Forced,
+            (false, false) => Self::Checked,
+        }
+    }
+}
+
+/// Has other nodes serve a node's partitions, or lets it serve again. With `detach` it does not wait.
 ///
 /// # Errors
-/// When the cluster can't be reached.
+/// When the cluster can't be reached, or needs the node for a majority.
 pub async fn drain_server(
     operator: &mut Operator,
     node: NodeId,
-    undo: bool,
+    change: Drain,
     detach: bool,
 ) -> anyhow::Result<Exit> {
-    if !undo {
-        warn_if_needed(operator, node, None).await?;
+    if change == Drain::Checked {
+        ensure_majority_without(operator, node, None).await?;
     }
-    let is_granted = operator.ask(OperatorRequest::DrainServer { node, drained: !undo }).await?;
-    if is_granted && !undo && !detach && !operator.dry_run {
+    let drained = change != Drain::Undo;
+    let is_granted = operator.ask(OperatorRequest::DrainServer { node, drained }).await?;
+    if is_granted && drained && !detach && !operator.dry_run {
         wait_until_idle(operator, node).await?;
     }
     Ok(Exit::granted(is_granted))
@@ -68,17 +91,17 @@ async fn wait_until_idle(operator: &mut Operator, node: NodeId) -> anyhow::Resul
     }
 }
 
-/// Moves all replicas off a node and excludes it from placement, or with `undo` includes it again.
+/// Moves all replicas off a node and excludes it from placement, or includes it again.
 ///
 /// # Errors
 /// When the cluster can't be reached, or has no room for the replicas elsewhere.
 pub async fn drain_storage(
     operator: &mut Operator,
     node: NodeId,
-    undo: bool,
+    change: Drain,
     pace: Pace,
 ) -> anyhow::Result<Exit> {
-    let moves = match drain(operator, node, undo).await? {
+    let moves = match drain(operator, node, change).await? {
         ControlFlow::Break(exit) => return Ok(exit),
         ControlFlow::Continue(moves) => moves,
     };

@@ -10,7 +10,7 @@ use waltz_client::{Client, TransactionId};
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::text::lists::LogNames;
 
-use super::nodes::drain_server;
+use super::nodes::{Drain, drain_server};
 use super::operator::Operator;
 use super::replicas::{drain, exchange, replace, request};
 use super::trim::Trim;
@@ -155,10 +155,10 @@ impl Operation {
     async fn carry_out(&self, operator: &mut Operator) -> anyhow::Result<Exit> {
         let moves = match self {
             Self::DrainServer { node, undo } => {
-                return drain_server(operator, NodeId(*node), *undo, true).await;
+                return drain_server(operator, NodeId(*node), Drain::of(*undo, false), true).await;
             }
             Self::DrainStorage { node, undo } => {
-                match drain(operator, NodeId(*node), *undo).await? {
+                match drain(operator, NodeId(*node), Drain::of(*undo, false)).await? {
                     ControlFlow::Break(exit) => return Ok(exit),
                     ControlFlow::Continue(moves) => moves,
                 }

@@ -76,6 +76,21 @@ impl Operator {
         self.report(request, result).await
     }
 
+    /// As [`Self::ask`], but a dry run sends `check`, which the cluster answers as it would answer the request.
+    pub(super) async fn ask_or_check(
+        &mut self,
+        request: OperatorRequest,
+        check: OperatorRequest,
+    ) -> anyhow::Result<bool> {
+        if self.dry_run
+            && let refused @ Err(_) = self.operate(&check).await
+        {
+            self.names = names(&self.client, &request.logs()).await;
+            return self.report(request, refused).await;
+        }
+        self.ask(request).await
+    }
+
     /// Prints the result of a request. Returns whether it was granted.
     pub(super) async fn report(
         &mut self,

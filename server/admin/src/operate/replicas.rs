@@ -8,7 +8,8 @@ use anyhow::bail;
 use waltz_client::operator::{NodeId, OperatorRequest};
 use waltz_client::tools::survey::Survey;
 
-use super::majority::warn_if_needed;
+use super::majority::ensure_majority_without;
+use super::nodes::Drain;
 use super::operator::Operator;
 use super::plan::{Layout, Move, Placing, PlanError};
 use super::roster::Roster;
@@ -22,15 +23,16 @@ use crate::values::ranges::PartitionRanges;
 pub async fn drain(
     operator: &mut Operator,
     node: NodeId,
-    undo: bool,
+    change: Drain,
 ) -> anyhow::Result<ControlFlow<Exit, Vec<Move>>> {
     let survey = Survey::take(&operator.client).await?;
     let layout = Layout::of(&survey);
     let roster = Roster::take(&operator.client).await?;
+    let undo = change == Drain::Undo;
     // Planned before anything is recorded: a node whose replicas have nowhere to go stays as it is.
     let moves = if undo { Vec::new() } else { leaving(&layout, &roster, node)? };
-    if !moves.is_empty() {
-        warn_if_needed(operator, node, Some(&moves)).await?;
+    if change == Drain::Checked && !moves.is_empty() {
+        ensure_majority_without(operator, node, Some(&moves)).await?;
     }
     let request = OperatorRequest::DrainStorage { node, drained: !undo };
     Ok(match (operator.ask(request).await?, undo) {

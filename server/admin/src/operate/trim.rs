@@ -2,7 +2,7 @@
 //!
 //! A trim can't be undone. So it asks for confirmation, and first registers any retention holds that the cluster
 //! metadata has lost. With an archive, a partition is trimmed only after its transactions were written there and read
-//! back.
+//! back. The partition's server decides whether consumers still need them, also in a dry run.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,11 @@ use anyhow::{Context, ensure};
 use serde::Serialize;
 use waltz_archive::claim::check;
 use waltz_archive::{Archive, Archived, LogName, Progress, Upload};
-use waltz_client::operator::{OperatorRequest, PartitionStatus};
+use waltz_client::operator::{OperatorRequest, PartitionStatus, TrimOptions};
 use waltz_client::tools::survey::{Survey, describe};
 use waltz_client::{Mark, PartitionId, TransactionId};
 use waltz_core::cluster::ENTITY_HOLD;
+use waltz_core::id::ArchiveId;
 
 use super::holds::restore_holds;
 use super::identities::{Logs, wait_until_served};
@@ -27,7 +28,7 @@ pub struct Trim {
     pub partitions: PartitionRanges,
     /// The last transaction to remove.
     pub to: TransactionId,
-    /// Whether the trim also removes the histories of entities.
+    /// Whether the trim also removes transactions that consumers or entities need.
     pub force: bool,
 }
 
@@ -71,7 +72,7 @@ impl Trim {
         let Some(partitions) = self.prepare(operator, "").await? else { return Ok(Exit::Failure) };
         let mut is_done = true;
         for partition in partitions {
-            is_done &= self.trim(operator, partition).await?;
+            is_done &= self.trim(operator, partition, None).await?;
         }
         Ok(Exit::granted(is_done))
     }
@@ -107,10 +108,13 @@ impl Trim {
                 Ok(log) => self.keep(operator, keeping, log).await,
                 Err(error) => Err(error),
             };
-            if let Err(error) = &kept {
-                tracing::error!("partition {}: {}", partition.0, explain(error));
-            }
-            is_done &= kept.is_ok() && self.trim(operator, partition).await?;
+            is_done &= match kept {
+                Ok(archive) => self.trim(operator, partition, archive).await?,
+                Err(error) => {
+                    tracing::error!("partition {}: {}", partition.0, explain(&error));
+                    false
+                }
+            };
         }
         Ok(Exit::granted(is_done))
     }
@@ -128,31 +132,44 @@ impl Trim {
         Ok(restore_holds(operator).await?.then_some(partitions))
     }
 
-    async fn trim(&self, operator: &mut Operator, partition: PartitionId) -> anyhow::Result<bool> {
+    async fn trim(
+        &self,
+        operator: &mut Operator,
+        partition: PartitionId,
+        archived_in: Option<ArchiveId>,
+    ) -> anyhow::Result<bool> {
         let start = self.to.mark();
+        let request = |dry_run| {
+            let options = TrimOptions { force: self.force, archived_in, dry_run };
+            OperatorRequest::TrimWith { partition, start, options }
+        };
         Ok((!self.force || give_up_entities(operator, partition, start).await?)
-            && operator.ask(OperatorRequest::Trim { partition, start }).await?)
+            && operator.ask_or_check(request(false), request(true)).await?)
     }
 
-    /// Writes all that is to be trimmed of a partition to the archive.
+    /// Writes all that is to be trimmed of a partition to the archive. Returns the archive's id, which it may lack in a dry
+    /// run.
     async fn keep(
         &self,
         operator: &mut Operator,
         Keeping { archive, accept_gap, progress, .. }: Keeping<'_>,
         (log, status): (LogName, &PartitionStatus),
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Option<ArchiveId>> {
         let to = self.to;
         ensure!(status.committed.includes(to), "its log ends with {}", status.committed);
-        let archived = match operator.dry_run {
-            true => None,
+        let (identity, archived) = match operator.dry_run {
+            true => (archive.identity().await?, None),
             false => {
                 let client = &operator.client;
                 let start = status.start;
                 let timeout = operator.timeout;
-                let archive = &archive.clone().expecting(archive.identify().await?);
+                let identity = archive.identify().await?;
+                let archive = &archive.clone().expecting(identity);
                 let upload = Upload { client, archive, log, start, to, accept_gap, timeout };
                 let archived = upload.run(progress).await;
-                Some(archived.context("nothing was trimmed; run the command again to continue")?)
+                let archived =
+                    archived.context("nothing was trimmed; run the command again to continue")?;
+                (Some(identity), Some(archived))
             }
         };
         let partition = log.partition.0;
@@ -175,7 +192,7 @@ impl Trim {
             ))?,
         }
         operator.output.flush()?;
-        Ok(())
+        Ok(identity)
     }
 }
 

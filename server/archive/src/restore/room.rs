@@ -257,6 +257,6 @@ impl<'a> Room<'a> {
         let found = client.history_with(partition, &Query::new(), next).await?;
         let group = found.transactions.first().and_then(|record| record.view().group());
         let start = group.map_or(limit, |group| Mark::before(group.first));
-        Ok(client.operate(OperatorRequest::Trim { partition, start }).await?)
+        Ok(client.operate(OperatorRequest::trim_by_force(partition, start)).await?)
     }
 }

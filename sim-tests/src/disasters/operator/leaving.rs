@@ -1,6 +1,6 @@
 //! Decommissions a node by the documented procedure, and reuses its id for a new node.
 
-use waltz_admin::operate::nodes::{drain_server, drain_storage, remove_node};
+use waltz_admin::operate::nodes::{Drain, drain_server, drain_storage, remove_node};
 
 use super::{FOUNDER, Operator, Pace, node};
 use crate::terminal::parallel;
@@ -13,12 +13,12 @@ impl Operator {
         self.note(format_args!("{leaving} leaves"));
         terminal
             .repeat("admin server drain", async |it, _| {
-                drain_server(it, leaving, false, false).await
+                drain_server(it, leaving, Drain::Checked, false).await
             })
             .await?;
         terminal
             .repeat("admin storage drain", async |it, _| {
-                drain_storage(it, leaving, false, parallel(2)).await
+                drain_storage(it, leaving, Drain::Checked, parallel(2)).await
             })
             .await?;
         self.cluster.lose_disk(index);

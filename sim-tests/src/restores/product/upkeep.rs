@@ -7,7 +7,7 @@ use madsim::time::{sleep, timeout};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::cluster::seal;
 use waltz_admin::operate::logs::delete_log;
-use waltz_admin::operate::nodes::drain_server;
+use waltz_admin::operate::nodes::{Drain, drain_server};
 use waltz_admin::operate::recovery::{Diagnosis, Problem};
 use waltz_admin::operate::trim::Trim;
 use waltz_admin::values::ranges::PartitionRanges;
@@ -121,12 +121,12 @@ impl Product {
 
     /// Has only the other nodes serve.
     async fn drain_servers(&self, drained: &[u32]) -> anyhow::Result<()> {
-        let undone = (1..=3).filter(|node| !drained.contains(node)).map(|node| (node, true));
-        for (node, undo) in undone.chain(drained.iter().map(|node| (*node, false))) {
+        let undone = (1..=3).filter(|node| !drained.contains(node)).map(|node| (node, Drain::Undo));
+        for (node, change) in undone.chain(drained.iter().map(|node| (*node, Drain::Checked))) {
             let detach = drained.last() != Some(&node);
             self.terminal()
                 .repeat("admin server drain", async |it, _| {
-                    drain_server(it, NodeId(node), undo, detach).await
+                    drain_server(it, NodeId(node), change, detach).await
                 })
                 .await?;
         }

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 
-use super::archive_follow::{append, wait_until};
+use super::archive_follow::wait_until;
 use super::backup::stored_backup;
 use super::restore::done;
 use super::support::Node;
@@ -10,23 +10,6 @@ use super::support::Node;
 /// Runs a command that has to succeed, and returns its standard error.
 fn warnings<const N: usize>(node: &Node, args: [&str; N]) -> String {
     String::from_utf8(done(node.run(args)).stderr).unwrap()
-}
-
-#[test]
-fn a_trim_names_the_archive_and_the_consumer_that_it_overtakes() {
-    let data = tempfile::tempdir().unwrap();
-    let archive = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), &["--partitions=1"]);
-    append(&node, 0, 3);
-    done(node.run(["archive", "follow", archive.path().to_str().unwrap(), "--once"]));
-    done(node.run(["consumer", "set", "--partition=0", "--name=audit", "--applied=2"]));
-    append(&node, 0, 1);
-    let trim =
-        |to| warnings(&node, ["admin", "partition", "trim", "--partition=0", to, "--dry-run"]);
-    for text in ["\"audit\" has not reached transaction 3", "a permanent gap"] {
-        wait_until(|| trim("--to=3").contains(text), text);
-    }
-    wait_until(|| trim("--to=2").is_empty(), "a trim behind both marks has no warning");
 }
 
 #[test]

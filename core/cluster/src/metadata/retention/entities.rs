@@ -1,8 +1,8 @@
 //! The retention hold of entities, whose only copy is their history in the log.
 //!
 //! The hold is a system consumer. Any writer of a log may register it at the log's beginning, and only an admin may
-//! advance or remove it. Unlike other consumers it also blocks explicit trims. It does not block the trimming of
-//! transactions that the nodes can read back from an archive.
+//! advance or remove it. Unlike other consumers it does not keep retention from trimming transactions
+//! that the nodes can read back from an archive.
 
 use waltz_protocol::cluster::ENTITY_HOLD;
 use waltz_protocol::id::{Mark, PartitionId};

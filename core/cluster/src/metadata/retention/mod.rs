@@ -4,3 +4,4 @@ pub(crate) mod consumers;
 pub(crate) mod entities;
 pub(crate) mod names;
 pub(crate) mod system_consumers;
+pub(crate) mod trims;

@@ -31,7 +31,13 @@ impl OperatorRequest {
                 names.partition(*partition),
                 lists::nodes(survivors)
             ),
-            Self::Trim { partition, start } => {
+            Self::TrimWith { partition, start, options } if options.dry_run => {
+                format!("check a trim of partition {} up to {start}", names.partition(*partition))
+            }
+            Self::TrimWith { partition, start, options } if options.force => {
+                format!("trim partition {} up to {start} by force", names.partition(*partition))
+            }
+            Self::Trim { partition, start } | Self::TrimWith { partition, start, .. } => {
                 format!("trim partition {} up to {start}", names.partition(*partition))
             }
             Self::AdvanceConsumer { partition, consumer, mark } => {

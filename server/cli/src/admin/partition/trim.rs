@@ -1,30 +1,21 @@
 //! `waltz admin partition trim`: removes the oldest transactions of partitions, optionally after archiving them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-
 use clap::Args;
 use indicatif::ProgressBar;
-use tokio::time::timeout;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::trim::{Keeping, Trim};
 use waltz_admin::values::ranges::PartitionRanges;
 use waltz_archive::Archive;
-use waltz_client::operator::LogId;
-use waltz_client::tools::survey::Survey;
-use waltz_client::{Client, TransactionId};
-use waltz_core::cluster::lags_by_design;
+use waltz_client::TransactionId;
 
 use super::super::operator::ChangeArgs;
 use crate::progress::shown_in;
 
-/// A trim may be urgent, so it waits only this long for the nodes to list their consumers.
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(5);
-
 #[derive(Debug, Args)]
 #[command(
     after_help = "Reading trimmed transactions fails, unless the nodes can read them from an \
-archive. This command warns of registered consumers and archives that are behind, but does not wait for them. It refuses to trim the history of entities."
+archive. The trim is refused if a registered consumer, an archive or the partition's entities still need \
+those transactions."
 )]
 pub struct TrimArgs {
     #[command(flatten)]
@@ -51,8 +42,8 @@ pub struct TrimArgs {
     #[arg(long, requires = "archive")]
     accept_gap: bool,
 
-    /// Trim even if the partitions store entities. Unless the nodes can read the trimmed transactions from an archive,
-    /// no entity of these partitions can be loaded afterwards
+    /// Trim even if consumers, archives or entities still need the transactions. Entities can't be loaded afterwards,
+    /// unless the nodes can read the transactions from an archive
     #[arg(long)]
     force: bool,
 }
@@ -64,14 +55,6 @@ pub(super) async fn run(args: &TrimArgs) -> anyhow::Result<Exit> {
     let to = TransactionId(args.to);
     let trim = Trim { partitions, to, force: args.force };
     let Some(archive) = &archive else {
-        if !matches!(
-            timeout(SURVEY_TIMEOUT, warn_of_overtaken(&operator.client, &trim)).await,
-            Ok(Ok(()))
-        ) {
-            tracing::warn!(
-                "could not check whether an archive or a consumer needs these transactions"
-            );
-        }
         let exit = trim.run(&mut operator).await?;
         return operator.leave(exit).await;
     };
@@ -91,36 +74,4 @@ pub(super) async fn run(args: &TrimArgs) -> anyhow::Result<Exit> {
     let keeping = Keeping { archive, log, is_other, accept_gap: args.accept_gap, progress };
     let exit = trim.run_keeping(&mut operator, keeping).await?;
     operator.leave(exit).await
-}
-
-/// Names the archives and consumers that have not read all transactions that the trim removes.
-async fn warn_of_overtaken(client: &Client, trim: &Trim) -> anyhow::Result<()> {
-    let survey = Survey::take(client).await?;
-    // The trim itself reports a partition that does not exist.
-    let partitions = trim.partitions.resolve(&survey.view).unwrap_or_default();
-    let mut overtaken = BTreeMap::<&str, BTreeSet<u32>>::new();
-    for (partition, status) in survey.served() {
-        if partitions.contains(&partition) && !status.start.includes(trim.to) {
-            for (name, applied) in &status.consumers {
-                if !applied.includes(trim.to) && !lags_by_design(name) {
-                    overtaken.entry(name).or_default().insert(partition.0);
-                }
-            }
-        }
-    }
-    let holds = client.terms().await?;
-    let archives = holds.listed_archives(client.log_number().unwrap_or(LogId::DEFAULT));
-    for (name, partitions) in overtaken {
-        let consequence = match archives.contains_key(name) {
-            true => {
-                "so this trim can leave a permanent gap in its archive; --archive prevents that"
-            }
-            false => "and after this trim it can read the rest only from an archive",
-        };
-        tracing::warn!(
-            "the consumer {name:?} has not reached transaction {} in the partitions {partitions:?}, {consequence}",
-            trim.to.0
-        );
-    }
-    Ok(())
 }

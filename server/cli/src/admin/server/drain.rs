@@ -2,7 +2,7 @@
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
-use waltz_admin::operate::nodes::drain_server;
+use waltz_admin::operate::nodes::{Drain, drain_server};
 use waltz_client::operator::NodeId;
 
 use super::super::operator::ChangeArgs;
@@ -10,7 +10,7 @@ use super::super::operator::ChangeArgs;
 #[derive(Debug, Args)]
 #[command(
     after_help = "The node keeps its replicas, and still serves a partition if no other node \
-can. The drain lasts until --undo. It warns if the other nodes are no working majority."
+can. The drain lasts until --undo. It is refused if the other nodes are no working majority."
 )]
 pub struct DrainArgs {
     #[command(flatten)]
@@ -23,6 +23,10 @@ pub struct DrainArgs {
     #[arg(long)]
     undo: bool,
 
+    /// Drain the node even if the other nodes are no working majority
+    #[arg(long, conflicts_with = "undo")]
+    force: bool,
+
     /// Don't wait for other nodes to take over
     #[arg(long)]
     detach: bool,
@@ -30,6 +34,12 @@ pub struct DrainArgs {
 
 pub(super) async fn run(args: &DrainArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
-    let exit = drain_server(&mut operator, NodeId(args.node), args.undo, args.detach).await?;
+    let exit = drain_server(
+        &mut operator,
+        NodeId(args.node),
+        Drain::of(args.undo, args.force),
+        args.detach,
+    )
+    .await?;
     operator.leave(exit).await
 }

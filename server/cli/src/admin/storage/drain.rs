@@ -2,7 +2,7 @@
 
 use clap::Args;
 use waltz_admin::command::exit::Exit;
-use waltz_admin::operate::nodes::drain_storage;
+use waltz_admin::operate::nodes::{Drain, drain_storage};
 use waltz_client::operator::NodeId;
 
 use super::super::moves::MovesArgs;
@@ -22,6 +22,10 @@ pub struct DrainArgs {
     #[arg(long, conflicts_with_all = ["parallel", "detach"])]
     undo: bool,
 
+    /// Drain the node even if the other nodes are no working majority
+    #[arg(long, conflicts_with = "undo")]
+    force: bool,
+
     #[command(flatten)]
     moves: MovesArgs,
 }
@@ -29,6 +33,8 @@ pub struct DrainArgs {
 pub(super) async fn run(args: &DrainArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
     let pace = args.moves.pace(operator.json);
-    let exit = drain_storage(&mut operator, NodeId(args.node), args.undo, pace).await?;
+    let exit =
+        drain_storage(&mut operator, NodeId(args.node), Drain::of(args.undo, args.force), pace)
+            .await?;
     operator.leave(exit).await
 }
