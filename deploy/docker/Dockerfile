@@ -25,8 +25,8 @@ VOLUME /var/lib/waltz
 EXPOSE 7400 7490
 # SIGTERM, Docker's default, makes the node hand over its partitions.
 ENTRYPOINT ["/usr/bin/waltz"]
-# A trial node without authentication, open to anyone who reaches the container:
-#   docker run --publish 127.0.0.1:7400:7400 waltz
+# A node for experiments, with disposable data, and open to anyone who reaches the container:
+#   docker run --publish 127.0.0.1:7400:7400 --env WALTZ_NODE__INIT=true --env WALTZ_ACCESS__INSECURE=true waltz
 # Any other port of the host works too: the clients of a single node keep the address at which they have reached it.
 CMD ["serve", "--data", "/var/lib/waltz", "--listen", "0.0.0.0:7400", \
-     "--advertise", "127.0.0.1:7400", "--health", "0.0.0.0:7490", "--insecure"]
+     "--advertise", "127.0.0.1:7400", "--health", "0.0.0.0:7490"]

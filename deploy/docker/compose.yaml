@@ -15,11 +15,12 @@ x-node: &node
   stop_grace_period: 30s
 
 services:
-  # This node creates the cluster, which the others join.
+  # This node creates the cluster, which the others join. Docker starts no container without its volume.
   node-1:
     <<: *node
     command: ["serve", "--node", "1", "--listen", "0.0.0.0:7400", "--advertise", "node-1:7400",
-              "--data", "/var/lib/waltz", "--partitions", "6", "--replicas", "3", "--insecure"]
+              "--data", "/var/lib/waltz", "--partitions", "6", "--replicas", "3", "--init",
+              "--insecure"]
     volumes:
       - node-1:/var/lib/waltz
 

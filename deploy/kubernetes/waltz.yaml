@@ -13,6 +13,7 @@ data:
     listen = "0.0.0.0:7400"
     advertise = "waltz:7400" # Each pod overrides this with its own name, below.
     data = "/var/lib/waltz"
+    init = true # Kubernetes starts no pod without its volume.
 
     [cluster]
     partitions = 12

@@ -35,7 +35,7 @@ bench archive --history 400M --keep 300M --trickle 0
 
 echo 'the HTTP interface'
 mkfifo ready
-"$waltz" serve --data data --partitions 1 --listen 0 --http 0 --json > ready 2> node.log &
+"$waltz" serve --data data --init --listen 0 --http 0 --json > ready 2> node.log &
 node=$!
 exec 3< ready
 read -r -t 60 said <&3 || { cat node.log >&2; exit 1; }

@@ -1,7 +1,7 @@
 """The ticket service of `examples/src/tickets/` in Python. It has no database, and shares its log with Rust and Java.
 
 It reads the commands of `examples/src/tickets/commands.rs` from standard input. Set WALTZ_SERVER. It needs the package
-`rpds-py`.
+`rpds-py`, and a log of four partitions.
 """
 
 import copy

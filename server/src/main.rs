@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use clap::Parser;
 use waltz_admin::command::exit::{Exit, is_reader_gone};
 use waltz_admin::command::{exit, logging};
 use waltz_server::cli::args::{Cli, Command, without_secrets};
@@ -12,7 +13,7 @@ use waltz_server::cli::{self, usage};
 const LAST_LINES: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
-    let command = match Cli::parse_with_warnings() {
+    let command = match Cli::try_parse() {
         Ok(parsed) => parsed.command,
         Err(error) => return usage::report(&without_secrets(error)),
     };

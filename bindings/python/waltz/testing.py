@@ -110,7 +110,7 @@ class TestCluster(InProcessCluster):
     # pytest would take it for a class of tests.
     __test__ = False
 
-    def __init__(self, partitions: int = 4, nodes: int = 1) -> None:
+    def __init__(self, partitions: int = 1, nodes: int = 1) -> None:
         super().__init__(library.ask("test_cluster", partitions, nodes))
 
     def lose_appends(self, count: int) -> None:

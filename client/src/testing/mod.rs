@@ -76,7 +76,7 @@ pub struct TestClusterConfig {
     pub nodes: u32,
     /// The number of replicas of each partition. 1 by default.
     pub replicas: u32,
-    /// The number of partitions. 4 by default.
+    /// The number of partitions. 1 by default.
     pub partitions: u32,
     /// The one-way network latency. Zero by default.
     pub latency: Duration,
@@ -89,7 +89,7 @@ impl Default for TestClusterConfig {
     fn default() -> Self {
         let seed = std::env::var(SEED_VARIABLE).ok().and_then(|seed| seed.parse().ok());
         let seed = seed.unwrap_or_else(fresh_seed);
-        Self { nodes: 1, replicas: 1, partitions: 4, latency: Duration::ZERO, seed }
+        Self { nodes: 1, replicas: 1, partitions: 1, latency: Duration::ZERO, seed }
     }
 }
 
@@ -112,12 +112,12 @@ pub struct TestCluster {
 }
 
 impl TestCluster {
-    /// Starts one node with four partitions, on the tokio runtime this is called in.
+    /// Starts one node with one partition, on the tokio runtime this is called in.
     ///
     /// # Panics
     /// Outside of a tokio runtime that has time enabled.
     pub fn start() -> Self {
-        Self::start_with(TestClusterConfig::default()).expect("one node can keep four partitions")
+        Self::start_with(TestClusterConfig::default()).expect("one node can keep a partition")
     }
 
     /// Starts a cluster with the given configuration.

@@ -1,8 +1,7 @@
 //! The top-level `clap` definition of the `waltz` command line.
 
 use clap::error::ContextValue;
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use waltz_admin::command::output::complain;
+use clap::{Parser, Subcommand};
 use waltz_bench::{bench, demo};
 #[cfg(feature = "replay")]
 use waltz_cli::replay;
@@ -23,19 +22,6 @@ pub struct Cli {
     pub command: Command,
 }
 
-impl Cli {
-    /// Parses the process's arguments, and warns of those that are probably not what was meant.
-    ///
-    /// # Errors
-    /// When the arguments are wrong, or ask for help.
-    pub fn parse_with_warnings() -> Result<Self, clap::Error> {
-        let mut command = Self::command();
-        let matches = command.try_get_matches_from_mut(std::env::args_os())?;
-        units::warnings(&command, &matches).into_iter().for_each(complain);
-        Self::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
-    }
-}
-
 /// Masks credentials in the arguments that a usage error quotes.
 pub fn without_secrets(mut error: clap::Error) -> clap::Error {
     let context: Vec<_> = error.context().map(|(kind, value)| (kind, value.clone())).collect();
@@ -52,6 +38,8 @@ pub fn without_secrets(mut error: clap::Error) -> clap::Error {
 pub enum Command {
     /// Run a node; without flags it is a complete cluster on loopback
     Serve(serve::ServeArgs),
+    /// Prepare a data directory for the first node of a new cluster
+    Init(serve::founding::InitArgs),
     /// Print, check and show a node's configuration
     #[command(subcommand)]
     Config(config::ConfigCommand),
@@ -109,6 +97,7 @@ pub enum Command {
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory;
     use waltz_admin::operate::operation::Operation;
 
     use super::*;

@@ -6,7 +6,7 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::logging;
-use waltz_admin::command::output::{Output, Table, complain};
+use waltz_admin::command::output::{Output, Table};
 use waltz_admin::node::config_problem::Problems;
 
 use crate::config::{Effective, Flags, Loaded, environment, example, load};
@@ -64,15 +64,7 @@ pub fn run(command: ConfigCommand) -> anyhow::Result<Exit> {
 fn check(args: &CheckArgs, output: &mut Output) -> anyhow::Result<Exit> {
     logging::start("warn");
     let file = args.file.display();
-    let loaded = load(Some(&args.file), std::iter::empty(), &Flags::default());
-    loaded.iter().flat_map(Loaded::warnings).for_each(complain);
-    match loaded {
-        Ok(Loaded { has_empty_file: true, .. }) => {
-            output.line(format_args!(
-                "{file}: the file is empty; `waltz config example` prints a complete one"
-            ))?;
-            Ok(Exit::Failure)
-        }
+    match load(Some(&args.file), std::iter::empty(), &Flags::default()) {
         Ok(Loaded { settings, .. }) => match serve::check(&settings) {
             Ok(missing) => {
                 for setting in missing {
@@ -102,10 +94,6 @@ fn show(args: &ShowArgs, output: &mut Output) -> anyhow::Result<Exit> {
     let mut loaded = load(args.config.as_deref(), environment(), &args.flags)
         .context("the configuration can't be used")?;
     serve::fit_memory(&mut loaded);
-    loaded.warnings().into_iter().for_each(complain);
-    if loaded.has_empty_file {
-        complain("the configuration file is empty");
-    }
     if args.json {
         loaded.effective().iter().try_for_each(|effective| output.json(effective))?;
         return Ok(Exit::Success);

@@ -15,6 +15,8 @@ use anyhow::Context;
 use args::{Cli, Command};
 use clap::CommandFactory;
 use clap::error::ErrorKind;
+use rustix::fs::Mode;
+use rustix::process::umask;
 use tokio::runtime::Builder;
 use waltz_admin::command::exit::Exit;
 use waltz_bench::{bench, demo};
@@ -31,8 +33,13 @@ use crate::serve::Conflict;
 /// # Errors
 /// What stopped it, with everything that a person needs to know about it.
 pub fn run(command: Command) -> anyhow::Result<Exit> {
+    // Manual pages are the only files that Waltz writes for everybody.
+    if !matches!(command, Command::Man(_)) {
+        hide_new_files_from_other_users();
+    }
     match command {
         Command::Serve(args) => serve::run(args).map_err(say_usage),
+        Command::Init(args) => serve::founding::init(&args),
         Command::Config(command) => config::run(command),
         Command::Append(args) => beside_its_client(append::run(args)),
         Command::Feed(args) => beside_its_client(feed::run(args)),
@@ -80,6 +87,11 @@ pub fn run(command: Command) -> anyhow::Result<Exit> {
         }
         Command::Bench(command) => on_this_thread(interruptible(bench::run(command))),
     }
+}
+
+/// Tightens the umask. It keeps the rights of the group, so that an operator can share a folder with one.
+fn hide_new_files_from_other_users() {
+    umask(umask(Mode::RWXO) | Mode::RWXO);
 }
 
 /// Shows how the command is used when settings don't go together.

@@ -9,7 +9,7 @@ use super::args::{self, Cli};
 
 /// What people need first.
 const FIRST: [(&str, &[&str]); 4] = [
-    ("Run a node", &["serve", "config example"]),
+    ("Run a node", &["serve", "init", "config example"]),
     ("Write and read", &["append", "feed"]),
     (
         "Operate a cluster",

@@ -19,6 +19,10 @@ pub(super) fn read(path: &Path, problems: &mut Vec<Problem>) -> String {
         String::new()
     };
     match std::fs::read(path).map(|bytes| text::decode_around(&bytes)) {
+        // The file may have been truncated, and the defaults would put the node's data somewhere else.
+        Ok(Ok(text)) if text.trim().is_empty() => {
+            unread(&"the file is empty; `waltz config example` prints a complete one")
+        }
         Ok(Ok(text)) => text,
         Ok(Err(error)) => unread(&error),
         Err(error) => unread(&error),

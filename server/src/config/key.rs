@@ -89,11 +89,6 @@ impl Key {
         matches!(self.flag, Some(Flag { value: Some("URL" | "FILE"), .. }))
     }
 
-    /// Whether it takes a duration, and not just any text.
-    pub(super) fn is_duration(&self) -> bool {
-        self.check_text("1h").is_ok() && self.check_text("1x").is_err()
-    }
-
     /// Whether its value is a list: its default or its example is one.
     pub(super) fn is_list(&self) -> bool {
         let (Initial::Value(text) | Initial::Unset(text)) = self.initial;

@@ -44,7 +44,6 @@ pub use values::{
     RecordBytes, Role, Roles, TlsClients, UnknownsRole,
 };
 pub use waltz_admin::node::config_problem::{Problem, Problems};
-use waltz_admin::values::warning_of_months;
 use waltz_core::text::secret::redact;
 
 /// A node's settings, and where each of them was set.
@@ -52,8 +51,6 @@ use waltz_core::text::secret::redact;
 pub struct Loaded {
     /// The settings.
     pub settings: Settings,
-    /// Whether a file was named that has nothing in it: perhaps it was cut off.
-    pub has_empty_file: bool,
     layered: config::Config,
     /// What [`Self::fit_memory`] has changed.
     lowered: Option<memory::Lowered>,
@@ -91,16 +88,9 @@ impl Loaded {
         keys().map(effective).collect()
     }
 
-    /// Describes the values that are valid, but probably not what was meant.
-    pub(crate) fn warnings(&self) -> Vec<String> {
-        let keeps_size = matches!(self.settings.archive.keep, Some(Keep::Bytes(_)));
-        let warning = |key: &Key| {
-            let is_size = keeps_size && key.path() == "archive.keep";
-            let text = layers::at(&self.layered.cache, key)?.kind.to_string();
-            let warning = warning_of_months(&text).filter(|_| key.is_duration() && !is_size)?;
-            Some(format!("{}: {warning}", key.path()))
-        };
-        keys().filter_map(warning).collect()
+    /// Whether a file, a variable or a flag has set this key.
+    pub(crate) fn is_set(&self, path: &str) -> bool {
+        self.effective().iter().any(|one| one.key == path && !one.origin.starts_with("default"))
     }
 }
 
@@ -132,8 +122,7 @@ pub fn load(
     }
     layered.push(layers::environment(environment, &mut problems));
     layered.push(flags.layer());
-    let has_empty_file = text.is_some_and(|text| text.trim().is_empty());
-    build(layered, problems).map(|loaded| Loaded { has_empty_file, ..loaded })
+    build(layered, problems)
 }
 
 /// Puts layers over each other, the last one on top.
@@ -146,7 +135,7 @@ fn build(layers: Vec<Layer>, mut problems: Vec<Problem>) -> Result<Loaded, Probl
     if problems.is_empty() {
         match Settings::deserialize(layered.clone()) {
             Ok(settings) => {
-                return Ok(Loaded { settings, has_empty_file: false, layered, lowered: None });
+                return Ok(Loaded { settings, layered, lowered: None });
             }
             Err(error) => problems.push(Problem::new("the configuration", error)),
         }

@@ -99,6 +99,9 @@ section! {
         advertise: Option<Address>, such as "db1.example.com:7400", flag "advertise" "ADDR";
         /// The directory for the node's data.
         data: PathBuf = "./waltz-data", flag "data" "DIR";
+        /// Lets the node create a cluster in an empty data directory, without `waltz init`. Use this only where the data is
+        /// disposable, or where the node can't start without its disk.
+        init: bool = "false", flag "init";
         /// Number of shards in the process, up to 32. Each shard uses one core and has its own
         /// journal. An additional shard N stores its data in shards/N of the data directory, and is
         /// a separate node whose id is 1000 higher than the previous shard's. A node with several
@@ -130,7 +133,7 @@ section! {
         /// zookeeper://HOST:PORT[,HOST:PORT...]. A node without this setting creates a cluster.
         coordinator: Option<Coordinator>, such as "node-1.example.com:7400",
             flag "coordinator" "ADDR";
-        /// Number of partitions of a new cluster, 4 by default. Ignored if the cluster exists. With
+        /// Number of partitions of a new cluster, 1 by default. Ignored if the cluster exists. With
         /// etcd or ZooKeeper, a node creates a cluster only if this or cluster.replicas is set.
         partitions: Option<u32>, such as "4", flag "partitions" "N";
         /// Number of replicas per partition in a new cluster. By default, partitions start with one

@@ -171,8 +171,8 @@ fn a_file_is_read_however_it_was_saved() {
     let problems = read(b"[node]\nid = 7\n[cluster]\nname = \"K\xf6ln\"\n").unwrap_err();
     let expected = "f:4: cluster.name is not valid UTF-8; save the file as UTF-8";
     assert_eq!(problems, expected);
-    assert!(read(b"\xef\xbb\xbf\r\n").unwrap().has_empty_file);
-    assert!(!read(b"# nothing yet").unwrap().has_empty_file);
+    assert!(read(b"\xef\xbb\xbf\r\n").unwrap_err().contains("the file is empty"));
+    assert!(read(b"# nothing yet").is_ok());
 }
 
 #[test]

@@ -91,11 +91,12 @@ pub enum Keep {
 
 impl Keep {
     fn read(text: &str) -> Result<Self, String> {
-        // `M` is a unit of both sizes and durations. It means mebibytes only directly after a whole number.
-        let is_months = text.trim().strip_suffix('M').is_some_and(|it| it.parse::<u64>().is_err());
         match (text.trim(), parse_bytes(text), parse_duration(text)) {
             ("all", ..) => Ok(Self::All),
-            (_, Ok(bytes), _) if !is_months => Ok(Self::Bytes(bytes)),
+            // A number alone could be either.
+            (text, Ok(bytes), _) if bytes == 0 || text.ends_with(char::is_alphabetic) => {
+                Ok(Self::Bytes(bytes))
+            }
             (.., Ok(age)) => Ok(Self::Age(age)),
             _ => Err(format!("{text:?} is neither a size such as 50G, a time such as 7d, nor all")),
         }

@@ -1,11 +1,16 @@
 //! Opens a node's journal at startup, checks that it belongs to this node, and recovers the node's state from it.
 
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
 use anyhow::Context;
 use waltz_admin::node::data_directory::{journal_config, journal_directory};
 use waltz_core::node::{Node, NodeConfig, Recovered};
 use waltz_core::planted::Planted;
-use waltz_runtime::journal::{Abandoned, Journal};
-use waltz_runtime_tokio::{FileDisk, JournalThread};
+use waltz_runtime::journal::{Abandoned, Journal, peek};
+use waltz_runtime_tokio::{FileDisk, JournalThread, ReadOnlyDisk};
 
 use crate::config::Settings;
 
@@ -20,6 +25,26 @@ fn kept_free(settings: &Settings) -> u64 {
     settings.storage.keep_free.map(|bytes| bytes.0).or_else(usual).unwrap_or(0)
 }
 
+/// Whether a data directory has a journal.
+pub(super) fn exists(data: &Path) -> anyhow::Result<bool> {
+    let directory = journal_directory(data);
+    let exists = || {
+        anyhow::Ok(
+            directory.is_dir() && peek(&mut ReadOnlyDisk::open(&directory)?, None)?.is_some(),
+        )
+    };
+    exists().with_context(|| format!("could not use the data directory {}", data.display()))
+}
+
+/// Takes all rights to a journal from other users. Releases up to 0.1.5 left that to the umask.
+fn make_private(directory: &Path) -> io::Result<()> {
+    let mode = directory.metadata()?.permissions().mode();
+    match mode & 0o007 {
+        0 => Ok(()),
+        _ => fs::set_permissions(directory, Permissions::from_mode(mode & !0o007)),
+    }
+}
+
 /// Reads the journal back into a node's state.
 pub(super) fn open(
     settings: &Settings,
@@ -28,6 +53,13 @@ pub(super) fn open(
     let data = &settings.node.data;
     let in_directory = || format!("could not use the data directory {}", data.display());
     let disk = FileDisk::open(journal_directory(data)).with_context(in_directory)?;
+    if let Err(error) = make_private(&journal_directory(data)) {
+        // Only the owner may change the mode, and a volume can belong to another user.
+        tracing::warn!(
+            "other users can read the journal in {}, because its mode can't be changed: {error}",
+            data.display()
+        );
+    }
     let disk = disk.keeping_free(kept_free(settings));
     let journal_config = journal_config(config.node, config.cluster, config.limits);
     let mut recovered = Recovered::new(config.limits, Planted::NONE);

@@ -8,6 +8,7 @@
 mod archiver;
 mod coordinator;
 mod descriptors;
+pub(crate) mod founding;
 mod http;
 mod journal;
 mod kafka;
@@ -57,7 +58,8 @@ use crate::health::HealthListener;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   waltz serve
-  waltz serve --node 1 --listen 127.0.0.1:7401 --data n1 --partitions 4 --replicas 3
+  waltz init n1
+  waltz serve --node 1 --listen 127.0.0.1:7401 --data n1 --replicas 3
   waltz serve --node 2 --listen 127.0.0.1:7402 --data n2 --coordinator 127.0.0.1:7401
 
 `waltz config example` prints all settings, including those without a flag.")]
@@ -86,19 +88,14 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     let mut loaded = load(args.config.as_deref(), environment(), &args.flags)?;
     fit_memory(&mut loaded);
     let memory = loaded.describe_memory();
-    let warnings = loaded.warnings();
+    let has_named_directory = loaded.is_set("node.data");
     let settings = loaded.settings;
-    let has_empty_file = loaded.has_empty_file;
     waltz_admin::command::logging::start_with(
         &settings.log.filter.0,
         settings.log.format == LogFormat::Json,
     );
     report_panics();
     let watchdog = Watchdog::start()?;
-    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    if has_empty_file {
-        tracing::warn!("the configuration file is empty; was it truncated?");
-    }
     if args.while_stdin_open {
         end_with_stdin();
     }
@@ -114,6 +111,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
     let _named = shards[0].named().entered();
     let shares = Shares::claim(&settings, shards.len() as u32);
     let Validated { shards: mut prepared, tls, http_tls } = validate(&settings, listen, shards)?;
+    founding::check(&settings, has_named_directory)?;
     node::warn_of_unarchived_retention(&settings);
     for shard in &mut prepared {
         shard.limit_clients(shares);
@@ -131,6 +129,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
         (endpoint, advertised)
     });
     let opened = open(prepared)?;
+    founding::finish(&settings.node.data)?;
     protocol.record(oldest);
     tracing::info!("{memory}");
     let addresses = Addresses {

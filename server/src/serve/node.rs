@@ -208,7 +208,7 @@ fn coordinator_at(settings: &Settings) -> Result<CoordinatorAt, Conflict> {
 
 /// The cluster to make, if there is none yet.
 fn new_cluster(Settings { cluster, node, .. }: &Settings) -> Result<ControllerConfig, Conflict> {
-    let partitions = cluster.partitions.unwrap_or(4);
+    let partitions = cluster.partitions.unwrap_or(1);
     let config = match cluster.replicas {
         Some(replicas) => {
             let storages = cluster.storages.unwrap_or(replicas);

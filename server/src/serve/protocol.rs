@@ -9,12 +9,11 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use waltz_admin::node::data_directory::journal_directory;
 use waltz_core::text;
 use waltz_core::wire::Version;
 use waltz_runtime::ProtocolPort;
-use waltz_runtime::journal::peek;
-use waltz_runtime_tokio::ReadOnlyDisk;
+
+use super::journal;
 
 const FILE: &str = "protocol-version";
 
@@ -33,16 +32,11 @@ impl ProtocolFile {
     /// the middle of its upgrade, so it begins with the previous version whatever the file says.
     pub(super) fn oldest_accepted(&self) -> anyhow::Result<Version> {
         let in_directory = || format!("could not use the data directory {}", self.data.display());
-        if !self.has_journal().with_context(in_directory)? {
+        if !journal::exists(&self.data)? {
             return Ok(Version::PREVIOUS);
         }
         let recorded = self.read().with_context(in_directory)?;
         Ok(recorded.unwrap_or(Version::PREVIOUS).max(Version::PREVIOUS))
-    }
-
-    fn has_journal(&self) -> anyhow::Result<bool> {
-        let directory = journal_directory(&self.data);
-        Ok(directory.is_dir() && peek(&mut ReadOnlyDisk::open(directory)?, None)?.is_some())
     }
 
     fn read(&self) -> anyhow::Result<Option<Version>> {

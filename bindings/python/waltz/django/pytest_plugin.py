@@ -18,7 +18,7 @@ def pytest_configure(config: pytest.Config) -> None:
 def waltz_log(request: pytest.FixtureRequest, transactional_db: None) -> Iterator[TestLog]:
     """An empty log, marks table and key store for one test. The marker `waltz_checks` takes the fields of `Checks`."""
     marker = request.node.get_closest_marker("waltz_checks")
-    with _new_log(4, marker is not None and Checks(*marker.args, **marker.kwargs)) as log:
+    with _new_log(1, marker is not None and Checks(*marker.args, **marker.kwargs)) as log:
         request.node.stash[_LOG] = log
         yield log
         del request.node.stash[_LOG]

@@ -56,7 +56,7 @@ class TestLog:
 
 
 @contextlib.contextmanager
-def empty_log(partitions: int = 4, *, checks: Checks | bool = False) -> Iterator[TestLog]:
+def empty_log(partitions: int = 1, *, checks: Checks | bool = False) -> Iterator[TestLog]:
     """Points `waltz.django` at a new `TestCluster` and a key store in memory. The end closes all of its connections.
 
     The test has to commit its database changes and flush the tables afterwards, as a `TransactionTestCase` does.
@@ -99,7 +99,7 @@ def _new_log(partitions: int, checks: Checks | bool) -> Iterator[TestLog]:
 class WaltzTestCase(TransactionTestCase):
     """A `TransactionTestCase` whose tests each run in an `empty_log`, from before `setUp` to after their cleanups."""
 
-    partitions = 4
+    partitions = 1
     checks: Checks | bool = False
     """Runs the replay, lock and entity checks after each test method that has passed, before `tearDown`."""
     log: TestLog

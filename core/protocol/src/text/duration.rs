@@ -17,8 +17,8 @@ const UNITS: [(&str, u128); 7] = [
     ("ns", 1),
 ];
 
-/// Parses numbers with the units of [`humantime::parse_duration`], such as `200ms`, `1.5s` or `1h30m`. A number alone is
-/// in seconds. The result is capped at a thousand years.
+/// Parses numbers with the units of [`humantime::parse_duration`], such as `200ms`, `1.5s` or `1h30m`. Every number
+/// but 0 needs a unit, and `M` is refused because it is easily taken for minutes. The result is capped at a thousand years.
 ///
 /// ```
 /// use std::time::Duration;
@@ -35,8 +35,10 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
             "{text:?} is not a duration; write numbers with a unit of time, such as 500ms or 1h30m ({reason})"
         )
     };
-    let default_unit = if text.contains(char::is_alphabetic) { "" } else { "s" };
-    let text = format!("{}{default_unit}", text.trim());
+    let text = text.trim();
+    if text.is_empty() {
+        return Err(refusal(&"it is empty"));
+    }
     // `humantime` gets one number and its unit at a time, because its own sum can panic on an overflow.
     let is_same_term =
         |one: &u8, next: &u8| !one.is_ascii_alphabetic() || next.is_ascii_alphabetic();
@@ -45,6 +47,9 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         // It would read `1 2s` as `12s`.
         if term.trim_end_matches(char::is_alphabetic).trim().contains(char::is_whitespace) {
             return Err(refusal(&"a number has no unit"));
+        }
+        if term.trim_start_matches(|c: char| !c.is_alphabetic()) == "M" {
+            return Err(refusal(&"M is ambiguous: write m or months"));
         }
         sum =
             sum.saturating_add(humantime::parse_duration(&term).map_err(|error| refusal(&error))?);
@@ -86,8 +91,8 @@ mod tests {
             ("1.5s", 1_500),
             ("2m", 120_000),
             ("2min", 120_000),
-            ("4", 4_000),
-            (" 0.5 ", 500),
+            ("0", 0),
+            (" 0.5s ", 500),
             ("1d", 86_400_000),
             ("1h30m", 5_400_000),
             ("1 hour 30 min", 5_400_000),
@@ -95,15 +100,17 @@ mod tests {
             ("5 minutes", 300_000),
             ("1000µs", 1),
             ("1.5d", 129_600_000),
-            ("1.5M", 3_945_024_000),
+            ("1.5months", 3_945_024_000),
             ("1y", 31_557_600_000),
             ("213503982334601d", LONGEST.as_millis() as u64),
             ("18446744073709551615s 1000ms", LONGEST.as_millis() as u64),
         ] {
             assert_eq!(parse_duration(text), Ok(Duration::from_millis(ms)), "{text}");
         }
-        for text in ["", "s", "3x", "-1s", "1h-30m", "1h30", "1h 30", "1 2s", "inf", "nan", "soon"]
-        {
+        for text in [
+            "", "3", "0.5", "5M", "1h 5 M", "s", "3x", "-1s", "1h-30m", "1h30", "1h 30", "1 2s",
+            "inf", "nan", "soon",
+        ] {
             let why = parse_duration(text).expect_err(text);
             assert!(why.contains("unit of time"), "{why}");
         }

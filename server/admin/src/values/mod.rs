@@ -13,14 +13,13 @@ use parse_size::UnitSystem;
 pub use timestamp::{TIME_FORMS, parse_moment};
 pub use waltz_client::tools::shown_moment;
 use waltz_coordinators::{AddressError, CoordinatorAddress};
-use waltz_core::text::duration::parse_duration;
 use waltz_core::text::secret::{has_user_info, redact};
 use waltz_core::time::WallTime;
 
 /// The units of sizes, for help and errors.
 pub const SIZE_UNITS: &str = "K, M, G or T (powers of 1024, also written as KiB, MiB and so on), or KB, MB, GB or TB (powers of 1000)";
 /// The units of durations, for help.
-pub const TIME_UNITS: &str = "ns, us, ms, s, m (minutes), h, d, w, M (months) and y";
+pub const TIME_UNITS: &str = "ns, us, ms, s, m (minutes), h, d, w, months and y";
 
 /// Where a node finds its coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,15 +95,6 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
             _ => malformed(),
         },
     )
-}
-
-/// Returns a warning if a duration has the unit `M`, which is easily taken for minutes.
-pub fn warning_of_months(text: &str) -> Option<String> {
-    let has_months = text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M");
-    let days = parse_duration(text).ok().filter(|_| has_months)?.as_secs() / 86_400;
-    Some(format!(
-        "{text:?} is {days} days, because M means months; write m for minutes, or months to avoid this warning"
-    ))
 }
 
 #[cfg(test)]

@@ -16,14 +16,12 @@ const MAX_OFFSET: i32 = 16 * 3600 - 1;
 /// Parses a date and time as ISO 8601 or PostgreSQL write it, or a duration before now.
 ///
 /// Seconds and their fraction are optional, and a time without an offset is in UTC. Zone names are refused.
-/// A duration needs a unit, as a number alone may be a year.
 ///
 /// # Errors
 /// When any part of the text is not understood.
 pub fn parse_moment(text: &str) -> Result<SystemTime, String> {
     let text = text.trim();
-    let has_unit = text.ends_with(char::is_alphabetic);
-    let ago = || SystemTime::now().checked_sub(parse_duration(text).ok().filter(|_| has_unit)?);
+    let ago = || SystemTime::now().checked_sub(parse_duration(text).ok()?);
     timestamp(text).or_else(ago).ok_or_else(|| format!("write {TIME_FORMS}"))
 }
 

@@ -74,7 +74,7 @@ pub struct CreateArgs {
     name: String,
 
     /// Number of partitions
-    #[arg(long, value_name = "N", default_value_t = 4,
+    #[arg(long, value_name = "N", default_value_t = 1,
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
     partitions: u32,
 

@@ -201,6 +201,7 @@ fn files_that_are_none_are_named() {
     let empty = waltz(["config", "check", &file.text()]);
     assert_eq!(empty.status.code(), Some(1));
     assert!(stdout(&empty).contains("the file is empty"), "{}", stdout(&empty));
+    assert_fails(&waltz(["serve", "--config", &file.text()]), 1, "the file is empty");
 }
 
 #[test]

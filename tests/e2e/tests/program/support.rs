@@ -138,7 +138,18 @@ impl Node {
         Self::start_by(shell, data, args, Stdio::null())
     }
 
-    fn start_by(mut program: Command, data: &Path, args: &[&str], log: Stdio) -> Self {
+    /// Starts a complete node that may create a cluster only if `waltz init` has prepared its directory.
+    pub(crate) fn start_without_init(data: &Path) -> Self {
+        Self::launch(Command::new(WALTZ), data, &[], Stdio::null())
+    }
+
+    /// Starts a node with this command, which runs the program.
+    pub(crate) fn start_by(mut program: Command, data: &Path, args: &[&str], log: Stdio) -> Self {
+        program.env("WALTZ_NODE__INIT", "true");
+        Self::launch(program, data, args, log)
+    }
+
+    fn launch(mut program: Command, data: &Path, args: &[&str], log: Stdio) -> Self {
         if !args.iter().any(|arg| arg.starts_with("--listen=")) {
             program.env("WALTZ_NODE__LISTEN", format!("127.0.0.1:{}", reserve_port()));
         }

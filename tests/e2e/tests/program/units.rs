@@ -1,34 +1,24 @@
 //! Tests the units of durations and sizes in flags and settings.
 
-use std::process::Output;
-
-use super::support::{Node, stdout, waltz};
-
-fn said(output: &Output) -> String {
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8_lossy(&output.stderr).into_owned()
-}
+use super::support::{assert_fails, stdout, waltz};
 
 #[test]
-fn a_duration_in_months_is_accepted_with_a_warning() {
-    let data = tempfile::tempdir().unwrap();
-    let log = tempfile::NamedTempFile::new().unwrap();
-    let flags = ["--retain-age=30M", "--retain-bytes=30M", "--cluster=30M"];
-    let node = Node::start_logging(data.path(), &flags, log.reopen().unwrap().into());
-    let create =
-        |name, age| said(&node.run(["admin", "log", "create", name, age, "--retain-bytes=1.5GiB"]));
-    assert!(create("a", "--retain-age=30M").contains("--retain-age: \"30M\" is 913 days"));
-    assert!(!create("b", "--retain-age=30months").contains("913 days"));
-    let log = std::fs::read_to_string(log.path()).unwrap();
-    assert!(log.contains("retention.age: ") && log.matches("913 days").count() == 1, "{log}");
+fn a_duration_without_a_unit_or_with_the_unit_m_is_refused() {
+    for (flag, cause) in [
+        ("--retain-age=3", "write numbers with a unit of time"),
+        ("--archive-lag=5M", "write m or months"),
+        ("--archive-keep=7", "neither a size such as 50G, a time such as 7d"),
+    ] {
+        assert_fails(&waltz(["config", "show", flag]), 2, cause);
+    }
+    assert_fails(&waltz(["admin", "log", "create", "a", "--retain-age=3"]), 2, "unit of time");
 
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(file.path(), "[heal]\nafter = \"30M\"\n").unwrap();
-    assert!(
-        said(&waltz(["config", "check", file.path().to_str().unwrap()])).contains("heal.after: ")
-    );
-    for (keep, is_time) in [("--archive-keep=30M", false), ("--archive-keep=1.5M", true)] {
-        assert_eq!(said(&waltz(["config", "show", keep])).contains("months"), is_time, "{keep}");
+    for value in ["3", "\"30M\""] {
+        std::fs::write(file.path(), format!("[retention]\nage = {value}\n")).unwrap();
+        let checked = waltz(["config", "check", file.path().to_str().unwrap()]);
+        assert_eq!(checked.status.code(), Some(1));
+        assert!(stdout(&checked).contains("unit of time"), "{checked:?}");
     }
 }
 
@@ -36,6 +26,6 @@ fn a_duration_in_months_is_accepted_with_a_warning() {
 fn the_help_lists_the_units() {
     for help in [waltz(["serve", "--help"]), waltz(["admin", "log", "create", "--help"])] {
         let help = stdout(&help);
-        assert!(help.contains("M (months)") && help.contains("MiB"), "{help}");
+        assert!(help.contains("m (minutes)") && help.contains("MiB"), "{help}");
     }
 }

@@ -83,7 +83,13 @@ class Node:
         command = [*self._command, f"--listen={self.address}"]
         with self._log.open("a") as log:
             self.process = subprocess.Popen(
-                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, cwd=self._folder, text=True
+                command,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                cwd=self._folder,
+                env={**os.environ, "WALTZ_NODE__INIT": "true"},
+                text=True,
             )
         output = self.process.stdout
         assert output is not None

@@ -175,7 +175,7 @@ impl NodeProcess {
         let program = words.next().expect("there is a program at least");
         Command::new(program)
             .args(words)
-            .args(["serve", "--json", "--while-stdin-open"])
+            .args(["serve", "--json", "--while-stdin-open", "--init"])
             .arg(format!("--listen={}", self.listen))
             .args(&self.arguments)
             .stdin(Stdio::piped())

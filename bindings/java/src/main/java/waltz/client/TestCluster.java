@@ -5,11 +5,11 @@ import java.util.Map;
 
 /** An in-process cluster for tests. It runs the production state machines without sockets or disks. */
 public final class TestCluster implements AutoCloseable {
-    private static final int PARTITIONS = 4;
+    private static final int PARTITIONS = 1;
 
     private final Handle cluster;
 
-    /** Starts one node with four partitions. */
+    /** Starts one node with one partition. */
     public TestCluster() {
         this(PARTITIONS, 1);
     }

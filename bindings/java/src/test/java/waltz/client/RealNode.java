@@ -20,7 +20,7 @@ final class RealNode implements AutoCloseable {
 
     RealNode(Path folder) throws IOException {
         assumeTrue(PROGRAM != null, "WALTZ_TEST_PROGRAM does not name the node's program");
-        process = new ProcessBuilder(PROGRAM, "serve", "--listen=0", "--data=" + folder.resolve("data"))
+        process = new ProcessBuilder(PROGRAM, "serve", "--init", "--listen=0", "--data=" + folder.resolve("data"))
             .redirectError(folder.resolve("log").toFile()).start();
         Matcher found = Pattern.compile("127\\.0\\.0\\.1:\\d+").matcher("" + process.inputReader().readLine());
         assertTrue(found.find(), "the node did not start");

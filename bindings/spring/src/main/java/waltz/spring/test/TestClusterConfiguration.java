@@ -13,7 +13,7 @@ import waltz.spring.WaltzTemplate;
 
 /** The beans of {@link WithTestCluster}. It is no {@code @Configuration}, so a component scan never finds it. */
 final class TestClusterConfiguration {
-    private static final int DEFAULT_PARTITIONS = 4;
+    private static final int DEFAULT_PARTITIONS = 1;
 
     @Bean
     TestCluster waltzTestCluster(WaltzProperties properties) {
