@@ -17,7 +17,6 @@ ADA = {"cents": 900, "subscriber": "p1", "email": "ada@example.com"}
 
 
 class BillingTests(WaltzTestCase):
-    partitions = 1
     checks = True
 
     def setUp(self) -> None:

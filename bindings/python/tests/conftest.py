@@ -18,7 +18,7 @@ from waltz_testkit.nodes import Node
 
 @pytest.fixture
 def cluster():
-    with TestCluster() as started:
+    with TestCluster(partitions=4) as started:
         yield started
 
 
@@ -66,7 +66,7 @@ def start_node(waltz_program, tmp_path):
 @pytest.fixture
 def node(start_node):
     """The address of a real node, which several processes can share."""
-    with start_node() as address:
+    with start_node("--partitions=4") as address:
         yield address
 
 

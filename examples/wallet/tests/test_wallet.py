@@ -36,7 +36,7 @@ async def empty_tables() -> AsyncIterator[None]:
 
 @pytest.fixture(autouse=True)
 async def cluster(empty_tables: None) -> AsyncIterator[TestCluster]:
-    with TestCluster() as cluster:
+    with TestCluster(partitions=4) as cluster:
         async with service.lifespan(api.app, log=None, server=cluster, checks=True):
             yield cluster
 

@@ -15,8 +15,6 @@ from .models import Customer
 
 
 class BillingTests(WaltzTestCase):
-    partitions = 1
-
     def setUp(self):
         # Each test subscribes the same customer, so this fails if an earlier test has left a row, an event or a key.
         self.assertEqual(list(waltz.django.client().history(0, waltz.Match(["subscribed"])).transactions), [])

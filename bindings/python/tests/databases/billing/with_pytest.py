@@ -3,6 +3,7 @@
 import pytest
 
 import waltz
+import waltz.django
 
 from . import rules
 from .models import Customer
@@ -25,6 +26,11 @@ def test_each_test_has_an_empty_log(waltz_log, repetition):
 def test_the_marker_turns_the_checks_on(waltz_log, is_edited):
     rules.subscribe("p1", "ada@example.com")
     Customer.objects.update(invoices=5, is_on_trial=not is_edited)
+
+
+@pytest.mark.parametrize("count", [1, pytest.param(3, marks=pytest.mark.waltz_partitions(3))])
+def test_the_log_has_one_partition_unless_a_marker_says_otherwise(waltz_log, count):
+    assert len(waltz.django.client().flush()) == count
 
 
 def test_a_test_in_a_transaction_is_refused(db):

@@ -17,7 +17,7 @@ abstract class OnCluster {
     static final PartitionLocalLock ACCOUNT = new PartitionLocalLock("account", 7);
 
     final long held = Native.held();
-    final TestCluster cluster = new TestCluster();
+    final TestCluster cluster = new TestCluster(4, 1);
     final WaltzClient client = new WaltzClient(cluster.config());
 
     @AfterEach
