@@ -31,7 +31,7 @@ impl TransactionContext for Write {
 
 fn main() -> std::io::Result<()> {
     let runtime = Builder::new_current_thread().enable_time().build()?;
-    let cluster = runtime.block_on(async { TestCluster::start() });
+    let cluster = runtime.block_on(async { TestCluster::with_partitions(4) });
     let client = runtime.block_on(async {
         let config = cluster.client_config().max_outstanding(CALLS);
         cluster.connect(config, NoDatabase::newest()).await.expect("the cluster is there")

@@ -104,7 +104,7 @@ async fn a_submission_has_a_span_until_it_is_applied() {
     let lines = Lines::default();
     let subscriber = tracing_subscriber::registry().with(lines.clone());
     let _subscribed = tracing::subscriber::set_default(subscriber);
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(Database(lines.clone())).await;
     let first = client.submit(Write).await;
     assert!(matches!(first, Outcome::Committed(TransactionId(0))), "{first:?}");
@@ -143,7 +143,7 @@ async fn an_append_has_a_span_until_it_is_applied() {
     let lines = Lines::default();
     let subscriber = tracing_subscriber::registry().with(lines.clone());
     let _subscribed = tracing::subscriber::set_default(subscriber);
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(Database(lines.clone())).await;
     let append = async || client.append(P, AppendRequest::new("data")).await;
     assert_eq!(append().await, Ok(TransactionId(0)));
@@ -180,7 +180,7 @@ async fn a_new_worker_logs_its_past_events_and_each_attempt_has_a_span() {
     let subscriber =
         tracing_subscriber::registry().with(lines.clone()).with(Warnings(lines.clone()));
     let _subscribed = tracing::subscriber::set_default(subscriber);
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(Database(lines.clone())).await;
     for event in ["daily", "other", "daily"] {
         client.append(P, AppendRequest::new("").event(event)).await.unwrap();
@@ -231,7 +231,7 @@ async fn a_slow_batch_is_logged_before_it_makes_the_client_unhealthy() {
     let lines = Lines::default();
     let subscriber = tracing_subscriber::registry().with(Warnings(lines.clone()));
     let _subscribed = tracing::subscriber::set_default(subscriber);
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(BlockedDatabase).await;
     client.append(P, AppendRequest::new("")).detach();
     tokio::time::sleep(Duration::from_secs(25)).await;

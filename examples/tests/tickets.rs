@@ -16,7 +16,13 @@ async fn no_seat_is_sold_twice_while_nodes_and_instances_are_killed() {
     let replicas = 3;
     // The latency makes the sales outlast most of the kills.
     let latency = Duration::from_millis(4);
-    let config = TestClusterConfig { nodes, replicas, latency, ..TestClusterConfig::default() };
+    let config = TestClusterConfig {
+        nodes,
+        replicas,
+        latency,
+        partitions: 4,
+        ..TestClusterConfig::default()
+    };
     let cluster = TestCluster::start_with(config).expect("it can be");
     let start = async || {
         let client = cluster.client(NoDatabase::newest()).await;

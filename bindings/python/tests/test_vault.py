@@ -70,7 +70,7 @@ def test_an_erasure_after_the_restore_of_a_backup_misses_no_key(client, node, wa
             run("append", f"--file={file}", f"--log={log}")
         new.append(1, copy.encrypt("17", "a key in the new scope"))
         if case == "trimmed":
-            run("admin", "partition", "trim", "--to=0", "--yes", "--log=copy")
+            run("admin", "partition", "trim", "--to=0", "--yes", "--force", "--log=copy")
         with pytest.raises(ValueError, match="was not erased") as refusal:
             copy.erase("17")
         store.update(*re.search(r"`(log\.\w+)` to `(.*?)`", str(refusal.value)).groups())

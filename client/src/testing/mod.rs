@@ -117,7 +117,16 @@ impl TestCluster {
     /// # Panics
     /// Outside of a tokio runtime that has time enabled.
     pub fn start() -> Self {
-        Self::start_with(TestClusterConfig::default()).expect("one node can keep a partition")
+        Self::with_partitions(1)
+    }
+
+    /// Like [`Self::start`], with this number of partitions.
+    ///
+    /// # Panics
+    /// Also if a log can't have that many partitions.
+    pub fn with_partitions(partitions: u32) -> Self {
+        let config = TestClusterConfig { partitions, ..TestClusterConfig::default() };
+        Self::start_with(config).expect("the number of partitions is valid")
     }
 
     /// Starts a cluster with the given configuration.

@@ -20,7 +20,7 @@ const FIRST: TransactionId = TransactionId(0);
 
 #[tokio::test(start_paused = true)]
 async fn a_commit_that_fails_to_apply_is_not_reported_as_applied() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let database = Gated::new(Mode::Fails);
     let client = cluster.client(database.clone()).await;
     let decided = client.submit_fn(P, |builder| async { Ok(builder.commit(())) }).await;
@@ -40,7 +40,7 @@ async fn a_commit_that_fails_to_apply_is_not_reported_as_applied() {
 
 #[tokio::test(start_paused = true)]
 async fn a_wait_ends_as_soon_as_another_clients_transaction_is_applied() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let writer = cluster.client(NoDatabase::newest()).await;
     let client = cluster.client(Gated::new(Mode::Applies)).await;
     let began = Instant::now();
@@ -60,7 +60,7 @@ async fn a_wait_ends_as_soon_as_another_clients_transaction_is_applied() {
 
 #[tokio::test(start_paused = true)]
 async fn a_wait_fails_at_once_when_the_transaction_can_no_longer_be_applied() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let began = Instant::now();
     let timeout = 3600 * SECOND;
     let client = cluster.client(Gated::ahead_of_the_log()).await;
@@ -119,7 +119,7 @@ impl ClientCallbacks for Batches {
 #[tokio::test(start_paused = true)]
 async fn a_read_model_collects_batches_unless_a_caller_waits() {
     let latency = Duration::from_millis(1);
-    let config = TestClusterConfig { latency, ..Default::default() };
+    let config = TestClusterConfig { latency, partitions: 4, ..Default::default() };
     let cluster = TestCluster::start_with(config).expect("it starts");
     let batches = Batches::default();
     let client = cluster.client(batches.clone()).await;

@@ -97,7 +97,7 @@ impl TransactionContext for Panicking {
 
 #[tokio::test(start_paused = true)]
 async fn a_context_that_panics_when_it_is_called_back_changes_nothing() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     assert!(client.append(P, AppendRequest::new("first")).await.is_ok());
     cluster.fail_locks(1);
@@ -111,7 +111,7 @@ async fn a_context_that_panics_when_it_is_called_back_changes_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn a_database_that_is_away_for_long_gets_each_transaction_once() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let application = Application::new(Mark::NONE, 20);
     let client = cluster.client(application.clone()).await;
     assert_eq!(client.append(P, AppendRequest::new("first")).await, Ok(TransactionId(0)));
@@ -124,7 +124,7 @@ async fn a_database_that_is_away_for_long_gets_each_transaction_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_flush_says_what_keeps_failing_to_apply() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(Application::new(Mark::NONE, u32::MAX)).await;
     assert_eq!(client.append(P, AppendRequest::new("first")).await, Ok(TransactionId(0)));
     let why = "partition p3: transaction 0 fails to apply: the database is away";
@@ -146,7 +146,7 @@ impl TransactionContext for Buggy {
 
 #[tokio::test(start_paused = true)]
 async fn a_panic_keeps_its_text() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let error = client.submit(Buggy).await.into_result().expect_err("it panicked");
     let why = "executing the transaction failed: the context panicked: seat 7 is not there";
@@ -155,7 +155,7 @@ async fn a_panic_keeps_its_text() {
 
 #[tokio::test(start_paused = true)]
 async fn partitions_that_are_not_there_are_not_chosen() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let chosen = Partitions::from_iter([P, PartitionId(4)]);
     let refused = client.set_partitions(chosen).await;
@@ -165,7 +165,7 @@ async fn partitions_that_are_not_there_are_not_chosen() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_ahead_of_the_log_is_told_so() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let application = Application::new(Mark::at(TransactionId(7)), 0);
     let client = cluster.client(application.clone()).await;
     let partition = P;
@@ -198,7 +198,7 @@ impl TransactionContext for Unwritable {
 
 #[tokio::test(start_paused = true)]
 async fn serializers_fail_with_what_they_are_about() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let error = match client.submit(Unwritable).await {
         Outcome::Failed(SubmitError::Context(error)) => error,
@@ -218,7 +218,7 @@ async fn serializers_fail_with_what_they_are_about() {
 
 #[tokio::test(start_paused = true)]
 async fn calls_that_can_not_be_are_refused_for_certain() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let config = ClientConfig { max_pending_bytes: 4 << 20, ..cluster.client_config() };
     let client = cluster.connect(config, NoDatabase::newest()).await.expect("it runs");
     let nowhere = PartitionId(77);
@@ -237,7 +237,7 @@ async fn calls_that_can_not_be_are_refused_for_certain() {
 
 #[tokio::test(start_paused = true)]
 async fn a_call_that_waits_for_a_permit_is_not_refused() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let config = ClientConfig { max_pending: 2, ..cluster.client_config() };
     let client = cluster.connect(config, NoDatabase::newest()).await.expect("it runs");
     let appends = (0..50).map(|_| {
@@ -262,7 +262,7 @@ async fn a_call_that_waits_for_a_permit_is_not_refused() {
 async fn an_append_that_can_never_be_admitted_says_that_a_retry_cannot_help() {
     use waltz_client::classify::{Classify, ErrorKind};
 
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     for (limit, bytes, expected) in [
         (
             64 << 20,

@@ -68,7 +68,7 @@ impl TransactionContext for Buy {
 
 #[tokio::test(start_paused = true)]
 async fn what_was_read_in_an_old_copy_is_judged_by_the_mark_of_that_copy() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let seats = Seats::default();
     let client = cluster.client(seats.clone()).await;
     let bought = client.submit(Buy(seats.clone())).await;
@@ -86,7 +86,7 @@ async fn what_was_read_in_an_old_copy_is_judged_by_the_mark_of_that_copy() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_goes_back_with_its_database() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let seats = Seats::default();
     let client = cluster.client(seats.clone()).await;
     for _ in 0..3 {
@@ -101,7 +101,7 @@ async fn a_client_goes_back_with_its_database() {
 
 #[tokio::test(start_paused = true)]
 async fn an_event_of_a_newer_version_waits_and_nothing_is_decided_before_it() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let seats = Seats::default();
     let client = cluster.client(seats.clone()).await;
     for event in ["sold", "refunded"] {

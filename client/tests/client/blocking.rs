@@ -30,7 +30,7 @@ fn cluster() -> (TestCluster, Client) {
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let runtime = runtime.expect("a thread can be started");
     let (cluster, client) = runtime.block_on(async {
-        let cluster = TestCluster::start();
+        let cluster = TestCluster::with_partitions(4);
         let client = cluster.client(NoDatabase::newest()).await;
         (cluster, client)
     });

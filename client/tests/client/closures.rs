@@ -45,7 +45,7 @@ async fn deposit(client: &Client, bank: &Bank) -> Result<Decided<u64>, OutcomeEr
 
 #[tokio::test(start_paused = true)]
 async fn a_conflict_executes_the_closure_again_and_its_second_value_comes_back() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let bank = Bank::default();
     let other_bank = Bank::default();
     let client = cluster.client(bank.clone()).await;
@@ -71,7 +71,7 @@ async fn a_conflict_executes_the_closure_again_and_its_second_value_comes_back()
 
 #[tokio::test(start_paused = true)]
 async fn a_closure_that_declines_gives_its_value_and_appends_nothing() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let declined = client.submit_fn(P, |mut builder| async move {
         builder.data_bytes("not wanted");
@@ -84,7 +84,7 @@ async fn a_closure_that_declines_gives_its_value_and_appends_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn closures_fail_as_contexts_do() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let failed = client.submit_fn::<(), _, _>(P, |_| async { Err("no such account".into()) });
     match failed.await {
@@ -101,7 +101,7 @@ async fn closures_fail_as_contexts_do() {
 
 #[tokio::test(start_paused = true)]
 async fn closures_run_from_the_call_on_and_dropping_withdraws_them() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let writes = ["first", "second"].map(|data| {
         client.submit_fn(P, move |mut builder| async move {

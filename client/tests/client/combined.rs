@@ -78,7 +78,7 @@ pub(crate) async fn tagged_group(client: &Client) -> Vec<String> {
 }
 
 async fn instance() -> (TestCluster, Client, Accounts) {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     (cluster, client.clone(), client.entities(1))
 }

@@ -9,7 +9,7 @@ use waltz_client::{
 
 #[tokio::test(start_paused = true)]
 async fn a_constructed_transaction_shows_what_a_committed_one_does() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let partition = PartitionId(2);
     let lock = PartitionLocalLock::uuid("order", 7);

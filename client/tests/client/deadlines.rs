@@ -60,7 +60,7 @@ async fn assert_log_is_empty(client: &Client) {
 
 #[tokio::test(start_paused = true)]
 async fn a_deadline_fires_while_the_context_awaits() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = mounted(&cluster, Gated::new(Mode::Applies)).await;
     let (context, mut told) = slow(|| sleep(4 * SECOND));
     let began = Instant::now();
@@ -76,7 +76,7 @@ async fn a_deadline_fires_while_the_context_awaits() {
 
 #[tokio::test]
 async fn a_context_that_blocks_the_runtime_beyond_its_deadline_is_not_appended() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = mounted(&cluster, Gated::new(Mode::Applies)).await;
     let (context, _) = slow(|| async { std::thread::sleep(SECOND / 10) });
     let outcome = client.submit_with(context, SubmitOptions::default().timeout(SECOND / 20)).await;
@@ -86,7 +86,7 @@ async fn a_context_that_blocks_the_runtime_beyond_its_deadline_is_not_appended()
 
 #[tokio::test(start_paused = true)]
 async fn contexts_that_never_return_do_not_pile_up_without_bound() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let config = ClientConfig { max_pending: 2, ..cluster.client_config() };
     let client = cluster.connect(config, NoDatabase::newest()).await.expect("it connects");
     client.flush().await.expect("all partitions are mounted");
@@ -100,7 +100,7 @@ async fn contexts_that_never_return_do_not_pile_up_without_bound() {
 
 #[tokio::test(start_paused = true)]
 async fn a_timeout_that_covers_apply_ends_a_commit_in_or_behind_a_batch_that_hangs() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let database = Gated::new(Mode::Hangs);
     let client = mounted(&cluster, database.clone()).await;
     let options = SubmitOptions::default().timeout(SECOND);
@@ -124,7 +124,7 @@ async fn a_timeout_that_covers_apply_ends_a_commit_in_or_behind_a_batch_that_han
 
 #[tokio::test(start_paused = true)]
 async fn closing_interrupts_a_context_and_a_batch_that_hang() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = mounted(&cluster, Gated::new(Mode::Hangs)).await;
     let (context, told) = slow(pending);
     let hanging = client.submit(context);

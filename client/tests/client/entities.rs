@@ -37,7 +37,11 @@ impl Entity for Account {
 type Accounts = Entities<Account>;
 
 fn cluster() -> TestCluster {
-    let config = TestClusterConfig { latency: Duration::from_millis(1), ..Default::default() };
+    let config = TestClusterConfig {
+        latency: Duration::from_millis(1),
+        partitions: 4,
+        ..Default::default()
+    };
     TestCluster::start_with(config).expect("it can be")
 }
 

@@ -33,7 +33,7 @@ impl<C: Item> Entity for List<C> {
 type Lists<C = i64> = Entities<List<C>>;
 
 async fn start() -> (TestCluster, Client) {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     (cluster, client)
 }

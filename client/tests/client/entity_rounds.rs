@@ -37,7 +37,7 @@ type Outcome = Result<i64, DecideError<i64>>;
 
 /// The account `payer` has 3.
 async fn start() -> (TestCluster, Client, Accounts) {
-    let config = TestClusterConfig { latency: LATENCY, ..Default::default() };
+    let config = TestClusterConfig { latency: LATENCY, partitions: 4, ..Default::default() };
     let cluster = TestCluster::start_with(config).expect("it starts");
     let client = cluster.client(NoDatabase::newest()).await;
     let accounts = client.entities(1);

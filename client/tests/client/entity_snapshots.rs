@@ -74,7 +74,7 @@ impl State for Skipping {
 }
 
 async fn start() -> (TestCluster, Client) {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     (cluster, client)
 }

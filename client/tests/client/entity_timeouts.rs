@@ -33,7 +33,7 @@ async fn book(accounts: &Entities<Account>, amount: i64) -> Result<(), EntityErr
 
 /// The account has 1.
 async fn start() -> (TestCluster, Client, Entities<Account>) {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let accounts = client.entities(1);
     book(&accounts.with_timeout(TIMEOUT), 1).await.expect("it is booked");

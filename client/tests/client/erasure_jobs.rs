@@ -35,14 +35,14 @@ async fn erase_during_an_export(client: &Client) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn an_erasure_has_its_person_as_its_key() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     assert_eq!(erase_during_an_export(&client).await, "ada");
 }
 
 #[tokio::test(start_paused = true)]
 async fn in_format_1_an_erasure_keeps_its_key_and_still_waits_for_its_person() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     create_in_format_1(&client).await;
     assert_eq!(erase_during_an_export(&client).await, "");

@@ -21,7 +21,7 @@ const SOON: Duration = Duration::from_millis(50);
 
 /// A log of so many transactions; headers count, data says so.
 async fn log(count: u32) -> (TestCluster, Client) {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let appends: Vec<_> = (0..count)
         .map(|n| client.append(P, AppendRequest::new(format!("data {n}")).header(n)))

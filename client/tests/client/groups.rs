@@ -17,7 +17,7 @@ fn group(members: u32, bytes: usize) -> AppendRequest {
 
 #[tokio::test(start_paused = true)]
 async fn a_group_is_appended_whole_or_not_at_all() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let locked = AppendRequest::new("").write_lock(PartitionLocalLock::new("seat", 1));
     let request =
@@ -48,7 +48,7 @@ async fn a_group_is_appended_whole_or_not_at_all() {
 
 #[tokio::test(start_paused = true)]
 async fn a_trim_inside_a_group_is_refused() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     for _ in 0..3 {
         client.append(P, group(3, 0)).await.unwrap();

@@ -11,7 +11,7 @@ use crate::gated::{Gated, Mode, P, SECOND, append};
 #[tokio::test(start_paused = true)]
 async fn a_client_is_unhealthy_while_all_nodes_are_dead_or_hung_with_or_without_partitions() {
     for partitions in [Partitions::All, Partitions::none()] {
-        let cluster = TestCluster::start();
+        let cluster = TestCluster::with_partitions(4);
         let config = cluster.client_config().partitions(partitions);
         let client = cluster.connect(config, NoDatabase::newest()).await.expect("it connects");
         client.flush().await.expect("all partitions are mounted");
@@ -45,7 +45,7 @@ async fn a_client_is_unhealthy_while_all_nodes_are_dead_or_hung_with_or_without_
 #[tokio::test(start_paused = true)]
 async fn a_partition_is_stalled_while_apply_fails_or_hangs() {
     for (mode, reason) in [(Mode::Fails, "the disk is full"), (Mode::Hangs, "takes over 30s")] {
-        let cluster = TestCluster::start();
+        let cluster = TestCluster::with_partitions(4);
         let database = Gated::new(mode);
         let writer = cluster.client(NoDatabase::newest()).await;
         let client = cluster.client(database.clone()).await;
@@ -69,7 +69,7 @@ async fn a_partition_is_stalled_while_apply_fails_or_hangs() {
 
 #[tokio::test(start_paused = true)]
 async fn the_lag_includes_transactions_that_the_paused_feed_has_not_delivered() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let writer = cluster.client(NoDatabase::newest()).await;
     let config = ClientConfig { credit_bytes: 4096, ..cluster.client_config() };
     let client = cluster.connect(config, Gated::new(Mode::Fails)).await.expect("it connects");
@@ -91,7 +91,7 @@ async fn the_lag_includes_transactions_that_the_paused_feed_has_not_delivered() 
 
 #[tokio::test(start_paused = true)]
 async fn a_feed_that_has_ended_makes_the_client_unhealthy() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(Gated::ahead_of_the_log()).await;
     client.flush().await.expect_err("the database is ahead of the log");
     let health = client.health();

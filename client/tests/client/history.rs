@@ -38,7 +38,8 @@ async fn fill(client: &Client, count: u64, bytes: usize) {
 
 #[tokio::test(start_paused = true)]
 async fn a_history_is_the_same_on_whichever_node_serves() {
-    let config = TestClusterConfig { nodes: 3, replicas: 3, ..TestClusterConfig::default() };
+    let config =
+        TestClusterConfig { nodes: 3, replicas: 3, partitions: 4, ..TestClusterConfig::default() };
     let cluster = TestCluster::start_with(config).expect("it can be");
     let client = cluster.client(NoDatabase::newest()).await;
     fill(&client, 6000, 100).await;
@@ -67,7 +68,7 @@ async fn a_history_is_the_same_on_whichever_node_serves() {
 
 #[tokio::test(start_paused = true)]
 async fn a_history_that_would_lack_something_fails() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     fill(&client, 2000, 1).await;
     let seven = Query::new().lock(account(7));
@@ -96,7 +97,7 @@ async fn a_history_that_would_lack_something_fails() {
 
 #[tokio::test(start_paused = true)]
 async fn a_condition_is_exact_below_the_lock_table_too() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let old = AppendRequest::new("").event("priced").append_lock(account(5000));
     client.append(P, old).await.expect("it is committed");
@@ -117,7 +118,7 @@ async fn a_condition_is_exact_below_the_lock_table_too() {
 
 #[tokio::test(start_paused = true)]
 async fn a_feed_with_a_query_is_not_shown_what_it_skips() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     fill(&client, 3000, 1).await;
     let options = FeedOptions::new().query(Query::new().lock(account(7)));
@@ -142,7 +143,7 @@ async fn a_feed_with_a_query_is_not_shown_what_it_skips() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn contexts_that_are_awaited_one_after_another_are_executed_once() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let executions = Arc::new(AtomicU32::new(0));
     for _ in 0..3000 {
@@ -159,7 +160,7 @@ async fn contexts_that_are_awaited_one_after_another_are_executed_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_condition_without_alternatives_is_refused() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let empty = || Query::from_iter([]);
     let appended = client.append_unless(P, AppendRequest::new(""), &empty(), Mark::NONE).await;

@@ -15,7 +15,7 @@ const SOON: Duration = Duration::from_millis(50);
 
 /// A cluster with a transaction, and the client that appended it.
 async fn cluster() -> (TestCluster, Client) {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     assert_eq!(client.append(P, AppendRequest::new("first")).await, Ok(TransactionId(0)));
     (cluster, client)
@@ -159,7 +159,11 @@ async fn another_cluster_does_not_guess() {
     let in_doubt = committed(&cluster, &client).await;
     cluster.resume_feeds();
     let seed = cluster.seed() ^ 1;
-    let other = TestCluster::start_with(TestClusterConfig { seed, ..TestClusterConfig::default() });
+    let other = TestCluster::start_with(TestClusterConfig {
+        seed,
+        partitions: 4,
+        ..TestClusterConfig::default()
+    });
     let other = other.expect("it can be").client(NoDatabase::newest()).await;
     let attempt = ClusterKey(cluster.seed());
     let client = ClusterKey(seed);

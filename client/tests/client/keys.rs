@@ -24,7 +24,7 @@ async fn ids(client: &Client, query: &Query, options: HistoryOptions) -> Vec<u64
 
 #[tokio::test(start_paused = true)]
 async fn colliding_keys_have_separate_histories_and_still_conflict() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let [ada, bob] = colliding();
     let request = AppendRequest::new("");
@@ -61,7 +61,7 @@ async fn colliding_keys_have_separate_histories_and_still_conflict() {
 
 #[tokio::test(start_paused = true)]
 async fn a_named_request_is_appended_once_or_fails_loudly() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let names = ["none.EouLlUW-E3qcKLsh39t2", "none.EouLh0hW20Z--xWRo0o5"].map(RequestName::new);
     let plain = AppendRequest::new("");
@@ -82,7 +82,7 @@ async fn a_named_request_is_appended_once_or_fails_loudly() {
 
 #[tokio::test(start_paused = true)]
 async fn only_tags_store_their_text_and_digests_take_no_room_from_the_data() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let user = PartitionLocalLock::keyed("user", "ada");
     let tagged = AppendRequest::new("")
@@ -101,7 +101,7 @@ async fn only_tags_store_their_text_and_digests_take_no_room_from_the_data() {
 
 #[tokio::test(start_paused = true)]
 async fn a_query_takes_a_thousand_locks() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let student = |number| PartitionLocalLock::new("student", number);
     let joined = |id: u64| {

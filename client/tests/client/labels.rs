@@ -10,7 +10,7 @@ const P: PartitionId = PartitionId(0);
 
 #[tokio::test(start_paused = true)]
 async fn a_label_with_a_reserved_name_is_refused() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     for (name, field) in [("", "event"), ("\0unless", "condition")] {
         let expected = format!("the label name {name:?} is reserved for the transaction's {field}");

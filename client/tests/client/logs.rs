@@ -45,7 +45,7 @@ async fn read(client: &Client, log: &str, partition: PartitionId) -> Vec<String>
 
 #[tokio::test(start_paused = true)]
 async fn each_log_has_its_own_transactions_and_locks() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let operator = cluster.client(NoDatabase::newest()).await;
     operator.operate(log("orders", 2)).await.expect("it is made");
     operator.operate(log("payments", 1)).await.expect("it is made");
@@ -70,7 +70,7 @@ async fn each_log_has_its_own_transactions_and_locks() {
 
 #[tokio::test(start_paused = true)]
 async fn a_deleted_log_is_not_taken_for_a_new_one_of_its_name() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let operator = cluster.client(NoDatabase::newest()).await;
     operator.operate(log("orders", 1)).await.expect("it is made");
     let orders = client_of(&cluster, "orders").await;
@@ -108,7 +108,7 @@ async fn a_deleted_log_is_not_taken_for_a_new_one_of_its_name() {
 
 #[tokio::test(start_paused = true)]
 async fn the_feeds_of_a_client_read_its_own_log_after_another_log_got_the_name() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let operator = cluster.client(NoDatabase::newest()).await;
     operator.operate(log("orders", 1)).await.expect("it is made");
     let old = client_of(&cluster, "orders").await;
@@ -128,7 +128,7 @@ async fn the_feeds_of_a_client_read_its_own_log_after_another_log_got_the_name()
 
 #[tokio::test(start_paused = true)]
 async fn a_log_that_is_not_there_is_told_soon() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let begun = tokio::time::Instant::now();
     let config = cluster.client_config().log("oders");
     let error = cluster.connect(config, NoDatabase::newest()).await.expect_err("it is misspelt");
@@ -138,7 +138,8 @@ async fn a_log_that_is_not_there_is_told_soon() {
 
 #[tokio::test(start_paused = true)]
 async fn a_log_grows_and_is_renamed() {
-    let nodes = TestClusterConfig { nodes: 3, replicas: 3, ..TestClusterConfig::default() };
+    let nodes =
+        TestClusterConfig { nodes: 3, replicas: 3, partitions: 4, ..TestClusterConfig::default() };
     let cluster = TestCluster::start_with(nodes).expect("there can be such a cluster");
     let operator = cluster.client(NoDatabase::newest()).await;
     operator.operate(log("orders", 1)).await.expect("it is made");
@@ -161,7 +162,7 @@ async fn a_log_grows_and_is_renamed() {
 
 #[tokio::test(start_paused = true)]
 async fn an_attempt_in_doubt_is_asked_for_in_its_own_log() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let operator = cluster.client(NoDatabase::newest()).await;
     for name in ["orders", "payments"] {
         operator.operate(log(name, 1)).await.expect("it is made");

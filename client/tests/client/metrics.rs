@@ -139,7 +139,7 @@ async fn append(client: &Client, request: AppendRequest) -> Result<TransactionId
 #[test]
 fn the_page_lists_what_there_is() {
     recorded(async |recorder| {
-        let cluster = TestCluster::start();
+        let cluster = TestCluster::with_partitions(4);
         let client = cluster.client(NoDatabase::newest()).await;
         // Some are registered once a partition is mounted.
         client.flush().await.expect("all partitions answer");
@@ -159,7 +159,7 @@ fn the_page_lists_what_there_is() {
 #[test]
 fn calls_are_counted_by_how_they_end() {
     recorded(async |recorder| {
-        let cluster = TestCluster::start();
+        let cluster = TestCluster::with_partitions(4);
         let client = cluster.client(NoDatabase::newest()).await;
         submit(&client).await;
         let outcome = client.submit(Write { decline: true }).await;
@@ -189,7 +189,7 @@ fn calls_are_counted_by_how_they_end() {
 #[test]
 fn attempts_are_counted_by_what_failed_them() {
     recorded(async |recorder| {
-        let cluster = TestCluster::start();
+        let cluster = TestCluster::with_partitions(4);
         let client = cluster.client(NoDatabase::newest()).await;
         submit(&client).await;
         cluster.fail_locks(2);
@@ -220,7 +220,7 @@ fn attempts_are_counted_by_what_failed_them() {
 #[test]
 fn a_call_without_a_permit_is_refused() {
     recorded(async |recorder| {
-        let cluster = TestCluster::start();
+        let cluster = TestCluster::with_partitions(4);
         let mut config = cluster.client_config();
         config.max_pending = 1;
         let client = cluster.connect(config, NoDatabase::newest()).await.expect("it is there");
@@ -256,7 +256,7 @@ impl ClientCallbacks for Database {
 #[test]
 fn what_is_applied_is_counted_once_and_feeds_are_not() {
     recorded(async |recorder| {
-        let cluster = TestCluster::start();
+        let cluster = TestCluster::with_partitions(4);
         let client = cluster.client(Database::default()).await;
         assert_eq!(append(&client, AppendRequest::new("data")).await, Ok(TransactionId(0)));
         assert_eq!(
@@ -284,7 +284,7 @@ fn what_is_applied_is_counted_once_and_feeds_are_not() {
 fn refused_snapshots_are_counted() {
     use crate::entity_snapshots::{Seats, book_until_snapshot, with_snapshots};
     recorded(async |recorder| {
-        let cluster = TestCluster::start();
+        let cluster = TestCluster::with_partitions(4);
         let accounts = with_snapshots::<Seats>(&cluster.client(NoDatabase::newest()).await);
         book_until_snapshot(&accounts, 1).await;
         book_until_snapshot(&accounts, 1).await;

@@ -34,7 +34,7 @@ async fn last(
 
 #[tokio::test(start_paused = true)]
 async fn the_last_ones_are_found_however_far_back_they_are() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     assert!(last(&client, Start::Newest, 3, |_| true).await.is_empty());
     fill(&client, P, 2000).await;
@@ -62,7 +62,7 @@ async fn the_last_ones_are_found_however_far_back_they_are() {
 
 #[tokio::test(start_paused = true)]
 async fn a_feed_of_all_partitions_begins_at_the_end_or_at_a_time() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     fill(&client, P, 3).await;
     fill(&client, PartitionId(2), 5).await;
@@ -106,7 +106,7 @@ impl ClientCallbacks for Counting {
 
 #[tokio::test(start_paused = true)]
 async fn so_many_partitions_apply_at_once() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let writer = cluster.client(NoDatabase::newest()).await;
     for partition in 0..4 {
         fill(&writer, PartitionId(partition), 5).await;
@@ -122,7 +122,7 @@ async fn so_many_partitions_apply_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_says_what_it_has_mounted_what_is_pending_and_which_cluster_it_is() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let config = cluster.client_config().partitions([P, PartitionId(3)].into_iter().collect());
     let client = cluster.connect(config, NoDatabase::newest()).await.expect("it is reached");
     client.flush().await.expect("both answer");
@@ -140,7 +140,8 @@ async fn a_client_says_what_it_has_mounted_what_is_pending_and_which_cluster_it_
 #[tokio::test(start_paused = true)]
 async fn a_recovering_partition_does_not_look_empty() {
     let latency = Duration::from_millis(20);
-    let config = TestClusterConfig { nodes: 3, replicas: 3, latency, ..Default::default() };
+    let config =
+        TestClusterConfig { nodes: 3, replicas: 3, latency, partitions: 4, ..Default::default() };
     let cluster = TestCluster::start_with(config).expect("the config is valid");
     let client = cluster.client(NoDatabase::newest()).await;
     fill(&client, P, 3).await;

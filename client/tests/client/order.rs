@@ -34,7 +34,7 @@ async fn id_of(deciding: Deciding<()>) -> Option<u64> {
 
 #[tokio::test(start_paused = true)]
 async fn contexts_with_one_key_execute_concurrently_and_keep_their_order() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     client.flush().await.expect("all partitions are mounted");
     let began = Instant::now();
@@ -47,7 +47,7 @@ async fn contexts_with_one_key_execute_concurrently_and_keep_their_order() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_context_holds_up_only_its_own_key_and_partition() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let began = Instant::now();
     let quick = (Duration::ZERO, true);
@@ -62,7 +62,7 @@ async fn a_slow_context_holds_up_only_its_own_key_and_partition() {
 
 #[tokio::test(start_paused = true)]
 async fn a_context_that_declines_times_out_or_is_withdrawn_lets_later_ones_pass() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     client.flush().await.expect("all partitions are mounted");
     let began = Instant::now();
@@ -82,7 +82,7 @@ async fn a_context_that_declines_times_out_or_is_withdrawn_lets_later_ones_pass(
 #[tokio::test(start_paused = true)]
 async fn resent_appends_keep_their_order() {
     for lost in 1..=5 {
-        let cluster = TestCluster::start();
+        let cluster = TestCluster::with_partitions(4);
         let client = cluster.client(NoDatabase::newest()).await;
         client.flush().await.expect("all partitions are mounted");
         cluster.lose_appends(lost);

@@ -86,7 +86,7 @@ impl TransactionContext for Deposit {
 
 /// A cluster whose partition 0 has so many transactions.
 async fn cluster_with(records: u64) -> TestCluster {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     for id in 0..records {
         assert_eq!(client.append(P, AppendRequest::new("x")).await, Ok(TransactionId(id)));

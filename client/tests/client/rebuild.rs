@@ -69,7 +69,7 @@ impl ClientCallbacks for Tables {
 
 /// A cluster with transactions in partition [`P`], and their writer.
 async fn log_of(transactions: usize) -> (TestCluster, Client) {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let writer = cluster.client(NoDatabase::newest()).await;
     for _ in 0..transactions {
         append(&writer).await;

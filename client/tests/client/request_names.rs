@@ -23,7 +23,7 @@ async fn pay(client: &Client, at: Mark, since: u64) -> Result<AppendedOnce, Once
 
 #[tokio::test(start_paused = true)]
 async fn a_request_is_refused_until_the_log_reaches_its_mark_and_then_commits_once() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let grow = async || client.append(P, AppendRequest::new("other")).await.expect("it commits");
     let first = grow().await.mark();
@@ -59,7 +59,7 @@ async fn order(client: &Client, partition: PartitionId, name: &str) -> Result<u6
 
 #[tokio::test(start_paused = true)]
 async fn retention_keeps_a_name_for_its_window_across_a_restart_and_then_trims_it() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = log_with_window(&cluster).await;
     let find = async |name| client.find_request(P, RequestName::new(name)).await;
     assert_eq!(order(&client, P, "a").await, Ok(0));
@@ -74,7 +74,7 @@ async fn retention_keeps_a_name_for_its_window_across_a_restart_and_then_trims_i
 
 #[tokio::test(start_paused = true)]
 async fn a_conflict_in_the_expired_range_is_not_forgotten() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = log_with_window(&cluster).await;
     let debit = AppendRequest::new("25").write_lock(LockId(7)).at(Mark::NONE);
     client.append(P, debit.clone()).await.unwrap();
@@ -85,7 +85,7 @@ async fn a_conflict_in_the_expired_range_is_not_forgotten() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_partition_inherits_the_window() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = log_with_window(&cluster).await;
     let added = PartitionId(1);
     let change = LogChange { name: None, partitions: Some(2), settings: None };
@@ -98,7 +98,7 @@ async fn a_new_partition_inherits_the_window() {
 
 #[tokio::test(start_paused = true)]
 async fn a_search_by_the_index_skips_expired_names_too() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = log_with_window(&cluster).await;
     let group =
         (0..1000).map(|_| AppendRequest::new("")).reduce(AppendRequest::followed_by).unwrap();

@@ -25,7 +25,7 @@ fn the_builder_keeps_its_auto_traits() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_check_discards_a_transaction_a_refusal_and_an_error() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let mut execution = 0;
     let decided = client.submit_fn(P, move |mut builder| {
@@ -49,7 +49,7 @@ async fn a_failed_check_discards_a_transaction_a_refusal_and_an_error() {
 
 #[tokio::test(start_paused = true)]
 async fn a_context_that_stays_stale_fails_with_the_cause_at_its_limit() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     client.flush().await.unwrap();
     let plain = SubmitOptions::default();

@@ -79,7 +79,7 @@ impl TransactionContext for Telling {
 
 #[tokio::test(start_paused = true)]
 async fn a_context_is_told_of_its_application_after_a_later_success() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let notes = Notes::default();
     let release = Arc::new(Notify::new());
     let database =
@@ -98,7 +98,7 @@ async fn a_context_is_told_of_its_application_after_a_later_success() {
 
 #[tokio::test(start_paused = true)]
 async fn a_partition_that_applies_slowly_holds_no_other_up() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let notes = Notes::default();
     let release = Arc::new(Notify::new());
     let database = Database { notes: notes.clone(), failed: Mutex::default(), release };
@@ -110,7 +110,7 @@ async fn a_partition_that_applies_slowly_holds_no_other_up() {
 
 #[tokio::test(start_paused = true)]
 async fn kinds_of_locks_conflict_as_they_should() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let lock = PartitionLocalLock::new("parent", 1);
     let mark = |id| Mark::at(TransactionId(id));
@@ -151,7 +151,7 @@ impl TransactionContext for After {
 
 #[tokio::test(start_paused = true)]
 async fn a_context_that_waits_holds_no_other_up() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let executed: Vec<_> = (0..40).map(|_| Arc::new(Notify::new())).collect();
     let submissions: Vec<_> = (0..40)

@@ -37,7 +37,7 @@ async fn append(client: &Client, data: &'static str) -> Result<TransactionId, Ap
 
 #[tokio::test(start_paused = true)]
 async fn a_context_is_executed_again_after_each_kind_of_failure() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     assert_eq!(append(&client, "first").await, Ok(TransactionId(0)));
     cluster.lose_appends(2);
@@ -49,7 +49,7 @@ async fn a_context_is_executed_again_after_each_kind_of_failure() {
 
 #[tokio::test(start_paused = true)]
 async fn a_single_try_says_what_failed_it() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     cluster.lose_appends(1);
     assert_eq!(append(&client, "lost").await, Err(AppendError::Failed(P)));
@@ -65,7 +65,7 @@ async fn a_single_try_says_what_failed_it() {
 
 #[tokio::test(start_paused = true)]
 async fn several_clients_see_one_log_whatever_fails() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let writers =
         [cluster.client(NoDatabase::newest()).await, cluster.client(NoDatabase::newest()).await];
     let mut feed = writers[0].feed(P, Mark::NONE);
@@ -90,7 +90,7 @@ async fn several_clients_see_one_log_whatever_fails() {
 
 #[tokio::test(start_paused = true)]
 async fn what_a_client_is_not_fed_it_does_not_know() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     assert_eq!(append(&client, "first").await, Ok(TransactionId(0)));
     cluster.suspend_feeds();
@@ -106,7 +106,7 @@ async fn what_a_client_is_not_fed_it_does_not_know() {
 
 #[tokio::test(start_paused = true)]
 async fn clients_come_back_by_themselves() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     assert_eq!(append(&client, "first").await, Ok(TransactionId(0)));
     cluster.drop_connections();
@@ -118,7 +118,8 @@ async fn clients_come_back_by_themselves() {
 
 #[tokio::test(start_paused = true)]
 async fn three_nodes_go_on_without_one() {
-    let config = TestClusterConfig { nodes: 3, replicas: 3, ..TestClusterConfig::default() };
+    let config =
+        TestClusterConfig { nodes: 3, replicas: 3, partitions: 4, ..TestClusterConfig::default() };
     let cluster = TestCluster::start_with(config).expect("such a cluster can be");
     let client = cluster.client(NoDatabase::newest()).await;
     assert_eq!(append(&client, "first").await, Ok(TransactionId(0)));
@@ -136,7 +137,7 @@ fn a_seed_makes_one_run() {
     async fn run(seed: u64) -> (u32, Duration) {
         let runs: &'static AtomicU32 = Box::leak(Box::default());
         let began = Instant::now();
-        let config = TestClusterConfig { seed, ..TestClusterConfig::default() };
+        let config = TestClusterConfig { seed, partitions: 4, ..TestClusterConfig::default() };
         let cluster = TestCluster::start_with(config).expect("such a cluster can be");
         let client = cluster.client(NoDatabase::newest()).await;
         cluster.set_failure_rate(0.5);
@@ -163,7 +164,8 @@ fn a_cluster_that_cannot_be_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn an_append_right_after_set_partitions_is_committed_while_the_cluster_forms() {
-    let config = TestClusterConfig { nodes: 3, replicas: 3, ..TestClusterConfig::default() };
+    let config =
+        TestClusterConfig { nodes: 3, replicas: 3, partitions: 4, ..TestClusterConfig::default() };
     let cluster = TestCluster::start_with(config).expect("there can be such a cluster");
     let config = cluster.client_config().partitions(Partitions::none());
     let client = cluster.connect(config, NoDatabase::newest()).await.expect("it connects");

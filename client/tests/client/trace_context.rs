@@ -8,7 +8,7 @@ const SPAN: &str = "7d2e91c4b0a35f68";
 
 #[tokio::test(start_paused = true)]
 async fn a_trace_context_is_carried_in_the_labels_that_other_languages_read() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let traceparent = format!("00-{TRACE}-{SPAN}-01");
     let trace = TraceContext::new(&traceparent, "shop=7").expect("it is valid");

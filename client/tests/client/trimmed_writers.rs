@@ -15,7 +15,7 @@ use crate::gated::SECOND;
 const P: PartitionId = PartitionId(0);
 
 async fn start() -> (TestCluster, Client, Client) {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let writer = cluster.client(NoDatabase::newest()).await;
     let config = cluster.client_config().partitions(Partitions::none());
     let operator = cluster.connect(config, NoDatabase::newest()).await.expect("it runs");

@@ -46,7 +46,7 @@ impl TransactionContext for Change {
 #[tokio::test(start_paused = true)]
 async fn hot_locks_cost_hardly_a_conflict() {
     let latency = Duration::from_millis(1);
-    let config = TestClusterConfig { latency, ..TestClusterConfig::default() };
+    let config = TestClusterConfig { latency, partitions: 4, ..TestClusterConfig::default() };
     let cluster = TestCluster::start_with(config).expect("it can be");
     let client = cluster.client(NoDatabase::newest()).await;
     let counts = Counts::default();

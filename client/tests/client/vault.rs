@@ -113,7 +113,7 @@ fn refusal<T: std::fmt::Debug>(outcome: Result<T, VaultError>) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn a_thousand_persons_take_a_few_operations_of_the_key_store() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let keys = Keys::default();
     let vault = client.vault(keys.clone());
@@ -145,7 +145,7 @@ async fn a_thousand_persons_take_a_few_operations_of_the_key_store() {
 
 #[tokio::test(start_paused = true)]
 async fn a_bulk_call_applies_the_erasures_that_a_restored_key_store_lacks() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let keys = Keys::default();
     let vault = client.vault(keys.clone());
@@ -160,7 +160,7 @@ async fn a_bulk_call_applies_the_erasures_that_a_restored_key_store_lacks() {
 
 #[tokio::test(start_paused = true)]
 async fn logs_that_share_a_key_store_keep_their_persons_apart_also_after_a_rename() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let (first, second) = two_logs(&cluster).await;
     let keys = Keys::default();
     let one = first.vault(keys.clone());
@@ -181,7 +181,7 @@ async fn logs_that_share_a_key_store_keep_their_persons_apart_also_after_a_renam
 
 #[tokio::test(start_paused = true)]
 async fn a_key_store_of_0_1_2_keeps_its_entries_and_gains_a_second_log() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let (first, second) = two_logs(&cluster).await;
     let keys = Keys::with(golden(&first, &second, &["0.1.2"]).await);
     let values = golden(&first, &second, &["values"]).await;
@@ -204,7 +204,7 @@ async fn a_key_store_of_0_1_2_keeps_its_entries_and_gains_a_second_log() {
 
 #[tokio::test(start_paused = true)]
 async fn logs_that_shared_their_persons_under_0_1_2_keep_their_values_and_can_be_separated() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let (first, second) = two_logs(&cluster).await;
     let keys = Keys::with(golden(&first, &second, &["0.1.2"]).await);
     let old = golden(&first, &second, &["values"]).await.remove("first").unwrap();
@@ -229,7 +229,7 @@ async fn logs_that_shared_their_persons_under_0_1_2_keep_their_values_and_can_be
 
 #[tokio::test(start_paused = true)]
 async fn a_log_that_the_key_store_has_forgotten_destroys_no_keys_of_another_log() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let (first, second) = two_logs(&cluster).await;
     let new = Keys::default();
     let adopted = Keys::with(golden(&first, &second, &["0.1.2"]).await);
@@ -256,7 +256,7 @@ async fn a_log_that_the_key_store_has_forgotten_destroys_no_keys_of_another_log(
 #[tokio::test(start_paused = true)]
 async fn an_erasure_in_a_copied_log_fails_until_it_reaches_the_keys_of_the_original() {
     for is_encoded in [false, true] {
-        let cluster = TestCluster::start();
+        let cluster = TestCluster::with_partitions(4);
         let (original, copy) = two_logs(&cluster).await;
         let keys = Keys::default();
         let one = original.vault(keys.clone());
@@ -290,7 +290,7 @@ async fn an_erasure_in_a_copied_log_fails_until_it_reaches_the_keys_of_the_origi
 
 #[tokio::test(start_paused = true)]
 async fn a_log_that_is_no_copy_erases_an_id_that_only_another_log_has() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let (first, second) = two_logs(&cluster).await;
     let keys = Keys::default();
     let one = first.vault(keys.clone());
@@ -314,7 +314,7 @@ async fn a_log_that_is_no_copy_erases_an_id_that_only_another_log_has() {
 
 #[tokio::test(start_paused = true)]
 async fn a_first_encryption_and_a_rebuild_find_room_beside_the_most_consumers() {
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     let register = |number| client.advance_consumer(P, format!("{number:064}"), Mark::NONE);
     futures_util::future::try_join_all((0..1024).map(register)).await.unwrap();

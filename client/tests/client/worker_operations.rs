@@ -201,7 +201,7 @@ async fn a_worker_that_has_lost_its_state_or_has_never_started_can_start_after_i
     let (_cluster, client, worker) = start(options()).await;
     worker.close().await;
     let start = order(&client, "a", "").await.mark();
-    client.operate(OperatorRequest::Trim { partition: P, start }).await.unwrap();
+    client.operate(OperatorRequest::trim_by_force(P, start)).await.unwrap();
     client.append(P, Timer::new("late", "t").after(SECOND, "")).await.unwrap();
     sleep(SECOND).await;
     assert_eq!(client.worker_status("w").await, Err(WorkerError::StateTrimmed(P)));

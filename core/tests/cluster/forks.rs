@@ -109,7 +109,7 @@ fn the_fork_is_known_to_the_next_server_and_after_a_trim() {
     rig.boot(2, 1002);
     rig.run(Duration::from_secs(3));
     let log = mount(&mut rig, mark(49), None).expect("it is served");
-    let trim = OperatorRequest::Trim { partition: PARTITION, start: mark(49) };
+    let trim = OperatorRequest::trim_by_force(PARTITION, mark(49));
     let owner = rig.server_known_to(0);
     assert_eq!(rig.operate(owner, trim), Ok(()));
     let replicas = crate::operators::set_replicas(&[1, 2, 3]);
@@ -129,7 +129,7 @@ fn give_up_replicas_that_are_ahead(rig: &mut Rig, lost: u64, start: Mark) {
     }
     // They know now that this is committed, and the survivor will not.
     rig.run(Duration::from_secs(1));
-    let trim = OperatorRequest::Trim { partition: PARTITION, start };
+    let trim = OperatorRequest::trim_by_force(PARTITION, start);
     assert_eq!(rig.operate(client.owner, trim), Ok(()));
     rig.kill(1);
     rig.kill(2);
@@ -187,7 +187,7 @@ fn what_was_trimmed_is_read_from_the_archive_of_the_log_that_it_was_of() {
     let (mut rig, former) = grown();
     recover(&mut rig);
     let log = mount(&mut rig, mark(49), None).expect("it is served");
-    let trim = OperatorRequest::Trim { partition: PARTITION, start: mark(49) };
+    let trim = OperatorRequest::trim_by_force(PARTITION, mark(49));
     let owner = rig.server_known_to(0);
     assert_eq!(rig.operate(owner, trim), Ok(()));
     for after in [Mark::NONE, mark(39)] {

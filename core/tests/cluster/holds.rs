@@ -162,8 +162,9 @@ fn entities_are_trimmed_only_as_far_as_the_nodes_read_them_back() {
             assert_denied(&mut rig, request);
         }
         let refusal = as_admin(&mut rig, trim(mark(12))).expect_err("the archive lacks it");
-        assert!(refusal.to_string().contains("--force"), "{refusal}");
+        assert!(refusal.to_string().contains("stores entities"), "{refusal}");
         assert_eq!(as_admin(&mut rig, set(mark(12))), Ok(()));
+        assert_eq!(as_admin(&mut rig, advance(ARCHIVE_HOLD, 12)), Ok(()));
         assert_eq!(as_admin(&mut rig, trim(mark(12))), Ok(()));
     }
 }
@@ -225,8 +226,8 @@ fn a_trim_passes_a_consumer_that_can_read_the_archive() {
             archiving(config);
             Arc::make_mut(&mut config.partition.mounts).archive_reads = reads_archive.into();
         });
-        assert_eq!(rig.operate(0, advance("audit", 0)), Ok(()));
         Mounted::new(&mut rig).grow(&mut rig, 0, 10);
+        assert_eq!(rig.operate(0, advance("audit", 0)), Ok(()));
         assert_eq!(as_admin(&mut rig, claim_all(ARCHIVE_HOLD)), Ok(()));
         assert_eq!(as_admin(&mut rig, advance(ARCHIVE_HOLD, 5)), Ok(()));
         assert!(as_admin(&mut rig, trim(6, TrimOptions::default())).is_err());

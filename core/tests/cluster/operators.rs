@@ -260,7 +260,9 @@ fn a_server_that_can_not_hear_of_new_consumers_trims_nothing_by_itself() {
         client.grow(&mut rig, 10 * ten, 10);
     }
     assert_eq!(rig.status(client.owner).partitions[0].start, start);
-    assert_eq!(rig.operate(client.owner, trim(40)), Ok(()), "an operator may");
+    assert_eq!(rig.operate(client.owner, trim(40)), Err(OperatorRefusal::NotOwner));
+    let forced = OperatorRequest::trim_by_force(PARTITION, mark(40));
+    assert_eq!(rig.operate(client.owner, forced), Ok(()), "an operator may force it");
 }
 
 #[test]

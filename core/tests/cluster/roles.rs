@@ -45,7 +45,7 @@ const RULES: [(Rule, &str); 6] = [
         Rule::InCluster(Role::Admin),
         "SetReplicas Recover Trim AddPartitions DrainServer DrainStorage Prefer PreferRegion \
          CreateCluster ForgetNode RestoreCluster SetLoads DeleteCluster RecoverCluster CreateLog \
-         AlterLog DeleteLog Recall Seal Upgrade \
+         AlterLog DeleteLog Recall Seal TrimWith Upgrade \
          ChangeTerms.ReleaseName ChangeTerms.ArchiveNewLogs ChangeTerms.RemoveArchive \
          ChangeTerms.SuspendTrimming ChangeTerms.Merge ChangeTerms.Confirm ChangeTerms.Forget \
          ChangeTerms.Exempt ChangeTerms.BeginDeletion ChangeTerms.CancelDeletion \

@@ -17,7 +17,7 @@ const BO: u32 = 8;
 
 pub(super) async fn with_store(test: impl AsyncFnOnce(&Store)) {
     let directory = tempfile::tempdir().unwrap();
-    let cluster = TestCluster::start();
+    let cluster = TestCluster::with_partitions(4);
     let [pool, keys] = ["store", "keys"].map(|name| {
         let file = SqliteConnectOptions::new().filename(directory.path().join(name));
         SqlitePool::connect_lazy_with(file.create_if_missing(true))

@@ -22,7 +22,7 @@ const FIRST: [(&str, &[&str]); 4] = [
             "backup create",
         ],
     ),
-    ("See it at work", &["demo bank", "bench append"]),
+    ("See it at work", &["demo bank"]),
 ];
 
 #[derive(Debug, Args)]

@@ -146,11 +146,11 @@ mod tests {
     #[test]
     fn a_high_limit_raises_no_default() {
         let usual = load(None, std::iter::empty(), &Flags::default()).unwrap();
-        assert_eq!(fitted("", 1 << 20, 1).effective(), usual.effective());
+        assert_eq!(fitted("# No settings", 1 << 20, 1).effective(), usual.effective());
     }
 
     #[test]
     fn the_example_file_leaves_the_sizes_to_the_limit() {
-        assert_eq!(fitted(&example(), 640, 1).settings, fitted("", 640, 1).settings);
+        assert_eq!(fitted(&example(), 640, 1).settings, fitted("# No settings", 640, 1).settings);
     }
 }

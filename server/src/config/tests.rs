@@ -187,12 +187,12 @@ fn a_time_in_archive_keep_is_never_taken_for_a_size() {
     for (text, expected) in [
         ("30M", Some(Keep::Bytes(30 << 20))),
         ("1.5MiB", Some(Keep::Bytes(3 << 19))),
-        ("30", Some(Keep::Bytes(30))),
+        ("30B", Some(Keep::Bytes(30))),
+        ("30", None),
         ("30m", age(1_800)),
-        ("2.0", age(2)),
-        ("1 M", age(2_630_016)),
-        ("1.5M", age(3_945_024)),
-        ("0.1M", None),
+        ("2.0", None),
+        ("1 M", Some(Keep::Bytes(1 << 20))),
+        ("1.5M", Some(Keep::Bytes(3 << 19))),
     ] {
         assert_eq!(keep(text), expected, "{text}");
     }

@@ -75,7 +75,7 @@ def with_gaps(site: Site) -> tuple[Node, list[str]]:
     times = [one["time"] for one in node.json("feed --partition=0")]
     kept = f"{archive} --accept-gap"
     for trim in ("--to=0", f"--to=2 {kept}", "--to=3", f"--to=5 {kept}", "--to=23"):
-        node.waltz(f"admin partition trim --partition=0 --yes {trim}")
+        node.waltz(f"admin partition trim --partition=0 --yes --force {trim}")
         # A node serves trimmed records for as long as they are in its cache.
         node.process.terminate()
         node.process.wait()

@@ -67,7 +67,7 @@ impl<DB: TestDatabase> Service<DB> {
 
     async fn owning(tables: &[&str], schema: &str) -> Self {
         let place = DB::place().await;
-        let cluster = TestCluster::start();
+        let cluster = TestCluster::with_partitions(4);
         let options = SqlOptions::default().owned_tables(tables);
         let database = SqlCallbacks::with_options(DB::connect(&place).await, Statements, options);
         database.migrate().await.unwrap();

@@ -48,7 +48,7 @@ impl<R: Runtime> Runtime for Broken<R> {
 }
 
 fn cluster() -> TestCluster {
-    let config = TestClusterConfig { latency: TICK, ..TestClusterConfig::default() };
+    let config = TestClusterConfig { latency: TICK, partitions: 4, ..TestClusterConfig::default() };
     TestCluster::start_with(config).expect("one node can keep four partitions")
 }
 

@@ -80,7 +80,7 @@ fn a_trim_with_options_is_not_sent_in_protocol_14() {
     let request = OperatorRequest::trim_by_force(P, mark(4));
     let effects = rig.turn([ClientInput::Operate { call: CallId(1), request }]);
     assert!(
-        matches!(&effects[..], [only] if only.starts_with("c1 unanswered: the partition's server runs 0.1.5")),
+        matches!(&effects[..], [only] if only.contains("refused: the partition's server runs 0.1.5")),
         "{effects:?}"
     );
 }

@@ -267,7 +267,8 @@ fn commands_archive_beside_the_nodes_and_a_trim_without_the_archive_leaves_a_hol
     assert!(node.run(["archive", "follow", &archive, "--once"]).status.success());
     append(&node, 0, 100);
     let trim = ["admin", "partition", "trim", "--partition=0", "--to=199", "--yes"];
-    assert!(node.run(trim).status.success());
+    assert_fails(&node.run(trim), 1, "still needs transaction 100");
+    assert!(node.run([&trim[..], &["--force"]].concat()).status.success());
     wait_until(|| bounds(&node, 0).0 == 200, "all is trimmed");
     drop(node);
     let node = site.start("node", &[]);

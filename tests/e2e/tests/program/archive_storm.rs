@@ -43,7 +43,7 @@ async fn weather(url: &str, variables: &[(String, String)], take_away: impl Fn(b
     let prefix = archiving_prefix(variables);
     plan.places = vec![Place { prefix, ..Place::default() }; NODES as usize];
     let is_long = storm() >= LONG;
-    let keep = format!("--archive-keep={}", if is_long { KEEP } else { 64 << 10 });
+    let keep = format!("--archive-keep={}B", if is_long { KEEP } else { 64 << 10 });
     let settings =
         [&format!("--archive={url}"), &keep, "--archive-lag=1s", "--archive-batch-for=0s"];
     plan.arguments = settings.map(str::to_owned).into();

@@ -80,7 +80,7 @@ fn a_mark_beyond_the_log_is_refused() {
 #[test]
 fn lines_of_standard_input_are_answered_in_their_order() {
     let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), &[]);
+    let node = Node::start(data.path(), &["--partitions=4"]);
     let lines: Vec<String> = (0..3_000).map(|line| format!("line {line}")).collect();
     let input = lines.join("\n") + "\n";
     let output = node.run_with_input(["append", "--json", "--partition=2", "-"], &input);

@@ -226,7 +226,7 @@ fn a_log_for_programs_says_on_every_line_whose_it_is() {
     let file = File::new("[node]\nid = 7\nlisten = \"127.0.0.1:0\"\n[log]\nformat = \"json\"\n");
     let data = format!("--data={}", file.data().display());
     let mut node = Command::new(WALTZ)
-        .args(["serve", "--config", &file.text(), &data])
+        .args(["serve", "--init", "--config", &file.text(), &data])
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())

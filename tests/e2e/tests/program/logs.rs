@@ -23,7 +23,8 @@ fn each_log_has_its_own_transactions_until_it_is_deleted() {
     let archive = directory.path().join("archive");
     std::fs::create_dir(&archive).unwrap();
     let archive = archive.display().to_string();
-    let node = Node::start(&directory.path().join("data"), &["--archive", &archive]);
+    let node =
+        Node::start(&directory.path().join("data"), &["--archive", &archive, "--partitions=4"]);
     let create = ["admin", "log", "create", "orders", "--partitions=2", "--retain-age=30d"];
     assert!(node.run(create).status.success());
     assert_fails(&node.run(create), 1, "orders");
@@ -66,7 +67,11 @@ fn a_partition_has_one_name_wherever_people_read_it() {
     let directory = tempfile::tempdir().unwrap();
     let log = directory.path().join("log");
     let file = std::fs::File::create(&log).unwrap();
-    let node = Node::start_logging(&directory.path().join("data"), &[HEALTH], file.into());
+    let node = Node::start_logging(
+        &directory.path().join("data"),
+        &[HEALTH, "--partitions=4"],
+        file.into(),
+    );
     assert!(node.run(["admin", "log", "create", "orders", "--partitions=2"]).status.success());
     append(&node, "orders", "an order");
     let trim = ["admin", "partition", "trim", "--log=orders", "--partition=1", "--to=0", "--yes"];

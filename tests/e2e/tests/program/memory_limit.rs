@@ -39,8 +39,8 @@ fn config_show_and_the_log_tell_the_defaults_that_follow_from_the_memory_limit()
     assert_eq!(of("limits.recent"), ("\"256M\"", "WALTZ_LIMITS__RECENT"));
 
     let mut serve = with_little_memory(directory.path()).unwrap();
-    serve.args(["serve", "--listen=127.0.0.1:0", "--shards=2", "--while-stdin-open", "--data"]);
-    serve.arg(directory.path().join("data")).env("WALTZ_LOG", "info");
+    serve.args(["serve", "--listen=127.0.0.1:0", "--shards=2", "--while-stdin-open", "--init"]);
+    serve.arg("--data").arg(directory.path().join("data")).env("WALTZ_LOG", "info");
     let piped = serve.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut node = piped.spawn().unwrap();
     BufReader::new(node.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();

@@ -82,7 +82,7 @@ async fn a_restored_log_refuses_a_key_store_that_has_missed_a_trimmed_erasure() 
     vault.erase("c17").await.unwrap();
     append(&old, 0, 5);
     assert_eq!(vault.replay().await.unwrap().count(), 6);
-    done(old.run(["admin", "partition", "trim", "--partition=0", "--to=3", "--yes"]));
+    done(old.run(["admin", "partition", "trim", "--partition=0", "--to=3", "--yes", "--force"]));
     wait_until(|| bounds(&old, 0).0 == 4, "the erasure is trimmed");
     done(old.run(["backup", "create", "--to", backup.to_str().unwrap()]));
     done(new.run(["restore", backup.to_str().unwrap()]));
@@ -144,6 +144,7 @@ async fn a_key_store_without_its_position_is_refused_if_it_may_have_missed_an_er
             "--partition=0",
             &format!("--to={to}"),
             "--yes",
+            "--force",
         ]));
         wait_until(|| bounds(&node, 0).0 == to + 1, "it is trimmed");
     };

@@ -1,6 +1,7 @@
 //! Tests that nodes and commands with default settings refuse what would lose or leak data.
 
 use std::fs::{self, Permissions};
+use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -9,11 +10,16 @@ use super::archive_follow::{append, wait_until};
 use super::restore::done;
 use super::support::{Node, WALTZ, assert_fails, fed, json_lines, stdout, waltz};
 
-/// Runs a node without `--init` in a folder. If it starts, it stops at once, because its standard input is closed.
-fn serve(folder: &Path, flags: &[&str]) -> Output {
-    let mut node = Command::new(WALTZ);
-    node.args(["serve", "--listen=127.0.0.1:0", "--while-stdin-open"]).args(flags);
-    node.current_dir(folder).output().unwrap()
+/// Runs a node without `--init` in a folder, and stops it once it is ready. Returns its output if it refuses to start.
+fn serve(folder: &Path, flags: &[&str]) -> Result<(), Output> {
+    let mut command = Command::new(WALTZ);
+    command.args(["serve", "--listen=127.0.0.1:0", "--while-stdin-open"]).args(flags);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut node = command.current_dir(folder).spawn().unwrap();
+    let mut ready = String::new();
+    BufReader::new(node.stdout.as_mut().unwrap()).read_line(&mut ready).unwrap();
+    let output = node.wait_with_output().unwrap();
+    if ready.is_empty() { Err(output) } else { Ok(()) }
 }
 
 #[test]
@@ -21,7 +27,11 @@ fn a_named_directory_gets_a_cluster_only_after_init() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("disk");
     let init = || waltz(["init", data.to_str().unwrap()]);
-    assert_fails(&serve(folder.path(), &["--data=disk"]), 1, "run `waltz init disk` once");
+    assert_fails(
+        &serve(folder.path(), &["--data=disk"]).unwrap_err(),
+        1,
+        "run `waltz init disk` once",
+    );
     assert!(!data.exists());
 
     done(init());
@@ -35,17 +45,17 @@ fn a_named_directory_gets_a_cluster_only_after_init() {
 
     // The permission to create a cluster does not outlive the journal.
     fs::remove_dir_all(data.join("journal")).unwrap();
-    assert_fails(&serve(folder.path(), &["--data=disk"]), 1, "mount its disk");
+    assert_fails(&serve(folder.path(), &["--data=disk"]).unwrap_err(), 1, "mount its disk");
     fs::write(folder.path().join("waltz.toml"), "[node]\ndata = \"disk\"\n").unwrap();
-    assert_fails(&serve(folder.path(), &["--config=waltz.toml"]), 1, "mount its disk");
+    assert_fails(&serve(folder.path(), &["--config=waltz.toml"]).unwrap_err(), 1, "mount its disk");
 }
 
 #[test]
 fn a_node_without_a_named_directory_or_with_a_cluster_to_join_needs_no_init() {
     let folder = tempfile::tempdir().unwrap();
-    done(serve(folder.path(), &[]));
+    serve(folder.path(), &[]).unwrap();
     let first = Node::start(&folder.path().join("first"), &[]);
-    done(serve(folder.path(), &["--data=second", "--node=2", "--coordinator", &first.address]));
+    serve(folder.path(), &["--data=second", "--node=2", "--coordinator", &first.address]).unwrap();
 }
 
 #[test]

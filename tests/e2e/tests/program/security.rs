@@ -72,7 +72,8 @@ fn assert_succeeds(output: &Output) {
 const APPEND: [&str; 3] = ["append", "--partition=0", "--data=text"];
 const READ: [&str; 3] = ["feed", "--partition=0", "--count=1"];
 const CONSUME: [&str; 5] = ["consumer", "set", "--partition=0", "--name=c", "--applied=none"];
-const TRIM: [&str; 6] = ["admin", "partition", "trim", "--partition=0", "--to=0", "--yes"];
+const TRIM: [&str; 7] =
+    ["admin", "partition", "trim", "--partition=0", "--to=0", "--yes", "--force"];
 
 #[tokio::test]
 async fn everyone_may_do_what_their_role_allows_and_no_more() {

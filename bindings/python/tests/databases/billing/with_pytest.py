@@ -30,7 +30,7 @@ def test_the_marker_turns_the_checks_on(waltz_log, is_edited):
 
 @pytest.mark.parametrize("count", [1, pytest.param(3, marks=pytest.mark.waltz_partitions(3))])
 def test_the_log_has_one_partition_unless_a_marker_says_otherwise(waltz_log, count):
-    assert len(waltz.django.client().flush()) == count
+    assert waltz.django.client().partitions == count
 
 
 def test_a_test_in_a_transaction_is_refused(db):

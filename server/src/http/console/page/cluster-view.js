@@ -40,7 +40,7 @@ export class ClusterView {
     this.#map.update(cluster.partitions);
     this.#plots.update(cluster.trend);
     const open = cluster.partitions.filter((partition) => partition.open).length;
-    this.#sum.textContent = isKnown ? `${number(open)} of ${count(cluster.partitions.length, 'partition')} in ${count(cluster.logs.length, 'log')} take appends` : 'The node is being asked …';
+    this.#sum.textContent = isKnown ? `${number(open)} of ${count(cluster.partitions.length, 'partition')} in ${count(cluster.logs.length, 'log')} ${open === 1 ? 'takes' : 'take'} appends` : 'The node is being asked …';
     const problems = [...cluster.stalls.map(stallProblem), ...this.#workers.poll(cluster.workerLogs)];
     // What is the same stays as it is: somebody may be reading or about to click.
     const told = JSON.stringify([cluster.wrong, problems, cluster.nodes, cluster.events, cluster.partitions.map((partition) => [partition.owner, partition.replicas.map((replica) => [replica.node, replica.state])])]);

@@ -198,7 +198,7 @@ fn a_token_is_asked_for_and_stays_in_its_tab() {
     browser.until("document.activeElement.id === 'token'");
     browser.write(made["token"].as_str().unwrap());
     browser.press("Enter");
-    browser.until_shown("partitions in 1 log take appends");
+    browser.until_shown("1 of 1 partition in 1 log takes appends");
     assert_eq!(browser.eval("localStorage.length + document.cookie.length"), 0);
     // A reader sees what an operation would do, and can't do it.
     browser.click("Drain…");

@@ -81,7 +81,7 @@ fn a_feed_that_matches_nothing_tells_how_far_it_is() {
 #[test]
 fn a_feed_of_lines_says_the_same() {
     let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), &["--http=0"]);
+    let node = Node::start(data.path(), &["--http=0", "--partitions=2"]);
     let address = node.http.as_deref().unwrap();
     for partition in [0, 1, 1] {
         post(address, partition, &json!({"data": "x"})).of_status(201);

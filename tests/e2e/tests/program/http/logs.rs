@@ -14,7 +14,7 @@ fn append(address: &str, log: &str, transaction: &Value) -> Answer {
 #[test]
 fn a_named_log_has_transactions_of_its_own() {
     let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), &["--http=0"]);
+    let node = Node::start(data.path(), &["--http=0", "--partitions=4"]);
     let address = node.http.as_deref().unwrap();
     let made = node.run(["admin", "log", "create", "orders", "--partitions=1"]);
     assert!(made.status.success(), "{made:?}");
@@ -49,7 +49,7 @@ fn a_named_log_has_transactions_of_its_own() {
 #[test]
 fn the_lock_that_refuses_most_is_found_and_called_by_its_name() {
     let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), &["--http=0"]);
+    let node = Node::start(data.path(), &["--http=0", "--partitions=4"]);
     let address = node.http.as_deref().unwrap();
     let write = |lock: &str| json!({"at": "none", "write": [lock], "data": "x"});
     for (lock, refused) in [("account:7", 3), ("account:8", 1)] {
@@ -108,7 +108,7 @@ fn a_search_finds_the_newest_with_a_header_or_a_lock() {
 #[test]
 fn operations_are_done_as_by_command() {
     let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), &["--http=0"]);
+    let node = Node::start(data.path(), &["--http=0", "--partitions=4"]);
     let address = node.http.as_deref().unwrap();
     for n in 0..3 {
         post(address, 1, &json!({"data": n.to_string()})).of_status(201);

@@ -95,7 +95,7 @@ struct Report {
 /// The flags of nodes that write an archive to this directory, and keep so many bytes.
 pub(super) fn settings(directory: &Path, keep: u64) -> Vec<String> {
     let archive = format!("--archive={}", directory.display());
-    vec![archive, format!("--archive-keep={keep}")]
+    vec![archive, format!("--archive-keep={keep}B")]
 }
 
 pub(super) async fn run(args: ArchiveBench) -> anyhow::Result<Exit> {

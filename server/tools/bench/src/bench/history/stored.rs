@@ -27,6 +27,8 @@ use crate::measure::latency::{Latencies, Percentiles};
 use crate::working_directory;
 
 const PARTITION: PartitionId = PartitionId(0);
+/// A file of settings that sets nothing. A node refuses an empty one.
+const DEFAULTS: &str = "# Defaults";
 /// How long a node may take to read its journal and serve the partition.
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long a node may take to stop.
@@ -158,7 +160,7 @@ pub(super) async fn run(bench: &BenchArgs, events: u64) -> anyhow::Result<Exit> 
     let archive_index_bytes = settled_index_bytes(&archive).await;
     store.client.close().await;
 
-    let store = Store { after, ..site.restart("", recent).await? };
+    let store = Store { after, ..site.restart(DEFAULTS, recent).await? };
     store.fill().await?;
     store.work(Work::Read, 0).await?;
     let journal_index_bytes = settled_index_bytes(&journal).await;
@@ -174,7 +176,7 @@ pub(super) async fn run(bench: &BenchArgs, events: u64) -> anyhow::Result<Exit> 
     // The two configurations take turns, so that a drift of the machine's speed affects both alike.
     for turn in 0..2 * u64::from(TURNS) {
         let (config, rate) = match turn % 2 {
-            0 => ("", &mut first_reads_per_second),
+            0 => (DEFAULTS, &mut first_reads_per_second),
             _ => (little_memory.as_str(), &mut first_reads_per_second_in_little_memory),
         };
         let store = Store { after, ..site.restart(config, recent).await? };
@@ -186,7 +188,7 @@ pub(super) async fn run(bench: &BenchArgs, events: u64) -> anyhow::Result<Exit> 
         store.client.close().await;
     }
 
-    let store = site.restart("", old).await?;
+    let store = site.restart(DEFAULTS, old).await?;
     let unused = |count| (store.entities..store.entities + count).collect();
     let used = (0..SAMPLES)
         .map(|n| (u128::from(n) * STRIDE % u128::from(store.entities)) as u64)

@@ -37,7 +37,7 @@ class OrderTest extends OnCluster {
     @Test
     void aPartitionTakesAppendsAsSoonAsItIsChosen() {
         for (int round = 0; round < 5; round++) {
-            try (TestCluster fresh = new TestCluster();
+            try (TestCluster fresh = new TestCluster(4, 1);
                 WaltzClient service = new WaltzClient(fresh.config(Map.of(WaltzClientConfig.AUTO_MOUNT, false)))) {
                 service.setPartitions(Set.of(2));
                 assertEquals(0, service.append(2, new Draft("x")).join());

@@ -40,7 +40,7 @@ class BatchApplierTest {
     void aBatchIsAppliedTogetherOrRolledBackAndAppliedOneByOne(boolean fails, String sizes) {
         DriverManagerDataSource source =
             new DriverManagerDataSource("jdbc:h2:mem:" + UUID.randomUUID() + ";DB_CLOSE_DELAY=-1");
-        try (TestCluster cluster = new TestCluster();
+        try (TestCluster cluster = new TestCluster(4, 1);
             AnnotationConfigApplicationContext context = new AnnotationConfigApplicationContext()) {
             new JdbcTemplate(source).execute("CREATE TABLE sizes (size INTEGER)");
             context.register(WaltzAutoConfiguration.class);

@@ -65,7 +65,7 @@ class ConfigurationTest {
               request_timeout: 6s
               num-consumer-threads: 2
             """;
-        try (TestCluster cluster = new TestCluster(); AnnotationConfigApplicationContext context =
+        try (TestCluster cluster = new TestCluster(4, 1); AnnotationConfigApplicationContext context =
             configured(yaml, Map.of("WALTZ_CLIENT_MOUNT_TIMEOUT", "9s", "WALTZ_CLIENT_PARTITIONS", "2"))) {
             context.registerBean(WaltzClientConfig.class, () -> cluster.config());
             context.refresh();
@@ -83,7 +83,7 @@ class ConfigurationTest {
         Map<String, SkipRecords> choices =
             Map.of("", SkipRecords.BOOKKEEPING, "waltz.database.skip: workers", SkipRecords.WORKERS);
         for (String yaml : choices.keySet()) {
-            try (TestCluster cluster = new TestCluster();
+            try (TestCluster cluster = new TestCluster(4, 1);
                 AnnotationConfigApplicationContext context = configured(yaml, Map.of())) {
                 context.registerBean(WaltzClientConfig.class, () -> cluster.config());
                 context.refresh();
@@ -95,7 +95,7 @@ class ConfigurationTest {
     @Test
     void theVaultKeepsItsKeysInTheDatabaseThatThePropertiesName() throws IOException {
         String url = "jdbc:h2:mem:keys";
-        try (TestCluster cluster = new TestCluster(); AnnotationConfigApplicationContext context =
+        try (TestCluster cluster = new TestCluster(4, 1); AnnotationConfigApplicationContext context =
             configured("waltz.vault: {url: '" + url + "', username: keeper, password: secret}", Map.of())) {
             context.registerBean(WaltzClientConfig.class, () -> cluster.config());
             context.refresh();

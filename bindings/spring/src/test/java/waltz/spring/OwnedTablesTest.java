@@ -59,7 +59,7 @@ class OwnedTablesTest {
     @Test
     void onH2(CapturedOutput output) {
         String serving = "jdbc:h2:mem:owned;DB_CLOSE_DELAY=-1";
-        try (TestCluster cluster = new TestCluster()) {
+        try (TestCluster cluster = new TestCluster(4, 1)) {
             onlyApplyAndMigrationsWrite(cluster, serving, output);
 
             // Both tables differ from the log by now.
@@ -78,7 +78,7 @@ class OwnedTablesTest {
         String name = "test_" + UUID.randomUUID().toString().replace("-", "");
         new JdbcTemplate(new DriverManagerDataSource(url.formatted(server.getPath().substring(1))))
             .execute("CREATE DATABASE " + name);
-        try (TestCluster cluster = new TestCluster()) {
+        try (TestCluster cluster = new TestCluster(4, 1)) {
             onlyApplyAndMigrationsWrite(cluster, url.formatted(name), output);
         }
     }
@@ -89,7 +89,7 @@ class OwnedTablesTest {
         DataSource direct = new DriverManagerDataSource("jdbc:h2:mem:nested;DB_CLOSE_DELAY=-1");
         new JdbcTemplate(direct).execute("CREATE TABLE note (text VARCHAR(20)); CREATE TABLE tag (id INTEGER)");
         SpringApplication spring = new SpringApplication(WaltzAutoConfiguration.class, Script.class, Listeners.class);
-        try (TestCluster cluster = new TestCluster()) {
+        try (TestCluster cluster = new TestCluster(4, 1)) {
             spring.addInitializers((GenericApplicationContext beans) -> {
                 beans.registerBean(WaltzClientConfig.class, () -> cluster.config());
                 beans.registerBean(TransactionalEventListenerFactory.class);

@@ -47,7 +47,7 @@ class ReplayTest {
     private static final String REPLAY = "--waltz.rebuild.replay=true";
     private static final String WARNING = "listeners of old transactions";
 
-    private final TestCluster cluster = new TestCluster();
+    private final TestCluster cluster = new TestCluster(4, 1);
     private final WaltzClient writer = new WaltzClient(cluster.config());
     private final DataSource database =
         new DriverManagerDataSource("jdbc:h2:mem:" + UUID.randomUUID() + ";DB_CLOSE_DELAY=-1");
