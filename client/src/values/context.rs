@@ -24,6 +24,9 @@ use crate::values::trial::Trial;
 /// again, until it commits. If another context of the same client is changing one of its locks, the next execution
 /// waits for that context.
 ///
+/// A context that declines or fails is executed once more if the client had not applied everything that was committed
+/// before the submission. It is also executed again if it ran while a transaction failed to apply. Neither counts as a retry.
+///
 /// Exactly one of `on_completion(true)`, `on_completion(false)`, `on_exception` and `on_in_doubt` is called, once. A
 /// panic in `execute` fails the context. A panic in an `on_` callback is logged and does not affect the outcome.
 pub trait TransactionContext: Send + 'static {
@@ -34,7 +37,7 @@ pub trait TransactionContext: Send + 'static {
     /// gives [`Outcome::Ignored`](crate::Outcome::Ignored).
     ///
     /// # Errors
-    /// An error fails the submission, except for [`DatabaseWentBack`](crate::errors::DatabaseWentBack) and
+    /// The error of the last execution fails the submission, except for [`DatabaseWentBack`](crate::errors::DatabaseWentBack) and
     /// [`StaleSnapshot`](crate::errors::StaleSnapshot).
     fn execute(
         &mut self,

@@ -97,9 +97,9 @@ pub enum SubmitError {
         "partition {0} is not mounted by this client; if it exists, add it to the client's `partitions` setting"
     )]
     NotMounted(PartitionId),
-    /// The partition was not mounted within the mount timeout. Also returned if its log is not the one that the
-    /// application follows, was deleted or renamed, or denies this client access.
-    #[error("partition {partition} could not be mounted: {reason}")]
+    /// The partition was not mounted in time, is stalled, or has not confirmed a refusal. Also returned if its log is not
+    /// the one that the application follows, was deleted or renamed, or denies this client access.
+    #[error("partition {partition} is not available: {reason}")]
     MountTimeout {
         /// The partition.
         partition: PartitionId,

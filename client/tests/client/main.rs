@@ -37,6 +37,7 @@ mod order;
 mod other_log;
 mod readme;
 mod rebuild;
+mod refusals;
 mod request_names;
 mod schedules;
 mod stale_snapshots;

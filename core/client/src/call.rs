@@ -94,7 +94,9 @@ pub enum Executed {
     },
     /// The context chose not to append anything.
     Ignored,
-    /// The context failed; the driver keeps the error.
+    /// The context returned an error, which may depend on the state that it has read. The driver keeps the error.
+    Rejected,
+    /// The execution failed in a way that a newer state would not change. The driver keeps the error.
     Failed,
     /// The context found that the application's database has lost transactions that were already applied.
     WentBack(String),

@@ -35,4 +35,10 @@ waltz_protocol::planted_bugs! {
     ObserveEachBatch,
     /// A decision does not wait for the transactions that a resting feed has held back.
     DecideBehindRest,
+    /// A context declines although the application lacks transactions that were committed before its call.
+    RefuseOnOldState,
+    /// A refusal is confirmed by a request for the end of the log that was made before it.
+    ShareEarlierCheck,
+    /// A context appends although the application fails to apply an earlier transaction.
+    AppendBehindStall,
 }

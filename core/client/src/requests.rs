@@ -66,6 +66,8 @@ pub(super) enum MarkPurpose {
     Begin(Attachment),
     /// A flush waits until the mark is applied.
     Flush(CallId),
+    /// Contexts have appended nothing, and may have read an older state. The call is one of them.
+    Refusals(CallId),
 }
 
 /// The result of a request for a quorum-confirmed mark.

@@ -107,6 +107,7 @@ impl Simulation {
                 ClientMachineBug::WithdrawSent.into(),
                 ClientMachineBug::ResendInReverse.into(),
                 ClientMachineBug::ResendOvertaken.into(),
+                ClientMachineBug::RefuseOnOldState.into(),
             ],
             Self::Locks => vec![
                 LeaderBug::ForgetLocks.into(),

@@ -22,9 +22,10 @@ use crate::connection::channel::waiter::{End, Waiter};
 use crate::connection::dynamic::{AnyContext, Ran, tell};
 use crate::connection::telemetry::Count;
 use crate::values::context::TransactionBuilder;
-use crate::values::error::{AppendError, CallbackError, Outcome, SubmitError};
+use crate::values::error::{AppendError, CallbackError, OnceError, Outcome, SubmitError};
 use crate::values::request_name::{Repeated, RequestName};
 use crate::values::stall::{DatabaseWentBack, StaleSnapshot, StaleUntilDeadline, is_caused_by};
+use crate::values::trial::{Overloaded, TrialError};
 
 /// A submitted context that has not ended.
 pub(crate) struct ContextSlot {
@@ -148,6 +149,15 @@ fn deadline_error(
     }
 }
 
+/// Whether the client has failed an execution. Any other error is the application's, and may be a refusal.
+fn is_clients_own(error: &CallbackError) -> bool {
+    error.is::<Repeated>()
+        || error.is::<OnceError>()
+        || error.is::<Overloaded>()
+        || error.is::<SubmitError>()
+        || error.is::<TrialError>()
+}
+
 fn told(context: &mut Option<Box<dyn AnyContext>>, what: impl FnOnce(&mut dyn AnyContext)) {
     if let Some(context) = context {
         tell(context.as_mut(), what);
@@ -165,6 +175,7 @@ impl<R: Runtime> Driver<R> {
             return;
         };
         slot.executed_at = at;
+        slot.error = None;
         let partition = slot.partition;
         let submitted = slot.since;
         let timeout = slot.limits.timeout;
@@ -264,8 +275,10 @@ impl<R: Runtime> Driver<R> {
                 client::Executed::Failed
             }
             Ran::Failed(error) => {
+                // A context that has panicked can't be executed again.
+                let is_final = slot.context.is_none() || is_clients_own(&error);
                 slot.error = Some(error);
-                client::Executed::Failed
+                if is_final { client::Executed::Failed } else { client::Executed::Rejected }
             }
         };
         slot.stale = None;

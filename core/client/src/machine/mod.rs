@@ -576,6 +576,10 @@ impl ClientMachine {
         while let Some(id) = self.touched.pop_first() {
             if let Some(partition) = self.partitions.get_mut(&id) {
                 partition.end_of_turn(base);
+                if let Some(call) = partition.next_refusal_check() {
+                    self.requests.mark(base, id, MarkPurpose::Refusals(call));
+                    self.stirred = true;
+                }
             }
         }
         let partitions = &self.partitions;
@@ -597,6 +601,12 @@ impl ClientMachine {
                     Err(_) => self.requests.mark(&mut self.base, partition, purpose),
                 }
                 self.stirred = true;
+            }
+            (MarkPurpose::Refusals(call), mark) => {
+                if let Some(refusing) = self.partitions.get_mut(&partition) {
+                    refusing.on_log_end(&mut self.base, call, &mark);
+                    self.touched.insert(partition);
+                }
             }
             (MarkPurpose::Flush(call), mark) => {
                 let Some(index) = self.flushes.iter().position(|flush| flush.call() == call) else {

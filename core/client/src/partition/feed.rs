@@ -231,8 +231,8 @@ impl Feed {
         base.push(ClientEffect::Apply { attachment: self.attachment, runs: batch, owned });
     }
 
-    /// Whether a rest has left the applied mark so old that a decision should wait for the next batch. A
-    /// decision does not wait for a transaction that fails to apply, since it may not depend on it.
+    /// Whether a rest has left the applied mark so old that a decision should wait for the next batch. A batch that keeps
+    /// failing does not count, because plain appends would wait behind the decision.
     pub(super) fn is_outdated(&self, now: Time) -> bool {
         self.failing.is_none() && self.rest.has_old_backlog(now, self.applied)
     }
@@ -240,6 +240,11 @@ impl Feed {
     /// When the application last applied a batch, or `now` if it is applying one.
     pub(super) fn got_on_at(&self, now: Time) -> Time {
         if self.applying { now } else { self.applied_at }
+    }
+
+    /// The next transaction, if it fails to apply.
+    pub(super) fn failing_transaction(&self) -> Option<TransactionId> {
+        self.failing.as_ref().map(|_| self.applied.next())
     }
 
     /// If the next transaction fails to apply, returns since when, and a description.

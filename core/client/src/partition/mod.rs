@@ -206,12 +206,30 @@ impl Partition {
     /// Handles a context's result. Returns whether the application must be asked for its high-water mark again.
     pub(super) fn executed(&mut self, base: &mut Base, call: CallId, result: Executed) -> bool {
         let gate = self.gate();
-        let went_back = self.window.executed(base, gate.as_ref(), call, result);
+        let stall = self.feed.failing_transaction();
+        let stall = stall.filter(|_| !base.config.planted.has(ClientMachineBug::AppendBehindStall));
+        let went_back = self.window.executed(base, gate.as_ref(), call, result, stall);
         if let Some(why) = &went_back {
             self.went_back(base, why);
         }
         self.pump(base);
         went_back.is_some()
+    }
+
+    /// Returns the id of a request for the end of the log, if the refusals of contexts need one now.
+    pub(super) fn next_refusal_check(&mut self) -> Option<CallId> {
+        self.window.next_refusal_check()
+    }
+
+    /// Handles the answer to such a request.
+    pub(super) fn on_log_end(
+        &mut self,
+        base: &mut Base,
+        request: CallId,
+        end: &Result<Mark, Unanswered>,
+    ) {
+        end.iter().for_each(|end| self.feed.rest.want(*end));
+        self.window.on_log_end(base, request, end, self.feed.applied);
     }
 
     pub(super) fn is_executing(&self, call: CallId) -> bool {

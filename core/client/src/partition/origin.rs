@@ -109,7 +109,7 @@ impl Partition {
             let mount = mount.id;
             base.ask(conn, ClientRequest::Unmount { partition, mount });
         }
-        self.window.went_back();
+        self.window.went_back(base);
         self.unmount(base, text);
         self.retry_at = base.now + self.next_pause(base);
     }

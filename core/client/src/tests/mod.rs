@@ -11,6 +11,7 @@ mod logs;
 mod mounting;
 mod order;
 mod questions;
+mod refusals;
 mod resting;
 mod rig;
 mod turns;

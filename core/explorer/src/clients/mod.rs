@@ -5,7 +5,8 @@
 //! Checked properties: the application receives each transaction once and in order, and again only after it failed to
 //! apply it; a call is computed at the applied mark; each call completes once. After the faults stop, every call has
 //! completed: as committed if and only if it is in the log, and as in doubt only if it was cancelled. No ReqId is in
-//! the log twice. Resolving an attempt in doubt gives a result that agrees with the log.
+//! the log twice. Resolving an attempt in doubt gives a result that agrees with the log. A context that ends with a
+//! refusal has seen all that was committed before its call.
 
 mod server;
 mod world;

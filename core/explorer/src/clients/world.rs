@@ -36,7 +36,11 @@ pub(super) struct World {
     dialled: Vec<(ConnectionId, u32)>,
     /// What the application has to say.
     inputs: VecDeque<ClientInput>,
-    executing: Vec<CallId>,
+    executing: Vec<(CallId, Mark)>,
+    /// The end of the log when each call was made.
+    committed_before: BTreeMap<CallId, Mark>,
+    /// The contexts whose last execution has refused, each with the mark of that execution.
+    refusals: BTreeMap<CallId, Mark>,
     applied: Mark,
     /// Whether the application's database was set back, and the client has not asked where it is now.
     set_back: bool,
@@ -64,6 +68,8 @@ impl World {
             dialled: Vec::new(),
             inputs: VecDeque::new(),
             executing: Vec::new(),
+            committed_before: BTreeMap::new(),
+            refusals: BTreeMap::new(),
             applied: Mark::NONE,
             set_back: false,
             follows: false,
@@ -136,7 +142,7 @@ impl World {
             ClientEffect::Execute { call, at, .. } => {
                 let known = at <= self.applied || self.set_back;
                 assert!(known, "the mark is of what was applied before");
-                self.executing.push(call);
+                self.executing.push((call, at));
             }
             ClientEffect::End { call, ending } => self.ended(call, ending),
             ClientEffect::Answer { call, answer } => self.answered(call, answer),
@@ -254,11 +260,16 @@ impl World {
     }
 
     fn execute(&mut self) {
-        let Some(call) = self.executing.pop() else { return };
+        let Some((call, at)) = self.executing.pop() else { return };
         let result = match self.server.random.below(12) {
             0 => Executed::Ignored,
             1 => Executed::Failed,
+            2 => Executed::Rejected,
             _ => Executed::Append { draft: draft(call), at: None },
+        };
+        match result {
+            Executed::Ignored | Executed::Rejected => self.refusals.insert(call, at),
+            _ => self.refusals.remove(&call),
         };
         self.step(ClientInput::Executed { call, partition: P, result });
     }
@@ -296,6 +307,7 @@ impl World {
     pub(super) fn call(&mut self, n: u64) {
         let call = CallId(n);
         self.submitted.insert(call);
+        self.committed_before.insert(call, self.server.committed());
         let is_resent = is_append(call) && !n.is_multiple_of(5);
         let limits = call_limits(None, is_resent.then_some(u32::MAX));
         let input = if is_append(call) {
@@ -372,7 +384,16 @@ impl World {
             let is_right = match ending {
                 Ending::Committed(_) => true,
                 // Contexts are tried until they commit.
-                Ending::Ignored | Ending::Failed(Failure::Context) => is_context,
+                Ending::Ignored | Ending::Failed(Failure::Context) => {
+                    is_context
+                        && self
+                            .refusals
+                            .get(call)
+                            .is_none_or(|at| *at >= self.committed_before[call])
+                }
+                Ending::Failed(Failure::MountTimeout(_)) if self.refusals.contains_key(call) => {
+                    true
+                }
                 Ending::Failed(Failure::Cancelled) | Ending::InDoubt(_) => {
                     self.withdrawn.contains(call)
                 }

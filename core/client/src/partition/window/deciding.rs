@@ -230,6 +230,20 @@ impl Window {
         Some(attempt)
     }
 
+    /// Executes a context again as soon as the application, which is now at `applied`, has applied up to `mark`.
+    pub(super) fn execute_after(
+        &mut self,
+        base: &Base,
+        attempt: Attempt,
+        mark: Mark,
+        applied: Mark,
+    ) {
+        match mark.id().filter(|_| mark > applied) {
+            Some(id) => _ = self.blocked.insert((id, attempt.call), attempt),
+            None => self.wait_again(base, [attempt]),
+        }
+    }
+
     /// Queues contexts to be executed again.
     pub(super) fn wait_again(
         &mut self,

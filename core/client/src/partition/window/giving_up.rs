@@ -153,7 +153,7 @@ impl Window {
         } else if let Some((attempt, _)) = self.executing.remove(&call) {
             Some(attempt)
         } else {
-            self.turns.leave(call)
+            self.refusals.remove(call).or_else(|| self.turns.leave(call))
         }
     }
 
@@ -176,6 +176,7 @@ impl Window {
             .chain(std::mem::take(&mut self.blocked).into_values())
             .chain(self.paused.drain(..).map(|(_, attempt)| attempt))
             .chain(self.turns.end_all())
+            .chain(self.refusals.take_all())
             .collect();
         for attempt in unsent {
             self.fail(base, &attempt, failure.clone());

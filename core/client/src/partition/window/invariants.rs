@@ -12,7 +12,8 @@ impl Window {
         let waiting = self.waiting.iter().map(|one| *one.attempt());
         let executing = self.executing.values().map(|(attempt, _)| *attempt);
         let paused = self.paused.iter().map(|(_, attempt)| *attempt);
-        let held = self.turns.held().chain(self.blocked.values()).copied();
+        let held =
+            self.turns.held().chain(self.blocked.values()).chain(self.refusals.attempts()).copied();
         let unsent = waiting.chain(executing).chain(paused).chain(held);
         let attempts: Vec<_> = sent.chain(unsent).collect();
         let calls: BTreeSet<_> = attempts.iter().map(|attempt| attempt.call).collect();

@@ -12,6 +12,9 @@
 //! to the next server. Appends commit in the order of their calls: a server keeps the order of one mount, a lost append
 //! waits ahead of all later calls, and an append that a later one has passed in the log is not resent.
 //!
+//! A context that appends nothing ends only when the log has [confirmed](refusals) that it has read the current state. A
+//! context appends nothing while the application fails to apply a transaction: it is blocked until that is applied.
+//!
 //! An executed context that needs a lock which another context of this client is changing is held until its
 //! [turn](turns), and then returns to `waiting`.
 //!
@@ -29,6 +32,7 @@ mod doubts;
 mod framing;
 mod giving_up;
 mod invariants;
+mod refusals;
 mod shedding;
 mod trials;
 mod turns;
@@ -37,6 +41,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use doubts::Doubts;
+use refusals::Refusals;
 use trials::LatestTrial;
 use turns::{Needs, Turns};
 use waltz_protocol::codec::by_number::ByNumber;
@@ -86,6 +91,7 @@ pub(super) struct Window {
     paused: VecDeque<(Time, Attempt)>,
     deadlines: BTreeSet<(Time, CallId)>,
     turns: Turns,
+    refusals: Refusals,
     doubts: Doubts,
     latest_trial: LatestTrial,
     /// How long contexts take from their execution to their commit.
@@ -112,6 +118,8 @@ struct Attempt {
     since: Time,
     /// The context has read an older state than the client has applied.
     is_behind: bool,
+    /// The end of the log at some time after the call was made, once a refusal has needed it.
+    log_end: Option<Mark>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -164,6 +172,7 @@ impl Window {
             paused: VecDeque::new(),
             deadlines: BTreeSet::new(),
             turns: Turns::default(),
+            refusals: Refusals::default(),
             doubts: Doubts::default(),
             latest_trial: LatestTrial::Decided(TrialVerdict::Unconfirmed),
             pace: Pace::default(),
@@ -301,6 +310,7 @@ impl Window {
             retries: limits.retries,
             since,
             is_behind: false,
+            log_end: None,
         }
     }
 
@@ -349,13 +359,15 @@ impl Window {
     }
 
     /// Handles a context's result, and ignores it if the call has already ended. Returns the context's message if it is
-    /// the first to find that the application's database has reverted to an older state.
+    /// the first to find that the application's database has reverted to an older state. `stall` is the transaction that
+    /// the application fails to apply, if there is one.
     pub(super) fn executed(
         &mut self,
         base: &mut Base,
         gate: Option<&Gate>,
         call: CallId,
         result: Executed,
+        stall: Option<TransactionId>,
     ) -> Option<String> {
         let (attempt, applied) = self.executing.remove(&call)?;
         match (result, applied) {
@@ -365,13 +377,21 @@ impl Window {
                 return applied.map(|_| why);
             }
             (_, None) => self.wait_again(base, [attempt]),
-            (Executed::Ignored, Some(_)) => {
+            (Executed::Ignored, Some(applied)) => {
                 self.adjust_throttle(&attempt, false);
-                self.end(base, &attempt, Ending::Ignored);
+                self.refused_by_context(base, attempt, applied, Ending::Ignored);
+            }
+            (Executed::Rejected, Some(applied)) => {
+                self.refused_by_context(base, attempt, applied, Ending::Failed(Failure::Context));
             }
             // A context that blocks the client's thread returns before the timer can fire.
             (Executed::Append { .. }, _) if attempt.deadline.is_some_and(|it| it < base.now) => {
                 self.fail(base, &attempt, Failure::Deadline);
+            }
+            // Its transaction would be committed, but could not reach the application's database.
+            (Executed::Append { .. }, _) if let Some(id) = stall => {
+                self.turns.leave(call);
+                self.blocked.insert((id, call), attempt);
             }
             (Executed::Append { draft, at }, Some(applied)) => {
                 let at = at.map_or(applied, |at| at.min(applied));
@@ -414,7 +434,9 @@ impl Window {
 
     /// Handles a database that has reverted to an older state: unsent contexts that have read it will be executed
     /// again.
-    pub(super) fn went_back(&mut self) {
+    pub(super) fn went_back(&mut self, base: &Base) {
+        let refused = self.refusals.take_all();
+        self.wait_again(base, refused);
         for (_, applied) in self.executing.values_mut() {
             *applied = None;
         }
@@ -514,6 +536,7 @@ impl Window {
             || self.outstanding.iter().any(|one| older(&one.attempt))
             || self.blocked.values().any(older)
             || self.turns.held().any(older)
+            || self.refusals.attempts().any(older)
             || self.paused.iter().any(|(_, attempt)| older(attempt))
     }
 }
