@@ -10,7 +10,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let partition = PartitionId(0);
     let account = PartitionLocalLock::new("account", 7);
-    let deposit = AppendRequest::new("deposit 25").write_lock(account);
+    let seen = client.history(partition, &Query::new().lock(account)).await?;
+    let deposit = AppendRequest::new("deposit 25").write_lock(account).at(seen.newest);
     let id = client.append(partition, deposit).await?;
     println!("committed as transaction {id}");
 

@@ -63,7 +63,7 @@ def test_appends_that_do_not_wait_keep_their_order_and_go_on_alone(client):
 
 
 def test_a_conflict_names_its_cause(client):
-    client.append(0, "open", write_locks=[ACCOUNT])
+    client.append(0, "open", append_locks=[ACCOUNT])
     with pytest.raises(waltz.Conflict) as raised:
         client.append(0, "late", write_locks=[ACCOUNT], at=waltz.NOTHING)
     conflict = pickle.loads(pickle.dumps(raised.value))

@@ -64,7 +64,7 @@ def test_the_exit_of_the_interpreter_waits_for_appends(run_program, node, ending
 
 def test_failures_of_dropped_appends_are_logged_and_raised(cluster, caplog):
     with pytest.raises(waltz.AppendsFailed, match="150 of the appends") as raised, waltz.connect(cluster) as client:
-        client.append(0, "open", write_locks=[ACCOUNT])
+        client.append(0, "open", append_locks=[ACCOUNT])
         for _ in range(150):
             client.append_nowait(0, "late", write_locks=[ACCOUNT], at=waltz.NOTHING)
         client.flush()

@@ -43,9 +43,9 @@ def test_a_named_request_is_appended_once(cluster, client):
     async def repeat():
         async with await waltz.connect_async(cluster) as other:
             assert await other.append_group(0, [Draft("a"), Draft("b")]) == 2
-            return await other.append_once(0, "payment-1", Draft("25", write_locks=[ORDER]))
+            return await other.append_once(0, "payment-1", Draft("25", write_locks=[ORDER]), at=-1)
 
-    assert client.append_once(0, "payment-1", Draft("25", write_locks=[ORDER])) == (0, False)
+    assert client.append_once(0, "payment-1", Draft("25", write_locks=[ORDER]), at=-1) == (0, False)
     assert asyncio.run(repeat()) == (0, True)
 
 

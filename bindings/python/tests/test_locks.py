@@ -48,7 +48,7 @@ ITERATORS = [lambda: (lock for lock in [ACCOUNT]), lambda: map(Lock, ["account"]
 
 @pytest.mark.parametrize("iterator", ITERATORS, ids=["generator", "map"])
 def test_a_retry_with_consumed_locks_is_refused(client, iterator):
-    client.append(0, "open", write_locks=[ACCOUNT])
+    client.append(0, "open", append_locks=[ACCOUNT])
     locks = iterator()
     with pytest.raises(waltz.Conflict):
         client.append(0, "late", write_locks=locks, at=waltz.NOTHING)
@@ -64,6 +64,13 @@ def test_a_second_execution_with_consumed_locks_is_refused(cluster, client, iter
     with pytest.raises(ValueError, match="consumed before"):
         client.submit(0, lambda decision: decision.append("x", write_locks=locks))
     assert client.end_of(0) == 0
+
+
+@pytest.mark.parametrize("kind", ["write_locks", "read_locks"])
+def test_a_checked_lock_is_refused_without_a_mark(client, kind):
+    with pytest.raises(waltz.Refused, match="requires `at`"):
+        client.append(0, "sold", **{kind: [ACCOUNT]})
+    assert client.end_of(0) == waltz.NOTHING
 
 
 def test_a_new_iterator_may_be_empty(client):
@@ -92,7 +99,7 @@ def test_a_decision_that_has_ended_refuses_further_calls(client):
 
 
 def test_a_bool_is_not_a_mark(client):
-    client.append(0, "open", write_locks=[ACCOUNT])
+    client.append(0, "open", append_locks=[ACCOUNT])
     for call in [
         lambda: client.append(0, "x", write_locks=[ACCOUNT], at=False),
         lambda: client.feed(0, after=False),
@@ -110,7 +117,7 @@ def test_a_uuid_is_the_same_key_as_its_text(client):
         Lock("order", text).id,
         waltz.partition_of(text, 1000),
     )
-    client.append(0, "x", write_locks=[Lock("order", key)])
+    client.append(0, "x", append_locks=[Lock("order", key)])
     with pytest.raises(waltz.Conflict):
         client.append(0, "y", write_locks=[Lock("order", text)], at=waltz.NOTHING)
 

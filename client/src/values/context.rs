@@ -12,7 +12,8 @@ use waltz_protocol::locks::{LockId, LockKind, Tag};
 use waltz_protocol::query::Query;
 use waltz_protocol::record::ReservedLabel;
 
-use crate::values::error::{CallbackError, SubmitError};
+use crate::values::envelope::CANCELLATION;
+use crate::values::error::{AppendError, CallbackError, SubmitError};
 use crate::values::final_checks::{Checking, FinalChecks};
 use crate::values::request_name::RequestName;
 use crate::values::serializer::Serializer;
@@ -485,8 +486,8 @@ impl AppendRequest {
         self.lock(LockKind::Append, lock)
     }
 
-    /// Sets the mark of the state from which the record was computed. Locks are checked against it. The default is the
-    /// client's high-water mark at the time of the append call.
+    /// Sets the mark of the state from which the record was computed. Write and read locks are checked against it, so an
+    /// append that has one of the application's is refused without a mark.
     #[must_use]
     pub fn at(mut self, mark: Mark) -> Self {
         self.at = Some(mark);
@@ -499,6 +500,23 @@ impl AppendRequest {
     pub fn retries(mut self, retries: u32) -> Self {
         self.limits.retries = Some(retries);
         self
+    }
+
+    /// Fails if the request can't be appended on its own.
+    pub(crate) fn check(&self) -> Result<(), AppendError> {
+        if let Some(reserved) = self.reserved_label {
+            return Err(AppendError::invalid(reserved));
+        }
+        // The cancellation of a timer has one write lock, which only orders it with that timer's job.
+        let is_cancellation = |member: &&Draft| member.labels.event() == Some(CANCELLATION);
+        let own_locks = || self.draft.members().filter(is_cancellation).count();
+        if self.at.is_none() && self.draft.checked_locks().count() > own_locks() {
+            return Err(AppendError::invalid(
+                "a write or read lock requires `at`: set it to the mark of the state that you have read, or use \
+                 `submit`, which knows that mark",
+            ));
+        }
+        Ok(())
     }
 
     /// Gives up after this long. If the record was already sent, the append ends in doubt.

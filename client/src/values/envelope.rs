@@ -3,6 +3,8 @@
 
 pub(crate) const TIMER: &str = "waltz-timer";
 
+pub(crate) const CANCELLATION: &str = "waltz-timer-cancelled";
+
 pub(crate) const MESSAGE: &str = "waltz-message";
 
 /// The prefix of the consumer that retains a worker's checkpoint, and all that it refers to.

@@ -101,6 +101,7 @@ mod tests {
     #[test]
     fn the_client_and_the_workers_use_the_same_events_and_labels() {
         assert_eq!(envelope::TIMER, format::TIMER);
+        assert_eq!(envelope::CANCELLATION, format::CANCELLATION);
         assert_eq!(envelope::MESSAGE, format::MESSAGE);
         assert_eq!(import_labels::IMPORT_LABEL, format::IMPORT_LABEL);
         assert_eq!(import_labels::JOB_LABEL, format::IMPORT_JOB_LABEL);

@@ -17,13 +17,13 @@ use crate::writing::submission::Append;
 impl Client {
     /// Appends one record, by default with a single attempt. Appends to one partition commit in call order, also
     /// through failovers and retries, so you can start many before awaiting the first. One that fails does not stop
-    /// those after it.
+    /// those after it. A record with a write or read lock needs [a mark](AppendRequest::at).
     ///
     /// Dropping the [`Append`] cancels it, but a record that was already sent may still commit. [`Append::detach`] lets
     /// it continue.
     pub fn append(&self, partition: PartitionId, request: AppendRequest) -> Append {
-        if let Some(reserved) = request.reserved_label {
-            return Append::ended(AppendError::invalid(reserved));
+        if let Err(error) = request.check() {
+            return Append::ended(error);
         }
         let admitted = self.shared.permits.admit(request.draft.data_bytes(), &self.calls);
         self.append_within(admitted, partition, request)
@@ -31,15 +31,14 @@ impl Client {
 
     /// Like [`Self::append`], but waits instead of failing while
     /// [`ClientConfig::max_pending`](crate::ClientConfig::max_pending) or
-    /// [`ClientConfig::max_pending_bytes`](crate::ClientConfig::max_pending_bytes) is reached. Unless the request sets
-    /// a mark, its locks are checked against the client's high-water mark from before the wait.
+    /// [`ClientConfig::max_pending_bytes`](crate::ClientConfig::max_pending_bytes) is reached.
     pub async fn append_when_ready(
         &self,
         partition: PartitionId,
         mut request: AppendRequest,
     ) -> Append {
-        if let Some(reserved) = request.reserved_label {
-            return Append::ended(AppendError::invalid(reserved));
+        if let Err(error) = request.check() {
+            return Append::ended(error);
         }
         // Take the mark before waiting: the caller has not seen transactions that are applied during the wait.
         request.at = request.at.or_else(|| self.high_water_mark(partition));

@@ -9,10 +9,11 @@ use waltz_client::errors::{
     SubmitError,
 };
 use waltz_client::testing::TestCluster;
+use waltz_client::workers::Timer;
 use waltz_client::{
     AppendRequest, CallbackError, ClientCallbacks, ClientConfig, Json, Mark, NoDatabase, Outcome,
-    PartitionId, PartitionLocalLock, Partitions, SubmitOptions, Transaction, TransactionBuilder,
-    TransactionContext, TransactionId,
+    PartitionId, PartitionLocalLock, Partitions, Query, RequestName, SubmitOptions, Transaction,
+    TransactionBuilder, TransactionContext, TransactionId,
 };
 
 const P: PartitionId = PartitionId(3);
@@ -283,4 +284,32 @@ async fn an_append_that_can_never_be_admitted_says_that_a_retry_cannot_help() {
             assert!(matches!(error.kind(), ErrorKind::TooLarge));
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_checked_lock_or_a_condition_is_refused_without_a_mark() {
+    let cluster = TestCluster::with_partitions(4);
+    let client = cluster.client(NoDatabase::newest()).await;
+    let seat = PartitionLocalLock::new("seat", 1);
+    let sale = || AppendRequest::new("sold");
+    let cancellation = || Timer::new("expire", "1").cancel();
+    let name = RequestName::new("sale");
+    for request in [
+        sale().write_lock(seat),
+        sale().read_lock(seat),
+        sale().write_lock(seat).followed_by(cancellation()),
+        cancellation().read_lock(seat),
+    ] {
+        for error in [
+            client.append(P, request.clone()).await.unwrap_err().to_string(),
+            client.append_when_ready(P, request.clone()).await.await.unwrap_err().to_string(),
+            client.append_once(P, request, name, None).await.unwrap_err().to_string(),
+        ] {
+            assert!(error.contains("requires `at`"), "{error}");
+        }
+    }
+    let unless = Query::new().lock(seat);
+    assert!(client.append_once(P, sale(), name, Some(&unless)).await.is_err());
+    let unchecked = sale().append_lock(seat).followed_by(cancellation());
+    assert_eq!(client.append(P, unchecked).await, Ok(TransactionId(1)));
 }

@@ -65,7 +65,7 @@ async fn a_named_request_is_appended_once_or_fails_loudly() {
     let client = cluster.client(NoDatabase::newest()).await;
     let names = ["none.EouLlUW-E3qcKLsh39t2", "none.EouLh0hW20Z--xWRo0o5"].map(RequestName::new);
     let plain = AppendRequest::new("");
-    let locked = AppendRequest::new("").write_lock(colliding()[0]);
+    let locked = AppendRequest::new("").write_lock(colliding()[0]).at(TransactionId(1).mark());
     for (request, is_repeated) in [(&plain, false), (&plain, true), (&locked, true)] {
         for (id, name) in (0..).zip(names) {
             let appended = client.append_once(P, request.clone(), name, None).await.unwrap();
@@ -87,13 +87,14 @@ async fn only_tags_store_their_text_and_digests_take_no_room_from_the_data() {
     let user = PartitionLocalLock::keyed("user", "ada");
     let tagged = AppendRequest::new("")
         .write_lock(user)
+        .at(Mark::NONE)
         .tag(LockKind::Append, &"order=1:ä".parse().unwrap());
     let transaction = client.fetch(P, client.append(P, tagged).await.unwrap()).await.unwrap();
     assert!(transaction.tags().eq(["order=1:ä"]));
     assert!(transaction.has_lock(PartitionLocalLock::keyed("order", "1:ä")));
     assert_eq!(transaction.labels().count(), 0);
 
-    let with = |bytes| client.append(P, AppendRequest::new(vec![0; bytes]).write_lock(user));
+    let with = |bytes| client.append(P, AppendRequest::new(vec![0; bytes]).append_lock(user));
     let most = Limits::default().record as usize - 72;
     assert!(with(most).await.is_ok());
     assert!(matches!(with(most + 1).await, Err(AppendError::Refused(_))));

@@ -75,11 +75,11 @@ pub struct AppendArgs {
 
     /// Refuse the transaction if this lock was changed after --at; otherwise change it. A lock is a name
     /// with a number or a key, as in `account:7` or `user=ada`
-    #[arg(long, value_name = "LOCK")]
+    #[arg(long, value_name = "LOCK", requires = "at")]
     write_lock: Vec<Tag>,
 
     /// Refuse the transaction if this lock was changed after --at
-    #[arg(long, value_name = "LOCK")]
+    #[arg(long, value_name = "LOCK", requires = "at")]
     read_lock: Vec<Tag>,
 
     /// Change this lock without checking it for conflicts
@@ -91,7 +91,6 @@ pub struct AppendArgs {
     tags: bool,
 
     /// The last transaction seen when this one was computed: an id, `none`, or ID@LOG_ID as in 17@00000000000000c5
-    /// [default: the newest]
     #[arg(long, value_name = "HWM")]
     at: Option<LogMark>,
 

@@ -185,8 +185,7 @@ class Client(Connection):
 
         Readers see `event`, `header` and `labels` without loading the data. The transaction changes its write locks and
         append locks. The call raises `Conflict` if a transaction after the mark `at` changed one of the write or read
-        locks, or matches `unless`. Without `at`, locks are checked against the mark that the client has applied;
-        `unless` requires `at`.
+        locks, or matches `unless`. Those three require `at`.
 
         The log stores the text of each lock in `tags`, for readers to see. A tag that is in none of the other lists
         is an append lock. Tags can never be erased, so keep personal data out of them.

@@ -218,7 +218,7 @@ async fn a_conflict_is_told_and_the_context_executed_on_what_was_applied() {
     let journal = Journal::default();
     let (_, client) = connected(NoDatabase::newest()).await;
     let lock = PartitionLocalLock::new("row", 1);
-    let append = client.append(P, AppendRequest::new("x").write_lock(lock));
+    let append = client.append(P, AppendRequest::new("x").append_lock(lock));
     let outcome = client.submit(Telling::new(&journal)).await;
     assert_eq!(append.await, Ok(TransactionId(0)));
     assert!(matches!(outcome, Outcome::Committed(TransactionId(1))), "{outcome:?}");
@@ -267,8 +267,9 @@ async fn an_append_meets_conflicts_as_a_value() {
     let (_, client) = connected(NoDatabase::newest()).await;
     let lock = PartitionLocalLock::new("account", 7);
     let request = AppendRequest::new("x").write_lock(lock);
-    assert_eq!(client.append(P, request.clone()).await, Ok(TransactionId(0)));
-    assert_eq!(client.append(P, request.clone()).await, Ok(TransactionId(1)), "it was applied");
+    for id in [0, 1].map(TransactionId) {
+        assert_eq!(client.append(P, request.clone().at(Mark::before(id))).await, Ok(id));
+    }
     assert_eq!(
         client.append(P, request.at(Mark::at(TransactionId(0)))).await,
         Err(AppendError::Conflict { id: TransactionId(1), lock: lock.id(), exact: true })

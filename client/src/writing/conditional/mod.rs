@@ -198,7 +198,7 @@ impl<'a> ConditionalAppend<'a> {
     /// Without a name and a condition, it is a plain append.
     ///
     /// # Errors
-    /// When the condition is empty.
+    /// When the condition is empty, or the request needs a mark and has none.
     pub fn new(
         client: &'a Client,
         partition: PartitionId,
@@ -206,11 +206,17 @@ impl<'a> ConditionalAppend<'a> {
         name: Option<RequestName>,
         unless: Option<&Query>,
     ) -> Result<Self, AppendError> {
+        request.check()?;
         let checked = request.draft.checked_locks().map(|lock| Query::new().lock(lock));
         let conflicts: Vec<_> =
             checked.reduce(Query::or).into_iter().chain(unless.cloned()).collect();
         if let Some(query) = unless {
             EmptyCondition::check(query).map_err(AppendError::invalid)?;
+            if request.at.is_none() {
+                return Err(AppendError::invalid(
+                    "a condition needs `at`, the mark of what was read",
+                ));
+            }
             request.draft.labels.add_condition(query);
         }
         if let Some(RequestName { lock, since }) = name {

@@ -268,7 +268,8 @@ fn commands_archive_beside_the_nodes_and_a_trim_without_the_archive_leaves_a_hol
     append(&node, 0, 100);
     let trim = ["admin", "partition", "trim", "--partition=0", "--to=199", "--yes"];
     assert_fails(&node.run(trim), 1, "still needs transaction 100");
-    assert!(node.run([&trim[..], &["--force"]].concat()).status.success());
+    let forced = ["admin", "partition", "trim", "--partition=0", "--to=199", "--yes", "--force"];
+    assert!(node.run(forced).status.success());
     wait_until(|| bounds(&node, 0).0 == 200, "all is trimmed");
     drop(node);
     let node = site.start("node", &[]);

@@ -48,7 +48,8 @@ fn a_conflict_names_id_and_lock_and_ends_with_3() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), &[]);
     let lock = "--write-lock=account:7";
-    let first = node.run(["append", "--json", "--partition=0", lock, "--data=a"]);
+    assert_fails(&node.run(["append", "--partition=0", lock, "--data=a"]), 2, "--at");
+    let first = node.run(["append", "--json", "--partition=0", lock, "--at=none", "--data=a"]);
     assert_eq!(json_lines(&first), [json!({"partition": 0, "id": 0})]);
 
     let stale = ["append", "--json", "--partition=0", lock, "--at=none", "--data=b"];

@@ -12,7 +12,7 @@ fn node(data: &std::path::Path) -> Node {
     for (partition, count) in [(0, 30), (2, 5)] {
         for n in 0..count {
             let partition = format!("--partition={partition}");
-            let lock = format!("--write-lock=account:{}", 7 + n % 3);
+            let lock = format!("--append-lock=account:{}", 7 + n % 3);
             let data = format!("--data={n}");
             assert!(node.run(["append", &partition, &lock, &data]).status.success());
         }

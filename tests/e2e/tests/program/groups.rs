@@ -128,7 +128,7 @@ async fn backups_and_archives_keep_groups_whole() {
     let member = AppendRequest::new(vec![7; 70_000]).tag(LockKind::Write, &ada);
     let group = vec![member; 10].into_iter().reduce(AppendRequest::followed_by).unwrap();
     for _ in 0..4 {
-        client.append(P, group.clone()).await.unwrap();
+        client.append(P, group.clone().at(client.end_of(P).await.unwrap())).await.unwrap();
     }
 
     let restored = site.plain("restored");

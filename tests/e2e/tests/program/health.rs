@@ -84,7 +84,7 @@ fn a_node_is_live_and_ready_and_its_metrics_move_with_appends() {
 
     let before = get(&node, "/metrics").1;
     for _ in 0..3 {
-        let appended = node.run(["append", "--partition=1", "--data=a", "--write-lock=a:1"]);
+        let appended = node.run(["append", "--partition=1", "--data=a", "--append-lock=a:1"]);
         assert_eq!(appended.status.code(), Some(0));
     }
     let late = node.run(["append", "--partition=1", "--data=a", "--write-lock=a:1", "--at=none"]);

@@ -47,7 +47,7 @@ fn a_node_goes_on_with_its_data() {
     assert_eq!((&consumer["name"], &consumer["applied"]), (&json!("audit"), &json!(29)));
 
     done(node.run(["admin", "cluster", "upgrade", "--yes"]));
-    let append = ["append", "--partition=0", "--write-lock=account:3", "--data=today"];
+    let append = ["append", "--partition=0", "--write-lock=account:3", "--at=49", "--data=today"];
     assert!(node.run(append).status.success());
     assert_eq!(node.stop(), Some(0));
     let verified = waltz(["disk", "verify", text(directory.path())]);

@@ -83,7 +83,7 @@ pub(crate) fn order(node: &Node, log: &str, text: &str) {
         "append",
         &log,
         "--partition=1",
-        "--write-lock=order:7",
+        "--append-lock=order:7",
         "--event=placed",
         "--data",
         text,

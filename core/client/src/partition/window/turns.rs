@@ -257,6 +257,7 @@ mod tests {
             retries: None,
             since,
             is_behind: false,
+            log_end: None,
         }
     }
 

@@ -3,7 +3,7 @@
 
 use anyhow::Context;
 use tokio::task::JoinSet;
-use waltz_client::{PartitionId, Partitions, TransactionId};
+use waltz_client::{Mark, PartitionId, Partitions, TransactionId};
 
 use super::appender::locked_request;
 use crate::cluster::LocalCluster;
@@ -22,7 +22,8 @@ pub(super) async fn fill(
         let client = client.clone();
         appenders.spawn(async move {
             for id in (0..records).map(TransactionId) {
-                let appended = client.append(partition, locked_request(id)).await;
+                let appended =
+                    client.append(partition, locked_request(id).at(Mark::before(id))).await;
                 appended.with_context(|| format!("could not fill partition {}", partition.0))?;
             }
             anyhow::Ok(())

@@ -34,7 +34,9 @@ impl Call {
     ) -> Self {
         let request = AppendRequest::new(payload);
         let request = match lock {
-            Some(lock) => request.write_lock(lock),
+            Some(lock) => {
+                request.write_lock(lock).at(client.high_water_mark(partition).unwrap_or_default())
+            }
             None => request,
         };
         Self::Append(client.append(partition, request))

@@ -71,7 +71,7 @@ waltz admin log archive excluded --off
 waltz admin log create doomed --partitions 1
 
 seq --format 'transfer %g' 0 19 | waltz append --partition 0 --header 7 - >/dev/null
-waltz append --partition 0 --write-lock account:3 --read-lock account:77 --event deposit --label shop=north --data 25
+waltz append --partition 0 --at none --write-lock account:3 --read-lock account:77 --event deposit --label shop=north --data 25
 waltz consumer set --partition 0 --name audit --applied 14
 post '{"data": "first"}'
 post '{"request": "0.9f3c2ab1", "data": "named with a mark"}'

@@ -105,18 +105,13 @@ public final class Draft {
     }
 
     /**
-     * Sets the mark of the state from which the transaction was computed, replacing any earlier value. The default is
-     * the mark that the client has applied. A decision that reads several states calls
+     * Sets the mark of the state from which the transaction was computed, replacing any earlier value. A plain
+     * append with a write or read lock is refused without it. A decision that reads several states calls
      * {@link TransactionBuilder#computedAt} for each.
      */
     public Draft at(long mark) {
         at = mark;
         return this;
-    }
-
-    /** Returns this draft if it has a mark, and otherwise a copy that has the given one. */
-    public Draft withDefaultMark(long mark) {
-        return oldestMark() == null ? copy().at(mark) : this;
     }
 
     /** Its own transaction and then the others of its group, each as a draft without followers. */

@@ -75,7 +75,8 @@ class ClientTest extends OnCluster {
 
     @Test
     void eachFailureHasItsClass() {
-        client.append(0, new Draft("open").writeLock(ACCOUNT)).join();
+        failure(RefusedException.class, client.append(0, new Draft("no mark").writeLock(ACCOUNT)));
+        client.append(0, new Draft("open").appendLock(ACCOUNT)).join();
         Draft late = new Draft("late").writeLock(ACCOUNT).at(-1);
         ConflictException conflict = failure(ConflictException.class, client.append(0, late));
         assertEquals(List.of(0L, ACCOUNT.hash(), true), List.of(conflict.transactionId, conflict.lock, conflict.exact));

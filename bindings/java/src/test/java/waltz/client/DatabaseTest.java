@@ -167,7 +167,7 @@ class DatabaseTest extends OnCluster {
         String email = "someone@example.com";
         Vault vault = client.vault(new SqlKeyStore(pool));
         String encrypted = vault.encrypt(person, Serializer.UTF_8.serialize(email));
-        client.append(0, new Draft(encrypted).writeLock(new PartitionLocalLock("email", vault.blind(email)))).join();
+        client.append(0, new Draft(encrypted).appendLock(new PartitionLocalLock("email", vault.blind(email)))).join();
         assertEquals(email, Serializer.UTF_8.deserialize(vault.decrypt(encrypted).orElseThrow()));
         vault.erase(person);
         assertTrue(vault.decrypt(encrypted).isEmpty());

@@ -24,7 +24,7 @@ class ErrorMessageTest extends OnCluster {
     @Test
     void rejectedCalls() {
         Draft draft = new Draft("x").writeLock(ACCOUNT);
-        client.append(0, draft).join();
+        client.append(0, draft.at(-1)).join();
         assertNoRustName(failure(ConflictException.class, client.append(0, draft.at(-1))));
         assertNoRustName(failure(OtherLogException.class, client.append(0, draft.at(99))));
         assertNoRustName(assertThrows(NotFoundException.class, () -> client.fetch(0, 1)));

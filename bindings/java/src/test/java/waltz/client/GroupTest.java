@@ -42,9 +42,9 @@ class GroupTest extends OnCluster {
 
     @Test
     void aNamedRequestIsAppendedOnce() {
-        Draft payment = new Draft("25").writeLock(ACCOUNT);
+        Draft payment = new Draft("25").writeLock(ACCOUNT).at(-1);
         assertEquals(new AppendedOnce(0, false), client.appendOnce(0, "payment-1", payment).join());
-        assertEquals(new AppendedOnce(1, false), client.appendOnce(0, "payment-2", payment).join());
+        assertEquals(new AppendedOnce(1, false), client.appendOnce(0, "payment-2", payment.at(0)).join());
         assertEquals(new AppendedOnce(0, true), client.appendOnce(0, "payment-1", payment).join());
     }
 }

@@ -100,9 +100,7 @@ public class WaltzTemplate {
         if (!isAfterCompletion()) {
             return await(prepareToWait("WaltzTemplate.append").append(partitionId, defaultLimits, draft));
         }
-        StarterClient client = lifecycle.client();
-        Draft marked = draft.withDefaultMark(client.getApplied(partitionId).orElse(-1));
-        return await(client.appenderTo(partitionId).append(partitionId, defaultLimits, marked));
+        return await(lifecycle.client().appenderTo(partitionId).append(partitionId, defaultLimits, draft));
     }
 
     /** Waits until a transaction is applied to this instance's database, for at most {@code waltz.timeout}. */
