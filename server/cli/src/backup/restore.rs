@@ -48,6 +48,10 @@ pub struct RestoreArgs {
     /// Accept a backup that does not begin with id 0, and give its transactions new ids from 0 on
     #[arg(long)]
     renumber: bool,
+
+    /// Accept a backup with records of workers, whose job ids and deadlines then change, and whose messages can repeat
+    #[arg(long)]
+    force: bool,
 }
 
 pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<Exit> {
@@ -59,12 +63,12 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<Exit> {
          start at 0; add --renumber if nothing depends on the old ids",
         holds.first
     );
-    if has_worker_records(&args.from)? {
-        tracing::warn!(
-            "the backup has records of workers. Restored transactions get new commit times, which changes job ids and \
-             timers' deadlines, and can repeat messages. To keep the times, restore the whole log with `waltz restore`"
-        );
-    }
+    ensure!(
+        args.force || !has_worker_records(&args.from)?,
+        "the backup has records of workers. Restored transactions get new commit times, which changes job ids and timers' \
+         deadlines, and can repeat messages. To keep the times, restore the whole log with `waltz restore`; to accept \
+         the changes, add --force"
+    );
     let partition = PartitionId(args.partition);
     // What a log has taken once it takes again.
     let client_config = args.server.config().limits(Limits::WIDEST);

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use super::archive_follow::{append, wait_until};
+use super::backup::stored_backup;
 use super::restore::done;
 use super::support::{Node, WALTZ, assert_fails, fed, json_lines, stdout, waltz};
 
@@ -56,6 +57,16 @@ fn a_node_without_a_named_directory_or_with_a_cluster_to_join_needs_no_init() {
     serve(folder.path(), &[]).unwrap();
     let first = Node::start(&folder.path().join("first"), &[]);
     serve(folder.path(), &["--data=second", "--node=2", "--coordinator", &first.address]).unwrap();
+}
+
+#[test]
+fn a_partition_with_records_of_workers_is_restored_only_by_force() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &[]);
+    let from = format!("--from={}", stored_backup("worker"));
+    assert_fails(&node.run(["backup", "restore", "--partition=0", &from]), 1, "changes job ids");
+    assert_eq!(fed(&node.run(["feed", "--partition=0", "--json"])).len(), 0);
+    done(node.run(["backup", "restore", "--partition=0", &from, "--force"]));
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use std::fs::{self, File};
 
 use super::archive_follow::wait_until;
-use super::backup::stored_backup;
 use super::restore::done;
 use super::support::Node;
 
@@ -34,17 +33,4 @@ fn setting_the_retention_of_a_log_without_an_archive_warns() {
     assert!(warns("create", "--retain-age=7d"));
     assert!(warns("alter", "--retain-bytes=1G"));
     assert!(!warns("alter", "--quota=2G"));
-}
-
-#[test]
-fn restoring_a_partition_warns_if_it_has_records_of_workers() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start(&directory.path().join("data"), &["--partitions=2"]);
-    for (name, partition, warns) in
-        [("labels", "--partition=0", false), ("worker", "--partition=1", true)]
-    {
-        let said =
-            warnings(&node, ["backup", "restore", partition, "--from", &stored_backup(name)]);
-        assert_eq!(said.contains("changes job ids"), warns, "{said}");
-    }
 }

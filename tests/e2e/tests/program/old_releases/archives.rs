@@ -63,7 +63,7 @@ fn the_backup_of_one_partition_is_restored() {
         let backup = sample.argument("partition.backup");
         done(waltz(["backup", "verify", &backup]));
         let node = Node::start(&sample.path("restored"), &[]);
-        done(node.run(["backup", "restore", "--partition=0", "--from", &backup]));
+        done(node.run(["backup", "restore", "--partition=0", "--from", &backup, "--force"]));
         // This restore commits the transactions anew, so their times differ.
         let mut then = sample.json("feeds/default.0");
         for transaction in &mut then {
