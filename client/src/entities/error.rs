@@ -49,7 +49,8 @@ pub enum EntityError {
     Panicked(String),
     /// The client's feed made no progress towards the entity's latest change.
     #[error(
-        "this client applies nothing of partition {0}: it does not mount it, can't reach it, or its callbacks fail"
+        "this client applies nothing of partition {0}: the log has fewer partitions than the entities need, or the client \
+         does not mount it, can't reach it, or its callbacks fail"
     )]
     NotFed(PartitionId),
     /// Two entities are in different partitions.

@@ -92,10 +92,13 @@ pub enum Executed {
         /// the execution.
         at: Option<Mark>,
     },
-    /// The context chose not to append anything.
+    /// The context has appended nothing, and may have read an old state. It ends once the log has confirmed that state.
+    Refused {
+        /// Whether it returned an error, which the driver keeps. Otherwise it declined.
+        is_error: bool,
+    },
+    /// The context chose not to append anything, on a state that is known to be current.
     Ignored,
-    /// The context returned an error, which may depend on the state that it has read. The driver keeps the error.
-    Rejected,
     /// The execution failed in a way that a newer state would not change. The driver keeps the error.
     Failed,
     /// The context found that the application's database has lost transactions that were already applied.

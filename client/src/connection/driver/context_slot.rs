@@ -249,13 +249,19 @@ impl<R: Runtime> Driver<R> {
             return self.go_on(call);
         }
         let partition = slot.partition;
+        let (ran, is_current) = match ran {
+            Ran::Current(ran) => (*ran, true),
+            ran => (ran, false),
+        };
         let result = match ran {
+            Ran::Current(_) => unreachable!("only one trial confirms an execution"),
             Ran::Named(names, ran) => {
                 let context = slot.context.take();
                 return self.look_up(partition, names, Executed { call, context, ran: *ran });
             }
             Ran::Append { draft, at, .. } => client::Executed::Append { draft, at },
-            Ran::Ignored => client::Executed::Ignored,
+            Ran::Ignored if is_current => client::Executed::Ignored,
+            Ran::Ignored => client::Executed::Refused { is_error: false },
             Ran::Failed(error) if is_caused_by::<DatabaseWentBack>(&error) => {
                 self.shared.watches.count_rewind(partition);
                 self.shared.mark_checks.went_back();
@@ -276,9 +282,13 @@ impl<R: Runtime> Driver<R> {
             }
             Ran::Failed(error) => {
                 // A context that has panicked can't be executed again.
-                let is_final = slot.context.is_none() || is_clients_own(&error);
+                let is_final = is_current || slot.context.is_none() || is_clients_own(&error);
                 slot.error = Some(error);
-                if is_final { client::Executed::Failed } else { client::Executed::Rejected }
+                if is_final {
+                    client::Executed::Failed
+                } else {
+                    client::Executed::Refused { is_error: true }
+                }
             }
         };
         slot.stale = None;

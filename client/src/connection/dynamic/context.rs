@@ -31,6 +31,8 @@ pub(crate) enum Ran {
     Failed(CallbackError),
     /// The outcome counts only if the log has none of these request names.
     Named(Vec<RequestName>, Box<Ran>),
+    /// The execution is known to have seen everything that was committed before its submission.
+    Current(Box<Ran>),
 }
 
 /// The result of [`compute`].

@@ -274,8 +274,7 @@ fn a_context_that_declines_or_fails_ends_exactly_once() {
     let calls = [rig.submit(), rig.submit()];
     rig.turn(calls);
     let ran = |call, result| ClientInput::Executed { call: CallId(call), partition: P, result };
-    assert_eq!(rig.turn([ran(1, Executed::Ignored)]), ["#1 current 1"]);
-    assert_eq!(rig.reply(1, ServerReply::Current { call: 1, mark: Mark::NONE }), ["c1 Ignored"]);
+    assert_eq!(rig.turn([ran(1, Executed::Ignored)]), ["c1 Ignored"]);
     assert_eq!(rig.turn([ran(2, Executed::Failed)]), ["c2 failed: the context failed"]);
     assert_eq!(rig.turn([ran(2, Executed::Failed), executed(1)]), NOTHING);
 }

@@ -9,6 +9,7 @@ use crate::testing::mark;
 use crate::{CallId, ClientConfig, ClientInput, Executed};
 
 const NOTHING: [&str; 0] = [];
+const DECLINED: Executed = Executed::Refused { is_error: false };
 
 fn ran(call: u64, result: Executed) -> ClientInput {
     ClientInput::Executed { call: CallId(call), partition: P, result }
@@ -28,7 +29,7 @@ fn executing(planted: Planted, contexts: usize) -> Rig {
 #[test]
 fn a_refusal_on_an_old_state_is_executed_once_more() {
     let mut rig = executing(Planted::NONE, 2);
-    let refusals = || [ran(1, Executed::Ignored), ran(2, Executed::Rejected)];
+    let refusals = || [ran(1, DECLINED), ran(2, Executed::Refused { is_error: true })];
     assert_eq!(rig.turn(refusals()), ["#1 current 1"]);
     assert_eq!(log_has(&mut rig, 1, 1), NOTHING);
     rig.feed(1, 1, 0, &[(OTHER, 0)]);
@@ -50,10 +51,10 @@ fn a_refusal_that_shares_an_earlier_request_is_detected() {
 
 fn check_later_refusals(planted: Planted) {
     let mut rig = executing(planted, 1);
-    assert_eq!(rig.turn([ran(1, Executed::Ignored)]), ["#1 current 1"]);
+    assert_eq!(rig.turn([ran(1, DECLINED)]), ["#1 current 1"]);
     let later = [rig.submit(), rig.submit()];
     rig.turn(later);
-    assert_eq!(rig.turn([ran(2, Executed::Ignored), ran(3, Executed::Ignored)]), NOTHING);
+    assert_eq!(rig.turn([ran(2, DECLINED), ran(3, DECLINED)]), NOTHING);
     let effects = log_has(&mut rig, 1, 0);
     assert_eq!(effects, ["c1 Ignored", "#1 current 2"], "the request is older than these calls");
     assert_eq!(rig.turn([cancel(2)]), ["c2 failed: it was cancelled"]);
@@ -63,7 +64,7 @@ fn check_later_refusals(planted: Planted) {
 #[test]
 fn a_refusal_that_the_log_does_not_confirm_times_out() {
     let mut rig = executing(Planted::NONE, 1);
-    rig.turn([ran(1, Executed::Ignored)]);
+    rig.turn([ran(1, DECLINED)]);
     let mut effects = Vec::new();
     for _ in 0..10 {
         effects.extend(rig.after(seconds(1)));

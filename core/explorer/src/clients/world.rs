@@ -264,11 +264,12 @@ impl World {
         let result = match self.server.random.below(12) {
             0 => Executed::Ignored,
             1 => Executed::Failed,
-            2 => Executed::Rejected,
+            2 => Executed::Refused { is_error: true },
+            3 => Executed::Refused { is_error: false },
             _ => Executed::Append { draft: draft(call), at: None },
         };
         match result {
-            Executed::Ignored | Executed::Rejected => self.refusals.insert(call, at),
+            Executed::Refused { .. } => self.refusals.insert(call, at),
             _ => self.refusals.remove(&call),
         };
         self.step(ClientInput::Executed { call, partition: P, result });

@@ -286,11 +286,14 @@ impl Batch {
     pub(super) fn dissolve(self, queue: &Queue) {
         let mut answers = Vec::new();
         for Member { candidate, is_dependent, result } in self.members {
-            let holds = self.confirmed == Confirmed::All
-                || self.confirmed == Confirmed::Independent && !is_dependent
+            let holds = self.confirmed == Confirmed::Independent && !is_dependent
                 || queue.planted.has(ClientBug::AnswerBeforeAppend)
                 || queue.planted.has(ClientBug::FailInSharedTrial);
             match result {
+                // The log has committed the trial with no other transaction to apply before it.
+                Err(answer) if self.confirmed == Confirmed::All => {
+                    answers.push(candidate.ended(Ran::Current(Box::new(answer))));
+                }
                 Err(answer) if holds => answers.push(candidate.ended(answer)),
                 _ => queue.push_again(candidate),
             }

@@ -377,12 +377,13 @@ impl Window {
                 return applied.map(|_| why);
             }
             (_, None) => self.wait_again(base, [attempt]),
-            (Executed::Ignored, Some(applied)) => {
+            (Executed::Ignored, Some(_)) => self.end(base, &attempt, Ending::Ignored),
+            (Executed::Refused { is_error: true }, Some(applied)) => {
+                self.refused_by_context(base, attempt, applied, Ending::Failed(Failure::Context));
+            }
+            (Executed::Refused { is_error: false }, Some(applied)) => {
                 self.adjust_throttle(&attempt, false);
                 self.refused_by_context(base, attempt, applied, Ending::Ignored);
-            }
-            (Executed::Rejected, Some(applied)) => {
-                self.refused_by_context(base, attempt, applied, Ending::Failed(Failure::Context));
             }
             // A context that blocks the client's thread returns before the timer can fire.
             (Executed::Append { .. }, _) if attempt.deadline.is_some_and(|it| it < base.now) => {
