@@ -15,15 +15,13 @@ final class Deadlocks {
     private final List<Lane> lanes;
     private final Threads.Pool decisions;
     private final Threads.Pool results;
-    private final boolean hasTrials;
     /** The submissions that threads of these two pools are waiting for. */
     private final Map<Thread, Wait> waits = new ConcurrentHashMap<>();
 
     private record Wait(Threads.Pool pool, ClientFuture<?> future) {
     }
 
-    Deadlocks(List<Lane> lanes, Threads.Pool decisions, Threads.Pool results, boolean hasTrials) {
-        this.hasTrials = hasTrials;
+    Deadlocks(List<Lane> lanes, Threads.Pool decisions, Threads.Pool results) {
         this.lanes = lanes;
         this.decisions = decisions;
         this.results = results;
@@ -43,9 +41,9 @@ final class Deadlocks {
         }
     }
 
-    /** Checks a wait for a decision to be executed. A trial runs on the thread that applies its partition. */
+    /** Checks a wait for a decision. Its transaction has to be applied, and a refusal needs all earlier ones. */
     void checkExecution(int partition) {
-        if (hasTrials && applies(partition)) {
+        if (applies(partition)) {
             throw inCallback(partition, ". Nothing was appended");
         }
     }
@@ -101,8 +99,7 @@ final class Deadlocks {
     /** Checks a wait that has lasted for a while. A shorter one may be for a result that is about to be delivered. */
     void checkWait(ClientFuture<?> future) {
         int partition = future.partition();
-        boolean needsLane = hasTrials || future.submission() == null || future.submission().mayBeSent();
-        if (needsLane && applies(partition) && laneOf(partition).holdsUpPartition()) {
+        if (applies(partition) && laneOf(partition).holdsUpPartition()) {
             laneOf(partition).noteDeadlock();
             throw inCallback(partition, ". The transaction may be committed all the same");
         }

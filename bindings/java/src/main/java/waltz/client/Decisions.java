@@ -62,13 +62,7 @@ final class Decisions {
         AtomicReference<T> value = new AtomicReference<>();
         Submission.Code code = codeOf(Objects.requireNonNull(decision, "the decision"), value);
         submissions.deadlocks.checkExecution(partition);
-        Submission submission = submissions.submitDecision(target, partition, limits, execution -> {
-            boolean appends = code.execute(execution);
-            if (appends && submissions.deadlocks.applies(partition)) {
-                throw Deadlocks.inCallback(partition, ". Nothing was appended");
-            }
-            return appends;
-        });
+        Submission submission = submissions.submitDecision(target, partition, limits, code);
         submission.runToEnd();
         submission.throwFailure();
         return resultOf(value.get(), submission.ended().join());

@@ -69,11 +69,6 @@ final class Submission {
         return ended;
     }
 
-    /** Whether its last execution gave the native client a transaction. */
-    boolean mayBeSent() {
-        return mayBeSent;
-    }
-
     boolean needsExecution() {
         return !mayBeSent && !isOver;
     }

@@ -99,7 +99,7 @@ public class WaltzClient implements AutoCloseable {
             hasTrials ? threads.growingPool("waltz-decisions") : threads.pool("waltz-decisions", deciders);
         Threads.Pool results = threads.pool("waltz-results", deciders);
         List<Lane> lanes = Stream.generate(() -> new Lane(threads.pool("waltz-callbacks", 1))).limit(appliers).toList();
-        deadlocks = new Deadlocks(callbacks == null ? List.of() : lanes, executions, results, hasTrials);
+        deadlocks = new Deadlocks(callbacks == null ? List.of() : lanes, executions, results);
         tracing = config.tracing();
         List<String> kinds =
             callbacks instanceof AbstractClientCallbacksForJDBC database ? database.readModelKinds() : List.of();

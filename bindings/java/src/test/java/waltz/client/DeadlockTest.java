@@ -117,6 +117,7 @@ class DeadlockTest extends OnCluster {
         failure(IllegalStateException.class, inCallback(() -> appendTo(0).join()));
         failure(IllegalStateException.class, inCallback(() -> appendTo(2).thenApply(String::valueOf).get()));
         failure(IllegalStateException.class, inCallback(() -> service.submit(0, appending("x")).get(1, TimeUnit.DAYS)));
+        failure(IllegalStateException.class, inCallback(() -> service.submit(0, builder -> "declined").join()));
     }
 
     @Test
@@ -149,7 +150,7 @@ class DeadlockTest extends OnCluster {
     void aCallbackMayWaitForWhatDoesNotNeedItsThread() {
         service.flushTransactions();
         assertEquals(0, inCallback(() -> appendTo(1).join()).join());
-        assertEquals("no", inCallback(() -> service.submit(0, builder -> "no").join().value()).join());
+        assertEquals("no", inCallback(() -> service.submit(1, builder -> "no").join().value()).join());
         assertEquals(0, inCallback(() -> client.append(2, new Draft("x")).join()).join());
         inCallback(() -> {
             client.flushTransactions();
