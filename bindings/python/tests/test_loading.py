@@ -9,7 +9,7 @@ import threading
 
 def use():
     import waltz
-    with waltz.testing.TestCluster() as cluster, waltz.connect(cluster) as client:
+    with waltz.testing.TestCluster(4) as cluster, waltz.connect(cluster) as client:
         print(client.append(waltz.partition_of("key", 4), "data"))
 
 for _ in range(10):

@@ -24,7 +24,7 @@ def test_arguments_win_over_variables_and_these_over_their_file(start_node, run,
         monkeypatch.setenv("WALTZ_CLIENT_CONFIG", str(file))
         monkeypatch.setenv("WALTZ_CLIENT_LOG", "orders")
         with waltz.connect() as orders, waltz.connect(config=file, log="default", mount_timeout=20) as default:
-            assert (orders.partitions, default.partitions) == (2, 4)
+            assert (orders.partitions, default.partitions) == (2, 1)
         with pytest.raises(ValueError, match='there is no setting "sevrer"'):
             waltz.connect(sevrer=address)
 

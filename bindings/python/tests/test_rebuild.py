@@ -153,7 +153,7 @@ def test_retention_waits_for_a_stopped_rebuild_and_a_later_one_fails(start_node,
             return True
         return False
 
-    with start_node("--retain-age=100ms") as node, waltz.connect(node) as client:
+    with start_node("--partitions=4", "--retain-age=100ms") as node, waltz.connect(node) as client:
         waltz.rebuild("v2", version("v2"), node, partitions=[0]).close()
         client.append(0, "held")
         # Retention has had two turns since.

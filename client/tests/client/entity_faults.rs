@@ -64,7 +64,9 @@ async fn add_as_released(
     change: &str,
 ) -> TransactionId {
     let request = batch(change).event("account").write_lock(lock(key)).label("key.0", key);
-    client.append(partition_of(key, partitions), request).await.expect("it is committed")
+    let partition = partition_of(key, partitions);
+    let end = client.end_of(partition).await.expect("it is served");
+    client.append(partition, request.at(end)).await.expect("it is committed")
 }
 
 #[track_caller]
@@ -172,7 +174,9 @@ async fn an_entity_and_a_projection_see_the_same_changes() {
         AppendRequest::new("2").event("deposited").append_lock(lock("a")),
         batch("3").event("account").read_lock(lock("a")),
     ] {
-        let id = client.append(P, request.label("key.0", "a")).await.expect("it is committed");
+        let end = client.end_of(P).await.expect("it is served");
+        let id =
+            client.append(P, request.label("key.0", "a").at(end)).await.expect("it is committed");
         let transaction = client.fetch(P, id).await.expect("it is there");
         let changes = Lists::<i64>::changes(&transaction).await.expect("they are readable");
         projected.extend(changes.into_iter().map(|(_, change)| change));
@@ -182,7 +186,11 @@ async fn an_entity_and_a_projection_see_the_same_changes() {
 
     client.append(P, batch("4").append_lock(lock("a"))).await.expect("it is committed");
     assert_eq!(read(&lists, "a").await, Ok(vec![1, 2, 4]));
-    client.append(P, named(batch("5").append_lock(lock("a")))).await.expect("it is committed");
+    let end = client.end_of(P).await.expect("it is served");
+    client
+        .append(P, named(batch("5").append_lock(lock("a"))).at(end))
+        .await
+        .expect("it is committed");
     assert_fails(read(&lists, "a").await, "no label key.0");
 }
 

@@ -50,7 +50,7 @@ async fn backlog(client: &Client) -> usize {
 async fn only_the_final_decision_is_repeated_after_a_conflict() {
     let (_cluster, client, worker) = start(options()).await;
     order(&client, "a", "a1").await;
-    let expiry = event("expired").write_lock(LockId::new("order", 1));
+    let expiry = event("expired").append_lock(LockId::new("order", 1));
     let expire = async { client.append(P, expiry).await.unwrap() };
     assert_eq!(finish_during(expect(&worker, "a1").await, expire).await, Ok(()));
     expect_none(&worker).await;

@@ -51,7 +51,7 @@ async fn colliding_keys_have_separate_histories_and_still_conflict() {
         client.append(P, by_id.clone().at(Mark::NONE)).await,
         Err(AppendError::Conflict { .. })
     ));
-    client.append(P, by_id).await.unwrap();
+    client.append(P, by_id.at(TransactionId(2).mark())).await.unwrap();
     assert_eq!(ids(&client, &of_bob, HistoryOptions::new()).await, [1, 3]);
     assert_eq!(
         ids(&client, &Query::new().lock(bob.id()), HistoryOptions::new()).await,

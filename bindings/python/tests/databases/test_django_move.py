@@ -57,7 +57,7 @@ class Deployment:
         self.processes, self.program = processes, program
         # gunicorn puts its control socket into one of these folders.
         self.variables = os.environ | {"HOME": str(folder), "XDG_RUNTIME_DIR": str(folder)}
-        self.node = processes.enter_context(three_nodes(program, folder))[0].address
+        self.node = processes.enter_context(three_nodes(program, folder, "--partitions=4"))[0].address
         self.variables |= {
             "DJANGO_SETTINGS_MODULE": "bank.settings",
             "DATABASES": json.dumps(databases),

@@ -137,11 +137,11 @@ def test_the_end_of_the_lifespan_finishes_running_jobs_and_closes_all_connection
 
 def test_schedules_handlers_and_the_vault_work_after_a_restart_of_the_database(new_app, postgres, cluster):
     app = new_app()
-    cluster.advance_clock(3600)
 
     async def main():
         async with lifespan_of(app):
             service = app.service
+            cluster.advance_clock(3600)
             for _ in range(2):
                 await call(service.submit, 0, app.decide)
                 await call(service.client.append, 0, "", event="asked")

@@ -157,7 +157,7 @@ function trimLog(row) {
   input.value = Math.max(0, Math.min(row.hwm ?? 0, ...behind));
   operate({
     title: `Trim ${row.log} ${row.partition}`,
-    meaning: 'The oldest transactions are forgotten. Readers that have not applied them are told so, and can’t go on without newer data. Registered consumers don’t hold this up.',
+    meaning: 'The oldest transactions are forgotten. Readers that have not applied them are told so, and can’t go on without newer data. This is refused if a registered consumer or an archive still needs them.',
     operation: { operation: 'trim', log: row.log, partitions: `${row.partition}` },
     fields: [{ name: 'to', text: 'The last transaction to forget', input, read: Number }],
     isForGood: true,

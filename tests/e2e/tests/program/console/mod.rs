@@ -200,10 +200,16 @@ fn a_token_is_asked_for_and_stays_in_its_tab() {
     browser.press("Enter");
     browser.until_shown("1 of 1 partition in 1 log takes appends");
     assert_eq!(browser.eval("localStorage.length + document.cookie.length"), 0);
-    // A reader sees what an operation would do, and can't do it.
+    // A reader sees the verdict on a drain, and can't trim.
     browser.click("Drain…");
-    browser.until_shown("planned: drain node 1 as a server");
-    browser.click("Do it");
+    browser.until_shown("node 1 must not be stopped yet");
+    browser.press("Escape");
+    browser.press("2");
+    browser.until("document.querySelector('.row')");
+    browser.eval("document.querySelector('.table-body').focus()");
+    browser.press("ArrowDown");
+    browser.press("Enter");
+    browser.click("Trim…");
     browser.until_shown("this requires the role admin");
 }
 
@@ -218,7 +224,7 @@ fn a_proxy_may_have_the_console_below_a_path_and_ask_for_a_sign_in() {
     browser.open(&format!("http://{address}/waltz/"));
     browser.until_shown("2 of 2 partitions in 1 log take appends");
     browser.click("Drain…");
-    browser.until_shown("planned: drain node 1 as a server");
+    browser.until_shown("node 1 must not be stopped yet");
     browser.assert_untroubled();
 }
 

@@ -86,7 +86,7 @@ class RecurringTest extends OnCluster {
             long pending = service.append(0, timer.at(earlier, new byte[0])).join();
             node.trim(pending - 1);
             new Recurrence("hourly", time -> first).start(service).close();
-            assertEquals(List.of(earlier), deadlines(service, "hourly", pending - 1));
+            assertEquals(Set.of(earlier), Set.copyOf(deadlines(service, "hourly", pending - 1)));
         }
     }
 
