@@ -62,8 +62,13 @@ fn long_polls_and_feeds_end_when_the_node_stops() {
     let address = node.http.clone().unwrap();
     get(&address, "/v1/partitions/0/transactions").of_status(200);
     let (_, _, mut feed) = begin(&address, "GET /v1/feed", &[], b"").unwrap();
-    let polls =
-        ["GET /v1/partitions/0/transactions?wait=60s", "POST /v1/workers/w/take?event=e&wait=60s"];
+    // A new worker appends its checkpoint, which would answer a poll of the same log.
+    assert!(node.run(["admin", "log", "create", "jobs"]).status.success());
+    get(&address, "/v1/logs/jobs/partitions/0/transactions").of_status(200);
+    let polls = [
+        "GET /v1/partitions/0/transactions?wait=60s",
+        "POST /v1/logs/jobs/workers/w/take?event=e&wait=60s",
+    ];
     let polls = polls.map(|request| pipeline(&address, request));
     // The interface has one thread, which has begun the polls by the time it answers this.
     get(&address, "/v1/status").of_status(200);

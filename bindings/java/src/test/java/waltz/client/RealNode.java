@@ -34,7 +34,7 @@ final class RealNode implements AutoCloseable {
     /** Removes the transactions of partition 0 up to this one. */
     void trim(long id) throws Exception {
         Process command = new ProcessBuilder(PROGRAM, "admin", "partition", "trim", "--partition=0", "--to=" + id,
-            "--yes", "--force", "--server=" + address).redirectErrorStream(true).start();
+            "--yes", "--server=" + address).redirectErrorStream(true).start();
         String output = new String(command.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
         assertEquals(0, command.waitFor(), output);
     }

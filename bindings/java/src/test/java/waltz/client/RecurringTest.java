@@ -79,12 +79,11 @@ class RecurringTest extends OnCluster {
         Instant first = Instant.now().truncatedTo(DAYS).plus(2, DAYS);
         try (RealNode node = new RealNode(folder); WaltzClient service = RealNode.connect(node.address)) {
             node.trim(service.append(0, new Draft("old")).join());
-            new Recurrence("hourly", time -> first).start(service).close();
-            assertEquals(List.of(first), deadlines(service, "hourly", 0));
+            new Recurrence("other", time -> first).start(service).close();
+            assertEquals(List.of(first), deadlines(service, "other", 0));
 
             Instant earlier = first.minus(1, DAYS);
             long pending = service.append(0, timer.at(earlier, new byte[0])).join();
-            node.trim(pending - 1);
             new Recurrence("hourly", time -> first).start(service).close();
             assertEquals(Set.of(earlier), Set.copyOf(deadlines(service, "hourly", pending - 1)));
         }
