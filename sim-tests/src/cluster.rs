@@ -432,6 +432,8 @@ impl Cluster {
         let (journal, recovered, disk) = self.open(index, host)?;
         let mut config = self.config(index);
         config.oldest = self.lock().protocols.get(&disk).copied().unwrap_or(config.oldest);
+        // The previous release refuses a disk that has recorded a newer version, so such a node can't be rolled back.
+        config.newest = config.newest.max(config.oldest);
         let node = Node::new(config, recovered, disk.storage, host.random().bits());
         let name = disk.node.short();
         let booted_ms = self.world.now().0 / 1_000_000;

@@ -376,3 +376,9 @@ fn assert_servers_trim_and_wait_for_consumers(outcomes: &BTreeMap<u64, Outcome>)
     assert!(runs > 10, "{runs} runs trim something");
     assert!(trimmed > 200 && trimmed < committed, "{trimmed} of {committed}");
 }
+
+/// In this seed, the only node is upgraded before it has created the cluster, and is later rolled back.
+#[test]
+fn a_node_that_has_created_its_cluster_is_not_rolled_back() {
+    assert_all_hold(440_158_289..440_158_290, with("databases"));
+}
