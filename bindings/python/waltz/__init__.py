@@ -52,6 +52,7 @@ from ._execution.decision import Decided, Decision
 from ._execution.draft import AppendedOnce, Draft, Repeated
 from ._execution.jobs import FailedJob, Job, Timer, message
 from ._native import Pending, Transaction, __version__
+from ._sql.application import DatabaseOptions
 from ._sql.comparison import Comparison, Difference
 from ._sql.database import Database
 from ._sql.keys import SqlKeyStore
@@ -82,6 +83,7 @@ __all__ = [
     "Conflict",
     "Database",
     "DatabaseError",
+    "DatabaseOptions",
     "DatabaseWentBack",
     "Decided",
     "Decision",

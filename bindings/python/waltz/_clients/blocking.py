@@ -304,9 +304,9 @@ class Client(Connection):
         the format that 0.1.2 wrote. If the log is trimmed and not archived, `Trimmed` is raised unless `since` covers
         that part: it maps partitions to marks that were read before the first run.
 
-        `strict` refuses an entity's event that the entity would never read, and an id that seems to be a misspelling
-        of an import that this client's database skips. A client with callbacks imports only as fast as it
-        applies or skips.
+        `strict` refuses a key that is repeated with other data, an entity's event that the entity would never read,
+        and an id that seems to be a misspelling of an import that this client's database skips. A client with callbacks
+        imports only as fast as it applies or skips.
         """
         self._before_import()
         return run_import(self._native, import_options(id, jobs, since, strict), rows, progress)

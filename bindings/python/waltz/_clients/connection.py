@@ -68,7 +68,7 @@ class Connection:
         opener = server._native if isinstance(server, InProcessCluster) else library
         given = {**settings, "server": None if isinstance(server, InProcessCluster) else server}
         pairs = [(key, _setting(key, value)) for key, value in given.items() if value is not None]
-        kinds = callbacks._read_model_kinds if isinstance(callbacks, DatabaseCallbacks) else ()
+        kinds = callbacks._marks.read_model_kinds if isinstance(callbacks, DatabaseCallbacks) else ()
         self._native: Object = opener.ask("open", pairs, callbacks is not None, bool(lazy), kinds)
         calls = None
         turns = Turns(partial(_pending, self._native))

@@ -53,8 +53,8 @@ class WorkerOptions(TypedDict, total=False):
     """
     version: int
     """Increase this to remove an event or to change the key; 0 by default."""
-    start: Literal["beginning", "end"] | datetime
-    """The first event of a new worker; "beginning" by default."""
+    start: Literal["beginning", "end"] | datetime | None
+    """Where a new worker begins. It is required if the log already has its events. An existing worker ignores it."""
     concurrency: int
     """How many handlers this process runs at a time; 8 by default. Up to 64 that have timed out don't count."""
     attempts: int
@@ -74,7 +74,7 @@ def _parse(name: str, options: WorkerOptions) -> tuple[object, ...]:
     if unknown := options.keys() - WorkerOptions.__annotations__.keys():
         raise TypeError(f"a worker has no option {min(unknown)!r}; it has {', '.join(WorkerOptions.__annotations__)}")
     concurrency = options.get("concurrency", 8)
-    start = options.get("start", "beginning")
+    start = options.get("start")
     if not 1 <= concurrency <= 4096:
         raise ValueError(f"`concurrency` has to be from 1 to 4096, not {concurrency}")
     definition = options.get("events"), options.get("key"), options.get("version")

@@ -90,8 +90,6 @@ class DatabaseCallbacks(Callbacks):
     """The base of the database integrations. Workers read their mark again, to notice a database that went back."""
 
     _marks: "Marks[Any]"
-    _read_model_kinds: Sequence[str] = ()
-    """The kinds of entities of which the database is a read model."""
 
     async def _drive(self, work: Callable[[], None]) -> None:
         """Runs synchronous code that uses `_marks`, without blocking the event loop."""

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from .._errors import Closed, DatabaseError, TimedOut
 from .._gevent import task_or_thread
+from .._native import Object
 from .._support.functions import discard, resolved
 from .closing import Closer
 from .loan import Loan
@@ -20,6 +21,7 @@ class Caller:
         "_closer",
         "_runner",
         "_token",
+        "asker",
         "deadline",
         "decides",
         "failure",
@@ -37,6 +39,7 @@ class Caller:
         decides: bool = True,
         is_submitted: bool = False,
         loan: Loan | None = None,
+        asker: Object | None = None,
     ) -> None:
         self._closer = closer
         self.deadline = deadline
@@ -45,6 +48,8 @@ class Caller:
         """True for a decision that a client executes, unlike a job's handler or a test's constructed decision."""
         self.loan = loan
         """Set if the decision runs in a trial."""
+        self.asker = asker
+        """Set if the outcome goes to a submission, which has to know whether the decision has read."""
         self.decides = decides
         """False for a callback, whose outcome does not depend on snapshots."""
         self.failure: Exception | None = None

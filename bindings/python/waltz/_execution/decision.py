@@ -167,7 +167,7 @@ class Submission:
         if (left := self.seconds_left()) is not None and left <= 0:
             raise TimedOut(f"the timeout of {self._timeout} s expired before the decision's turn; nothing was appended")
         loan = find_loan(step[3] if len(step) > 3 else None)
-        caller = Caller(self._closer, self._deadline, is_submitted=True, loan=loan)
+        caller = Caller(self._closer, self._deadline, is_submitted=True, loan=loan, asker=step[1])
         self._decision = Decision(self._partition, step[2], step[1], caller)
         self.error = None
         return self._decision

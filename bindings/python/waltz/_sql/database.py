@@ -3,12 +3,13 @@
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from types import SimpleNamespace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .._execution.decision import Decision
 from .._native import Transaction, library
-from .._support.functions import finished, require_synchronous
+from .._support.functions import finished
 from .._support.process import PerProcess
+from .application import Application, ByEvent, DatabaseOptions, texts
 from .borrowing import LoanGuard
 from .drivers import (
     SQLITE_FILES,
@@ -20,12 +21,14 @@ from .drivers import (
     unwrapped,
 )
 from .lease import Applied, Lease, Mode, execute_on
-from .marks import Marks, MarksCallbacks, SkipRecords, dispatching
+from .marks import Marks, MarksCallbacks
 from .pool import Limits, Pool, Pooled
 from .psycopg import can_roll_back_directly, discard_reply, end_snapshot, execute_directly, is_idle
-from .read_model import batch_handler, read_model_kinds
 from .statements import SpareCursors, Statements
 from .watchdog import bounded, connecting
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 Apply = Callable[[Transaction, Statements], object]
 ApplyTogether = Callable[[list[Transaction], Statements], object]
@@ -152,20 +155,11 @@ class Database(MarksCallbacks[_Lease]):
     `apply_together` gets a list of two or more consecutive transactions in place of `apply`, to save round trips. It
     must have the same effect as `apply` for each. If it raises, they are applied one by one.
 
-    `trials` is the name of the service, which all its instances share. With it, each decision is executed and applied
-    in one database transaction before its append, so a value that the database refuses fails only its own call.
-    On PostgreSQL, the trials of all partitions take turns. `independent_partitions` lets them run in parallel: it is
-    your promise that no partition reads or writes a row that another one writes.
+    `apply` is a mapping from event to function, or one function for all `events`. `waltz.DatabaseOptions` describes
+    `events`, `trials` and the other `options`.
 
-    `skip` names the records of Waltz that `apply` does not get: the "bookkeeping" of workers, all records of "workers"
-    including timers and messages, or "nothing". Erasures and repairs are always applied. `skip_imports` has the ids of
-    the imports whose rows this database has already.
-
-    `skip_transactions` names transactions that `apply` does not get, with the values that the reports of stalls show.
-    The values in the environment variable `WALTZ_SKIP_TRANSACTIONS` count too. Every rebuild needs the same ones.
-
-    `owned_tables` names the tables that belong to the log. Comparisons and the checks then read only these tables.
-    Waltz can't see a driver's other connections, so use database roles to refuse their writes.
+    `owned_tables` names the tables that belong to the log. Trials may then write only these, and comparisons and the
+    checks read only these. Waltz can't see a driver's other connections, so use database roles to refuse their writes.
 
     Deadlocks and lost connections are retried for `patience` seconds before they are reported.
 
@@ -178,27 +172,20 @@ class Database(MarksCallbacks[_Lease]):
     def __init__(
         self,
         connect: Callable[[], Any],
-        apply: Apply,
+        apply: Apply | ByEvent[Apply],
         *,
         apply_together: ApplyTogether | None = None,
-        trials: str | None = None,
-        independent_partitions: bool = False,
         tables: Iterable[str] = (),
         marks: str = "waltz_marks",
         dialect: str | None = None,
         patience: float = 10,
-        skip: SkipRecords = "bookkeeping",
-        skip_imports: Iterable[str] = (),
-        skip_transactions: Iterable[str] = (),
         owned_tables: Iterable[str] = (),
         pool_size: int = 10,
         pool_lifetime: float = 1800,
         pool_idle: float = 300,
+        **options: "Unpack[DatabaseOptions]",
     ) -> None:
-        self._read_model_kinds = read_model_kinds(apply)
-        apply_together = batch_handler(apply, apply_together)
-        require_synchronous(apply, "apply")
-        require_synchronous(apply_together or apply, "apply_together")
+        application = Application(apply, apply_together, options)
         library.ask("check_marks_table", marks)
         limits = Limits(pool_size, patience, pool_lifetime, pool_idle)
         with bounded(max(patience, _SECONDS_FOR_FIRST_CONNECTION)) as watch:
@@ -216,12 +203,9 @@ class Database(MarksCallbacks[_Lease]):
             )
 
         pools = self._pools = PerProcess(new_pool)
-        handler = dispatching(apply, apply_together)
         self._marks = Marks(
-            lambda: _Lease(pools.get(), handler),
-            applies_together=apply_together is not None,
-            trials=trials,
-            independent_partitions=independent_partitions,
+            lambda: _Lease(pools.get(), application.apply),
+            application,
             joins_statements=first.joins_statements,
             dialect=dialect,
             table=marks,
@@ -229,14 +213,11 @@ class Database(MarksCallbacks[_Lease]):
             explicit_begin=dialect == "sqlite",
             create_table=False,
             patience=patience,
-            skip=skip,
-            skip_imports=skip_imports,
-            skip_transactions=skip_transactions,
             owned_tables=owned_tables,
         )
         has_one_writer = self._marks.has_one_writer
         try:
-            self._marks.migrate([tables] if isinstance(tables, str) else list(tables))
+            self._marks.migrate(texts(tables))
         finally:
             # Servers often fork after this point. SQLite's file locks break if a connection is open then.
             pools.get().clear()

@@ -85,9 +85,9 @@ class Guard:
         """Reports that the driver may roll back to a savepoint with a statement that the guard does not see."""
         self._operation.ask("may_have_rolled_back")
 
-    def request_commit(self) -> None:
-        """Ends the batch after the transaction that is being applied, or after its atomic group."""
-        self._operation.ask("request_commit")
+    def request_commit(self) -> bool:
+        """Returns whether the latest `apply`'s hooks may run. If so, the batch ends after it or its atomic group."""
+        return bool(self._operation.ask("request_commit"))
 
 
 class Streaming:

@@ -74,11 +74,8 @@ class Lease(ABC):
     def commit(self) -> None:
         """Commits the transaction."""
 
-    def run_hooks(self, is_broken: bool, first: Transaction | None) -> None:  # noqa: B027
-        """Runs the application's hooks after `commit`. `is_broken` says that the connection has failed since.
-
-        `first` is the first transaction of the batch, or `None` after a trial.
-        """
+    def run_hooks(self, is_broken: bool) -> None:  # noqa: B027
+        """Runs the application's hooks after `commit`. `is_broken` says that the connection has failed since."""
 
     def commit_snapshot(self) -> None:  # noqa: B027
         """Ends a valid snapshot, for drivers where a commit is cheaper than the rollback that follows otherwise."""

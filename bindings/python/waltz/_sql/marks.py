@@ -8,7 +8,7 @@ import copy
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, closing, nullcontext
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Generic
 
 from .._errors import DatabaseError
 from .._execution.callbacks import DatabaseCallbacks
@@ -19,6 +19,7 @@ from .._native import Object, Transaction, library
 from .._support.loop import Calls
 from .._support.process import PerProcess
 from .._values import Position, micros
+from .application import Application, texts
 from .attempts import Unclaimed
 from .borrowing import LentSnapshot
 from .lease import L
@@ -27,18 +28,8 @@ from .runtime import Runtime
 from .snapshot import RunValidation, Snapshot
 from .trial import TrialOperation, Wait
 
-T = TypeVar("T")
-SkipRecords = Literal["nothing", "bookkeeping", "workers"]
-
 # Stands in for an infinite `patience`.
 _A_CENTURY = 100 * 365 * 86400
-
-
-def dispatching(apply: Callable[..., T], apply_together: Callable[..., T] | None) -> Callable[..., T]:
-    """Combines the application's handlers into one function, whose first argument is `Applied`."""
-    if apply_together is None:
-        return apply
-    return lambda applied, *others: (apply_together if isinstance(applied, list) else apply)(applied, *others)
 
 
 class Marks(Generic[L]):
@@ -47,45 +38,32 @@ class Marks(Generic[L]):
     def __init__(
         self,
         new_lease: Callable[[], L],
+        application: Application,
         *,
         dialect: str,
         table: str,
         explicit_begin: bool,
         create_table: bool,
         patience: float,
-        skip: SkipRecords,
-        skip_imports: Iterable[str],
-        applies_together: bool,
-        trials: str | None,
-        independent_partitions: bool = False,
-        skip_transactions: Iterable[str] = (),
         owned_tables: Iterable[str] = (),
         joins_statements: bool = False,
         has_begin_hooks: Callable[[], bool] = lambda: False,
         new_runtime: Callable[[], Runtime] = Runtime,
     ) -> None:
-        if trials is not None and not (isinstance(trials, str) and trials):
-            raise ValueError(
-                f'`trials` takes the name of the service, such as "bank", which all its instances share, not {trials!r}'
-            )
-        # A setting from the environment is a text, and "false" would make the promise.
-        if not isinstance(independent_partitions, bool):
-            raise TypeError(f"`independent_partitions` takes True or False, not {independent_partitions!r}")
-        takes_turns = dialect == "postgresql" and trials is not None and not independent_partitions
+        self._has_trials = application.trials is not None
+        takes_turns = dialect == "postgresql" and self._has_trials and not application.independent_partitions
         self._turn = PerProcess(threading.Lock) if takes_turns else None
-        self._has_trials = trials is not None
         self._has_begin_hooks = has_begin_hooks
-        imports = [skip_imports] if isinstance(skip_imports, str) else list(skip_imports)
-        timeout = micros(min(patience, _A_CENTURY))
-        settings = dialect, joins_statements, table, explicit_begin, create_table, timeout, skip, imports, trials
-        values = [skip_transactions] if isinstance(skip_transactions, str) else list(skip_transactions)
-        owned = [owned_tables] if isinstance(owned_tables, str) else list(owned_tables)
-        self._machine: PerProcess[Object] = PerProcess(
-            lambda: library.ask("marks", *settings, independent_partitions, values, owned)
-        )
+        self.read_model_kinds = application.read_model_kinds
+        settings = (
+            dialect, joins_statements, table, explicit_begin, create_table, micros(min(patience, _A_CENTURY)),
+            application.events, application.skip_imports, application.trials, application.independent_partitions,
+            application.skip_transactions, texts(owned_tables), application.generated_columns,
+        )  # fmt: skip
+        self._machine: PerProcess[Object] = PerProcess(lambda: library.ask("marks", *settings))
         self._new_lease, self._unclaimed = new_lease, PerProcess(Unclaimed)
         is_watched = bool(self._machine.get().ask("is_watched"))
-        self._options = Options(new_runtime, is_watched, dialect == "sqlite", applies_together)
+        self._options = Options(new_runtime, is_watched, dialect == "sqlite", application.applies_together)
         self.has_one_writer = bool(self._machine.get().ask("has_one_writer"))
 
     def with_leases(self, new_lease: Callable[[], L]) -> "Marks[L]":
@@ -98,8 +76,8 @@ class Marks(Generic[L]):
         """The native object from which a client learns whether to run trials, and which partitions it only observes."""
         if overrides_apply and self._has_trials:
             raise TypeError(
-                "a database with `trials` can't override `apply_some`, which never gets the transactions that a trial "
-                "commits: move that code into the `apply` function"
+                "a database with trials can't override `apply_some`, which never gets the transactions that a trial "
+                "commits: move that code into the `apply` function, or pass `trials=False`"
             )
         return self._machine.get()
 
@@ -150,11 +128,13 @@ class Marks(Generic[L]):
                 return LentSnapshot(caller.loan, caller, self._options.new_runtime())
             if self._has_trials and decision is not None:
                 raise DatabaseError(
-                    "this database has `trials`, but the decision does not run in one of them: submit it with a client "
-                    "whose `callbacks` are the database itself, and not a wrapper"
+                    "this database has trials, but the decision does not run in one of them: submit it with a client "
+                    "whose `callbacks` are the database itself and not a wrapper, or pass `trials=False`"
                 )
         arguments = (None, None) if decision is None else (decision.partition, decision.mark)
         operation = self._start("snapshot", arguments, caller)
+        if caller is not None and caller.asker is not None and not caller.has_ended:
+            operation.report_reads_to(caller.asker)
         if caller is not None and caller.is_submitted and caller.deadline is not None:
             operation.watch.deadline = caller.deadline
             operation.watch.pool_wait = self._pool_wait

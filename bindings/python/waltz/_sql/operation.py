@@ -68,6 +68,10 @@ class Operation(Generic[L]):
             raise cause
         raise _ERRORS.get(kind, DatabaseError)(message) from cause
 
+    def report_reads_to(self, asker: Object) -> None:
+        """Lets the client refuse a decision that reads through this snapshot and then names no lock."""
+        asker.ask("reads_through", self._native)
+
     def close(self) -> None:
         try:
             self._release(discard=False)
@@ -134,7 +138,7 @@ class Operation(Generic[L]):
                     self.lease.commit()
                     if self._cleanup is not None:
                         self._restore_session(roll_back=False)
-                self.lease.run_hooks(is_broken=not self._is_usable, first=ready[0] if ready else None)
+                self.lease.run_hooks(is_broken=not self._is_usable)
             case ["release", discard]:
                 self._release(bool(discard))
             case ["load", indexes]:

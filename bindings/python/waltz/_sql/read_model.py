@@ -95,20 +95,6 @@ class ReadModel:
                 yield partial(part.function, changes, *rows)
 
 
-def read_model_kinds(apply: object) -> list[str]:
-    """The kinds of entities of which a database with this `apply` is a read model."""
-    return [part.kind for part in apply._parts] if isinstance(apply, ReadModel) else []
-
-
-def batch_handler(apply: object, apply_together: Callable[..., Any] | None) -> Callable[..., Any] | None:
-    """The function that gets several transactions at once. A read model takes them itself."""
-    if not isinstance(apply, ReadModel):
-        return apply_together
-    if apply_together is not None:
-        raise TypeError("a `ReadModel` can't be combined with `apply_together`: give it an `apply_batch` instead")
-    return apply
-
-
 def _decode(kind: str, key: str, data: bytes) -> Any:
     try:
         return decode(data)

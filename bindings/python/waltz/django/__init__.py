@@ -1,7 +1,7 @@
 """Applies the log to a database through Django's ORM, and runs workers. Needs Django 4.2 or later.
 
     INSTALLED_APPS = [..., "waltz.django"]
-    WALTZ = {"APPLY": "wallet.ledger.apply"}
+    WALTZ = {"APPLY": {"paid": "wallet.ledger.apply_paid"}, "OWNED_MODELS": ["wallet"]}
 
 `manage.py migrate` creates the marks table, and views call `submit`. `manage.py waltz_run` applies the log, and runs
 what the apps' `workers` modules declare with `worker` and `recur`. `waltz.django.testing` gives each test its own log.

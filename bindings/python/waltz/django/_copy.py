@@ -1,7 +1,7 @@
 """The callbacks and the process of `manage.py waltz_rebuild`, which must leave the serving copy alone."""
 
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
@@ -9,6 +9,7 @@ from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from .._clients.blocking import connect
+from .._sql.application import ByEvent, Function, declared_events
 from .._sql.read_model import ReadModel
 from .._support.functions import require_synchronous
 from .._support.process import PerProcess
@@ -19,19 +20,25 @@ from ._settings import (
     configured_apply_together,
     database_alias,
     database_arguments,
-    function_of,
+    functions_of,
+    imported,
     keys_alias,
     marks_table,
 )
 
 # The other keys of `WALTZ` describe the serving copy's tables, such as the imports that they already contain.
-_INHERITED = ("PATIENCE", "POOL_SIZE", "SKIP", "SKIP_TRANSACTIONS")
+_INHERITED = ("PATIENCE", "POOL_SIZE", "SKIP_TRANSACTIONS")
 # The user and the options can choose the schema.
 _LOCATION = ("ENGINE", "HOST", "PORT", "NAME", "USER", "OPTIONS")
 
 
 def copy_database(
-    alias: str | None, marks: str | None, apply: str | None, apply_together: str | None, adopt: bool
+    alias: str | None,
+    marks: str | None,
+    apply: str | None,
+    apply_together: str | None,
+    adopt: bool,
+    events: Sequence[str] = (),
 ) -> WatchedDatabase:
     """Creates the callbacks of a copy. What is `None` is taken from the setting, which describes the serving copy."""
     serving = database_alias()
@@ -39,15 +46,17 @@ def copy_database(
     marks = marks_table(marks)
     if alias not in connections:
         raise ImproperlyConfigured(f"--database has to be an alias of DATABASES, not {alias!r}")
-    function = configured_apply() if apply is None else function_of(apply)
+    function = configured_apply() if apply is None else functions_of(apply)
     # The serving batch handler belongs to the serving `apply`.
     together = configured_apply_together() if apply is None else None
-    together = together if apply_together is None else function_of(apply_together)
-    require_synchronous(function, "apply")
-    require_synchronous(together or function, "apply_together")
+    together = together if apply_together is None else imported(apply_together)
+    for one in _each(function):
+        require_synchronous(one, "apply")
+    if together is not None:
+        require_synchronous(together, "apply_together")
 
-    serving_functions = configured_apply(), configured_apply_together()
-    are_serving = [one in serving_functions for one in (function, together) if one is not None]
+    serving_functions = *_each(configured_apply()), configured_apply_together()
+    are_serving = [one in serving_functions for one in (*_each(function), together) if one is not None]
     is_beside = _location(alias) == _location(serving)
     has_serving_marks = is_beside and marks == marks_table()
     if has_serving_marks and not (adopt and all(are_serving)):
@@ -60,9 +69,19 @@ def copy_database(
             "with other marks, the functions in WALTZ would apply every transaction to the serving tables again: name "
             "another --database, or functions that write other tables"
         )
-    arguments = database_arguments() if has_serving_marks else database_arguments(_INHERITED)
+    arguments = database_arguments() if has_serving_marks else database_arguments(_INHERITED) | {"trials": False}
+    if events:
+        arguments["events"] = events
+    elif apply is None:
+        arguments |= database_arguments(["EVENTS"])
+    elif not isinstance(function, Mapping | ReadModel):
+        arguments["events"] = _serving_events()
     arguments |= {"using": alias, "marks": marks, "apply_together": together and _in_copy(together, alias, serving)}
-    database = WatchedDatabase(_in_copy(function, alias, serving), **arguments)
+    if isinstance(function, Mapping):
+        function = {event: _in_copy(one, alias, serving) for event, one in function.items()}
+    else:
+        function = _in_copy(function, alias, serving)
+    database = WatchedDatabase(function, **arguments)
     # A new table would make an adopted copy apply the whole log again.
     if not adopt:
         database._marks.migrate([])
@@ -88,11 +107,21 @@ def without_serving_client() -> Iterator[None]:
         process.close()
 
 
+def _each(apply: Function | ByEvent[Function]) -> list[Function]:
+    return list(apply.values()) if isinstance(apply, Mapping) else [apply]
+
+
+def _serving_events() -> list[str]:
+    if isinstance(apply := configured_apply(), ReadModel):
+        raise ImproperlyConfigured("name the events of --apply with --event")
+    return declared_events(apply, database_arguments().get("events", ()))
+
+
 def _location(alias: str) -> list[Any]:
     return [connections[alias].settings_dict[key] for key in _LOCATION]
 
 
-def _in_copy(apply: Callable[..., object], alias: str, serving: str) -> Callable[..., object]:
+def _in_copy(apply: Function, alias: str, serving: str) -> Function:
     """Sends queries for the serving alias to the copy, so that the same models work. Drops `on_commit` hooks."""
     if isinstance(apply, ReadModel):
         return apply._wrapped(lambda function: _in_copy(function, alias, serving))

@@ -4,8 +4,9 @@ import contextlib
 import copy
 import dataclasses
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
+from typing import TYPE_CHECKING
 
 from django.db import DEFAULT_DB_ALIAS, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -13,14 +14,17 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from .._errors import DatabaseError
 from .._execution.decision import Decision
 from .._native import Transaction
-from .._sql.marks import Marks, MarksCallbacks, SkipRecords, dispatching
+from .._sql.application import Application, ByEvent, DatabaseOptions
+from .._sql.marks import Marks, MarksCallbacks
 from .._sql.pool import Limits, Pool
-from .._sql.read_model import batch_handler, read_model_kinds
-from .._support.functions import require_synchronous
 from .._support.process import PerProcess
 from ._lease import OrmLease, open_connection
-from ._old_hooks import OldHooks
-from ._write_guard import VENDORS, is_in_ordinary_admin, owned_tables
+from ._write_guard import VENDORS, is_in_ordinary_admin, required_owned_tables
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+Apply = Callable[[Transaction], object]
 
 DEFAULT_MARKS = "waltz_marks"
 
@@ -29,25 +33,16 @@ class Database(MarksCallbacks[OrmLease]):
     """Applies each transaction once, however many instances of any language share the database.
 
     `apply` uses the ORM as usual, inside the serializable database transaction of the alias `using` that moves the
-    mark. It may be called again, so any other effect belongs in `transaction.on_commit`. `marks` names the marks
-    table, which has to exist.
+    mark. It may be called again, so it must have no other effects. A hook of `transaction.on_commit` runs at most once,
+    and is skipped in doubt. `marks` names the marks table, which has to exist.
 
     `apply_together` gets a list of two or more consecutive transactions in place of `apply`, for bulk statements. It
     must have the same effect as `apply` for each. If it raises, they are applied one by one.
 
-    `trials` is the name of the service, which all its instances share. With it, each decision is executed and applied
-    in one database transaction before its append, so a value that the database refuses fails only its own call.
-    On PostgreSQL, the trials of all partitions take turns. `independent_partitions` lets them run in parallel: it is
-    your promise that no partition reads or writes a row that another one writes.
+    `apply` is a mapping from event to function, or one function for all `events`. `waltz.DatabaseOptions` describes
+    `events`, `trials` and the other `options`.
 
-    `skip` names the records of Waltz that `apply` does not get: the "bookkeeping" of workers, all records of "workers"
-    including timers and messages, or "nothing". Erasures and repairs are always applied. `skip_imports` has the ids of
-    the imports whose rows this database has already.
-
-    `skip_transactions` names transactions that `apply` does not get, with the values that the reports of stalls show.
-    The values in the environment variable `WALTZ_SKIP_TRANSACTIONS` count too. Every rebuild needs the same ones.
-
-    The tables that belong to the log always come from the setting `WALTZ["OWNED_MODELS"]`.
+    The tables that belong to the log always come from the required setting `WALTZ["OWNED_MODELS"]`.
 
     Deadlocks and lost connections are retried for `patience` seconds before they are reported. The constructor does
     no I/O. Each process opens at most `pool_size` connections of its own.
@@ -55,44 +50,31 @@ class Database(MarksCallbacks[OrmLease]):
 
     def __init__(
         self,
-        apply: Callable[[Transaction], object],
+        apply: Apply | ByEvent[Apply],
         *,
         apply_together: Callable[[list[Transaction]], object] | None = None,
-        trials: str | None = None,
-        independent_partitions: bool = False,
         using: str = DEFAULT_DB_ALIAS,
         marks: str = DEFAULT_MARKS,
         patience: float = 10,
-        skip: SkipRecords = "bookkeeping",
-        skip_imports: Iterable[str] = (),
-        skip_transactions: Iterable[str] = (),
         pool_size: int = 10,
+        **options: "Unpack[DatabaseOptions]",
     ) -> None:
-        self._read_model_kinds = read_model_kinds(apply)
-        apply_together = batch_handler(apply, apply_together)
-        require_synchronous(apply, "apply")
-        require_synchronous(apply_together or apply, "apply_together")
+        application = Application(apply, apply_together, options)
         if (vendor := connections[using].vendor) not in VENDORS:
             raise DatabaseError(f"Waltz does not support {vendor}, only {', '.join(VENDORS)}")
         self._using, self._limits = using, Limits(pool_size, patience)
-        self._apply = dispatching(apply, apply_together)
-        self._old_hooks = OldHooks()
+        self._apply = application.apply
         self._pools = PerProcess(self._new_pool)
         self._marks = Marks(
             self._new_lease,
-            applies_together=apply_together is not None,
-            trials=trials,
-            independent_partitions=independent_partitions,
+            application,
             joins_statements=True,
             dialect=vendor,
             table=marks,
             explicit_begin=False,
             create_table=False,
             patience=patience,
-            skip=skip,
-            skip_imports=skip_imports,
-            skip_transactions=skip_transactions,
-            owned_tables=owned_tables(),
+            owned_tables=self._owned_tables(),
         )
 
     @contextlib.contextmanager
@@ -107,6 +89,9 @@ class Database(MarksCallbacks[OrmLease]):
         self._marks.close()
         self._pools.get().clear()
 
+    def _owned_tables(self) -> tuple[str, ...]:
+        return required_owned_tables()
+
     def _with_pool_for_handlers(self) -> "Database":
         """A copy for snapshots. Its pool needs no limit, because each thread of a worker takes one connection."""
         other = copy.copy(self)
@@ -119,7 +104,18 @@ class Database(MarksCallbacks[OrmLease]):
         return Pool(partial(open_connection, self._using), self._limits, has_one_writer=self._marks.has_one_writer)
 
     def _new_lease(self) -> OrmLease:
-        return OrmLease(self._using, self._pools.get(), self._apply, self._old_hooks)
+        return OrmLease(self._using, self._pools.get(), self._apply)
+
+
+class _WithoutTables(Database):
+    def _owned_tables(self) -> tuple[str, ...]:
+        return ()
+
+
+def migrate_marks(alias: str, table: str) -> None:
+    """Creates or upgrades a marks table, whatever else the setting `WALTZ` says."""
+    with contextlib.closing(_WithoutTables({"*": lambda _: None}, trials=False, using=alias, marks=table)) as database:
+        database._marks.migrate([])
 
 
 def refuse_atomic(alias: str) -> None:

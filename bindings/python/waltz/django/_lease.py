@@ -11,7 +11,6 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from .._errors import DatabaseError
 from .._execution.callbacks import logger
-from .._native import Transaction
 from .._sql.borrowing import LoanGuard
 from .._sql.drivers import NoConnection, disable_autocommit, sqlite_access
 from .._sql.guard import Streaming
@@ -20,7 +19,6 @@ from .._sql.pool import Pool, Pooled
 from .._sql.psycopg import execute_directly
 from .._sql.watchdog import bounded, connecting
 from .._support.functions import finished
-from ._old_hooks import OldHooks
 from ._write_guard import leave_unguarded, refuse_bypass
 
 # The state machine recognizes a working session by its transaction, which has ended when hooks run.
@@ -60,13 +58,10 @@ def _refuse_after_snapshot(*_: object) -> None:
 class OrmLease(Lease):
     """Makes a connection of Waltz's pool the current thread's connection for `alias`."""
 
-    def __init__(
-        self, alias: str, pool: Pool[BaseDatabaseWrapper], apply: Callable[[Applied], object], old_hooks: OldHooks
-    ) -> None:
+    def __init__(self, alias: str, pool: Pool[BaseDatabaseWrapper], apply: Callable[[Applied], object]) -> None:
         self._alias = alias
         self._pool = pool
         self._apply = apply
-        self._old_hooks = old_hooks
         self._pooled: Pooled[BaseDatabaseWrapper] | None = None
         self._atomic = contextlib.ExitStack()
         self._wrappers = contextlib.ExitStack()
@@ -100,14 +95,15 @@ class OrmLease(Lease):
             return execute_on(connection.connection, sql)
 
     def apply(self, transaction: Applied) -> None:
+        earlier = len(self._connection.run_on_commit)
         with self.lend():
             finished(self._apply(transaction), "apply")
-        if self._connection.run_on_commit:
-            # Otherwise the hooks would see the rows of later transactions, depending on the size of the batch.
-            self.guard.request_commit()
+        # Without a commit now, the hooks would see the rows of later transactions, depending on the size of the batch.
+        if len(self._connection.run_on_commit) > earlier and not self.guard.request_commit():
+            del self._connection.run_on_commit[earlier:]
 
     def borrow(self, guard: LoanGuard) -> "OrmLease":
-        borrowed = OrmLease(self._alias, self._pool, self._apply, self._old_hooks)
+        borrowed = OrmLease(self._alias, self._pool, self._apply)
         connection = copy.copy(self._connection)
         connection.run_on_commit = []
         connection.savepoint_ids = []
@@ -141,9 +137,7 @@ class OrmLease(Lease):
         self._connection.run_on_commit = []
         self._atomic.close()
 
-    def run_hooks(self, is_broken: bool, first: Transaction | None) -> None:
-        if self._hooks and first is not None:
-            self._old_hooks.warn_if_old(first)
+    def run_hooks(self, is_broken: bool) -> None:
         if is_broken:
             # Django then connects again for a hook that needs it.
             with contextlib.suppress(Exception):

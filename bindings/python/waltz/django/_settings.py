@@ -1,7 +1,7 @@
 """Reads the setting `WALTZ`."""
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any, TypeVar
 
 from django.conf import settings
@@ -10,16 +10,20 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from django.utils.module_loading import import_string
 
 from .._clients.vault import KeyStore
+from .._sql.application import ByEvent, Function
+from .._sql.read_model import ReadModel
 from ._database import DEFAULT_MARKS, Database
+from ._write_guard import required_owned_tables
 
 D = TypeVar("D", bound=Database)
 
 _DATABASE_ARGUMENTS = {
     "DATABASE": "using",
+    "EVENTS": "events",
+    "GENERATED_COLUMNS": "generated_columns",
     "INDEPENDENT_PARTITIONS": "independent_partitions",
     "PATIENCE": "patience",
     "POOL_SIZE": "pool_size",
-    "SKIP": "skip",
     "SKIP_IMPORTS": "skip_imports",
     "SKIP_TRANSACTIONS": "skip_transactions",
     "TRIALS": "trials",
@@ -42,19 +46,37 @@ def configured_database(kind: type[D]) -> D:
     )
 
 
-def configured_apply() -> Callable[..., object]:
-    return function_of(_setting()["APPLY"])
+def check_setting() -> None:
+    """Stops a process at its start if the setting is incomplete. Its views could otherwise write the log's tables."""
+    if "APPLY" in _unchecked():
+        required_owned_tables()
+        if not _setting().get("EVENTS"):
+            configured_apply()
 
 
-def configured_apply_together() -> Callable[..., object] | None:
+def configured_apply() -> Function | ByEvent[Function]:
+    apply = functions_of(_setting()["APPLY"])
+    if not (_setting().get("EVENTS") or isinstance(apply, Mapping | ReadModel)):
+        raise ImproperlyConfigured(
+            'WALTZ has to declare the events that it applies: add "EVENTS": ["opened", "paid"], or make "APPLY" a '
+            'mapping such as {"opened": "shop.rules.apply_opened"}. "(none)" stands for transactions without an event'
+        )
+    return apply
+
+
+def configured_apply_together() -> Function | None:
     named = _setting().get("APPLY_TOGETHER")
-    return None if named is None else function_of(named)
+    return None if named is None else imported(named)
 
 
-def function_of(named: str | Callable[..., object]) -> Callable[..., object]:
-    """Imports a function that is given as a dotted path."""
-    function: Callable[..., object] = import_string(named) if isinstance(named, str) else named
-    return function
+def functions_of(named: object) -> Function | ByEvent[Function]:
+    """A function, or a mapping from events to functions. Each of them may be given as a dotted path."""
+    apply = imported(named)
+    return {event: imported(function) for event, function in apply.items()} if isinstance(apply, Mapping) else apply
+
+
+def imported(named: object) -> Any:
+    return import_string(named) if isinstance(named, str) else named
 
 
 def database_arguments(keys: Iterable[str] = _DATABASE_ARGUMENTS) -> dict[str, Any]:
@@ -111,8 +133,12 @@ def _unchecked() -> dict[str, Any]:
 
 def _setting() -> dict[str, Any]:
     setting = _unchecked()
+    if "SKIP" in setting:
+        raise ImproperlyConfigured('remove WALTZ["SKIP"]: `apply` now gets only its "EVENTS", and no records of Waltz')
     if unknown := sorted(set(setting) - set(_KEYS)):
         raise ImproperlyConfigured(f"WALTZ has the unknown keys {unknown}; it takes {', '.join(_KEYS)}")
     if "APPLY" not in setting:
-        raise ImproperlyConfigured('WALTZ["APPLY"] must name the function that applies a transaction')
+        raise ImproperlyConfigured(
+            'WALTZ["APPLY"] must name the function that applies a transaction, or one for each event'
+        )
     return setting

@@ -57,6 +57,15 @@ def owned_tables() -> tuple[str, ...]:
     return tuple(table_of(model) for model in models + [link for link in links if link._meta.auto_created])
 
 
+def required_owned_tables() -> tuple[str, ...]:
+    if not owned_tables():
+        raise ImproperlyConfigured(
+            'WALTZ["OWNED_MODELS"] has to name the models that `apply` writes, so that nothing else can change them: '
+            'add labels of apps or models, as in "OWNED_MODELS": ["shop", "billing.Invoice"]'
+        )
+    return owned_tables()
+
+
 def table_of(model: type[Model]) -> str:
     """Projects name a schema by putting quotes into `db_table`."""
     return model._meta.db_table.replace('"', "").replace("`", "")

@@ -6,7 +6,7 @@ from django.db.models.signals import post_migrate
 
 from .._support import thread_hooks
 from ._keys import create_table
-from ._settings import keys_alias
+from ._settings import check_setting, keys_alias
 from ._write_guard import guard_connections
 
 
@@ -19,6 +19,7 @@ class WaltzConfig(AppConfig):
         thread_hooks.active = thread_hooks.ThreadHooks(_as_between_requests, connections.close_all)
         post_migrate.connect(_create_key_table, sender=self)
         guard_connections()
+        check_setting()
 
 
 def _as_between_requests() -> None:

@@ -1,6 +1,7 @@
 """The fixture `waltz_log` for pytest-django. Add `pytest_plugins = ["waltz.django.pytest_plugin"]` to `conftest.py`."""
 
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 
@@ -11,23 +12,28 @@ _LOG = pytest.StashKey[TestLog]()
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "waltz_checks(**options): runs the replay and lock checks on `waltz_log`")
+    config.addinivalue_line("markers", "waltz_checks(on=True, **options): adjusts the checks of `waltz_log`")
     config.addinivalue_line("markers", "waltz_partitions(count): sets the number of partitions of `waltz_log`")
 
 
 @pytest.fixture
 def waltz_log(request: pytest.FixtureRequest, transactional_db: None) -> Iterator[TestLog]:
-    """An empty log, marks table and key store for one test.
+    """An empty log, marks table and key store for one test, and the replay, lock and entity checks after it.
 
-    The marker `waltz_checks` takes the fields of `Checks`, and `waltz_partitions` a number of partitions other than 1.
+    The marker `waltz_checks` takes the fields of `Checks`, or `False` to turn them off. `waltz_partitions` takes a
+    number of partitions other than 1.
     """
     layout = request.node.get_closest_marker("waltz_partitions")
     partitions = layout.args[0] if layout else 1
     marker = request.node.get_closest_marker("waltz_checks")
-    with _new_log(partitions, marker is not None and Checks(*marker.args, **marker.kwargs)) as log:
+    with _new_log(partitions, _checks(*marker.args, **marker.kwargs) if marker else True) as log:
         request.node.stash[_LOG] = log
         yield log
         del request.node.stash[_LOG]
+
+
+def _checks(on: bool = True, **options: Any) -> Checks | bool:
+    return on and Checks(**options)
 
 
 @pytest.hookimpl(trylast=True)

@@ -56,11 +56,11 @@ class TestLog:
 
 
 @contextlib.contextmanager
-def empty_log(partitions: int = 1, *, checks: Checks | bool = False) -> Iterator[TestLog]:
+def empty_log(partitions: int = 1, *, checks: Checks | bool = True) -> Iterator[TestLog]:
     """Points `waltz.django` at a new `TestCluster` and a key store in memory. The end closes all of its connections.
 
     The test has to commit its database changes and flush the tables afterwards, as a `TransactionTestCase` does.
-    With `checks`, the replay, lock and entity checks run at the end of the block, unless it has raised an exception.
+    The replay, lock and entity checks run at the end of the block, unless it raises an exception or `checks` is false.
     """
     with _new_log(partitions, checks) as log:
         yield log
@@ -100,7 +100,7 @@ class WaltzTestCase(TransactionTestCase):
     """A `TransactionTestCase` whose tests each run in an `empty_log`, from before `setUp` to after their cleanups."""
 
     partitions = 1
-    checks: Checks | bool = False
+    checks: Checks | bool = True
     """Runs the replay, lock and entity checks after each test method that has passed, before `tearDown`."""
     log: TestLog
 

@@ -1,9 +1,9 @@
 """Applies the log to a database through SQLAlchemy sessions. Needs the package `sqlalchemy[asyncio]`, 2.0 or later.
 
     def apply(transaction: waltz.Transaction, session: Session) -> None:
-        session.add(Entry(text=transaction.data.decode()))
+        session.add(Entry(id=transaction.id, text=transaction.data.decode()))
 
-    database = waltz.sqlalchemy.Database(engine, apply)
+    database = waltz.sqlalchemy.Database(engine, {"written": apply}, owned_tables=[Entry])
     with waltz.connect(callbacks=database) as client:
         ...
 

@@ -9,6 +9,7 @@ import contextlib
 import copy
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING
 
 from sqlalchemy import Table
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession
@@ -17,9 +18,9 @@ from sqlalchemy.util import await_only, greenlet_spawn
 from .._execution.callbacks import DatabaseCallbacks
 from .._execution.decision import Decision
 from .._native import Object, Transaction
+from .._sql.application import Application, ByEvent, DatabaseOptions
 from .._sql.lease import Applied
-from .._sql.marks import SkipRecords, dispatching
-from .._sql.read_model import ReadModel, batch_handler, read_model_kinds
+from .._sql.read_model import ReadModel
 from .._sql.snapshot import RunValidation
 from .._support.functions import awaited
 from .._support.loop import Calls
@@ -28,6 +29,11 @@ from ._lease import SESSION_OPTIONS, SessionLease, new_marks
 from ._pools import pools_for
 from ._runtime import AsyncioRuntime
 from ._write_guard import OwnedTable
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+Apply = Callable[[Transaction, AsyncSession], Awaitable[object]]
 
 
 class AsyncDatabase(DatabaseCallbacks):
@@ -39,41 +45,29 @@ class AsyncDatabase(DatabaseCallbacks):
     def __init__(
         self,
         engine: AsyncEngine,
-        apply: Callable[[Transaction, AsyncSession], Awaitable[object]] | ReadModel,
+        apply: Apply | ByEvent[Apply] | ReadModel,
         *,
         apply_together: Callable[[list[Transaction], AsyncSession], Awaitable[object]] | None = None,
-        trials: str | None = None,
-        independent_partitions: bool = False,
         marks: str | Table = "waltz_marks",
         sessions: Callable[..., AsyncSession] | None = None,
         patience: float = 10,
-        skip: SkipRecords = "bookkeeping",
-        skip_imports: Iterable[str] = (),
-        skip_transactions: Iterable[str] = (),
         owned_tables: Iterable[OwnedTable] = (),
+        **options: "Unpack[DatabaseOptions]",
     ) -> None:
         if not isinstance(engine, AsyncEngine):
             raise TypeError(f"`AsyncDatabase` needs an `AsyncEngine`, not {engine!r}; otherwise use `Database`")
-        self._read_model_kinds = read_model_kinds(apply)
-        apply_together = batch_handler(apply, apply_together)
-        if isinstance(apply, ReadModel):
-            apply = apply_together = apply._call_async
-        self._engine, self._apply, self._sessions = engine, dispatching(apply, apply_together), sessions or AsyncSession
+        application = Application(apply, apply_together, options, can_await=True)
+        self._engine, self._apply, self._sessions = engine, application.apply, sessions or AsyncSession
         self._pools = pools_for(engine.sync_engine)
         self._marks = new_marks(
             AsyncioRuntime,
             engine.sync_engine,
             self._pools,
             self._apply_on,
-            apply_together is not None,
+            application,
             marks,
             patience,
-            skip,
-            skip_imports,
-            skip_transactions,
             owned_tables,
-            trials,
-            independent_partitions,
         )
 
     @contextlib.asynccontextmanager

@@ -18,11 +18,12 @@ from sqlalchemy.orm import Session, SessionTransaction
 from sqlalchemy.util import await_only
 
 from .._errors import DatabaseError
+from .._sql.application import Application
 from .._sql.borrowing import LoanGuard
 from .._sql.drivers import NoConnection, disable_autocommit, is_autocommit, sqlite_access
 from .._sql.guard import Streaming, refused_call
 from .._sql.lease import Applied, Lease, Mode, execute_on
-from .._sql.marks import Marks, SkipRecords
+from .._sql.marks import Marks
 from .._sql.psycopg import can_roll_back_directly, execute_directly, execute_directly_async
 from .._sql.runtime import Runtime
 from .._support.process import PerProcess
@@ -60,6 +61,25 @@ class _LeasedConnection(Connection):
         """
         if self.lease is None:
             super()._rollback_impl()
+
+
+class _Silenced:
+    """Stands in for a session's `after_commit` listeners, which SQLAlchemy also calls when a savepoint is released.
+
+    Their effects would happen before the commit, and again in each retry and rebuild.
+    """
+
+    def __init__(self, listeners: Any) -> None:
+        self._listeners = listeners
+
+    def __call__(self, _session: Session) -> None:
+        pass
+
+    def __iter__(self) -> Iterator[object]:
+        yield from self._listeners
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._listeners, name)
 
 
 class SessionLease(Lease):
@@ -215,6 +235,8 @@ class SessionLease(Lease):
             joined = session.get_transaction()
             event.listen(session, "before_commit", self._before_session_commit)
             event.listen(session, "after_begin", self._after_session_begin)
+            events: Any = session.dispatch
+            events.after_commit = _Silenced(events.after_commit.for_modify(events))
             yield
             if self.guard.is_over:
                 # The application had left this snapshot open beyond its decision.
@@ -293,29 +315,25 @@ def new_marks(
     engine: Engine,
     pools: PerProcess[Pools],
     apply: Apply,
-    applies_together: bool,
+    application: Application,
     table: str | Table,
     patience: float,
-    skip: SkipRecords,
-    skip_imports: Iterable[str],
-    skip_transactions: Iterable[str],
     owned_tables: Iterable[OwnedTable],
-    trials: str | None,
-    independent_partitions: bool,
 ) -> Marks[SessionLease]:
     """Creates the `Marks` of an engine. A `Table` is one that the application's migrations create."""
     if (dialect := DIALECTS.get(engine.dialect.name)) is None:
         raise DatabaseError(f"Waltz does not support {engine.dialect.name}, only {', '.join(DIALECTS)}")
-    owned = table_names(owned_tables)
-    if owned:
-        declare(engine, owned)
+    if not (owned := table_names(owned_tables)):
+        raise TypeError(
+            "a database has to name the tables that `apply` writes, so that nothing else can change them: pass "
+            "`owned_tables=[Account, Order]`, with mapped classes, tables or their names"
+        )
+    declare(engine, owned)
     return Marks(
         lambda: SessionLease(engine, pools.get(), apply),
-        applies_together=applies_together,
-        trials=trials,
-        independent_partitions=independent_partitions,
+        application,
         # A trial has several statements between two decisions.
-        joins_statements=trials is not None and engine.dialect.driver in ("psycopg", "psycopg2"),
+        joins_statements=application.trials is not None and engine.dialect.driver in ("psycopg", "psycopg2"),
         has_begin_hooks=lambda: _has_begin_listeners(engine),
         dialect=dialect,
         table=table if isinstance(table, str) else table.fullname,
@@ -323,9 +341,6 @@ def new_marks(
         explicit_begin=dialect == "sqlite",
         create_table=isinstance(table, str),
         patience=patience,
-        skip=skip,
-        skip_imports=skip_imports,
-        skip_transactions=skip_transactions,
         owned_tables=owned,
         new_runtime=new_runtime,
     )

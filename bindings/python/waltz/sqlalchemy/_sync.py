@@ -3,20 +3,26 @@
 import contextlib
 import copy
 from collections.abc import Callable, Iterable, Iterator
+from typing import TYPE_CHECKING
 
 from sqlalchemy import Engine, Table
 from sqlalchemy.orm import Session
 
 from .._execution.decision import Decision
 from .._native import Transaction
+from .._sql.application import Application, ByEvent, DatabaseOptions
 from .._sql.lease import Applied
-from .._sql.marks import MarksCallbacks, SkipRecords, dispatching
-from .._sql.read_model import batch_handler, read_model_kinds
+from .._sql.marks import MarksCallbacks
 from .._sql.runtime import Runtime
-from .._support.functions import finished, require_synchronous
+from .._support.functions import finished
 from ._lease import SESSION_OPTIONS, SessionLease, new_marks
 from ._pools import pools_for
 from ._write_guard import OwnedTable
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+Apply = Callable[[Transaction, Session], object]
 
 
 class Database(MarksCallbacks[SessionLease]):
@@ -32,21 +38,12 @@ class Database(MarksCallbacks[SessionLease]):
     `marks_table`. `sessions` is the application's `sessionmaker`. Deadlocks and lost connections are retried for
     `patience` seconds before they are reported.
 
-    `trials` is the name of the service, which all its instances share. With it, each decision is executed and applied
-    in one database transaction before its append, so a value that the database refuses fails only its own call.
-    On PostgreSQL, the trials of all partitions take turns. `independent_partitions` lets them run in parallel: it is
-    your promise that no partition reads or writes a row that another one writes.
+    `apply` is a mapping from event to function, or one function for all `events`. `waltz.DatabaseOptions` describes
+    `events`, `trials` and the other `options`.
 
-    `skip` names the records of Waltz that `apply` does not get: the "bookkeeping" of workers, all records of "workers"
-    including timers and messages, or "nothing". Erasures and repairs are always applied. `skip_imports` has the ids of
-    the imports whose rows this database has already.
-
-    `skip_transactions` names transactions that `apply` does not get, with the values that the reports of stalls show.
-    The values in the environment variable `WALTZ_SKIP_TRANSACTIONS` count too. Every rebuild needs the same ones.
-
-    `owned_tables` has the mapped classes, tables or names of tables that belong to the log. From now on, every engine
-    of this process with the same host, port and database refuses to write them outside of `apply` and of Alembic.
-    Comparisons and the checks read only these tables.
+    `owned_tables` is required. It has the mapped classes, tables or names of tables that belong to the log. From now
+    on, every engine of this process with the same host, port and database refuses to write them outside of `apply` and
+    of Alembic. Trials may write only these tables, and comparisons and the checks read only these.
 
     The constructor does no I/O. Each process opens its own connections, with the engine's pool settings.
     """
@@ -54,41 +51,29 @@ class Database(MarksCallbacks[SessionLease]):
     def __init__(
         self,
         engine: Engine,
-        apply: Callable[[Transaction, Session], object],
+        apply: Apply | ByEvent[Apply],
         *,
         apply_together: Callable[[list[Transaction], Session], object] | None = None,
-        trials: str | None = None,
-        independent_partitions: bool = False,
         marks: str | Table = "waltz_marks",
         sessions: Callable[..., Session] | None = None,
         patience: float = 10,
-        skip: SkipRecords = "bookkeeping",
-        skip_imports: Iterable[str] = (),
-        skip_transactions: Iterable[str] = (),
         owned_tables: Iterable[OwnedTable] = (),
+        **options: "Unpack[DatabaseOptions]",
     ) -> None:
         if not isinstance(engine, Engine) or engine.dialect.is_async:
             raise TypeError(f"`Database` needs a synchronous `Engine`, not {engine!r}; for asyncio use `AsyncDatabase`")
-        self._read_model_kinds = read_model_kinds(apply)
-        apply_together = batch_handler(apply, apply_together)
-        require_synchronous(apply, "apply")
-        require_synchronous(apply_together or apply, "apply_together")
-        self._engine, self._apply, self._sessions = engine, dispatching(apply, apply_together), sessions or Session
+        application = Application(apply, apply_together, options)
+        self._engine, self._apply, self._sessions = engine, application.apply, sessions or Session
         self._pools = pools_for(engine)
         self._marks = new_marks(
             Runtime,
             engine,
             self._pools,
             self._apply_on,
-            apply_together is not None,
+            application,
             marks,
             patience,
-            skip,
-            skip_imports,
-            skip_transactions,
             owned_tables,
-            trials,
-            independent_partitions,
         )
 
     @contextlib.contextmanager

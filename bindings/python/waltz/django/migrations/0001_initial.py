@@ -1,18 +1,14 @@
 """Creates the marks table, or adopts and upgrades the one that another Waltz client has created."""
 
-import contextlib
-
 from django.db import migrations, models
 from django.db.backends.base.schema import BaseDatabaseSchemaEditor
 
-from waltz.django import Database
+from waltz.django._database import migrate_marks
 from waltz.django._settings import marks_table
 
 
 def create_or_adopt(_apps: object, schema_editor: BaseDatabaseSchemaEditor) -> None:
-    database = Database(lambda _: None, using=schema_editor.connection.alias, marks=marks_table())
-    with contextlib.closing(database):
-        database._marks.migrate([])
+    migrate_marks(schema_editor.connection.alias, marks_table())
 
 
 class Migration(migrations.Migration):

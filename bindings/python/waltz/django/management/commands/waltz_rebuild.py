@@ -26,7 +26,12 @@ class Command(BaseCommand):
         parser.add_argument("name", help="the copy's name; use the same in each run, and for no other copy")
         parser.add_argument("--database", metavar="ALIAS", help='the copy\'s database; by default WALTZ["DATABASE"]')
         parser.add_argument("--marks", metavar="TABLE", help='its marks table; by default WALTZ["MARKS"]')
-        parser.add_argument("--apply", metavar="PATH", help='its function\'s dotted path; by default WALTZ["APPLY"]')
+        parser.add_argument(
+            "--apply", metavar="PATH", help='the dotted path of its function or mapping; by default WALTZ["APPLY"]'
+        )
+        parser.add_argument(
+            "--event", action="append", default=[], help="its events; by default a mapping's or WALTZ's; repeatable"
+        )
         parser.add_argument(
             "--apply-together", metavar="PATH", help='its batch handler; without --apply, WALTZ["APPLY_TOGETHER"]'
         )
@@ -66,7 +71,8 @@ class Command(BaseCommand):
                 self.stdout.write(str(line))
                 self.stdout.flush()
 
-        database = copy_database(*(options[name] for name in ("database", "marks", "apply", "apply_together", "adopt")))
+        names = "database", "marks", "apply", "apply_together", "adopt", "event"
+        database = copy_database(*(options[name] for name in names))
         settings = {key: value for key, value in _service.process.arguments().items() if key != "close_timeout"}
         with (
             contextlib.closing(database),
