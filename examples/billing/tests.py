@@ -72,7 +72,7 @@ class BillingTests(WaltzTestCase):
             self.assertEqual(sorted(callers.map(pay, range(5))), [200, 200, 200, 409, 409])
 
     def test_the_events_of_others_are_ignored(self) -> None:
-        for event in "nightly", "parking.paid", None:
+        for event in "nightly", "parking.paid":
             waltz.django.client().append(0, b"\xff", event=event, timeout=10)
         self.assertEqual(self.client.delete(SUBSCRIPTION).status_code, 200)
 

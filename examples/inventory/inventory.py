@@ -26,15 +26,10 @@ def counts(items: str) -> dict[str, int]:
 
 
 def apply(transaction: waltz.Transaction, rows: waltz.Statements) -> None:
-    if transaction.event not in SIGNS:
-        # Later versions give their new events this prefix. Any other event is not the inventory's.
-        if (transaction.event or "").startswith("inventory."):
-            raise waltz.NotYetKnown(f"event {transaction.event}")
-        return
     warehouse, name, items = transaction.data.decode().split()
     rows.execute(NOTE, (warehouse, name, transaction.event, items))
     for product, count in counts(items).items():
-        rows.execute(POST, (warehouse, product, SIGNS[transaction.event] * count))
+        rows.execute(POST, (warehouse, product, SIGNS[transaction.event or ""] * count))
 
 
 def decide(decision: waltz.Decision, verb: str, warehouse: str, name: str, items: str = "") -> str:
@@ -69,7 +64,7 @@ def answer(verb: str, warehouse: str, *words: str) -> str:
 
 
 # Plumbing
-database = waltz.Database(lambda: psycopg.connect(os.environ["DATABASE_URL"]), apply, trials="inventory")
+database = waltz.Database(lambda: psycopg.connect(os.environ["DATABASE_URL"]), dict.fromkeys(SIGNS, apply))
 with waltz.connect(callbacks=database) as client:
     for line in sys.stdin:
         try:

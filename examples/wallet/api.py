@@ -13,7 +13,7 @@ import waltz
 from . import customers, ledger, service
 from .models import Account, Customer, create_tables, engine
 
-# Only values that the database accepts may reach the log: `apply` can't reject a committed transaction.
+# A trial would refuse a value that the database rejects, but validation gives the caller a better message.
 NAME = r"^[\w-]{1,64}$"
 Currency = Annotated[str, Path(pattern="^[A-Z]{3}$")]
 Name = Annotated[str, Path(pattern=NAME)]

@@ -24,11 +24,12 @@ async def decide(decision: waltz.Decision, session: AsyncSession, vault: waltz.A
     return waltz.NOTHING
 
 
-async def apply(transaction: waltz.Transaction, session: AsyncSession, vault: waltz.AsyncVault) -> None:
-    if transaction.event == waltz.ERASED:
-        await session.execute(update(Customer).filter_by(id=transaction.data.decode()).values(email=None))
-    else:
-        customer = json.loads(transaction.data)
-        # In a rebuild, an erased customer's address is `None` already. Later events may still need the row.
-        email, at = await vault.decrypt(customer["email"]), datetime.fromisoformat(customer["at"])
-        await session.merge(Customer(id=customer["id"], email=email and email.decode(), registered_at=at))
+async def apply_registration(transaction: waltz.Transaction, session: AsyncSession, vault: waltz.AsyncVault) -> None:
+    customer = json.loads(transaction.data)
+    # In a rebuild, an erased customer's address is `None` already. Later events may still need the row.
+    email, at = await vault.decrypt(customer["email"]), datetime.fromisoformat(customer["at"])
+    await session.merge(Customer(id=customer["id"], email=email and email.decode(), registered_at=at))
+
+
+async def apply_erasure(transaction: waltz.Transaction, session: AsyncSession) -> None:
+    await session.execute(update(Customer).filter_by(id=transaction.data.decode()).values(email=None))

@@ -105,11 +105,6 @@ async def apply(transaction: waltz.Transaction, session: AsyncSession) -> None:
     """The session's database transaction also moves the mark, so these writes commit once."""
     event = transaction.event or ""
     id = transaction.id
-    if event not in EFFECTS:
-        # Later versions give their new events this prefix. Any other event is a schedule's or another service's.
-        if event.startswith("wallet."):
-            raise waltz.NotYetKnown(event)
-        return
     payment = Instruction.model_validate_json(transaction.data)
     session.add(Payment(transaction_id=id, event=event, reference=payment.reference, **payment.model_dump()))
     for owner, sign in zip((payment.payer, payment.payee), EFFECTS[event], strict=True):

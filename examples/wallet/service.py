@@ -13,16 +13,19 @@ from . import customers, jobs, ledger
 from .models import Base, engine, key_engine
 
 
-async def apply(transaction: waltz.Transaction, session: AsyncSession) -> None:
-    if transaction.event in ("registered", waltz.ERASED):
-        await customers.apply(transaction, session, vault)
-    else:
-        await ledger.apply(transaction, session)
+async def apply_registration(transaction: waltz.Transaction, session: AsyncSession) -> None:
+    await customers.apply_registration(transaction, session, vault)
 
+
+APPLY = {
+    **dict.fromkeys(ledger.EFFECTS, ledger.apply),
+    "registered": apply_registration,
+    waltz.ERASED: customers.apply_erasure,
+}
 
 # Plumbing
 
-database = AsyncDatabase(engine, apply, trials="wallet", skip="workers", owned_tables=Base.metadata.tables)
+database = AsyncDatabase(engine, APPLY, owned_tables=Base.metadata.tables)
 client: waltz.AsyncClient
 vault: waltz.AsyncVault
 

@@ -1,4 +1,4 @@
-"""The tables. Only `rules.apply` writes to them."""
+"""The tables. Only the functions of `WALTZ["APPLY"]` write to them."""
 
 from django.db import models
 

@@ -13,8 +13,8 @@ from .models import Account, Entry, Subscription
 
 # The billing run is one atomic group, so all accounts are in the partition of its schedule.
 PARTITION = 0
-# What each event adds to the amount that its account owes, in units of its own amount.
-SIGNS = {"subscribed": 0, "activated": 0, "notified": 0, "cancelled": 0, "invoiced": 1, "paid": -1}
+# What an event adds to the amount that its account owes, in units of its own amount.
+SIGNS = {"invoiced": 1, "paid": -1}
 
 
 @dataclass(frozen=True)
@@ -84,33 +84,38 @@ def decide_payment(decision: waltz.Decision, item: Item) -> int | None:
     return None
 
 
-def apply(transaction: waltz.Transaction) -> None:
-    """The ORM writes in the database transaction that moves the mark, so these writes commit once."""
-    event = transaction.event or ""
-    if event == waltz.ERASED:
-        Entry.objects.filter(subscriber=transaction.data.decode()).update(email="")
-        return
-    if event not in SIGNS:
-        # Later versions give their new events this prefix. Any other event is a schedule's or another service's.
-        if event.startswith("billing."):
-            raise waltz.NotYetKnown(event)
-        return
+# Each function below writes in the database transaction that moves the mark, so its writes commit once.
 
+
+def book(transaction: waltz.Transaction) -> Item:
+    """Adds the event to the journal and to its account."""
+    event = transaction.event or ""
     fields = json.loads(transaction.data)
     email = waltz.django.vault().decrypt(fields.pop("email")) if event == "subscribed" else None
     item = Item(**fields)
     # An erased subscriber's entry is kept with a blank address, because later events and decisions need it.
     Entry.objects.create(transaction_id=transaction.id, event=event, email=(email or b"").decode(), **fields)
     account = Account.objects.filter(id=item.account).first() or Account(id=item.account)
-    account.cents += SIGNS[event] * item.cents
+    account.cents += SIGNS.get(event, 0) * item.cents
     account.transaction_id = transaction.id
     account.save()
+    return item
 
-    if event == "subscribed":
-        Subscription.objects.create(key=item.key, account=item.account, reference=item.reference, cents=item.cents)
-    elif event == "activated":
-        # The commit time orders this event against billing runs. It is unknown before the append, so Waltz applies
-        # such a transaction a second time, and logs a warning.
-        Subscription.objects.filter(key=item.key).update(trial_ended_at=transaction.time)
-    elif event == "cancelled":
-        Subscription.objects.filter(key=item.key).delete()
+
+def apply_subscription(transaction: waltz.Transaction) -> None:
+    item = book(transaction)
+    Subscription.objects.create(key=item.key, account=item.account, reference=item.reference, cents=item.cents)
+
+
+def apply_activation(transaction: waltz.Transaction) -> None:
+    # The commit time orders this event against billing runs. It is unknown before the append, so Waltz applies
+    # such a transaction a second time, and logs a warning.
+    Subscription.objects.filter(key=book(transaction).key).update(trial_ended_at=transaction.time)
+
+
+def apply_cancellation(transaction: waltz.Transaction) -> None:
+    Subscription.objects.filter(key=book(transaction).key).delete()
+
+
+def apply_erasure(transaction: waltz.Transaction) -> None:
+    Entry.objects.filter(subscriber=transaction.data.decode()).update(email="")

@@ -37,6 +37,11 @@ DATABASES = {"default": connection("billing")}
 INSTALLED_APPS = ["billing", "waltz.django"]
 # The log can't rebuild the subscribers' keys, so they have a database of their own.
 DATABASES["keys"] = connection("billing_keys")
-WALTZ: dict[str, object] = {"APPLY": "billing.rules.apply", "TRIALS": "billing", "SKIP": "workers", "KEYS": "keys"}
-WALTZ["OWNED_MODELS"] = ["billing"]
-WALTZ["CLIENT"] = {"log": "billing"}
+APPLY = {
+    "subscribed": "billing.rules.apply_subscription",
+    "activated": "billing.rules.apply_activation",
+    "cancelled": "billing.rules.apply_cancellation",
+    **dict.fromkeys(["notified", "invoiced", "paid"], "billing.rules.book"),
+    "waltz-erased": "billing.rules.apply_erasure",
+}
+WALTZ = {"APPLY": APPLY, "OWNED_MODELS": ["billing"], "KEYS": "keys", "CLIENT": {"log": "billing"}}

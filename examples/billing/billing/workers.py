@@ -20,7 +20,7 @@ def end_trial(job: waltz.Job) -> None:
     job.append(job.data, event="activated")
 
 
-@waltz.django.worker("notify", events=["activated"])
+@waltz.django.worker("notify", events=["activated"], start="beginning")
 def notify(job: waltz.Job) -> None:
     item = Item(**job.json())
     if (entry := find("subscribed", item.account, item.reference)) and entry.email:

@@ -70,7 +70,7 @@ async def test_concurrent_transfers_do_not_overdraw_an_account() -> None:
 
 
 async def test_the_events_of_others_are_ignored() -> None:
-    for event in "nightly", "parking.paid", None:
+    for event in "nightly", "parking.paid":
         id = await service.client.append(0, b"\xff", event=event, timeout=10)
         await service.client.wait_applied(0, id, timeout=10)
 
