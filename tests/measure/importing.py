@@ -87,8 +87,8 @@ def import_table(server: str, url: str, is_encrypted: bool) -> None:
 
 def rebuild_table(server: str, url: str, is_encrypted: bool) -> None:
     def apply_together(transactions: Sequence[waltz.Transaction], rows: waltz.Statements) -> None:
-        customers = [json.loads(one.data) for one in transactions if one.event == "registered"]
-        times = [one.original_time for one in transactions if one.event == "registered"]
+        customers = [json.loads(one.data) for one in transactions]
+        times = [one.original_time for one in transactions]
         emails = [customer["email"] for customer in customers]
         if vault is not None:
             emails = [email and email.decode() for email in vault.decrypt_many(emails)]
@@ -98,7 +98,9 @@ def rebuild_table(server: str, url: str, is_encrypted: bool) -> None:
         apply_together([transaction], rows)
 
     with open_client(server, url, is_encrypted) as (_, vault):
-        database = waltz.Database(lambda: psycopg.connect(url), apply, apply_together=apply_together, tables=[COPY])
+        database = waltz.Database(
+            lambda: psycopg.connect(url), apply, events=["registered"], apply_together=apply_together, tables=[COPY]
+        )
         with contextlib.closing(database), waltz.rebuild("copy", database, server) as reports:
             next(report for report in reports if report.caught_up)
 

@@ -3,6 +3,7 @@
 import contextlib
 
 import django
+from django.apps import apps
 from django.conf import settings
 from django.db import models, transaction
 from instance import Request, Service, Transfer, serve
@@ -38,26 +39,17 @@ def open_service(nodes: str, service: Service, _cleanup: contextlib.ExitStack) -
     place = {"HOST": "127.0.0.1", "PORT": service.port, "USER": "postgres", "NAME": service.database}
     settings.configure(
         DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", **place}},
-        INSTALLED_APPS=[] if service.kind == "outbox" else ["waltz.django"],
+        INSTALLED_APPS=["bank"] if service.kind == "outbox" else ["bank", "waltz.django"],
         WALTZ={
             "APPLY": lambda committed: post(Request.decode(committed.data)),
             "CLIENT": {"server": nodes, "partitions": str(service.partition)},
-            **({"TRIALS": "bank"} if service.kind == "trials" else {}),
+            "EVENTS": ["*"],
+            "OWNED_MODELS": ["bank.Account"],
+            "TRIALS": service.kind == "trials",
         },
     )
     django.setup()
-
-    class Account(models.Model):
-        cents = models.BigIntegerField()
-
-        class Meta:
-            app_label, db_table = "bank", "accounts"
-
-    class Outbox(models.Model):
-        event = models.TextField()
-
-        class Meta:
-            app_label, db_table = "bank", "outbox"
+    Account, Outbox = apps.get_model("bank.Account"), apps.get_model("bank.Outbox")
 
     if service.kind == "outbox":
         return with_outbox

@@ -17,6 +17,7 @@ import waltz
 
 INTERVAL_SECONDS = 0.01
 CATCH_UP_SECONDS = 120
+NEXT_ID = "SELECT coalesce(max(next_id), 0) FROM waltz_marks WHERE partition_id = 0"
 
 T = TypeVar("T")
 
@@ -52,7 +53,7 @@ def _sample(client: waltz.Client, port: int, database: str, has_ended: threading
     with connect(port, database, autocommit=True) as rows:
 
         def take_sample() -> None:
-            [next_id] = rows.execute("SELECT coalesce(max(next_id), 0) FROM waltz_marks").fetchall()[0]
+            [next_id] = rows.execute(NEXT_ID).fetchall()[0]
             samples.append(_Sample(next_id, time.time()))
 
         while not has_ended.wait(INTERVAL_SECONDS):

@@ -1,6 +1,6 @@
 """Checks that instances of the previous release and of this one can share a database. `.ci/release sharing` runs it.
 
-Both releases run the transfer service of `compare.py`, this one without and with trials, and each is killed in turn.
+Each release runs its own transfer service of `compare.py`, this one without and with trials, and is killed in turn.
 The accounts must then equal those of a rebuild, which they don't if a transfer was skipped or applied twice.
 """
 
@@ -35,6 +35,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path)
     parser.add_argument("previous", type=Path, help="a folder with the previous release's package `waltz`")
+    parser.add_argument("previous_service", type=Path, help="the previous release's `psycopg_service.py`")
     given = parser.parse_args()
     if not (given.previous / "waltz").is_dir():
         sys.exit(f"{given.previous} has no package `waltz`")
@@ -47,7 +48,7 @@ def main() -> None:
             postgres.create(database)
         command = [sys.executable, str(HERE / "psycopg_service.py"), nodes]
         service = Service("bank", "waltz", postgres.port, "copy", partition=0)
-        old = ["env", f"PYTHONPATH={given.previous}", *command], service
+        old = ["env", f"PYTHONPATH={given.previous}", sys.executable, str(given.previous_service), nodes], service
         for kind in "waltz", "trials":
             new = command, replace(service, kind=kind)
             share(old, new)

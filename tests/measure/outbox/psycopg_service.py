@@ -79,10 +79,14 @@ def with_outbox(service: Service) -> Transfer:
 
 
 def with_waltz(nodes: str, service: Service, cleanup: contextlib.ExitStack) -> Transfer:
-    options: dict[str, Any] = {"trials": "bank"} if service.kind in ("trials", "independent") else {}
-    if service.kind == "independent":
-        options["independent_partitions"] = True
-    database = waltz.Database(lambda: connect(service.port, service.database), apply, pool_size=service.pool, **options)
+    database = waltz.Database(
+        lambda: connect(service.port, service.database),
+        apply,
+        events=["*"],
+        trials=service.kind in ("trials", "independent"),
+        independent_partitions=service.kind == "independent",
+        pool_size=service.pool,
+    )
     has_all = service.partition in (ALL_PARTITIONS, SEPARATE_PARTITIONS)
     timeout = service.timeout_ms / 1000 or None
     client = waltz.connect(nodes, callbacks=database, partitions="all" if has_all else str(service.partition))
@@ -148,7 +152,9 @@ def with_read_model(nodes: str, service: Service, cleanup: contextlib.ExitStack)
 def rebuild(nodes: str, partition: int, port: int, *, together: bool) -> float:
     """Applies the partition to the database `rebuilt`, and returns the transactions in a second."""
     handler = apply_together if together else None
-    database = waltz.Database(lambda: connect(port, "rebuilt"), apply, apply_together=handler)
+    database = waltz.Database(
+        lambda: connect(port, "rebuilt"), apply, events=["*"], trials=False, apply_together=handler
+    )
     began = time.monotonic()
     with waltz.connect(nodes, callbacks=database, partitions=str(partition)) as client:
         client.flush()
