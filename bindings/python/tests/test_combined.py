@@ -62,7 +62,7 @@ def test_a_group_a_tag_a_timer_a_message_and_a_condition(client, place):
         client.submit(0, decide)
     else:
         client.worker("w")(lambda job: None)
-        client.worker("sign", events=["ordered"])(decide)
+        client.worker("sign", events=["ordered"], start="beginning")(decide)
         client.append(0, "", event="ordered")
         client.wait_for_jobs()
     assert (len(runs), tagged_group(client)) == (2, ["signed", *FOLLOWING_EVENTS])

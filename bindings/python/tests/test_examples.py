@@ -34,7 +34,6 @@ MESSAGES = {
     "wrong-kind": "Lock check:.*wrong kind",
     "wrong-key": r"Lock check:.*with decide\w* \(\w+\.py:\d+\).*wrong key",
     "lock-in-another-partition": "Lock check:.*another partition",
-    "number-and-text": "Lock check:.*a number and a text",
 }
 
 
@@ -80,7 +79,6 @@ BILLING = {
     "wrong-kind": payment_with('read_locks=[waltz.Lock("account", item.account)]'),
     "wrong-key": payment_with('write_locks=[waltz.Lock("account", item.reference)]'),
     "lock-in-another-partition": Mistake("pays_at_most", payment_in_partition_1("m2")),
-    "number-and-text": payment_with('write_locks=[waltz.Lock("account", 7 if item.reference == "m1" else "7")]'),
 }
 
 
@@ -125,7 +123,6 @@ WALLET = {
     "lock-in-another-partition": Mistake(
         "overdrawn", [("api.py", "(payment.home)", '(payment.target if event == "reserved" else payment.home)')]
     ),
-    "number-and-text": debit_with('write_locks.append(waltz.Lock("account", 7 if event == "reserved" else "7"))'),
 }
 
 MISTAKES = {"billing": BILLING, "wallet": WALLET}

@@ -26,7 +26,7 @@ def test_a_final_decision_that_is_misused_or_raises_fails_the_attempt(client, ca
             job.finish_with(print)
 
     client.append(0, "", event="ordered")
-    worker = client.worker("charge", events=["ordered"], backoff=0.001, concurrency=1)(charge)
+    worker = client.worker("charge", events=["ordered"], backoff=0.001, concurrency=1, start="beginning")(charge)
     job = decided.get(timeout=60)
     worker.close()
     client.wait_for_jobs(timeout=60)
@@ -51,7 +51,7 @@ def test_only_the_final_coroutine_is_repeated(cluster, client):
 
     async def main():
         async with await waltz.connect_async(cluster) as service:
-            await service.worker("charge", events=["ordered"])(charge)
+            await service.worker("charge", events=["ordered"], start="beginning")(charge)
             await service.wait_for_jobs(timeout=60)
 
     client.append(0, "", event="ordered")

@@ -192,7 +192,7 @@ BLOCKING_SERVICE = """
     import asyncio, ctypes, os, sys, time, waltz
 
     node, kind = sys.argv[1:]
-    options = {"events": ["placed"], "lease": 1.5}
+    options = {"events": ["placed"], "start": "beginning", "lease": 1.5}
 
     class Database(waltz.Callbacks):
         def position(self, partition):
@@ -283,7 +283,7 @@ def test_an_awkward_exception_of_a_coroutine_fails_the_attempt_and_does_not_stop
     async def main():
         async with await waltz.connect_async(cluster) as service:
 
-            @service.worker("w", events=["placed"], concurrency=1, backoff=0)
+            @service.worker("w", events=["placed"], start="beginning", concurrency=1, backoff=0)
             async def worker(job):
                 await asyncio.sleep(0)
                 if job.attempt == 1:

@@ -182,7 +182,7 @@ def test_each_attempt_at_a_job_has_a_span_and_is_counted(cluster, client, tracer
 
     async def main():
         async with await waltz.connect_async(cluster) as service:
-            await service.worker("charge", events=["ordered"], backoff=0.01)(charge)
+            await service.worker("charge", events=["ordered"], backoff=0.01, start="beginning")(charge)
             return await asyncio.to_thread(metrics_at_the_end, service)
 
     with tracer.start_as_current_span("request"):
@@ -190,7 +190,7 @@ def test_each_attempt_at_a_job_has_a_span_and_is_counted(cluster, client, tracer
     if is_async:
         metrics = asyncio.run(main())
     else:
-        client.worker("charge", events=["ordered"], backoff=0.01)(charge)
+        client.worker("charge", events=["ordered"], backoff=0.01, start="beginning")(charge)
         metrics = metrics_at_the_end(client)
     jobs = [span for span in spans.get_finished_spans() if span.name == "waltz.job"]
     attempts = [(job.attributes["waltz.worker"], job.attributes["waltz.attempt"], job.status.is_ok) for job in jobs]

@@ -28,6 +28,7 @@ def version(file):
                 lambda: sqlite3.connect(file),
                 lambda transaction, rows: rows.execute(f"INSERT INTO {name} VALUES (?)", [transaction.data.decode()]),
                 tables=[f"CREATE TABLE IF NOT EXISTS {name} (data TEXT)"],
+                events=["*"],
                 marks=marks or f"{name}_marks",
             )
             return opened.enter_context(contextlib.closing(database))
@@ -128,7 +129,9 @@ def test_sqlalchemy_rebuilds_with_both_kinds_of_engine(cluster, client, version,
         await insert("v3", transaction, session)
 
     async def rebuild_in_loop():
-        database = waltz.sqlalchemy.AsyncDatabase(create_async_engine(f"sqlite+aiosqlite:///{file}"), apply, marks="m3")
+        database = waltz.sqlalchemy.AsyncDatabase(
+            create_async_engine(f"sqlite+aiosqlite:///{file}"), apply, events=["*"], owned_tables=["v3"], marks="m3"
+        )
         async with await waltz.rebuild_async("v3", database, cluster) as rebuild:
             async for progress in rebuild:
                 if progress.caught_up:
@@ -138,7 +141,9 @@ def test_sqlalchemy_rebuilds_with_both_kinds_of_engine(cluster, client, version,
     client.append(0, "a")
     version("v2")
     version("v3")
-    database = waltz.sqlalchemy.Database(create_engine(f"sqlite:///{file}"), lambda *of: insert("v2", *of), marks="m2")
+    database = waltz.sqlalchemy.Database(
+        create_engine(f"sqlite:///{file}"), lambda *of: insert("v2", *of), events=["*"], owned_tables=["v2"], marks="m2"
+    )
     with contextlib.closing(database), waltz.rebuild("v2", database, cluster) as rebuild:
         caught_up(rebuild)
     asyncio.run(rebuild_in_loop())

@@ -12,7 +12,7 @@ import waltz
 def test_a_close_that_gives_up_a_job_hands_it_over_at_once(cluster, client):
     attempts, finish = queue.Queue(), threading.Event()
     # After a crash, the next process would wait for half of this lease.
-    options = {"events": ["placed"], "timeout": 3600, "lease": 3600}
+    options = {"events": ["placed"], "start": "beginning", "timeout": 3600, "lease": 3600}
 
     def blocking(job):
         attempts.put(job.attempt)
@@ -63,7 +63,7 @@ SHUTDOWN = """
             signal.signal(signal.SIGTERM, lambda *_: sys.exit())
         client = await waltz.connect_async(address)
         async with client if closing == "closed" else contextlib.nullcontext():
-            await client.worker("charge", events=["placed"], attempts=1, lease=3600)(handle)
+            await client.worker("charge", events=["placed"], start="beginning", attempts=1, lease=3600)(handle)
             await asyncio.Event().wait()
 
     with contextlib.suppress(asyncio.CancelledError):
@@ -80,7 +80,9 @@ def test_the_shutdown_of_an_event_loop_uses_up_no_attempt(node, run_program, end
         run_program(SHUTDOWN, node, ending, closing)
         attempts = []
         # After a crash, this process would wait for the lease.
-        client.worker("charge", events=["placed"], attempts=1, lease=3600)(lambda job: attempts.append(job.attempt))
+        client.worker("charge", events=["placed"], attempts=1, lease=3600, start="beginning")(
+            lambda job: attempts.append(job.attempt)
+        )
         client.wait_for_jobs(timeout=30)
         assert attempts == [1] * 4
 
@@ -124,9 +126,3 @@ def test_a_final_failure_parks_its_job_and_a_test_can_expect_failures(client):
         client.wait_for_jobs()
     with pytest.raises(ValueError, match="`failures`"):
         client.wait_for_jobs(failures="ignore")
-
-
-def test_a_new_worker_logs_how_many_past_events_it_will_run(client, caplog, until):
-    client.append_group(0, [waltz.Draft("", event=event) for event in ["daily", "other"] * 30])
-    client.worker("fee", events=["daily"])(lambda job: None)
-    until(lambda: "will run 30 past events of partition 0" in caplog.text)

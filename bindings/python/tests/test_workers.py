@@ -1,4 +1,5 @@
 import asyncio
+import contextlib
 import json
 import math
 import queue
@@ -121,7 +122,7 @@ def test_leaving_async_with_gives_up_jobs_after_the_timeout(cluster, caplog):
         started = asyncio.Event()
         async with await waltz.connect_async(cluster, close_timeout=0.1) as service:
 
-            @service.worker("slow", events=["placed"], timeout=3600)
+            @service.worker("slow", events=["placed"], start="beginning", timeout=3600)
             async def slow(job):
                 started.set()
                 await asyncio.Event().wait()
@@ -141,7 +142,7 @@ def test_a_handler_can_close_its_client(cluster, client):
 
     async def main():
         service = await waltz.connect_async(cluster, close_timeout=3600)
-        await service.worker("async", events=["placed"], timeout=3600)(lambda job: service.close())
+        await service.worker("async", events=["placed"], timeout=3600, start="beginning")(lambda job: service.close())
         while service.health.connected:
             await asyncio.sleep(0.01)
 
@@ -293,8 +294,43 @@ def test_coroutines_are_cancelled_at_their_timeout(cluster):
 
 def test_gauges_show_parked_jobs_and_timers(client, until):
     client.append_group(0, [waltz.Draft("", event="placed"), waltz.Timer("w", "t").after(3600)])
-    client.worker("w", events=["placed"], attempts=1)(lambda job: 1 / 0)
+    client.worker("w", events=["placed"], attempts=1, start="beginning")(lambda job: 1 / 0)
     registry = CollectorRegistry()
     registry.register(Collector(client))
     names = [f"waltz_client_worker_{name}" for name in ("backlog", "parked", "timers")]
     until(lambda: all(registry.get_sample_value(name, {"worker": "w", "partition": "0"}) == 1 for name in names))
+
+
+def test_a_renamed_worker_has_to_say_where_it_starts(client):
+    charged = []
+    with contextlib.closing(client.worker("charge", events=["placed"])(lambda job: charged.append(job.data))):
+        client.append(0, "old", event="placed")
+        client.wait_for_jobs(timeout=60)
+    with pytest.raises(ValueError, match=r"already has its events.*`start`"):
+        client.worker("bill", events=["placed"])(lambda job: charged.append(job.data))
+    client.worker("bill", events=["placed"], start="end")(lambda job: charged.append(job.data))
+    client.append(0, "new", event="placed")
+    client.worker("charge", events=["placed"])(lambda job: None)
+    client.wait_for_jobs(timeout=60)
+    assert charged == [b"old", b"new"]
+
+
+def test_the_text_of_a_failure_stays_out_of_the_log(client):
+    @client.worker("mail", events=["placed"], attempts=1)
+    def mail(job):
+        raise OSError("550 no such user: ada@example.com")
+
+    client.append(0, "", event="placed")
+    [failed] = client.wait_for_jobs(timeout=60, failures="return")
+    assert "ada@example.com" in failed.error
+    assert not [id for id in range(client.end_of(0) + 1) if b"ada@example.com" in client.fetch(0, id).data]
+
+
+def test_a_job_has_its_exact_key_or_does_not_run(client):
+    keys = []
+    client.worker("credit", events=["paid"], key="k")(lambda job: keys.append(job.key))
+    for data in r'{"x": NaN, "s": "\ud83d", "k": 12345678901234567890123}', '{"k": NaN}':
+        client.append(0, data, event="paid")
+    [parked] = client.wait_for_jobs(timeout=60, failures="return")
+    assert (keys, parked.parked) == (["12345678901234567890123"], True)
+    assert "its key can't be read" in parked.error

@@ -38,7 +38,6 @@ def checked(
     apply: Callable[[str, Any], None],
     *tables: type[Model],
     others: Sequence[type[Model]] = (),
-    is_declared: bool = True,
 ) -> Iterator[None]:
     """Runs a service whose `apply` gets each event with its parsed data, and then the checks.
 
@@ -47,14 +46,15 @@ def checked(
     configure_django(store)
     settings = {
         "APPLY": lambda transaction: apply(transaction.event, json.loads(transaction.data)),
-        "OWNED_MODELS": [table._meta.label for table in tables if is_declared],
+        "EVENTS": ["*"],
+        "OWNED_MODELS": [table._meta.label for table in tables],
     }
     with override_settings(INSTALLED_APPS=["waltz.django", f"{__name__}.Services"], WALTZ=settings):
         with waltz.bypass_log(), connection.schema_editor() as editor:
             for table in *others, *tables:
                 editor.create_model(table)
         try:
-            with empty_log(1, checks=True):
+            with empty_log():
                 yield
         finally:
             connections.close_all()

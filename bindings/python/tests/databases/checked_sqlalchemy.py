@@ -52,6 +52,7 @@ def checked(
     Base.metadata.create_all(engine, [Base.metadata.tables[name] for name in tables])
     with Session(engine) as session, session.begin():
         session.add_all(fixtures)
+    options = {"events": ["*"], "owned_tables": tables} | options
     database = waltz.sqlalchemy.Database(
         engine, lambda transaction, session: apply(transaction.event, json.loads(transaction.data), session), **options
     )

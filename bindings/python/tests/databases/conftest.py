@@ -47,6 +47,12 @@ class Store:
             connection.commit()
         return rows
 
+    def tables(self):
+        """The names of the application's tables."""
+        query = f"SELECT table_name FROM information_schema.tables WHERE table_schema = '{self.name}'"
+        rows = self.execute("SELECT name FROM sqlite_master WHERE type = 'table'" if self.kind == "sqlite" else query)
+        return [name for (name,) in rows if not name.startswith(("waltz_", "django_", "sqlite_"))]
+
     def sessions(self, column="pid"):
         """Selects from the other PostgreSQL sessions that have this store's name as their `application_name`."""
         others = f"application_name = '{self.name}' AND pid <> pg_backend_pid()"

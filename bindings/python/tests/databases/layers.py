@@ -7,6 +7,7 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import Future
 from typing import Any
+from unittest import mock
 
 import django
 import django.conf
@@ -31,6 +32,11 @@ POSTGRES = [(name, "postgres") for name in ("dbapi", "psycopg2", "sqlalchemy", "
 MARIADB = [(name, "mariadb") for name in ("dbapi", "sqlalchemy", "django", "async")]
 SQLITE = [(name, "sqlite") for name in ("dbapi", "sqlalchemy", "django", "async")]
 
+UNTRIED: dict[str, Any] = {"events": ["*", waltz.ERASED], "trials": False}
+"""The options of a database in tests that are about neither events nor trials."""
+UNCONTENDED = [waltz.Lock("nothing", 0)]
+"""Read locks for a decision that has to name one, and must never conflict."""
+
 Query = Callable[[str], Awaitable[list[tuple[Any, ...]]]]
 
 
@@ -48,15 +54,24 @@ def configure_django(store: Any) -> None:
     django.core.management.call_command("migrate", verbosity=0)
 
 
+def owning_in_django(*tables: str) -> contextlib.AbstractContextManager[object]:
+    """Stands in for `OWNED_MODELS`, for tables that no installed app has. The test itself can still write them."""
+    return mock.patch("waltz.django._database.required_owned_tables", lambda: tables)
+
+
 class Layer:
-    """A database and its client. `apply` executes the data of each transaction with the event "sql"."""
+    """A database and its client. `apply` executes the data of each transaction with the event "sql".
+
+    With the option `applies`, it does so for these events instead, and the database has its default settings.
+    """
 
     def __init__(
         self, name: str, store: Any, cluster: Any, at_end: contextlib.ExitStack, partitions: int = 1, **options: Any
     ) -> None:
         self._name, checks = name, options.pop("checks", False)
         self._loop = at_end.enter_context(_running_loop()) if name.startswith("async") else None
-        self.database = self._open(store, self._adapted(self._apply), options)
+        functions = dict.fromkeys(options.pop("applies", ()), self._adapted(self._execute))
+        self.database = self._open(store, functions or self._adapted(self._apply), options)
         at_end.callback(django.db.connections.close_all)
         at_end.callback(self.call, self.database.close)
         connect = waltz.connect_async if self._loop else waltz.connect
@@ -96,7 +111,10 @@ class Layer:
 
     async def _apply(self, transaction: waltz.Transaction, session: Any = None) -> None:
         if transaction.event == "sql":
-            await self._query(session, transaction.data.decode())
+            await self._execute(transaction, session)
+
+    async def _execute(self, transaction: waltz.Transaction, session: Any = None) -> None:
+        await self._query(session, transaction.data.decode())
 
     async def _query(self, session: Any, sql: str) -> list[tuple[Any, ...]]:
         if session is None:
@@ -106,8 +124,11 @@ class Layer:
             result = await resolved(session.execute(sql if type(session) is waltz.Statements else sqlalchemy.text(sql)))
         return [tuple(row) for row in result.fetchall()] if sql.startswith("SELECT") else []
 
-    def _open(self, store: Any, apply: Callable[..., Any], options: dict[str, Any]) -> Any:
+    def _open(self, store: Any, apply: Any, options: dict[str, Any]) -> Any:
         is_postgres = store.kind == "postgres"
+        options = options if isinstance(apply, dict) else UNTRIED | options
+        if self._name not in ("dbapi", "psycopg2"):
+            options.setdefault("owned_tables", store.tables() or ["unused"])
         match self._name:
             case "dbapi":
                 return waltz.Database(store.connect, apply, **options)
@@ -115,7 +136,8 @@ class Layer:
                 return waltz.Database(lambda: psycopg2.connect(store.conninfo), apply, **options)
             case "django":
                 configure_django(store)
-                return waltz.django.Database(apply, **options)
+                with owning_in_django(*options.pop("owned_tables")):
+                    return waltz.django.Database(apply, **options)
             case "sqlalchemy" if store.kind == "sqlite":
                 return waltz.sqlalchemy.Database(sqlalchemy.create_engine(f"sqlite:///{store.name}"), apply, **options)
             case "async" if store.kind == "sqlite":

@@ -13,7 +13,7 @@ import waltz
 from waltz.testing import Checks, TestCluster
 
 from .conftest import Store
-from .layers import MARIADB, POSTGRES, SQLITE, Layer
+from .layers import MARIADB, POSTGRES, SQLITE, UNCONTENDED, UNTRIED, Layer
 
 WALLET = waltz.Lock("wallet", 7)
 TABLE = "CREATE TABLE wallets (id INTEGER PRIMARY KEY, cents INTEGER)"
@@ -23,15 +23,15 @@ WITHDRAWAL = "UPDATE wallets SET cents = cents - 100"
 GENERATED = {"sqlite": "INTEGER", "postgres": "SERIAL", "mariadb": "INTEGER AUTO_INCREMENT"}
 LAYERS = POSTGRES + MARIADB + SQLITE
 # A short run has every layer once, with and without trials in turn.
-CASES = [(*layer, (None, "bank")[index % 2]) for index, layer in enumerate(LAYERS)]
+CASES = [(*layer, (False, True)[index % 2]) for index, layer in enumerate(LAYERS)]
 if os.environ.get("WALTZ_TEST_LONG") == "1":
-    CASES = [(*layer, trials) for layer in LAYERS for trials in (None, "bank")]
+    CASES = [(*layer, trials) for layer in LAYERS for trials in (False, True)]
 
 
 @pytest.mark.parametrize("is_correct", [True, False])
 @pytest.mark.parametrize(("name", "kind", "trials"), CASES)
 def test_only_mistakes_are_reported_and_the_rows_stay(
-    new_store: Callable[[str], Store], new_layer: Any, name: str, kind: str, trials: str | None, is_correct: bool
+    new_store: Callable[[str], Store], new_layer: Any, name: str, kind: str, trials: bool, is_correct: bool
 ) -> None:
     store = new_store(kind)
     store.execute(TABLE, f"CREATE TABLE notes (id {GENERATED[kind]} PRIMARY KEY, cents INTEGER)", FIXTURE)
@@ -40,7 +40,9 @@ def test_only_mistakes_are_reported_and_the_rows_stay(
     async def withdraw(decision: waltz.Decision) -> None:
         async with layer.snapshot(decision) as query:
             if await query(BALANCE) == [(100,)]:
-                decision.append(WITHDRAWAL, event="sql", write_locks=[WALLET] if is_correct else [])
+                decision.append(
+                    WITHDRAWAL, event="sql", write_locks=[WALLET] if is_correct else [], read_locks=UNCONTENDED
+                )
 
     layer.submit(withdraw)
     note = "INSERT INTO notes VALUES (1, 5)" if is_correct else "INSERT INTO notes (cents) VALUES (5)"
@@ -58,13 +60,13 @@ def apply(transaction: waltz.Transaction, rows: waltz.Statements) -> None:
 def withdraw(decision: waltz.Decision, database: waltz.Database, *locks: waltz.Lock) -> None:
     with database.snapshot(decision) as rows:
         if rows.execute(BALANCE).fetchone() == (100,):
-            decision.append(WITHDRAWAL, event="withdrawn", write_locks=locks)
+            decision.append(WITHDRAWAL, event="withdrawn", write_locks=locks, read_locks=UNCONTENDED)
 
 
 @pytest.fixture
 def database(sqlite: Store) -> Iterator[waltz.Database]:
     sqlite.execute(TABLE, FIXTURE)
-    with contextlib.closing(waltz.Database(sqlite.connect, apply)) as opened:
+    with contextlib.closing(waltz.Database(sqlite.connect, apply, **UNTRIED)) as opened:
         yield opened
 
 
@@ -93,7 +95,7 @@ def test_an_asyncio_client_checks_a_synchronous_database(cluster: TestCluster, d
 def test_instances_that_share_their_checks_are_played_against_each_other(
     cluster: TestCluster, database: waltz.Database, sqlite: Store
 ) -> None:
-    checks, other = Checks(), waltz.Database(sqlite.connect, apply)
+    checks, other = Checks(), waltz.Database(sqlite.connect, apply, **UNTRIED)
     with contextlib.closing(other), waltz.connect(cluster, callbacks=database, checks=checks) as first:
         second = waltz.connect(cluster, callbacks=other, checks=checks)
         second.submit(0, lambda decision: withdraw(decision, other, WALLET))
@@ -104,7 +106,9 @@ def test_instances_that_share_their_checks_are_played_against_each_other(
 
 def test_a_batch_handler_has_to_agree_with_apply(cluster: TestCluster, sqlite: Store) -> None:
     sqlite.execute(TABLE, FIXTURE)
-    database = waltz.Database(sqlite.connect, apply, apply_together=lambda batch, rows: apply(batch[0], rows))
+    database = waltz.Database(
+        sqlite.connect, apply, apply_together=lambda batch, rows: apply(batch[0], rows), **UNTRIED
+    )
     client = waltz.connect(cluster, callbacks=database, checks=True)
     for _ in range(3):
         client.append(0, WITHDRAWAL)

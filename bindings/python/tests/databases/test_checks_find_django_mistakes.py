@@ -5,7 +5,6 @@ from datetime import date, timedelta
 from functools import partial
 from typing import Any
 
-import pytest
 from django.db import models
 from django.db.models import F
 from django.utils import timezone
@@ -27,7 +26,7 @@ def test_a_due_date_from_today(store: Store) -> None:
     def apply(_: str, data: Any) -> None:
         Rental.objects.create(id=data["weeks"], due=date.today() + timedelta(weeks=data["weeks"]))
 
-    with found("column due.*from today's date"), checked(store, apply, Rental, is_declared=False):
+    with found("column due.*from today's date"), checked(store, apply, Rental):
         # One of the two dates is neither the first nor the last of a month.
         record("rented", weeks=2)
         record("rented", weeks=3)
@@ -51,13 +50,6 @@ def test_a_price_from_a_table_that_the_log_does_not_own(store: Store) -> None:
     with found("depends on the table services_tariff"), checked(store, charge_ride, Ride, others=[Tariff]):
         Tariff.objects.create(cents=5)
         record("ridden", id=1)
-
-
-def test_without_a_declaration_such_a_table_causes_a_warning(sqlite: Store, caplog: pytest.LogCaptureFixture) -> None:
-    with checked(sqlite, charge_ride, Ride, others=[Tariff], is_declared=False):
-        Tariff.objects.create(cents=5)
-        record("ridden", id=1)
-    assert "depends on the table services_tariff" in caplog.text
 
 
 class Page(Model):

@@ -21,7 +21,7 @@ from waltz.django.testing import empty_log
 from .callers import append, on
 from .checked_django import Model, checked, record, submit
 from .conftest import Store
-from .layers import configure_django
+from .layers import configure_django, owning_in_django
 
 
 class Purse(Model):
@@ -38,12 +38,13 @@ def test_payments_with_equal_data(store: Store) -> None:
         if Purse.objects.get(owner=owner).cents >= 5:
             decision.append("5", event="paid", labels={"owner": owner}, write_locks=[Lock("purse", owner)])
 
+    owners = ["ada", "bo", "cy", "di"]
     configure_django(store)
     with connection.schema_editor() as editor:
         editor.create_model(Purse)
-    owners = ["ada", "bo", "cy", "di"]
     Purse.objects.bulk_create(Purse(owner=owner, cents=7) for owner in owners)
-    with contextlib.closing(connection), override_settings(WALTZ={"APPLY": apply}), empty_log(1, checks=True):
+    setting = override_settings(WALTZ={"APPLY": {"paid": apply}})
+    with contextlib.closing(connection), owning_in_django("services_purse"), setting, empty_log():
         assert submit(*(partial(pay, owner) for owner in owners * 2)) == 4
 
 

@@ -115,7 +115,7 @@ def test_teams_with_an_association_object_keep_an_owner(store: Store) -> None:
             append(decision, "left", [Lock("team", "core")], person=person)
 
     tables = "people", "teams", "memberships"
-    with checked(store, apply, *tables, owned_tables=tables) as callers:
+    with checked(store, apply, *tables) as callers:
         for person, role in ("ada", "owner"), ("bo", "owner"), ("cy", "guest"):
             callers.record("joined", person=person, role=role)
         assert callers.submit(*(partial(leave, person) for person in ("ada", "bo", "cy"))) == 2
@@ -140,7 +140,7 @@ def test_tried_transfers_that_lock_only_the_payer(store: Store) -> None:
             append(decision, "transferred", [Lock("account", payer)], payer=payer, payee=payee, cents=60)
 
     accounts = tuple(Account(id=number, cents=100) for number in (1, 2, 3))
-    with checked(store, apply, "accounts", fixtures=accounts, trials="bank") as callers:
+    with checked(store, apply, "accounts", fixtures=accounts) as callers:
         assert callers.submit(*(partial(transfer, payer, 3) for payer in (1, 1, 2, 2))) == 2
         assert callers.submit(partial(transfer, 3, 1), partial(transfer, 3, 2)) == 2
 

@@ -11,7 +11,7 @@ import pytest
 import waltz
 from waltz._sql.comparison import compare
 
-from .layers import MARIADB, POSTGRES, SQLITE
+from .layers import MARIADB, POSTGRES, SQLITE, UNTRIED
 
 DIGITS = "(" + " UNION ALL ".join(f"SELECT {digit} d" for digit in range(10)) + ")"
 GENERATED = {"sqlite": "INTEGER", "postgres": "SERIAL", "mariadb": "INTEGER AUTO_INCREMENT"}
@@ -41,7 +41,7 @@ def opened():
     """`opened(store)` returns callbacks that execute the data of each transaction."""
     with contextlib.ExitStack() as at_end:
         yield lambda store, **options: at_end.enter_context(
-            contextlib.closing(waltz.Database(store.connect, execute, **options))
+            contextlib.closing(waltz.Database(store.connect, execute, **UNTRIED | options))
         )
 
 
@@ -203,7 +203,7 @@ def test_a_comparison_holds_the_copy_back(sqlite, new_store, opened, cluster, cl
         return connection
 
     client.append(2, "SELECT 1")
-    serving = waltz.Database(connect, execute)
+    serving = waltz.Database(connect, execute, **UNTRIED)
     with contextlib.closing(serving), waltz.rebuild("v2", opened(new_store("sqlite")), cluster) as rebuild:
         serving.position(2)
         catch_up(rebuild)
@@ -216,11 +216,11 @@ def test_a_comparison_holds_the_copy_back(sqlite, new_store, opened, cluster, cl
 @pytest.mark.parametrize(("name", "kind"), [one for one in POSTGRES + MARIADB + SQLITE if one[0] != "dbapi"])
 def test_each_layer_compares_tables_of_one_database(name, kind, new_store, new_layer, opened, cluster):
     store = new_store(kind)
-    layer = new_layer(name, store)
+    layer = new_layer(name, store, owned_tables=["wallets"])
     for table, owner in ("wallets", "100%"), ("wallets_v2", "Bo"):
         store.execute(WALLETS.replace("wallets", table), f"INSERT INTO {table} VALUES (1, 0, '{owner}')")
     opened(store, marks="marks_v2")
-    copy = layer._open(store, layer._adapted(layer._apply), {"marks": "marks_v2"})
+    copy = layer._open(store, layer._adapted(layer._apply), {"marks": "marks_v2", "owned_tables": ["wallets_v2"]})
     with contextlib.ExitStack() as at_end:
         at_end.callback(layer.call, copy.close)
         start = waltz.rebuild_async if name.startswith("async") else waltz.rebuild
@@ -229,23 +229,6 @@ def test_each_layer_compares_tables_of_one_database(name, kind, new_store, new_l
         layer.call(layer.client.append, 0, "")
         comparison = layer.call(rebuild.compare, layer.database, tables="wallets=wallets_v2")
     assert cells(comparison) == [("wallets", "id = 1", "owner", "100%", "Bo")]
-
-
-@pytest.mark.parametrize("trials", [None, "shop"])
-@pytest.mark.parametrize("kind", ["postgres", "mariadb"])
-def test_an_apply_that_draws_from_a_sequence_is_reported_once(kind, trials, new_store, opened, cluster, caplog):
-    def warnings_after(*statements):
-        # The last decision waits for the end of the batch before it.
-        for sql in *statements, "SELECT 1":
-            client.submit(0, lambda decision, sql=sql: decision.append(sql))
-        return [text for text in caplog.messages if "generated ids" in text]
-
-    store = new_store(kind)
-    store.execute(f"CREATE TABLE orders (id {GENERATED[kind]} PRIMARY KEY, v INT)")
-    with waltz.connect(cluster, callbacks=opened(store, trials=trials), partitions=[0]) as client:
-        assert not warnings_after("INSERT INTO orders (id, v) VALUES (100, 1)")
-        [warning] = warnings_after("INSERT INTO orders (v) VALUES (1)", "insert into orders (v) VALUES (2)")
-    assert ("orders_id_seq" if kind == "postgres" else "AUTO_INCREMENT") in warning
 
 
 def test_a_rebuild_whose_partitions_wait_for_each_other_names_both(postgres, opened, cluster, client):

@@ -8,6 +8,8 @@ import pytest
 
 import waltz
 
+from .layers import UNTRIED
+
 TABLES = ["CREATE TABLE IF NOT EXISTS applied (part INTEGER, id INTEGER, data VARCHAR(20))"]
 
 
@@ -37,7 +39,7 @@ def applied(connect):
 
 class Watched(waltz.Database):
     def __init__(self, connect, apply=note):
-        super().__init__(connect, apply, tables=TABLES)
+        super().__init__(connect, apply, tables=TABLES, **UNTRIED)
         self.errors = []
 
     def failed(self, transaction, error):
@@ -70,7 +72,7 @@ def test_instances_that_share_a_database_apply_each_transaction_once(cluster, co
     with ThreadPoolExecutor(3) as pool:
         assert list(pool.map(serve, range(3))) == [[], [], []]
     assert applied(connect) == [(part, id, str(id)) for part in range(4) for id in range(30)]
-    marks = execute(connect, "SELECT next_id, log_id FROM waltz_marks")
+    marks = execute(connect, "SELECT next_id, log_id FROM waltz_marks WHERE partition_id < 4")
     assert [(next_id, len(log)) for next_id, log in marks] == [(30, 16)] * 4
 
 
@@ -130,7 +132,7 @@ def test_a_log_that_was_recovered_is_followed_only_up_to_its_fork(connect):
     with contextlib.closing(Watched(connect)) as database:
         database.position(0)
         database.follow(0, former, None)
-        execute(connect, "UPDATE waltz_marks SET next_id = 5")
+        execute(connect, "UPDATE waltz_marks SET next_id = 5 WHERE partition_id = 0")
         for was in [None, waltz.Position(3, former)]:
             with pytest.raises(waltz.DatabaseError, match=former):
                 database.follow(0, forked, was)

@@ -20,7 +20,7 @@ from django.test import override_settings
 import waltz
 import waltz.django
 
-from .layers import configure_django
+from .layers import UNTRIED, configure_django, owning_in_django
 
 
 class Entry(models.Model):
@@ -36,7 +36,8 @@ def orm(store):
     configure_django(store)
     with connection.schema_editor() as editor:
         editor.create_model(Entry)
-    yield store
+    with owning_in_django("entries"):
+        yield store
     connections.close_all()
 
 
@@ -55,8 +56,12 @@ def then(action=None):
     return apply
 
 
+def setting_for(cluster, apply, **others):
+    return {"APPLY": apply, "EVENTS": UNTRIED["events"], "TRIALS": False, "CLIENT": {"server": cluster}, **others}
+
+
 def apply_all(apply, transactions):
-    with contextlib.closing(waltz.django.Database(apply, patience=0.05)) as database:
+    with contextlib.closing(waltz.django.Database(apply, patience=0.05, **UNTRIED)) as database:
         database.position(0)
         while transactions:
             transactions = transactions[database.apply_some(transactions) :]
@@ -87,7 +92,7 @@ def test_apply_together_uses_the_orm(orm, transactions):
     def create_all(transactions):
         Entry.objects.bulk_create(Entry(id=10 + one.id) for one in transactions)
 
-    with contextlib.closing(waltz.django.Database(then(), apply_together=create_all)) as database:
+    with contextlib.closing(waltz.django.Database(then(), apply_together=create_all, **UNTRIED)) as database:
         database.position(0)
         assert database.apply_some(transactions) == 3
     assert state(orm) == ([10, 11, 12], 3)
@@ -132,7 +137,7 @@ def test_receivers_of_connection_created_query_the_new_connection(orm, transacti
     is_current = []
     connection_created.connect(receive)
     try:
-        with contextlib.closing(waltz.django.Database(then())) as database:
+        with contextlib.closing(waltz.django.Database(then(), **UNTRIED)) as database:
             assert database.apply_some(transactions) == 3
             database.close()
             with database.snapshot():
@@ -191,7 +196,7 @@ def count(decision):
 
 
 def test_views_submit_decisions_and_read_their_writes(orm, cluster):
-    with override_settings(WALTZ={"APPLY": then(), "CLIENT": {"server": cluster}}):
+    with override_settings(WALTZ=setting_for(cluster, then())):
         for number in range(3):
             assert waltz.django.submit(0, count).value == number
             assert Entry.objects.count() == number + 1
@@ -206,7 +211,10 @@ def test_views_submit_decisions_and_read_their_writes(orm, cluster):
 
 @only_sqlite
 def test_a_write_in_a_snapshot_is_refused_as_such_while_another_connection_writes(orm):
-    with contextlib.closing(waltz.django.Database(then())) as database, contextlib.closing(orm.connect()) as other:
+    with (
+        contextlib.closing(waltz.django.Database(then(), **UNTRIED)) as database,
+        contextlib.closing(orm.connect()) as other,
+    ):
         database.position(0)
         with database.snapshot():
             assert Entry.objects.count() == 0
@@ -217,20 +225,19 @@ def test_a_write_in_a_snapshot_is_refused_as_such_while_another_connection_write
 
 @only_sqlite
 def test_the_consumer_catches_up(orm, cluster, transactions, capsys):
-    with override_settings(WALTZ={"APPLY": then(lambda: time.sleep(1.5)), "CLIENT": {"server": cluster}}):
+    with override_settings(WALTZ=setting_for(cluster, then(lambda: time.sleep(1.5)))):
         call_command("waltz_consume", until_now=True)
     assert " of 3 transactions applied" in capsys.readouterr().out
     assert state(orm) == ([0, 1, 2], 3)
 
 
 @only_sqlite
-@pytest.mark.parametrize(("setting", "ids"), [({}, [1, 2]), ({"SKIP": "workers"}, [2])])
-def test_the_setting_chooses_the_skipped_records(orm, cluster, client, setting, ids):
+def test_apply_gets_erasures_but_no_other_records_of_waltz(orm, cluster, client):
     for event in ["waltz-jobs", "waltz-timer", waltz.ERASED, "waltz-checkpoint"]:
         client.append(0, "", event=event)
-    with override_settings(WALTZ={"APPLY": then(), "CLIENT": {"server": cluster}, **setting}):
+    with override_settings(WALTZ=setting_for(cluster, then())):
         call_command("waltz_consume", until_now=True)
-    assert state(orm) == (ids, 4)
+    assert state(orm) == ([2], 4)
 
 
 @only_sqlite
@@ -240,7 +247,7 @@ def test_the_command_imports_a_table_that_the_database_then_skips(orm, cluster, 
 
     Entry.objects.bulk_create([Entry(id=7), Entry(id=8)])
     monkeypatch.setattr(waltz, "entries", entries, raising=False)
-    with override_settings(WALTZ={"APPLY": then(), "CLIENT": {"server": cluster}, "SKIP_IMPORTS": ["entries"]}):
+    with override_settings(WALTZ=setting_for(cluster, then(), SKIP_IMPORTS=["entries"])):
         for appended in 2, 0:
             call_command("waltz_import", "entries", "waltz.entries", "--since=0=-1,1=-1")
             assert f"Finished: 2 rows read, {appended} appended, 2 in the log" in capsys.readouterr().out
@@ -261,9 +268,9 @@ def test_the_command_imports_a_table_that_the_database_then_skips(orm, cluster, 
 @only_sqlite
 def test_the_consumer_runs_until_sigterm(orm, cluster, transactions):
     def stop():
-        db_transaction.on_commit(lambda: os.kill(os.getpid(), signal.SIGTERM))
+        os.kill(os.getpid(), signal.SIGTERM)
 
-    with override_settings(WALTZ={"APPLY": then(stop), "CLIENT": {"server": cluster}}):
+    with override_settings(WALTZ=setting_for(cluster, then(stop))):
         call_command("waltz_consume")
     assert state(orm)[0][:2] == [0, 1]
 
@@ -271,7 +278,7 @@ def test_the_consumer_runs_until_sigterm(orm, cluster, transactions):
 @only_sqlite
 def test_the_consumer_fails_on_a_database_of_another_log(orm, cluster, transactions):
     orm.execute("INSERT INTO waltz_marks VALUES (0, 1, '00000000000000aa')")
-    with override_settings(WALTZ={"APPLY": then(), "CLIENT": {"server": cluster}}), pytest.raises(CommandError):
+    with override_settings(WALTZ=setting_for(cluster, then())), pytest.raises(CommandError):
         call_command("waltz_consume")
     assert state(orm) == ([], 1)
 
@@ -279,7 +286,7 @@ def test_the_consumer_fails_on_a_database_of_another_log(orm, cluster, transacti
 @only_sqlite
 def test_catching_up_fails_if_apply_does(orm, cluster, transactions):
     with (
-        override_settings(WALTZ={"APPLY": then(lambda: 1 / 0), "CLIENT": {"server": cluster}}),
+        override_settings(WALTZ=setting_for(cluster, then(lambda: 1 / 0))),
         pytest.raises(CommandError, match="ZeroDivisionError"),
     ):
         call_command("waltz_consume", until_now=True)
@@ -299,8 +306,7 @@ def configure(orm, cluster, monkeypatch):
     with contextlib.ExitStack() as overrides:
 
         def override(apply=None, **setting):
-            setting = {"APPLY": apply or then(), "CLIENT": {"server": cluster}, **setting}
-            overrides.enter_context(override_settings(WALTZ=setting))
+            overrides.enter_context(override_settings(WALTZ=setting_for(cluster, apply or then(), **setting)))
             return waltz.django.client()
 
         yield override
@@ -506,7 +512,7 @@ def apply_as_negative(transaction):
 @only_sqlite
 def test_a_rebuild_with_another_apply_does_not_use_the_serving_batch_handler(orm, cluster, transactions):
     batches = []
-    with override_settings(WALTZ={"APPLY": then(), "APPLY_TOGETHER": batches.append, "CLIENT": {"server": cluster}}):
+    with override_settings(WALTZ=setting_for(cluster, then(), APPLY_TOGETHER=batches.append)):
         call_command("waltz_rebuild", "v2", apply=apply_as_negative, marks="marks_v2", until_caught_up=True)
     assert (orm.execute("SELECT id FROM entries ORDER BY id"), batches) == ([(-3,), (-2,), (-1,)], [])
 

@@ -14,7 +14,7 @@ from waltz.django._copy import copy_database
 from waltz.django.testing import empty_log
 
 from .conftest import Store
-from .layers import configure_django
+from .layers import configure_django, owning_in_django
 
 
 @dataclass
@@ -55,7 +55,7 @@ def project(store: Store) -> Iterator[None]:
     configure_django(store)
     with connection.schema_editor() as editor:
         editor.create_model(Balance)
-    with override_settings(WALTZ={"APPLY": f"{__name__}.read_model"}):
+    with override_settings(WALTZ={"APPLY": f"{__name__}.read_model"}), owning_in_django("balances"):
         yield
     connections.close_all()
 

@@ -10,6 +10,8 @@ import sqlalchemy
 import waltz
 import waltz.sqlalchemy
 
+from .layers import UNTRIED
+
 ECHO = "SELECT %s::int"
 PREPARED = "SELECT count(*) FROM pg_prepared_statements WHERE statement = 'SELECT 42'"
 
@@ -17,7 +19,9 @@ PREPARED = "SELECT count(*) FROM pg_prepared_statements WHERE statement = 'SELEC
 def in_apply(connect, transactions, action):
     """Returns the result of calling `action` with the statements of an `apply`."""
     results = []
-    with contextlib.closing(waltz.Database(connect, lambda _, rows: results.append(action(rows)))) as database:
+    with contextlib.closing(
+        waltz.Database(connect, lambda _, rows: results.append(action(rows)), **UNTRIED)
+    ) as database:
         database.position(0)
         database.apply(transactions[0])
     [result] = results
@@ -76,7 +80,9 @@ def test_a_statement_behaves_as_on_a_new_cursor(postgres, transactions, change, 
 
 
 def test_a_rollback_without_apply_keeps_prepared_statements(postgres):
-    with contextlib.closing(waltz.Database(lambda: postgres.connect(prepare_threshold=0), print)) as database:
+    with contextlib.closing(
+        waltz.Database(lambda: postgres.connect(prepare_threshold=0), print, **UNTRIED)
+    ) as database:
         with pytest.raises(KeyError), database.snapshot() as rows:
             rows.execute("SELECT 42")
             raise KeyError
@@ -86,12 +92,12 @@ def test_a_rollback_without_apply_keeps_prepared_statements(postgres):
 
 def test_a_batch_that_loses_the_race_for_the_mark_keeps_prepared_statements(postgres, transactions, until):
     waiting = "SELECT 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()"
-    database = waltz.Database(lambda: postgres.connect(prepare_threshold=0), print)
+    database = waltz.Database(lambda: postgres.connect(prepare_threshold=0), print, **UNTRIED)
     with contextlib.closing(database), postgres.connect() as winner, ThreadPoolExecutor() as threads:
         database.position(0)
         with database.snapshot() as rows:
             rows.execute("SELECT 42")
-        winner.execute("UPDATE waltz_marks SET next_id = 1")
+        winner.execute("UPDATE waltz_marks SET next_id = 1 WHERE partition_id = 0")
         losing = threads.submit(database.apply, transactions[0])
         until(lambda: postgres.execute(waiting))
         winner.commit()
@@ -111,7 +117,7 @@ def test_a_trial_that_appends_nothing_keeps_prepared_statements_unless_one_has_f
         with database.snapshot(decision) as rows:
             return rows.execute(PREPARED).fetchone()
 
-    database = waltz.Database(lambda: postgres.connect(prepare_threshold=0), print, trials="test")
+    database = waltz.Database(lambda: postgres.connect(prepare_threshold=0), print, trials="test", events=["*"])
     with contextlib.closing(database), waltz.connect(cluster, callbacks=database, threads=1) as client:
         client.submit(0, decline)
         assert client.submit(0, count).value == (kept,)
@@ -119,7 +125,7 @@ def test_a_trial_that_appends_nothing_keeps_prepared_statements_unless_one_has_f
 
 def test_a_snapshot_of_sqlalchemy_keeps_prepared_statements(postgres):
     engine = sqlalchemy.create_engine("postgresql+psycopg://", creator=lambda: postgres.connect(prepare_threshold=0))
-    with contextlib.closing(waltz.sqlalchemy.Database(engine, print)) as database:
+    with contextlib.closing(waltz.sqlalchemy.Database(engine, print, owned_tables=["unused"], **UNTRIED)) as database:
         with database.snapshot() as session:
             session.execute(sqlalchemy.text("SELECT 42"))
         with database.snapshot() as session:

@@ -9,7 +9,7 @@ DB_API = """
 def apply(transaction, rows):
     rows.execute("INSERT INTO applied VALUES (%s)", (transaction.id,))
 
-database = waltz.Database(lambda: psycopg.connect(os.environ["CONNINFO"]), apply)
+database = waltz.Database(lambda: psycopg.connect(os.environ["CONNINFO"]), apply, events=["*"], trials=False)
 
 def backend(decision=None):
     with database.snapshot(decision) as rows:
@@ -23,7 +23,7 @@ def apply(transaction, session):
     session.execute(sqlalchemy.text("INSERT INTO applied VALUES (:id)"), {"id": transaction.id})
 
 engine = sqlalchemy.create_engine("postgresql+psycopg://", creator=lambda: psycopg.connect(os.environ["CONNINFO"]))
-database = waltz.sqlalchemy.Database(engine, apply)
+database = waltz.sqlalchemy.Database(engine, apply, events=["*"], trials=False, owned_tables=["applied"])
 
 def backend(decision=None):
     with database.snapshot(decision) as session:
@@ -37,14 +37,16 @@ import django, django.conf, django.core.management, django.db, waltz.django
 
 options = psycopg.conninfo.conninfo_to_dict(os.environ["CONNINFO"])
 default = {"ENGINE": "django.db.backends.postgresql", "NAME": options["dbname"], "OPTIONS": options}
-django.conf.settings.configure(DATABASES={"default": default}, INSTALLED_APPS=["waltz.django"])
+owned = {"OWNED_MODELS": ["contenttypes"]}
+apps = ["django.contrib.contenttypes", "waltz.django"]
+django.conf.settings.configure(DATABASES={"default": default}, INSTALLED_APPS=apps, WALTZ=owned)
 django.setup()
 django.core.management.call_command("migrate", verbosity=0)
 
 def apply(transaction):
     django.db.connection.cursor().execute("INSERT INTO applied VALUES (%s)", (transaction.id,))
 
-database = waltz.django.Database(apply)
+database = waltz.django.Database(apply, events=["*"], trials=False)
 
 def backend(decision=None):
     with database.snapshot(decision):
@@ -61,7 +63,7 @@ parent = str(backend())
 client = waltz.PerProcess(lambda: waltz.connect(os.environ["NODE"], callbacks=database, partitions=[0]))
 
 def decide(decision):
-    decision.append("x")
+    decision.append("x", read_locks=[waltz.Lock("nothing", 0)])
     return backend(decision)
 
 def application(environ, start_response):
@@ -110,7 +112,7 @@ class ClosesWhenCollected(psycopg.Connection):
 def read(rows):
     return rows.execute("SELECT pg_backend_pid(), now()").fetchone()
 
-database = waltz.Database(lambda: ClosesWhenCollected.connect(sys.argv[1]), print)
+database = waltz.Database(lambda: ClosesWhenCollected.connect(sys.argv[1]), print, events=["*"], trials=False)
 with database.snapshot() as rows:
     with database.snapshot() as other:
         idle, _ = read(other)

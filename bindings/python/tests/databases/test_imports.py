@@ -11,6 +11,8 @@ from sqlalchemy.ext.asyncio import create_async_engine
 import waltz
 import waltz.sqlalchemy
 
+from .layers import UNTRIED
+
 PEOPLE = [(1, None, "Oslo"), (2, 1, "Rome"), (3, 2, "Bern"), (4, 3, "Riga")]
 
 
@@ -45,7 +47,7 @@ def database():
 
     with contextlib.ExitStack() as at_end:
         yield lambda store, **options: at_end.enter_context(
-            contextlib.closing(waltz.Database(store.connect, apply, **options))
+            contextlib.closing(waltz.Database(store.connect, apply, **UNTRIED | options))
         )
 
 
@@ -68,7 +70,7 @@ def test_an_empty_database_applies_an_import_that_it_is_set_to_skip(client, stor
     assert catch_up(store, skip_imports="people") == PEOPLE
 
 
-@pytest.mark.parametrize("trials", [None, "shop"])
+@pytest.mark.parametrize("trials", [False, True])
 def test_an_existing_database_adopts_its_setting_and_keeps_the_record(
     cluster, client, sqlite, database, catch_up, trials
 ):
@@ -78,11 +80,11 @@ def test_an_existing_database_adopts_its_setting_and_keeps_the_record(
         client.import_rows("people", rows(PEOPLE[:2]))
         service.flush()
     # Later versions have to find this row.
-    assert sqlite.execute("SELECT * FROM waltz_marks WHERE partition_id > 3") == [(1836179276, 1, None)]
+    assert sqlite.execute("SELECT * FROM waltz_marks WHERE partition_id = 1836179276") == [(1836179276, 1, None)]
     client.import_rows("people", rows())
     assert catch_up(sqlite, trials=trials) == PEOPLE
 
-    sqlite.execute("DELETE FROM people", "UPDATE waltz_marks SET next_id = 0")
+    sqlite.execute("DELETE FROM people", "UPDATE waltz_marks SET next_id = 0 WHERE partition_id < 4")
     assert catch_up(sqlite, skip_imports="people", trials=trials) == PEOPLE
 
 
@@ -149,7 +151,7 @@ def test_an_old_backup_that_is_restored_under_a_running_instance_does_not_skip(
         service.flush()
         client.import_rows("people", rows(PEOPLE[:3]))
         service.flush()
-        sqlite.execute("DELETE FROM people WHERE id > 1", "UPDATE waltz_marks SET next_id = 0")
+        sqlite.execute("DELETE FROM people WHERE id > 1", "UPDATE waltz_marks SET next_id = 0 WHERE partition_id < 4")
         client.import_rows("people", rows())
         assert stalls()
 
@@ -277,7 +279,10 @@ def test_asyncio_rehearses(cluster, new_store):
     async def main():
         files = [create_tables(new_store("sqlite"), people).name for people in (PEOPLE, [])]
         engines = [create_async_engine(f"sqlite+aiosqlite:///{file}") for file in files]
-        original, copy = (waltz.sqlalchemy.AsyncDatabase(engine, apply) for engine in engines)
+        original, copy = (
+            waltz.sqlalchemy.AsyncDatabase(engine, apply, owned_tables=["people", "towns"], **UNTRIED)
+            for engine in engines
+        )
         try:
             return await waltz.rehearse_import_async("people", rows(), original, copy, cluster)
         finally:

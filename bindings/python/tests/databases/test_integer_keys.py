@@ -13,7 +13,7 @@ import waltz
 import waltz.django
 import waltz.sqlalchemy
 
-from .layers import configure_django
+from .layers import configure_django, owning_in_django
 
 CALLS = 12
 
@@ -86,7 +86,7 @@ def apply_in_session(transaction, session):
     session.add_all([loan, counter])
 
 
-@pytest.fixture(params=[None, "library"], ids=["without trials", "with trials"])
+@pytest.fixture(params=[False, True], ids=["without trials", "with trials"])
 def trials(request):
     return request.param
 
@@ -99,7 +99,8 @@ def django_client(store, cluster, apply, trials):
         editor.create_model(Loan)
     try:
         with (
-            contextlib.closing(waltz.django.Database(apply, trials=trials)) as database,
+            owning_in_django("counters", "loans"),
+            contextlib.closing(waltz.django.Database(apply, trials=trials, events=["*"])) as database,
             waltz.connect(cluster, callbacks=database, checks=True) as client,
         ):
             yield client, database
@@ -133,7 +134,9 @@ def test_a_counter_numbers_rows_without_gaps_in_sqlalchemy(postgres, cluster, tr
     engine = sqlalchemy.create_engine("postgresql+psycopg://", creator=postgres.connect)
     Base.metadata.create_all(engine)
     engine.dispose()
-    database = waltz.sqlalchemy.Database(engine, apply_in_session, trials=trials)
+    database = waltz.sqlalchemy.Database(
+        engine, apply_in_session, trials=trials, owned_tables=[CounterRow, LoanRow], events=["*"]
+    )
     with waltz.sqlalchemy.Service(database, server=cluster, checks=True) as service:
 
         def call(number):

@@ -15,10 +15,10 @@ def apply(transaction, rows):
     rows.execute("INSERT INTO events VALUES (?, ?)", [transaction.event, transaction.data.decode()])
 
 
-@pytest.fixture(params=[None, "shop"])
+@pytest.fixture(params=[False, True])
 def database(request, sqlite):
     sqlite.execute("CREATE TABLE events (event TEXT, data TEXT CHECK (data <> 'bad'))")
-    with contextlib.closing(waltz.Database(sqlite.connect, apply, trials=request.param)) as opened:
+    with contextlib.closing(waltz.Database(sqlite.connect, apply, trials=request.param, events=["*"])) as opened:
         yield opened
 
 
@@ -64,7 +64,7 @@ def test_a_charge_is_recorded_although_its_order_expires_during_the_final_decisi
         job.finish_with(record)
 
     client.append(0, "", event="ordered")
-    service.worker("charge", events=["ordered"])(charge)
+    service.worker("charge", events=["ordered"], start="beginning")(charge)
     service.wait_for_jobs(timeout=60)
     assert (results(client), len(charges), discarded(service)) == ([("refund-due", "receipt")], 1, 0)
 
@@ -78,13 +78,13 @@ def test_a_result_with_a_conflict_is_logged_and_counted(client, service, caplog,
             job.append("receipt", event="paid", write_locks=[ORDER])
 
     client.append(0, "", event="ordered")
-    service.worker("charge", events=["ordered"])(charge)
+    service.worker("charge", events=["ordered"], start="beginning")(charge)
     service.wait_for_jobs(timeout=60)
     until(lambda: f"a result is discarded, because it conflicts with transaction {expiries[0]}" in caplog.text)
     assert (results(client), discarded(service)) == ([], 1)
 
 
-@pytest.mark.parametrize("database", ["shop"], indirect=True)
+@pytest.mark.parametrize("database", [True], indirect=True)
 @pytest.mark.parametrize("is_final", [False, True])
 def test_a_result_that_the_database_refuses_fails_its_attempt(client, service, is_final):
     def charge(job):
@@ -94,7 +94,7 @@ def test_a_result_that_the_database_refuses_fails_its_attempt(client, service, i
             job.append("bad", event="paid")
 
     client.append(0, "", event="ordered")
-    service.worker("charge", events=["ordered"], attempts=1)(charge)
+    service.worker("charge", events=["ordered"], start="beginning", attempts=1)(charge)
     with pytest.raises(waltz.Refused, match="CHECK constraint failed"):
         service.wait_for_jobs(timeout=60)
     assert service.submit(0, lambda decision: decision.append("good", event="paid")).applied

@@ -9,6 +9,8 @@ import sqlalchemy
 import waltz
 import waltz.sqlalchemy
 
+from .layers import UNTRIED
+
 
 @pytest.mark.parametrize("name", ["dbapi", "sqlalchemy", "django"])
 def test_a_decision_starts_no_query_after_its_timeout(new_layer, name, postgres):
@@ -32,12 +34,12 @@ def test_a_decision_leaves_the_queue_of_the_pool_when_it_cannot_finish_in_time(n
 
     monkeypatch.setattr("waltz._sql.marks.Marks._pool_wait", lambda _marks, _left: 0.01)
     if name == "dbapi":
-        database = waltz.Database(postgres.connect, print, pool_size=2)
+        database = waltz.Database(postgres.connect, print, pool_size=2, **UNTRIED)
     else:
         engine = sqlalchemy.create_engine(
             "postgresql+psycopg://", creator=postgres.connect, pool_size=1, max_overflow=0
         )
-        database = waltz.sqlalchemy.Database(engine, print)
+        database = waltz.sqlalchemy.Database(engine, print, owned_tables=["unused"], **UNTRIED)
     with contextlib.closing(database), waltz.connect(cluster, callbacks=database) as client:
         with database.snapshot(), pytest.raises(waltz.TimedOut, match="overloaded"):
             client.submit(0, decide, timeout=50)

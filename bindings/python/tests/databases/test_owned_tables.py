@@ -26,7 +26,7 @@ import waltz.sqlalchemy
 from waltz.testing import Checks, TestCluster
 
 from .conftest import Store
-from .layers import MARIADB, POSTGRES, SQLITE, Layer
+from .layers import MARIADB, POSTGRES, SQLITE, UNTRIED, Layer
 
 TABLES = (
     "CREATE TABLE clubs (id INTEGER PRIMARY KEY, name VARCHAR(20))",
@@ -104,7 +104,7 @@ def test_only_apply_changes_the_table_also_through_foreign_keys(
     store = new_store(kind)
     store.execute(*TABLES)
     with override_settings(WALTZ={"OWNED_MODELS": ["waltz.LendingModel"]}):
-        layer: Layer = new_layer(name, store, **({} if name == "django" else {"owned_tables": ["lendings"]}))
+        layer: Layer = new_layer(name, store, owned_tables=["lendings"])
         layer.call(layer.client.append, 0, LEND, event="sql")
         layer.call(layer.client.flush)
         for sql in "DELETE FROM lendings", "DELETE FROM clubs", "UPDATE readers SET id = 2":
@@ -114,20 +114,13 @@ def test_only_apply_changes_the_table_also_through_foreign_keys(
     assert store.execute("SELECT name FROM lendings JOIN readers ON readers.id = reader") == [("bo",)]
 
 
-@pytest.mark.parametrize("name", ["sqlalchemy", "django"])
-def test_without_a_declaration_nothing_is_refused(sqlite: Store, new_layer: Any, name: str) -> None:
-    sqlite.execute(*TABLES)
-    execute_outside(new_layer(name, sqlite), LEND)
-    assert sqlite.execute("SELECT * FROM lendings") == [(1, 1)]
-
-
 @pytest.fixture
 def engine(sqlite: Store) -> Iterator[sqlalchemy.Engine]:
     """Another engine than the one that Waltz is given."""
     engines = [sqlalchemy.create_engine(f"sqlite:///{sqlite.name}") for _ in range(2)]
     Base.metadata.create_all(engines[0])
     sqlite.execute("INSERT INTO readers VALUES (1, 'ada')", LEND)
-    waltz.sqlalchemy.Database(engines[0], lambda *_: None, owned_tables=[Lending])
+    waltz.sqlalchemy.Database(engines[0], lambda *_: None, owned_tables=[Lending], **UNTRIED)
     yield engines[1]
     for one in engines:
         one.dispose()
@@ -173,7 +166,7 @@ def test_a_task_that_outlives_its_bypass_is_guarded(engine: sqlalchemy.Engine) -
 
 @pytest.mark.parametrize("declared", [Item, Film])
 def test_a_class_brings_the_tables_of_its_hierarchy(engine: sqlalchemy.Engine, declared: type) -> None:
-    waltz.sqlalchemy.Database(engine, lambda *_: None, owned_tables=[declared])
+    waltz.sqlalchemy.Database(engine, lambda *_: None, owned_tables=[declared], **UNTRIED)
     for table in "items", "films":
         with pytest.raises(waltz.DatabaseError, match=f"{table} belongs"), engine.begin() as connection:
             connection.execute(text(f"DELETE FROM {table}"))
@@ -201,7 +194,7 @@ def test_the_checks_report_a_written_table_that_is_not_declared(
     sqlite: Store, cluster: TestCluster, owned: str
 ) -> None:
     sqlite.execute(*TABLES)
-    with contextlib.closing(waltz.Database(sqlite.connect, apply, owned_tables=[owned])) as database:
+    with contextlib.closing(waltz.Database(sqlite.connect, apply, owned_tables=[owned], **UNTRIED)) as database:
         client = waltz.connect(cluster, callbacks=database, checks=Checks(locks=False))
         client.append(0, "INSERT INTO lendings VALUES (1, NULL)")
         failure = pytest.raises(AssertionError, match="lendings, which is not among the owned tables")
@@ -215,9 +208,9 @@ def compare_with_rebuild(store: Store, copy: Store, cluster: TestCluster, name: 
     def opened(store: Store) -> Any:
         store.execute(*TABLES)
         if name == "dbapi":
-            return contextlib.closing(waltz.Database(store.connect, apply, owned_tables=owned))
+            return contextlib.closing(waltz.Database(store.connect, apply, owned_tables=owned, **UNTRIED))
         engine = sqlalchemy.create_engine(f"sqlite:///{store.name}")
-        return contextlib.closing(waltz.sqlalchemy.Database(engine, apply_in_session, owned_tables=owned))
+        return contextlib.closing(waltz.sqlalchemy.Database(engine, apply_in_session, owned_tables=owned, **UNTRIED))
 
     with opened(store) as serving, opened(copy) as second, waltz.connect(cluster, callbacks=serving) as client:
         store.execute("INSERT INTO clubs VALUES (2, 'go')")
@@ -240,7 +233,7 @@ def test_a_comparison_reads_the_owned_tables_and_lists_the_others(
 def test_without_a_declaration_all_tables_are_compared(
     sqlite: Store, new_store: Callable[[str], Store], cluster: TestCluster
 ) -> None:
-    comparison = compare_with_rebuild(sqlite, new_store("sqlite"), cluster, "sqlalchemy", [])
+    comparison = compare_with_rebuild(sqlite, new_store("sqlite"), cluster, "dbapi", [])
     assert [difference.table for difference in comparison.differences] == ["clubs"]
 
 
@@ -256,7 +249,7 @@ def test_a_new_database_applies_an_import_although_other_tables_have_rows(
 ) -> None:
     sqlite.execute(*TABLES)
     client.import_rows("lendings", [waltz.Row(1, LEND, partition=0)])
-    database = waltz.Database(sqlite.connect, apply, owned_tables=["lendings"], skip_imports=["lendings"])
+    database = waltz.Database(sqlite.connect, apply, owned_tables=["lendings"], skip_imports=["lendings"], **UNTRIED)
     with contextlib.closing(database), waltz.connect(cluster, callbacks=database) as service:
         service.flush()
     assert sqlite.execute("SELECT * FROM lendings") == [(1, 1)]
@@ -275,7 +268,9 @@ def test_the_documented_roles_refuse_other_writes_but_not_cascades(store: Store,
     roles = (for_postgres if is_postgres else for_mysql).replace("shop_web", role)
     as_web = functools.partial(store.execute, user=role)
     with contextlib.ExitStack() as at_end:
-        database = at_end.enter_context(contextlib.closing(waltz.Database(store.connect, apply, tables=tables)))
+        database = at_end.enter_context(
+            contextlib.closing(waltz.Database(store.connect, apply, tables=tables, **UNTRIED))
+        )
         store.execute(*roles.strip().splitlines())
         at_end.callback(store.execute, f"DROP USER {role}")
         if is_postgres:

@@ -11,6 +11,8 @@ import sqlalchemy
 
 import waltz
 
+from .layers import UNTRIED
+
 TABLE = "CREATE TABLE IF NOT EXISTS applied (id INTEGER)"
 
 
@@ -19,7 +21,7 @@ def note(transaction, statements):
 
 
 def database_of(connect, **options):
-    return contextlib.closing(waltz.Database(connect, note, tables=TABLE, **options))
+    return contextlib.closing(waltz.Database(connect, note, tables=TABLE, **UNTRIED | options))
 
 
 def backend(database):
@@ -112,7 +114,8 @@ def count(decision):
         gevent.sleep(0)
     decision.append(str(seen), write_locks=[waltz.Lock("count", 0)])
 
-database = waltz.Database(lambda: psycopg.connect(sys.argv[1]), apply, tables=sys.argv[2], pool_size=3, patience=60)
+options = {"events": ["*"], "trials": False, "pool_size": 3, "patience": 60}
+database = waltz.Database(lambda: psycopg.connect(sys.argv[1]), apply, tables=sys.argv[2], **options)
 with waltz.testing.TestCluster() as cluster, waltz.connect(cluster, callbacks=database) as client:
     gevent.joinall([gevent.spawn(client.submit, 0, count) for _ in range(12)], raise_error=True)
 """

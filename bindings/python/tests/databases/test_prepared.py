@@ -9,6 +9,8 @@ import pytest
 import waltz
 import waltz.testing
 
+from .layers import UNTRIED
+
 TABLES = ["CREATE TABLE IF NOT EXISTS applied (id INTEGER)"]
 ROWS = "SELECT id FROM applied ORDER BY id"
 # The guard does not see what a function does.
@@ -61,7 +63,7 @@ def log(client):
 
 @contextlib.contextmanager
 def started(connect, apply=note, **options):
-    with contextlib.closing(waltz.Database(connect, apply, tables=TABLES, **options)) as database:
+    with contextlib.closing(waltz.Database(connect, apply, tables=TABLES, **UNTRIED | options)) as database:
         database.position(0)
         yield database
 
@@ -89,7 +91,7 @@ def test_a_warm_session_gets_no_large_query_as_text(sessions, log):
 
 
 def test_a_lone_trial_opens_in_two_round_trips_and_gets_no_large_query_as_text(sessions, cluster):
-    database = waltz.Database(sessions, note, tables=TABLES, trials="test")
+    database = waltz.Database(sessions, note, tables=TABLES, trials="test", events=["*"])
     with contextlib.closing(database), waltz.connect(cluster, callbacks=database, partitions="0") as client:
         for _ in range(WARM_UP):
             sessions.texts.clear()
@@ -242,7 +244,7 @@ def test_a_new_marks_table_earlier_in_the_search_path_replaces_the_old_one(postg
 
     with started(postgres.connect):
         pass
-    with contextlib.closing(waltz.Database(connect, note)) as database:
+    with contextlib.closing(waltz.Database(connect, note, **UNTRIED)) as database:
         warm_up(database, log)
         postgres.execute(f"CREATE TABLE {first}.waltz_marks AS TABLE waltz_marks")
         database.apply(next(log))

@@ -166,7 +166,7 @@ def test_sqlalchemy_passes_its_session(cluster, sqlite) -> None:
 
     async def main() -> None:
         engine = create_async_engine(f"sqlite+aiosqlite:///{sqlite.name}")
-        database = waltz.sqlalchemy.AsyncDatabase(engine, waltz.ReadModel(Account, record_in))
+        database = waltz.sqlalchemy.AsyncDatabase(engine, waltz.ReadModel(Account, record_in), owned_tables=["entries"])
         async with await waltz.connect_async(cluster, callbacks=database, checks=True) as client:
             accounts = client.entities(Account, 1)
             await book(accounts, 1)
@@ -179,7 +179,7 @@ def test_sqlalchemy_passes_its_session(cluster, sqlite) -> None:
     asyncio.run(main())
     engine = sqlalchemy.create_engine(f"sqlite:///{sqlite.name}")
     with waltz.sqlalchemy.Service(
-        waltz.sqlalchemy.Database(engine, waltz.ReadModel(Account, record_in)), server=cluster
+        waltz.sqlalchemy.Database(engine, waltz.ReadModel(Account, record_in), owned_tables=["entries"]), server=cluster
     ) as service:
         accounts = service.client.entities(Account, 1)
         book(accounts, 2)

@@ -19,9 +19,9 @@ from waltz.sqlalchemy import AsyncDatabase, AsyncService, Database, Service
 from waltz.testing import MemoryKeyStore
 from waltz_testkit.nodes import Node
 
-from .layers import configure_django
+from .layers import UNTRIED, configure_django, owning_in_django
 
-WARNING = "hooks of old transactions"
+SETTING = {"EVENTS": ["library.joined"]}
 FIRST_WITH_UNIQUE_EMAIL = 2
 # The first version called the field "mail", and let two members have one address.
 OLD_EVENTS = [{"id": 1, "mail": "ada@example.com"}, {"id": 2, "mail": "ada@example.com"}]
@@ -79,7 +79,8 @@ def new_database(new_store):
             editor.create_model(Member)
         return store
 
-    yield create
+    with owning_in_django("members"):
+        yield create
     connections.close_all()
 
 
@@ -92,7 +93,7 @@ def mails(cluster):
         apply(transaction)
         db_transaction.on_commit(lambda: sent.append(transaction.id))
 
-    with override_settings(WALTZ={"APPLY": apply_and_mail, "TRIALS": "library", "CLIENT": {"server": cluster}}):
+    with override_settings(WALTZ=SETTING | {"APPLY": apply_and_mail, "CLIENT": {"server": cluster}}):
         yield sent
 
 
@@ -103,7 +104,7 @@ def submit_members(ids):
     waltz.django.close()
 
 
-def test_a_replay_fills_a_lost_database_without_sending_old_mails(new_database, mails, client, caplog):
+def test_a_replay_fills_a_lost_database_without_sending_old_mails(new_database, mails, client):
     lost = new_database()
     submit_members(range(20))
     replacement = new_database()
@@ -113,7 +114,6 @@ def test_a_replay_fills_a_lost_database_without_sending_old_mails(new_database, 
 
     submit_members([20])
     assert mails == list(range(21))
-    assert WARNING not in caplog.text
     with pytest.raises(CommandError, match=r"needs a new database.*adopt"):
         call_command("waltz_replay", verbosity=0)
     join(client, {"id": 21, "email": None})
@@ -130,32 +130,21 @@ def test_a_replay_runs_no_hook_of_another_alias(new_database, cluster, client, m
     join(client, *OLD_EVENTS)
     new_database()
     monkeypatch.setitem(connections.settings, "rows", dict(connection.settings_dict))
-    with override_settings(WALTZ={"APPLY": apply_and_mail, "DATABASE": "rows", "CLIENT": {"server": cluster}}):
+    with override_settings(
+        WALTZ=SETTING | {"APPLY": apply_and_mail, "DATABASE": "rows", "CLIENT": {"server": cluster}}
+    ):
         call_command("waltz_replay", verbosity=0)
     del connections["rows"]
     assert sent == []
-
-
-def test_a_service_on_an_empty_database_warns_once_before_it_runs_old_hooks(new_database, cluster, client, caplog):
-    warnings_so_far = []
-
-    def apply_and_mail(transaction):
-        db_transaction.on_commit(lambda: warnings_so_far.append(caplog.text.count(WARNING)))
-
-    join(client, *OLD_EVENTS)
-    for function, expected in (apply, []), (apply_and_mail, [1, 1]):
-        assert WARNING not in caplog.text
-        new_database()
-        with override_settings(WALTZ={"APPLY": function, "CLIENT": {"server": cluster}}):
-            call_command("waltz_run", "--until-now", verbosity=0)
-        assert warnings_so_far == expected
 
 
 def test_a_replay_applies_the_imports_that_the_lost_database_has_skipped(new_database, cluster, client):
     client.import_rows("members", [waltz.Row(1, json.dumps(OLD_EVENTS[0]), partition=0, event="library.joined")])
     store = new_database()
     store.execute("INSERT INTO members VALUES (0, 'seed')")
-    with override_settings(WALTZ={"APPLY": apply, "SKIP_IMPORTS": ["members"], "CLIENT": {"server": cluster}}):
+    with override_settings(
+        WALTZ=SETTING | {"APPLY": apply, "SKIP_IMPORTS": ["members"], "CLIENT": {"server": cluster}}
+    ):
         call_command("waltz_replay", verbosity=0)
     assert len(members(store)) == 2
 
@@ -168,7 +157,7 @@ def test_a_replay_names_the_old_event_that_new_code_fails_on(new_database, clust
     join(client, *OLD_EVENTS)
     new_database("postgres")
     with (
-        override_settings(WALTZ={"APPLY": function, "CLIENT": {"server": cluster}}),
+        override_settings(WALTZ=SETTING | {"APPLY": function, "CLIENT": {"server": cluster}}),
         pytest.raises(CommandError, match=f"(?s)the replay has failed.*{message}"),
     ):
         call_command("waltz_replay", verbosity=0)
@@ -185,7 +174,10 @@ def test_a_backup_is_replayed_through_the_repaired_code(new_database, waltz_prog
         join(client, *OLD_EVENTS)
         run(production, "backup", "create", "--to", tmp_path / "backup")
     new_database()
-    with start("ci") as scratch, override_settings(WALTZ={"APPLY": apply, "CLIENT": {"server": scratch.address}}):
+    with (
+        start("ci") as scratch,
+        override_settings(WALTZ=SETTING | {"APPLY": apply, "CLIENT": {"server": scratch.address}}),
+    ):
         with pytest.raises(CommandError, match="the log is empty"):
             call_command("waltz_replay", verbosity=0)
         store = new_database()
@@ -212,10 +204,18 @@ def test_a_sqlalchemy_service_replays_with_its_vault_and_without_effects(sqlite,
 
     keys = MemoryKeyStore()
     if is_async:
-        database = AsyncDatabase(create_async_engine(f"sqlite+aiosqlite:///{sqlite.name}"), apply_async)
+        database = AsyncDatabase(
+            create_async_engine(f"sqlite+aiosqlite:///{sqlite.name}"), apply_async, owned_tables=["members"], **UNTRIED
+        )
         service = AsyncService(database, keys=keys, server=cluster, close_timeout=1)
     else:
-        database = Database(create_engine(f"sqlite:///{sqlite.name}"), apply_blocking, sessions=sessions)
+        database = Database(
+            create_engine(f"sqlite:///{sqlite.name}"),
+            apply_blocking,
+            sessions=sessions,
+            owned_tables=["members"],
+            **UNTRIED,
+        )
         service = Service(database, keys=keys, server=cluster, close_timeout=1)
     service.worker("mail", events=["joined"], snapshot=False)(lambda job: effects.append(job))
     sqlite.execute("CREATE TABLE members (email TEXT)")

@@ -8,6 +8,8 @@ import pytest
 import waltz
 import waltz.testing
 
+from .layers import UNTRIED
+
 TABLES = ["CREATE TABLE IF NOT EXISTS applied (id INTEGER, size INTEGER)"]
 
 
@@ -22,7 +24,7 @@ def note_all(transactions, statements):
 
 @contextlib.contextmanager
 def started(connect, **options):
-    with contextlib.closing(waltz.Database(connect, note, tables=TABLES, **options)) as database:
+    with contextlib.closing(waltz.Database(connect, note, tables=TABLES, **UNTRIED | options)) as database:
         database.position(0)
         yield database
 

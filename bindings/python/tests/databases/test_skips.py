@@ -16,7 +16,7 @@ import waltz
 from waltz_testkit.nodes import Node
 
 from .browser import chromium
-from .layers import SQLITE
+from .layers import SQLITE, UNTRIED
 from .test_read_model import TABLE as ENTRIES
 from .test_read_model import Account, append_as_other_program, entries, record
 
@@ -33,7 +33,7 @@ SERVICE = """
         sale = json.loads(transaction.data)
         rows.execute(f"INSERT INTO sales VALUES ({transaction.id}, {sale['cents']})")
 
-    database = waltz.Database(lambda: (sqlite3 if kind == "sqlite" else psycopg).connect(place), apply)
+    database = waltz.Database(lambda: (sqlite3 if kind == "sqlite" else psycopg).connect(place), {"*": apply})
     with waltz.connect(server, callbacks=database, service=name) as client:
         for line in sys.stdin:
             client.flush()
@@ -131,24 +131,12 @@ def test_an_operator_frees_two_services_with_what_the_console_says(site, sqlite,
             for variable, value in settings[name].items():
                 patch.setenv(variable, value)
             serving, copy = (
-                at_end.enter_context(contextlib.closing(waltz.Database(one.connect, sell, tables=tables)))
+                at_end.enter_context(contextlib.closing(waltz.Database(one.connect, sell, tables=tables, **UNTRIED)))
                 for one, tables in ((store, []), (new_store(store.kind), [TABLE]))
             )
             rebuild = at_end.enter_context(waltz.rebuild(name, copy, site.address))
             assert any(progress.caught_up for progress in itertools.islice(rebuild, 120))
             assert str(rebuild.compare(serving)) == "the copy is equal: 2 rows in 1 table"
-
-
-def test_a_stall_on_a_timer_names_the_option_that_skips_timers(site, sqlite, until):
-    sqlite.execute(TABLE)
-    site.start("shop", sqlite)
-    with waltz.connect(site.address) as client:
-        client.append_group(0, [waltz.Draft('{"cents": 100}'), waltz.Timer("expire", "cart").after(3600, "soon")])
-    until(site.stalls)
-    stall = site.stalls()["shop"]
-    assert "`skip` to `workers`" in stall["remedy"]
-    # The value would also skip the sale.
-    assert "skip" not in stall
 
 
 @pytest.mark.parametrize("name", [name for name, _ in SQLITE])
@@ -166,7 +154,10 @@ def test_each_layer_skips_logs_and_counts_a_named_transaction(client, sqlite, ne
 
 def test_a_rebuild_that_lacks_the_setting_logs_the_value(cluster, client, sqlite, caplog, until):
     client.append(0, "no JSON")
-    with contextlib.closing(waltz.Database(sqlite.connect, sell)) as copy, waltz.rebuild("copy", copy, cluster):
+    with (
+        contextlib.closing(waltz.Database(sqlite.connect, sell, **UNTRIED)) as copy,
+        waltz.rebuild("copy", copy, cluster),
+    ):
         until(lambda: "is stalled at transaction 0" in caplog.text)
     assert f"WALTZ_SKIP_TRANSACTIONS={value_for(sqlite, 0)} " in caplog.text
 
@@ -196,7 +187,7 @@ def test_a_read_model_skips_no_change_of_its_entities(cluster, sqlite, monkeypat
 
 def test_an_invalid_value_is_refused_at_the_start(sqlite, monkeypatch):
     with pytest.raises(ValueError, match='"0/17" in the transactions to skip does not name a transaction'):
-        waltz.Database(sqlite.connect, print, skip_transactions="0/17")
+        waltz.Database(sqlite.connect, print, skip_transactions="0/17", **UNTRIED)
     monkeypatch.setenv("WALTZ_SKIP_TRANSACTIONS", "17")
     with pytest.raises(ValueError, match='"17" in WALTZ_SKIP_TRANSACTIONS does not name a transaction'):
-        waltz.Database(sqlite.connect, print)
+        waltz.Database(sqlite.connect, print, **UNTRIED)

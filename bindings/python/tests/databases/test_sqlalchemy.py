@@ -13,6 +13,10 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sess
 import waltz
 from waltz.sqlalchemy import AsyncDatabase, Database, marks_table
 
+from .layers import UNTRIED
+
+OPTIONS = UNTRIED | {"owned_tables": ["entries"]}
+
 
 class Base(DeclarativeBase):
     pass
@@ -79,7 +83,7 @@ def test_savepoints_work_as_usual(store, engine, transactions):
         session.begin_nested()
         session.add(Entry(id=12))
 
-    apply_all(Database(engine, then(use_savepoints)), transactions)
+    apply_all(Database(engine, then(use_savepoints), **OPTIONS), transactions)
     assert state(store) == ([0, 1, 2, 11, 12], 3)
 
 
@@ -87,13 +91,13 @@ def test_apply_together_gets_one_session(store, engine, transactions):
     def add_all(transactions, session):
         session.add_all(Entry(id=10 + one.id) for one in transactions)
 
-    apply_all(Database(engine, then(), apply_together=add_all), transactions)
+    apply_all(Database(engine, then(), apply_together=add_all, **OPTIONS), transactions)
     assert state(store) == ([10, 11, 12], 3)
 
 
 def test_a_failed_flush_fails_only_its_transaction(store, engine, transactions):
     with pytest.raises(exc.IntegrityError):
-        apply_all(Database(engine, then(lambda session: session.add(Entry(id=0)))), transactions)
+        apply_all(Database(engine, then(lambda session: session.add(Entry(id=0))), **OPTIONS), transactions)
     assert state(store) == ([0], 1)
 
 
@@ -130,7 +134,7 @@ def write_in_another_session(session):
 )
 def test_what_ends_or_leaves_the_transaction_fails_and_keeps_nothing(store, engine, transactions, action):
     with pytest.raises(waltz.DatabaseError):
-        apply_all(Database(engine, then(action)), transactions)
+        apply_all(Database(engine, then(action), **OPTIONS), transactions)
     assert state(store) == ([0], 1)
 
 
@@ -144,7 +148,7 @@ def test_another_engine_of_the_same_database_is_refused(new_engine, new_store, s
 
     used = []
     with pytest.raises(waltz.DatabaseError, match="outside of Waltz's database transaction"):
-        apply_all(Database(new_engine(sqlite), then(use_engines)), transactions[:2])
+        apply_all(Database(new_engine(sqlite), then(use_engines), **OPTIONS), transactions[:2])
     assert used
     assert state(sqlite) == ([0], 1)
 
@@ -152,8 +156,8 @@ def test_another_engine_of_the_same_database_is_refused(new_engine, new_store, s
 def test_a_sessionmaker_may_not_route_to_another_engine(new_engine, new_store, sqlite, transactions):
     engine, replica = new_engine(sqlite), new_engine(new_store("sqlite"))
     with pytest.raises(waltz.DatabaseError, match="another connection"):
-        apply_all(Database(engine, then(), sessions=sessionmaker(binds={Entry: replica})), transactions)
-    apply_all(Database(engine, then(), sessions=sessionmaker(binds={Entry: engine})), transactions)
+        apply_all(Database(engine, then(), sessions=sessionmaker(binds={Entry: replica}), **OPTIONS), transactions)
+    apply_all(Database(engine, then(), sessions=sessionmaker(binds={Entry: engine}), **OPTIONS), transactions)
     assert state(sqlite) == ([0, 1, 2], 3)
 
 
@@ -168,14 +172,14 @@ def test_an_autocommit_engine_still_gets_transactions(new_engine, store, transac
     else:
         engine = new_engine(store, creator=lambda: store.connect(autocommit=True))
     with pytest.raises(ZeroDivisionError):
-        apply_all(Database(engine, then(lambda session: (session.flush(), 1 / 0))), transactions)
+        apply_all(Database(engine, then(lambda session: (session.flush(), 1 / 0)), **OPTIONS), transactions)
     assert state(store) == ([0], 1)
 
 
 def test_an_sqlite_engine_may_send_its_own_begin(new_engine, sqlite, transactions):
     engine = new_engine(sqlite, connect_args={"isolation_level": None})
     event.listen(engine, "begin", lambda connection: connection.exec_driver_sql("BEGIN"))
-    apply_all(Database(engine, then()), transactions)
+    apply_all(Database(engine, then(), **OPTIONS), transactions)
     assert state(sqlite) == ([0, 1, 2], 3)
 
 
@@ -190,12 +194,12 @@ def test_a_retry_sees_no_object_of_the_failed_attempt(new_engine, postgres, tran
 
     engine = new_engine(postgres)
     postgres.execute("INSERT INTO entries VALUES (0, '')")
-    apply_all(Database(engine, apply), transactions)
+    apply_all(Database(engine, apply, **OPTIONS), transactions)
     assert (postgres_errors, postgres.execute("SELECT data FROM entries")) == ([], [("abc",)])
 
 
 def test_a_snapshot_reads_one_state_and_cannot_write(store, engine, transactions):
-    with contextlib.closing(Database(engine, then())) as database:
+    with contextlib.closing(Database(engine, then(), **OPTIONS)) as database:
         database.position(0)
         database.apply(transactions[0])
         with database.snapshot() as session:
@@ -215,7 +219,11 @@ def test_a_snapshot_reads_one_state_and_cannot_write(store, engine, transactions
 
 def test_requests_that_exhaust_the_engines_pool_starve_nothing(new_engine, postgres, transactions):
     engine = new_engine(postgres, pool_size=1, max_overflow=0, pool_timeout=0.01)
-    with contextlib.closing(Database(engine, then(), patience=0.1)) as database, engine.connect(), database.snapshot():
+    with (
+        contextlib.closing(Database(engine, then(), patience=0.1, **OPTIONS)) as database,
+        engine.connect(),
+        database.snapshot(),
+    ):
         with pytest.raises(waltz.DatabaseError, match="no database connection"), database.snapshot():
             pass
         database.position(0)
@@ -229,9 +237,9 @@ def test_autogenerate_finds_nothing_to_change_in_the_marks_table(store, engine, 
     table = marks_table(metadata)
     if creator == "metadata":
         with pytest.raises(engine.dialect.loaded_dbapi.Error, match="waltz_marks"):
-            apply_all(Database(engine, then(), marks=table), [])
+            apply_all(Database(engine, then(), marks=table, **OPTIONS), [])
         metadata.create_all(engine)
-    apply_all(Database(engine, then(), marks=table if creator == "metadata" else table.name), [])
+    apply_all(Database(engine, then(), marks=table if creator == "metadata" else table.name, **OPTIONS), [])
     with engine.connect() as connection:
         assert compare_metadata(MigrationContext.configure(connection), metadata) == []
 
@@ -244,9 +252,9 @@ def test_unusable_arguments_are_refused(new_engine, sqlite):
         (AsyncDatabase, engine, add_async),
     ]:
         with pytest.raises(TypeError):
-            kind(wrong_engine, apply)
+            kind(wrong_engine, apply, **OPTIONS)
     with pytest.raises(ValueError, match="use a file"):
-        Database(create_engine("sqlite://"), then())
+        Database(create_engine("sqlite://"), then(), **OPTIONS)
 
 
 @pytest.fixture(params=["aiosqlite", "asyncpg", "psycopg", "aiomysql"])
@@ -282,7 +290,7 @@ def test_async_decisions_read_what_async_apply_has_written(cluster, async_store)
             decision.append(str(seen), write_locks=[waltz.Lock("count", 0)])
 
         engine = new_async_engine()
-        database = AsyncDatabase(engine, add_async, sessions=async_sessionmaker(engine))
+        database = AsyncDatabase(engine, add_async, sessions=async_sessionmaker(engine), **OPTIONS)
         async with await waltz.connect_async(cluster, callbacks=database, lazy=True) as client:
             await asyncio.gather(*(client.submit(0, count) for _ in range(6)))
         await database.close()
@@ -305,7 +313,7 @@ def test_async_apply_cannot_leave_the_transaction_of_an_autocommit_engine(async_
 
     async def main():
         for apply, error in [(commit, waltz.DatabaseError), (use_the_engine, waltz.DatabaseError), (then(), TypeError)]:
-            database = AsyncDatabase(engine, apply)
+            database = AsyncDatabase(engine, apply, **OPTIONS)
             await database.position(0)
             with pytest.raises(error):
                 await database.apply_some(transactions)
@@ -326,7 +334,7 @@ def test_a_timeout_that_interrupts_a_statement_fails_apply_and_leaves_nothing(ne
     async def main():
         url = postgres.url._replace(scheme="postgresql+asyncpg", query="").geturl()
         engine = create_async_engine(url, connect_args={"server_settings": {"search_path": postgres.name}})
-        database = AsyncDatabase(engine, apply, patience=60)
+        database = AsyncDatabase(engine, apply, patience=60, **OPTIONS)
         await database.position(0)
         with pytest.raises(asyncio.TimeoutError):
             await database.apply_some(transactions)
@@ -357,7 +365,7 @@ def test_cancellation_rolls_back_and_returns_the_connection(async_store, transac
                 await asyncio.Future()
 
         has_begun = asyncio.Event()
-        database = AsyncDatabase(new_async_engine(pool_size=1, max_overflow=0), apply)
+        database = AsyncDatabase(new_async_engine(pool_size=1, max_overflow=0), apply, **OPTIONS)
         await database.position(0)
         for work in (read(), database.apply_some(transactions)):
             has_begun.clear()
@@ -380,7 +388,7 @@ def test_an_sqlite_file_that_a_migration_left_without_wal_is_reported(sqlite, ca
     sqlite.execute(f"PRAGMA journal_mode = {mode}")
     engine, table = create_engine(f"sqlite:///{sqlite.name}"), marks_table(MetaData())
     table.create(engine)
-    with contextlib.closing(Database(engine, lambda *_: None, marks=table)) as database:
+    with contextlib.closing(Database(engine, lambda *_: None, marks=table, **OPTIONS)) as database:
         database.position(0)
         database.position(1)
     engine.dispose()

@@ -24,18 +24,18 @@ class Account(Base):
 def test_the_service_does_not_overdraw_the_account(cluster: TestCluster, tmp_path: Path) -> None:
     engine = create_engine(f"sqlite:///{tmp_path}/rows")
 
-    def apply(transaction: waltz.Transaction, session: Session) -> None:
-        if transaction.event == "paid":
-            session.get_one(Account, 7).balance -= int(transaction.data)
+    def apply_paid(transaction: waltz.Transaction, session: Session) -> None:
+        session.get_one(Account, 7).balance -= int(transaction.data)
 
     def withdraw(decision: waltz.Decision, session: Session) -> None:
         if session.get_one(Account, 7).balance >= 5:
             decision.append("5", event="paid", write_locks=[waltz.Lock("account", 7)])
 
-    service = Service(Database(engine, apply, trials="wallet", marks=marks_table(Base.metadata)))
+    database = Database(engine, {"paid": apply_paid}, owned_tables=[Account], marks=marks_table(Base.metadata))
+    service = Service(database)
 
     Base.metadata.create_all(engine)
-    with Session(engine) as session, session.begin():
+    with Session(engine) as session, waltz.bypass_log(), session.begin():
         session.connection().exec_driver_sql("PRAGMA journal_mode = WAL")
         session.add(Account(id=7, balance=8))
     service.settings = {"server": cluster}

@@ -11,6 +11,9 @@ from sqlalchemy.orm import sessionmaker
 import waltz
 from waltz.sqlalchemy import AsyncDatabase, Database
 
+from .layers import UNTRIED
+
+OPTIONS = UNTRIED | {"owned_tables": ["applied"]}
 QUERY = "SELECT count(*) FROM applied"
 EVENTS = ["connect", "checkout", "engine_connect", "begin"]
 
@@ -44,7 +47,7 @@ def insert(transaction, session):
 def test_a_listener_may_run_a_query(store, transactions, name):
     engine = engine_of(store)
     run_on(engine, name, QUERY)
-    with contextlib.closing(Database(engine, insert)) as database:
+    with contextlib.closing(Database(engine, insert, **OPTIONS)) as database:
         database.position(0)
         assert database.apply_some(transactions[:2]) == 2
         with database.snapshot() as session:
@@ -63,7 +66,7 @@ def test_what_a_listener_sets_lasts_and_the_isolation_level_stays(postgres, tran
 
     engine = engine_of(postgres)
     run_on(engine, name, f"SELECT set_config('app.tenant', 'acme', {name == 'begin'})")
-    with contextlib.closing(Database(engine, apply)) as database:
+    with contextlib.closing(Database(engine, apply, **OPTIONS)) as database:
         database.position(0)
         database.apply_some(transactions)
         with database.snapshot() as session:
@@ -74,7 +77,7 @@ def test_what_a_listener_sets_lasts_and_the_isolation_level_stays(postgres, tran
 def test_a_listener_cannot_weaken_the_isolation_level(postgres):
     engine = engine_of(postgres)
     run_on(engine, "begin", "SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
-    with contextlib.closing(Database(engine, insert)) as database, database.snapshot() as session:
+    with contextlib.closing(Database(engine, insert, **OPTIONS)) as database, database.snapshot() as session:
         assert session.scalar(text("SHOW transaction_isolation")) == "repeatable read"
 
 
@@ -90,7 +93,7 @@ def test_listeners_of_an_async_engine_may_run_queries(new_store, transactions, d
         run_on(engine.sync_engine, name, QUERY)
 
     async def main():
-        database = AsyncDatabase(engine, insert)
+        database = AsyncDatabase(engine, insert, **OPTIONS)
         await database.position(0)
         assert await database.apply_some(transactions) == 3
         async with database.snapshot() as session:
@@ -108,7 +111,7 @@ def test_before_commit_can_fail_its_transaction_and_does_not_run_in_a_snapshot(s
         if session.scalar(text(QUERY)) != 1:
             raise LookupError
 
-    with contextlib.closing(Database(engine_of(sqlite), insert, sessions=sessions)) as database:
+    with contextlib.closing(Database(engine_of(sqlite), insert, sessions=sessions, **OPTIONS)) as database:
         with database.snapshot():
             pass
         assert database.apply_some(transactions) == 1
@@ -120,19 +123,24 @@ def test_before_commit_can_fail_its_transaction_and_does_not_run_in_a_snapshot(s
 def test_before_commit_cannot_commit(sqlite, transactions):
     sessions = sessionmaker()
     event.listen(sessions, "before_commit", lambda session: session.connection().commit())
-    database = Database(engine_of(sqlite), insert, sessions=sessions)
+    database = Database(engine_of(sqlite), insert, sessions=sessions, **OPTIONS)
     with contextlib.closing(database), pytest.raises(waltz.DatabaseError, match="commit"):
         database.apply_some(transactions)
     assert sqlite.execute(QUERY) == [(0,)]
 
 
-def test_an_after_commit_listener_is_reported_once(sqlite, transactions, caplog):
+def test_an_after_commit_listener_never_runs_and_is_reported_once(sqlite, transactions, caplog):
     def send_mail(_session):
         raise AssertionError
 
+    def apply(transaction, session):
+        # SQLAlchemy takes the release of a savepoint for a commit.
+        with session.begin_nested():
+            insert(transaction, session)
+
     sessions = sessionmaker()
     event.listen(sessions, "after_commit", send_mail)
-    with contextlib.closing(Database(engine_of(sqlite), insert, sessions=sessions)) as database:
+    with contextlib.closing(Database(engine_of(sqlite), apply, sessions=sessions, **OPTIONS)) as database:
         database.position(0)
-        database.apply_some(transactions)
+        assert database.apply_some(transactions) == 3
     assert caplog.text.count("send_mail does not run") == 1

@@ -14,6 +14,9 @@ from sqlalchemy.ext.asyncio import create_async_engine
 import waltz
 from waltz.sqlalchemy import AsyncDatabase, AsyncService, Database, Service
 
+from .layers import UNTRIED
+
+OPTIONS = UNTRIED | {"owned_tables": ["rows"]}
 INSERT = text("INSERT INTO rows VALUES (:event, :data)")
 BOOKINGS = text("SELECT count(*) FROM rows WHERE event = 'booked'")
 ROOM = waltz.Lock("room", 7)
@@ -33,7 +36,7 @@ class Blocking:
 
     def create(self, store, **options):
         engine = create_engine("postgresql+psycopg://", creator=store.connect, **ONE_CONNECTION)
-        return Service(Database(engine, self.apply, skip="workers"), **options)
+        return Service(Database(engine, self.apply, **OPTIONS), **options)
 
     def apply(self, transaction, session):
         data = self.service.vault.decrypt(transaction.data.decode()) if transaction.event == "booked" else None
@@ -57,7 +60,7 @@ class Asynchronous(Blocking):
             return psycopg.AsyncConnection.connect(store.conninfo)
 
         engine = create_async_engine("postgresql+psycopg://", async_creator=connect, **ONE_CONNECTION)
-        return AsyncService(AsyncDatabase(engine, self.apply, skip="workers"), **options)
+        return AsyncService(AsyncDatabase(engine, self.apply, **OPTIONS), **options)
 
     async def apply(self, transaction, session):
         data = await self.service.vault.decrypt(transaction.data.decode()) if transaction.event == "booked" else None
@@ -169,7 +172,7 @@ def test_a_failed_start_leaves_nothing_open(new_app, postgres, until):
 
 def test_wrong_arguments_are_refused(tmp_path):
     engine = create_engine(f"sqlite:///{tmp_path}/rows")
-    database = Database(engine, print)
+    database = Database(engine, print, **OPTIONS)
     with pytest.raises(ValueError, match="file of its own"):
         Service(database, keys=engine)
     with pytest.raises(TypeError, match="synchronous `Engine`"):
@@ -181,7 +184,9 @@ def test_wrong_arguments_are_refused(tmp_path):
 
 
 def test_a_program_without_a_lifespan_uses_with(tmp_path, cluster):
-    service = Service(Database(create_engine(f"sqlite:///{tmp_path}/rows"), lambda *_: None), log="production")
+    service = Service(
+        Database(create_engine(f"sqlite:///{tmp_path}/rows"), lambda *_: None, **OPTIONS), log="production"
+    )
     service.settings = {"server": cluster}
     with service:
         assert service.submit(0, lambda decision, _: decision.append("")).id == 0

@@ -12,11 +12,13 @@ import pytest
 
 import waltz
 
+from .layers import UNTRIED
+
 TABLE = "CREATE TABLE IF NOT EXISTS applied (id INTEGER)"
 
 
 def apply_all(connect, apply, transactions, **options):
-    with contextlib.closing(waltz.Database(connect, apply, tables=TABLE, **options)) as database:
+    with contextlib.closing(waltz.Database(connect, apply, tables=TABLE, **UNTRIED | options)) as database:
         database.position(0)
         while transactions:
             transactions = transactions[database.apply_some(transactions) :]
@@ -36,7 +38,7 @@ def then(action, *, at=1):
 def state(store):
     """The applied ids, and the stored `next_id`."""
     ids = [id for (id,) in store.execute("SELECT id FROM applied ORDER BY id")]
-    return ids, store.execute("SELECT next_id FROM waltz_marks")[0][0]
+    return ids, store.execute("SELECT next_id FROM waltz_marks WHERE partition_id = 0")[0][0]
 
 
 @pytest.mark.parametrize(
@@ -91,7 +93,10 @@ def test_sql_that_is_not_a_str_runs_behind_the_guard(postgres, transactions, dri
 def test_the_returned_cursor_behaves_as_that_of_the_driver(store):
     with contextlib.closing(store.connect()) as connection:
         cursor_class = type(connection.cursor())
-    with contextlib.closing(waltz.Database(store.connect, then(None))) as database, database.snapshot() as rows:
+    with (
+        contextlib.closing(waltz.Database(store.connect, then(None), **UNTRIED)) as database,
+        database.snapshot() as rows,
+    ):
         cursor = rows.execute("SELECT 1 AS one UNION SELECT 2 ORDER BY 1")
         assert isinstance(cursor, cursor_class)
         assert cursor.description[0][0] == "one"
@@ -108,7 +113,7 @@ def driver_database(request, new_store):
     module = {"sqlite3": sqlite3, "psycopg": psycopg, "psycopg2": psycopg2, "pymysql": pymysql}[request.param]
     store = new_store({sqlite3: "sqlite", pymysql: "mariadb"}.get(module, "postgres"))
     connect = (lambda: psycopg2.connect(store.conninfo)) if module is psycopg2 else store.connect
-    with contextlib.closing(waltz.Database(connect, then(None))) as database:
+    with contextlib.closing(waltz.Database(connect, then(None), **UNTRIED)) as database:
         yield module, database
 
 
@@ -148,14 +153,14 @@ def test_a_connection_cannot_be_used_or_changed_after_its_transaction(driver_dat
 
 
 def test_iteration_does_not_end_at_a_row_that_is_none(postgres):
-    database = waltz.Database(postgres.connect, then(None))
+    database = waltz.Database(postgres.connect, then(None), **UNTRIED)
     with contextlib.closing(database), database.snapshot() as rows:
         cursor = rows.execute("SELECT 1").connection.cursor(row_factory=psycopg.rows.scalar_row)
         assert list(cursor.execute("VALUES (1), (NULL), (3)")) == [1, None, 3]
 
 
 def test_a_stream_cannot_start_after_its_transaction(postgres):
-    with contextlib.closing(waltz.Database(postgres.connect, then(None))) as database:
+    with contextlib.closing(waltz.Database(postgres.connect, then(None), **UNTRIED)) as database:
         with database.snapshot() as rows:
             assert list(rows.execute("SELECT 1").stream("VALUES (1), (2)")) == [(1,), (2,)]
             late = rows.execute("SELECT 1").stream("SELECT 2")
@@ -231,7 +236,7 @@ def test_dialect_names_the_database_of_an_unknown_driver(sqlite, transactions):
             self.commit, self.rollback, self.close = inner.commit, inner.rollback, inner.close
 
     with pytest.raises(waltz.DatabaseError, match="`dialect` takes"):
-        waltz.Database(Unknown, then(None))
+        waltz.Database(Unknown, then(None), **UNTRIED)
     apply_all(Unknown, then(None, at=None), transactions, dialect="sqlite")
     assert state(sqlite) == ([0, 1, 2], 3)
 
@@ -251,7 +256,7 @@ async def async_generator(transaction, statements):
 @pytest.mark.parametrize("apply", [coroutine, generator, async_generator])
 def test_an_apply_whose_body_would_not_run_is_refused(sqlite, transactions, apply):
     with pytest.raises(TypeError, match="`apply`"):
-        waltz.Database(sqlite.connect, apply)
+        waltz.Database(sqlite.connect, apply, **UNTRIED)
     with pytest.raises(TypeError, match="`apply`"):
         apply_all(sqlite.connect, lambda *arguments: apply(*arguments), transactions)
     assert state(sqlite) == ([], 0)

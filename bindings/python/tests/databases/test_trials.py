@@ -18,9 +18,10 @@ import waltz.opentelemetry
 import waltz.testing
 from waltz._support.functions import resolved
 
-from .layers import MARIADB, POSTGRES, SQLITE
+from .layers import MARIADB, POSTGRES, SQLITE, UNCONTENDED
 
 TABLE = "CREATE TABLE numbers (n INTEGER PRIMARY KEY)"
+OWNED = ["numbers", "children"]
 COUNT = "SELECT count(*) FROM numbers"
 ENDLESS = {
     "postgres": "SELECT pg_sleep(300)",
@@ -37,7 +38,8 @@ def on(layers):
 @pytest.fixture
 def layer(new_layer, name, store):
     store.execute(TABLE)
-    return new_layer(name, store, trials="test")
+    options = {} if name in ("dbapi", "psycopg2") else {"owned_tables": OWNED}
+    return new_layer(name, store, trials=True, **options)
 
 
 def appending(sql):
@@ -48,12 +50,12 @@ def appending(sql):
 
 
 def counting(layer):
-    """A decision without locks, whose row is a duplicate unless it has seen all earlier decisions."""
+    """A decision without a useful lock, whose row is a duplicate unless it has seen all earlier decisions."""
 
     async def decide(decision):
         async with layer.snapshot(decision) as query:
             [(count,)] = await query(COUNT)
-        decision.append(f"INSERT INTO numbers VALUES ({count})", event="sql")
+        decision.append(f"INSERT INTO numbers VALUES ({count})", event="sql", read_locks=UNCONTENDED)
         return count
 
     return decide
@@ -98,7 +100,9 @@ def test_a_traced_trial_commits_the_transaction_in_which_it_has_decided(layer, s
         async with layer.snapshot(decision) as query:
             [(transaction,)] = await query("SELECT txid_current()")
         labels = {"traceparent": f"00-{'1' * 32}-{'2' * 16}-01"}
-        decision.append("INSERT INTO numbers VALUES (txid_current())", event="sql", labels=labels)
+        decision.append(
+            "INSERT INTO numbers VALUES (txid_current())", event="sql", labels=labels, read_locks=UNCONTENDED
+        )
         return transaction
 
     provider, spans = TracerProvider(), InMemorySpanExporter()
@@ -127,7 +131,11 @@ def test_a_setting_that_a_function_makes_ends_with_its_decision(layer, store):
     async def decide(decision):
         async with layer.snapshot(decision) as query:
             await query("SELECT * FROM enter()")
-        decision.append("INSERT INTO numbers SELECT concat(1, current_setting('app.n', true))::int", event="sql")
+        decision.append(
+            "INSERT INTO numbers SELECT concat(1, current_setting('app.n', true))::int",
+            event="sql",
+            read_locks=UNCONTENDED,
+        )
 
     layer.submit(decide)
     assert store.execute("SELECT n FROM numbers") == [(1,)]
@@ -158,7 +166,7 @@ def shares_trials(layer, store, update="UPDATE numbers SET n = n + 1"):
     async def decide(decision):
         async with layer.snapshot(decision) as query:
             rows = await query("SELECT n FROM numbers")
-        decision.append(update, event="sql")
+        decision.append(update, event="sql", read_locks=UNCONTENDED)
         return rows != store.execute("SELECT n FROM numbers")
 
     results = outcomes(layer, [decide] * 8)
@@ -166,18 +174,24 @@ def shares_trials(layer, store, update="UPDATE numbers SET n = n + 1"):
     return any(results)
 
 
+@pytest.fixture
+def audited(new_layer, name, store):
+    store.execute(TABLE)
+    return new_layer(name, store, trials=True, generated_columns=["audit.id"])
+
+
 @on([("dbapi", kind) for kind in AUDIT])
-def test_no_decision_sees_an_uncommitted_key_that_a_trigger_has_drawn(layer, store, until):
-    until(lambda: shares_trials(layer, store))
+def test_no_decision_sees_an_uncommitted_key_that_a_trigger_has_drawn(audited, store, until):
+    until(lambda: shares_trials(audited, store))
     store.execute(*AUDIT[store.kind])
-    assert not shares_trials(layer, store)
+    assert not shares_trials(audited, store)
 
 
 @on([("dbapi", "mariadb")])
-def test_no_decision_sees_an_uncommitted_key_that_a_stored_function_has_drawn(layer, store):
+def test_no_decision_sees_an_uncommitted_key_that_a_stored_function_has_drawn(audited, store):
     body = "BEGIN INSERT INTO audit VALUES (); RETURN LAST_INSERT_ID(); END"
     store.execute(AUDIT["mariadb"][0], f"CREATE FUNCTION draw() RETURNS INT DETERMINISTIC {body}")
-    assert not shares_trials(layer, store, "UPDATE numbers SET n = draw()")
+    assert not shares_trials(audited, store, "UPDATE numbers SET n = draw()")
 
 
 @on([*POSTGRES, ("dbapi", "mariadb"), *SQLITE])
@@ -255,7 +269,7 @@ def insert(transaction, rows):
 
 @contextlib.contextmanager
 def service(store, cluster, threads=4, **options):
-    database = waltz.Database(store.connect, insert, tables=TABLE, trials="test", **options)
+    database = waltz.Database(store.connect, insert, tables=TABLE, events=["*", waltz.ERASED], **options)
     with contextlib.closing(database), waltz.connect(cluster, callbacks=database, threads=threads) as client:
         yield database, client
 
@@ -282,7 +296,7 @@ def test_trials_of_more_partitions_than_threads_or_connections_all_finish(postgr
         def decide(decision):
             with database.snapshot(decision) as rows:
                 rows.execute(COUNT)
-            decision.append(str(number))
+            decision.append(str(number), read_locks=UNCONTENDED)
 
         return client.submit(number % 4, decide, timeout=50).applied
 
@@ -309,7 +323,7 @@ def test_a_decision_stores_a_key_also_in_the_file_of_its_trial(sqlite, cluster, 
         executions.append(decision)
         with database.snapshot(decision) as rows:
             encrypted = vault.encrypt("person", "secret")
-            decision.append(str(rows.execute(COUNT).fetchone()[0]))
+            decision.append(str(rows.execute(COUNT).fetchone()[0]), read_locks=UNCONTENDED)
         return encrypted
 
     with service(sqlite, cluster) as (database, client):
@@ -345,11 +359,11 @@ def test_settings_that_would_bypass_trials_are_refused(sqlite, cluster, client):
         with database.snapshot(decision):
             pass
 
-    for name in True, "":
+    for name in None, "":
         with pytest.raises(ValueError, match="name of the service"):
-            waltz.Database(sqlite.connect, insert, trials=name)
-    with contextlib.closing(Overriding(sqlite.connect, insert, trials="test")) as database:
-        with pytest.raises(TypeError, match="apply_some"):
+            waltz.Database(sqlite.connect, insert, trials=name, events=["*"])
+    with contextlib.closing(Overriding(sqlite.connect, insert, trials="test", events=["*"])) as database:
+        with pytest.raises(TypeError, match=r"apply_some.*trials=False"):
             waltz.connect(cluster, callbacks=database)
         with pytest.raises(waltz.DatabaseError, match="not a wrapper"):
             client.submit(0, decide)
@@ -368,10 +382,10 @@ def count(decision):
     with database.snapshot(decision) as rows:
         (seen,) = rows.execute("SELECT count(*) FROM numbers").fetchone()
         gevent.sleep(0)
-    decision.append(str(seen))
+    decision.append(str(seen), read_locks=[waltz.Lock("nothing", 0)])
 
 for driver, place in zip(map(importlib.import_module, ["sqlite3", "psycopg"]), sys.argv[2:]):
-    database = waltz.Database(lambda: driver.connect(place), apply, tables=sys.argv[1], trials="test")
+    database = waltz.Database(lambda: driver.connect(place), apply, tables=sys.argv[1], events=["*"])
     with waltz.testing.TestCluster() as cluster, waltz.connect(cluster, callbacks=database) as client:
         gevent.joinall([gevent.spawn(client.submit, 0, count) for _ in range(12)], raise_error=True)
 """
@@ -399,7 +413,7 @@ def insert(number):
 
 warnings = []
 logging.getLogger("waltz").addFilter(lambda record: warnings.append(record.getMessage()))
-database = waltz.Database(lambda: psycopg2.connect(sys.argv[2]), apply, tables=sys.argv[1], trials="test")
+database = waltz.Database(lambda: psycopg2.connect(sys.argv[2]), apply, tables=sys.argv[1], events=["*"])
 with waltz.testing.TestCluster(partitions=4) as cluster, waltz.connect(cluster, callbacks=database) as client:
     gevent.joinall([gevent.spawn(insert, number) for number in range(12)], raise_error=True)
 assert not [text for text in warnings if "waits for another database session" in text], warnings
@@ -413,7 +427,7 @@ def test_greenlets_take_turns_although_their_driver_blocks(run_program, postgres
 
 def test_a_promise_of_independent_partitions_is_not_read_from_a_text(sqlite):
     with pytest.raises(TypeError, match="takes True or False, not 'false'"):
-        waltz.Database(sqlite.connect, insert, trials="test", independent_partitions="false")
+        waltz.Database(sqlite.connect, insert, trials="test", independent_partitions="false", events=["*"])
 
 
 @pytest.mark.skipif(sys.version_info < (3, 11), reason="`blobopen` is new in Python 3.11")

@@ -15,7 +15,7 @@ import waltz.django
 from waltz._clients.declarations import Declarations
 from waltz.sqlalchemy import Database, Service
 
-from .layers import configure_django
+from .layers import UNCONTENDED, configure_django, owning_in_django
 
 TABLE = "CREATE TABLE counters (id INTEGER PRIMARY KEY, n INTEGER CHECK (n >= 0))", "INSERT INTO counters VALUES (1, 0)"
 
@@ -47,12 +47,12 @@ def service(engine, cluster):
     def apply(transaction, session):
         session.get_one(Counter, 1).n = int(transaction.data)
 
-    return Service(Database(engine, apply, trials="test"), server=cluster)
+    return Service(Database(engine, apply, owned_tables=[Counter], events=["*"]), server=cluster)
 
 
 def increment(decision, session):
     counter = session.get_one(Counter, 1)
-    decision.append(str(counter.n + 1))
+    decision.append(str(counter.n + 1), read_locks=UNCONTENDED)
     return counter
 
 
@@ -106,7 +106,10 @@ def hooks(postgres, cluster, monkeypatch):
     postgres.execute(*TABLE)
     configure_django(postgres)
     monkeypatch.setattr("waltz.django._service.declarations", Declarations(["job"], can_await=False))
-    with override_settings(WALTZ={"APPLY": apply, "TRIALS": "test", "CLIENT": {"server": cluster}}):
+    with (
+        override_settings(WALTZ={"APPLY": apply, "EVENTS": ["*"], "CLIENT": {"server": cluster}}),
+        owning_in_django("counters"),
+    ):
         yield ran
     connections.close_all()
 
@@ -115,7 +118,7 @@ def increment_in_django(decision):
     assert connection.in_atomic_block
     with db_transaction.atomic(), connection.cursor() as cursor:
         cursor.execute("SELECT n FROM counters")
-        decision.append(str(cursor.fetchone()[0] + 1))
+        decision.append(str(cursor.fetchone()[0] + 1), read_locks=UNCONTENDED)
 
 
 def test_on_commit_hooks_run_once_and_only_for_committed_transactions(hooks):

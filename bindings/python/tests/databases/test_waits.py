@@ -14,7 +14,7 @@ import sqlalchemy
 import waltz
 import waltz.sqlalchemy
 
-from .layers import MARIADB, POSTGRES
+from .layers import MARIADB, POSTGRES, UNTRIED, owning_in_django
 from .relay import Relay
 
 SILENCED = "SELECT 'silenced'"
@@ -89,7 +89,7 @@ def test_a_connection_that_comes_after_the_timeout_serves_the_next_decision(clie
         with database.snapshot(decision):
             pass
 
-    with contextlib.closing(waltz.Database(connect, print)) as database:
+    with contextlib.closing(waltz.Database(connect, print, **UNTRIED)) as database:
         client.flush()
         with pytest.raises(waltz.TimedOut):
             client.submit(0, decide, timeout=0.3)
@@ -100,11 +100,11 @@ def test_a_connection_that_comes_after_the_timeout_serves_the_next_decision(clie
 @pytest.mark.parametrize("name", ["dbapi", "sqlalchemy"])
 def test_the_timeout_ends_a_wait_for_the_pool(cluster, postgres, name):
     if name == "dbapi":
-        database = waltz.Database(postgres.connect, print, pool_size=2, patience=60)
+        database = waltz.Database(postgres.connect, print, pool_size=2, patience=60, **UNTRIED)
     else:
         limits = {"pool_size": 1, "max_overflow": 0, "pool_timeout": 60}
         engine = sqlalchemy.create_engine("postgresql+psycopg://", creator=postgres.connect, **limits)
-        database = waltz.sqlalchemy.Database(engine, print)
+        database = waltz.sqlalchemy.Database(engine, print, owned_tables=["unused"], **UNTRIED)
 
     def decide(decision):
         with database.snapshot(decision):
@@ -209,8 +209,10 @@ def test_a_long_statement_of_a_hook_is_not_abandoned(layer, store, transactions)
         finished.append(True)
 
     layer.client.close()
-    store.execute("UPDATE waltz_marks SET next_id = 0")
-    with contextlib.closing(waltz.django.Database(lambda _: django.db.transaction.on_commit(hook))) as database:
+    store.execute("UPDATE waltz_marks SET next_id = 0 WHERE partition_id = 0")
+    with owning_in_django("unused"):
+        database = waltz.django.Database(lambda _: django.db.transaction.on_commit(hook), **UNTRIED)
+    with contextlib.closing(database):
         database.apply(transactions[0])
     assert finished
 
@@ -224,7 +226,7 @@ def decide(decision):
     with database.snapshot(decision) as rows:
         return rows.execute("SELECT 'silenced'").fetchone()[0]
 
-database = waltz.Database(lambda: {connect}, print)
+database = waltz.Database(lambda: {connect}, print, events=["*"], trials=False)
 with waltz.testing.TestCluster() as cluster, waltz.connect(cluster, callbacks=database) as client:
     print(client.submit(0, decide).value)
 """
@@ -249,7 +251,7 @@ def connect():
     import service
     return psycopg.connect(service.CONNINFO)
 
-waltz.Database(connect, print)
+waltz.Database(connect, print, events=["*"], trials=False)
 """
 
 

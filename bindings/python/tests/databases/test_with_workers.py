@@ -12,6 +12,8 @@ from sqlalchemy.ext.asyncio import create_async_engine
 import waltz
 import waltz.sqlalchemy
 
+from .layers import UNTRIED
+
 TABLE = "CREATE TABLE applied (id INTEGER PRIMARY KEY)"
 # The events of a log, in atomic groups.
 GROUPS = [
@@ -24,7 +26,6 @@ GROUPS = [
     ["waltz-jobs"],
 ]
 EVENTS = [event for group in GROUPS for event in group]
-APPLIED = {"nothing": list(range(12)), None: [1, 3, 4, 5, 6, 7, 8, 9, 10], "workers": [1, 3, 8, 9, 10]}
 
 
 def insert(transaction):
@@ -37,7 +38,7 @@ def applied(store):
 
 @contextlib.contextmanager
 def dbapi_service(cluster, store, handler=None, lazy=False, **options):
-    database = waltz.Database(store.connect, lambda one, rows: rows.execute(insert(one)), **options)
+    database = waltz.Database(store.connect, lambda one, rows: rows.execute(insert(one)), **UNTRIED | options)
     with contextlib.closing(database), blocking_client(cluster, database, handler, lazy):
         yield
 
@@ -45,7 +46,9 @@ def dbapi_service(cluster, store, handler=None, lazy=False, **options):
 @contextlib.contextmanager
 def sqlalchemy_service(cluster, store, handler=None, lazy=False, **options):
     engine = create_engine(f"sqlite:///{store.name}")
-    database = waltz.sqlalchemy.Database(engine, lambda one, session: session.execute(text(insert(one))), **options)
+    database = waltz.sqlalchemy.Database(
+        engine, lambda one, session: session.execute(text(insert(one))), owned_tables=["applied"], **UNTRIED | options
+    )
     with contextlib.closing(database), blocking_client(cluster, database, handler, lazy):
         yield
 
@@ -55,7 +58,7 @@ def blocking_client(cluster, database, handler, lazy):
     with waltz.connect(cluster, callbacks=database, lazy=lazy) as client:
         client.flush()
         if handler:
-            client.worker("charge", events=["ordered"], concurrency=1)(handler)
+            client.worker("charge", events=["ordered"], start="beginning", concurrency=1)(handler)
         yield
 
 
@@ -69,12 +72,12 @@ def async_service(cluster, store, handler=None, lazy=False, **options):
 
     async def start():
         engine = create_async_engine(f"sqlite+aiosqlite:///{store.name}")
-        database = waltz.sqlalchemy.AsyncDatabase(engine, apply, **options)
+        database = waltz.sqlalchemy.AsyncDatabase(engine, apply, owned_tables=["applied"], **UNTRIED | options)
         opened.push_async_callback(database.close)
         client = await opened.enter_async_context(await waltz.connect_async(cluster, callbacks=database, lazy=lazy))
         await client.flush()
         if handler:
-            await client.worker("charge", events=["ordered"], concurrency=1)(handle)
+            await client.worker("charge", events=["ordered"], start="beginning", concurrency=1)(handle)
 
     opened, loop = contextlib.AsyncExitStack(), asyncio.new_event_loop()
     thread = threading.Thread(target=loop.run_forever)
@@ -96,12 +99,11 @@ def service(request, sqlite):
 
 
 @pytest.mark.parametrize("lazy", [False, True])
-@pytest.mark.parametrize("skip", APPLIED)
-def test_the_mark_advances_over_skipped_records(cluster, client, sqlite, service, skip, lazy):
+def test_the_mark_advances_over_the_records_of_waltz(cluster, client, sqlite, service, lazy):
     for group in GROUPS:
         client.append_group(0, [waltz.Draft(b"\xff", event=event) for event in group])
-    with service(cluster, sqlite, lazy=lazy, **({"skip": skip} if skip else {})):
-        assert applied(sqlite) == APPLIED[skip]
+    with service(cluster, sqlite, lazy=lazy):
+        assert applied(sqlite) == [1, 3, 8, 9, 10]
         assert sqlite.execute("SELECT next_id FROM waltz_marks WHERE partition_id = 0") == [(len(EVENTS),)]
 
 
@@ -114,12 +116,7 @@ def test_only_the_named_import_is_skipped(cluster, client, sqlite, service, skip
     sqlite.execute("INSERT INTO applied VALUES (-1)")
     with service(cluster, sqlite, lazy=True, skip_imports=skip_imports):
         assert applied(sqlite) == [-1, 2, 3]
-    assert sqlite.execute("SELECT max(next_id) FROM waltz_marks") == [(5,)]
-
-
-def test_an_unknown_choice_of_skipped_records_is_refused(sqlite):
-    with pytest.raises(ValueError, match=r'`skip` has to be .* not "timers"'):
-        waltz.Database(sqlite.connect, print, skip="timers")
+    assert sqlite.execute("SELECT next_id FROM waltz_marks WHERE partition_id = 0") == [(5,)]
 
 
 def test_custom_callbacks_get_every_record_and_can_classify_it(cluster, client, until):
@@ -151,7 +148,7 @@ def test_no_job_starts_or_commits_without_its_row_after_the_database_went_back(c
     def charge(job):
         rows_at_start.append(job.transaction.id in applied(sqlite))
         if len(rows_at_start) == 1:
-            sqlite.execute("UPDATE waltz_marks SET next_id = 0", "DELETE FROM applied")
+            sqlite.execute("UPDATE waltz_marks SET next_id = 0 WHERE partition_id < 4", "DELETE FROM applied")
             # A worker starts jobs on a mark that it has read in the last 2 ms. The next job has to need a new one.
             time.sleep(0.01)
         job.append("found" if job.transaction.id in applied(sqlite) else "missed", event="charged")
@@ -174,7 +171,7 @@ def test_a_failure_keeps_the_mark_before_the_skipped_records_of_its_group(client
     for group in [["waltz-jobs", "charged", "waltz-timer"], ["waltz-jobs", "charged", "waltz-timer", "refused"]]:
         client.append_group(0, [waltz.Draft("", event=event) for event in group])
     ready = [client.fetch(0, id) for id in range(7)]
-    with contextlib.closing(waltz.Database(sqlite.connect, apply, tables=[TABLE], skip="workers")) as database:
+    with contextlib.closing(waltz.Database(sqlite.connect, apply, tables=[TABLE], **UNTRIED)) as database:
         database.position(0)
         assert database.apply_some(ready) == 3
         with pytest.raises(LookupError):
@@ -197,7 +194,7 @@ def test_apply_gets_the_end_of_a_group_whose_last_member_is_skipped(cluster, cli
         seen.update({one.data: one.group_continues for one in transactions})
 
     database = waltz.Database(
-        sqlite.connect, lambda one, _: note([one], _), apply_together=note if together else None, skip="workers"
+        sqlite.connect, lambda one, _: note([one], _), apply_together=note if together else None, **UNTRIED
     )
     with contextlib.closing(database), waltz.connect(cluster, callbacks=database, lazy=lazy) as applier:
         applier.flush()

@@ -5,4 +5,9 @@ DATABASES = json.loads(os.environ["DATABASES"])
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 
 INSTALLED_APPS = ["billing", "waltz.django"]
-WALTZ = {"APPLY": "billing.rules.apply", "SKIP": "workers", "KEYS": "keys"}
+WALTZ = {
+    "APPLY": "billing.rules.apply",
+    "EVENTS": ["subscribed", "trial-ended", "billed", "waltz-erased"],
+    "OWNED_MODELS": ["billing"],
+    "KEYS": "keys",
+}

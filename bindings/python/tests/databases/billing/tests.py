@@ -3,6 +3,7 @@
 from datetime import timedelta
 from unittest import mock
 
+from django.conf import settings
 from django.test import TestCase, override_settings
 
 import waltz
@@ -39,7 +40,7 @@ class BillingTests(WaltzTestCase):
             self.assertRaisesRegex(waltz.Refused, "OSError: down", self.log.run_jobs)
 
     def test_4_another_setting_keeps_the_log_of_the_test(self):
-        with override_settings(WALTZ={"APPLY": rules.apply, "CLIENT": {"log": "production"}}):
+        with override_settings(WALTZ=settings.WALTZ | {"APPLY": rules.apply, "CLIENT": {"log": "production"}}):
             self.assertEqual(len(waltz.django.client().history(0, waltz.Match(["subscribed"])).transactions), 1)
 
     def test_5_submit_or_find_returns_the_new_or_the_earlier_id(self):
@@ -50,7 +51,8 @@ class BillingTests(WaltzTestCase):
 
 class TestsInATransaction(TestCase):
     def test_a_handler_can_be_called_directly(self):
-        Customer.objects.create(id="p1")
+        with waltz.bypass_log():
+            Customer.objects.create(id="p1")
         job = waltz.testing.job(key="p1")
         workers.end_trial(job)
         self.assertEqual(waltz.testing.appended(job), [waltz.Draft("p1", event="trial-ended")])

@@ -23,9 +23,23 @@ def test_each_test_has_an_empty_log(waltz_log, repetition):
     "is_edited", [False, pytest.param(True, marks=pytest.mark.xfail(raises=AssertionError, strict=True))]
 )
 @pytest.mark.waltz_checks(ignore=["billing_customer.invoices"])
-def test_the_marker_turns_the_checks_on(waltz_log, is_edited):
+def test_the_marker_adjusts_the_checks(waltz_log, is_edited):
     rules.subscribe("p1", "ada@example.com")
-    Customer.objects.update(invoices=5, is_on_trial=not is_edited)
+    with waltz.bypass_log():
+        Customer.objects.update(invoices=5, is_on_trial=not is_edited)
+
+
+@pytest.mark.parametrize(
+    "marks",
+    [
+        pytest.param("none", marks=pytest.mark.xfail(raises=AssertionError, strict=True)),
+        pytest.param("off", marks=pytest.mark.waltz_checks(False)),
+    ],
+)
+def test_the_checks_are_on_by_default(waltz_log, marks):
+    rules.subscribe("p1", "ada@example.com")
+    with waltz.bypass_log():
+        Customer.objects.update(invoices=5)
 
 
 @pytest.mark.parametrize("count", [1, pytest.param(3, marks=pytest.mark.waltz_partitions(3))])

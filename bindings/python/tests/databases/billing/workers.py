@@ -20,7 +20,7 @@ def bill(job):
     job.append(json.dumps([customer.id for customer in Customer.objects.all()]), event="billed")
 
 
-@waltz.django.worker("export", events=["export-requested"])
+@waltz.django.worker("export", events=["export-requested"], start="beginning")
 def export(job):
     provider.call()
     job.append(waltz.django.vault().encrypt("p1", str(Customer.objects.count())), event="exported")

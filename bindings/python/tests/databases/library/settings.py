@@ -31,4 +31,8 @@ TEMPLATES = [
     }
 ]
 
-WALTZ = {"APPLY": "library.rules.apply", "TRIALS": "library", "OWNED_MODELS": ["library"]}
+WALTZ = {
+    "APPLY": "library.rules.apply",
+    "EVENTS": ["book-saved", "book-deleted", "lent", "renewed", "hooked"],
+    "OWNED_MODELS": ["library"],
+}
