@@ -1,26 +1,25 @@
 //! The fallbacks of a restore when `newest.catalog` is damaged or `archive-id` is lost.
 
+use anyhow::ensure;
 use waltz_core::id::ArchiveId;
 
 use crate::{Archive, ArchiveError, RestoreTime, State};
 
 impl Archive {
-    /// The newest restore point or, if its manifest is damaged, all archived transactions. The other manifests are
-    /// written only when logs or settings change, so the last of them may be months old.
-    ///
-    /// # Errors
-    /// When the store can't be read.
-    pub async fn newest_readable(&self) -> Result<RestoreTime, ArchiveError> {
+    /// The newest restore point or, if its manifest is damaged and gaps are accepted, all archived transactions. The
+    /// other manifests are written only when logs or settings change, so the last of them may be months old.
+    pub(super) async fn newest_readable(&self, accept_gap: bool) -> anyhow::Result<RestoreTime> {
         match self.newest_catalog().await {
-            Err(ArchiveError::Damaged { .. }) => {
-                tracing::warn!(
-                    "the newest restore point is unknown, so each partition is restored as far as the \
-                     archive has it, as with --everything. Partitions may end at different times; --at \
-                     restores all of them to one time"
+            Err(error @ ArchiveError::Damaged { .. }) => {
+                ensure!(
+                    accept_gap,
+                    "{error}, so the newest restore point is unknown. Put an intact copy back, or pass \
+                     --accept-gap to restore each partition as far as the archive has it. Partitions may \
+                     then end at different times"
                 );
                 Ok(RestoreTime::Everything)
             }
-            read => read.map(|_| RestoreTime::Newest),
+            read => Ok(read.map(|_| RestoreTime::Newest)?),
         }
     }
 

@@ -28,6 +28,8 @@ pub(super) struct Around<'a> {
     complete: Option<Manifest>,
     /// The times of the manifests beside the newest one. They are not listed for the newest state.
     times: BTreeSet<WallTime>,
+    /// The error of `newest.catalog`, if it is damaged.
+    pub(super) damaged_newest: Option<String>,
     pub(super) copied: &'a BTreeMap<PartitionId, Mark>,
 }
 
@@ -38,19 +40,15 @@ impl<'a> Around<'a> {
         restore_time: RestoreTime,
         copied: &'a BTreeMap<PartitionId, Mark>,
     ) -> Result<(Self, Vec<LogId>), RestoreTimeError> {
-        let (newest, is_damaged) = match archive.newest_catalog().await {
+        let (newest, damaged_newest) = match archive.newest_catalog().await {
             Err(error @ ArchiveError::Damaged { .. }) if restore_time != RestoreTime::Newest => {
-                tracing::warn!(
-                    "{error}; the other manifests are used. They don't say how far the archive is \
-                     complete, so the latest transactions may be missing without notice"
-                );
-                (None, true)
+                (None, Some(error.to_string()))
             }
-            read => (read?, false),
+            read => (read?, None),
         };
         let time = match (restore_time, &newest) {
             (RestoreTime::Everything, _) => WallTime(u64::MAX),
-            (RestoreTime::At(time), None) if is_damaged => time,
+            (RestoreTime::At(time), None) if damaged_newest.is_some() => time,
             (_, None) => return Err(RestoreTimeError::NoCatalog),
             (RestoreTime::Newest, Some(newest)) => newest.time,
             (RestoreTime::At(time), Some(newest)) if time <= newest.time => time,
@@ -60,7 +58,8 @@ impl<'a> Around<'a> {
         };
         let complete = newest.clone().filter(|newest| newest.time >= time);
         let times = BTreeSet::new();
-        let mut around = Self { archive, time, then: None, next: None, complete, times, copied };
+        let mut around =
+            Self { archive, time, then: None, next: None, complete, times, damaged_newest, copied };
         if restore_time == RestoreTime::Newest {
             return Ok((Self { then: newest, ..around }, Vec::new()));
         }
@@ -112,6 +111,7 @@ impl<'a> Around<'a> {
             next: None,
             complete: None,
             times: BTreeSet::new(),
+            damaged_newest: None,
             copied,
         }
     }

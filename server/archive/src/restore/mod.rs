@@ -96,7 +96,10 @@ impl<'a> Restore<'a> {
         restore_time: RestoreTime,
     ) -> anyhow::Result<Restored> {
         let is_newest = restore_time == RestoreTime::Newest;
-        let restore_time = if is_newest { archive.newest_readable().await? } else { restore_time };
+        let restore_time = match is_newest {
+            true => archive.newest_readable(self.options.accept_gap).await?,
+            false => restore_time,
+        };
         let mut state = self.begin(archive, restore_time).await?;
         self.copy(archive, &mut state).await?;
         self.open(archive, is_newest.then_some(&state)).await
@@ -181,7 +184,8 @@ impl<'a> Restore<'a> {
     async fn copy_newest(&mut self, archive: &Archive, goes_on: bool) -> anyhow::Result<State> {
         let mut attempts = 1..16;
         loop {
-            let mut state = self.begin(archive, archive.newest_readable().await?).await?;
+            let restore_time = archive.newest_readable(self.options.accept_gap).await?;
+            let mut state = self.begin(archive, restore_time).await?;
             let Err(error) = self.copy(archive, &mut state).await else { return Ok(state) };
             let newest = archive.newest_catalog().await.ok().flatten().map(|newest| newest.time);
             ensure!(newest > state.time && attempts.next().is_some(), error);
@@ -247,6 +251,18 @@ impl<'a> Restore<'a> {
                 "{url} {gap}: put the missing objects back, or pass --accept-gap"
             );
             tracing::warn!("{url} {gap}");
+        }
+        if let Some(error) = &state.damaged_newest {
+            // A restore of everything promises no point in time.
+            ensure!(
+                self.options.accept_gap || state.time.is_none(),
+                "{error}, so the archive may lack the last transactions before that time. Put an intact copy \
+                 back, or pass --accept-gap"
+            );
+            tracing::warn!(
+                "{error}; the other manifests are used. They don't say how far the archive is \
+                 complete, so the latest transactions may be missing without notice"
+            );
         }
         // Without a recorded end, the loss of a log's last transactions does not show as a gap.
         if let Some(error) = state.damaged_batches.first()

@@ -81,6 +81,8 @@ pub struct State {
     pub undated: Vec<String>,
     /// The errors of batches whose index is damaged. Such a batch could have transactions of any log.
     pub damaged_batches: Vec<String>,
+    /// The error of `newest.catalog`, if it is damaged. Nothing then says up to which time the archive is complete.
+    pub damaged_newest: Option<String>,
 }
 
 /// A log at the time to restore to.
@@ -176,6 +178,7 @@ impl State {
             unlisted: Vec::new(),
             undated: Vec::new(),
             damaged_batches: damaged.iter().map(ToString::to_string).collect(),
+            damaged_newest: around.damaged_newest.clone(),
         };
         let manifests = around.next.iter().chain(&around.then);
         let logs: BTreeMap<_, _> =

@@ -104,7 +104,7 @@ fn a_restore_reads_intact_copies_of_a_damaged_object() {
 }
 
 #[test]
-fn a_restore_goes_on_with_a_damaged_newest_manifest_and_without_the_id() {
+fn a_restore_needs_a_flag_for_a_damaged_newest_manifest_and_none_for_a_lost_id() {
     let site = Site::new();
     let old = site.archiving("old");
     let folder = site.archive("old");
@@ -118,7 +118,9 @@ fn a_restore_goes_on_with_a_damaged_newest_manifest_and_without_the_id() {
     let at = format!("--at={}", humantime::format_rfc3339_micros(time));
     for (name, how) in [("newest", "--json"), ("at", &at)] {
         let node = site.plain(name);
-        assert_fails(&node.run(["restore", &folder, how]), 0, "the other manifests are used");
+        assert_fails(&node.run(["restore", &folder, how]), 1, "--accept-gap");
+        let accepted = node.run(["restore", &folder, how, "--accept-gap"]);
+        assert_fails(&accepted, 0, "the other manifests are used");
         assert_eq!(log(&node, 0).len(), 30);
     }
 }
