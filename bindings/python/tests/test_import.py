@@ -44,7 +44,8 @@ def test_rows_keep_their_fields_and_a_second_run_appends_only_new_keys(client):
     assert (ada.data, ada.import_id, ada.original_time) == (b"Ada", "customers", FOUNDED)
 
     tagged = waltz.Row(uuid.uuid4(), b"", partition=1, header=7, labels={"a": "b"}, tags=[waltz.Lock("city", "Oslo")])
-    assert client.import_rows("customers", [waltz.Row("17", "again", partition=1), tagged]) == (2, 1, 2)
+    again = waltz.Row("17", "Ada", partition=1, event="registered")
+    assert client.import_rows("customers", [again, tagged]) == (2, 1, 2)
     last = client.fetch(1, 1)
     assert (last.header, last.labels["a"], last.tags, last.original_time) == (7, "b", ["city=Oslo"], None)
     assert client.fetch(0, client.append(0, "live")).import_id is None
@@ -113,21 +114,27 @@ def test_a_row_that_depends_on_the_machine_is_imported_with_a_warning(client, un
     until(lambda: re.search(f"row 1 is imported although .*{reason}", caplog.text))
 
 
-def test_a_row_with_a_stored_key_is_an_error_or_a_warning_if_it_differs(client, until, caplog):
+def test_a_row_with_a_stored_key_is_an_error_if_it_differs(client, until, caplog):
     client.import_rows("shop", rows(range(3)))
     with pytest.raises(ValueError, match='the event "ordered", but its key already belongs to a row with the event'):
         client.import_rows("shop", [waltz.Row(key, str(key), partition=key % 4, event="ordered") for key in range(5)])
-    client.import_rows("shop", [waltz.Row(0, "0, Oslo", partition=0, event="registered")])
+    changed = [waltz.Row(0, "0, Oslo", partition=0, event="registered")]
+    with pytest.raises(ValueError, match="already belongs to a row with other data"):
+        client.import_rows("shop", changed)
+    client.import_rows("shop", changed, strict=False)
     until(lambda: "1 rows were left out although they differ" in caplog.text)
     assert logged(client) == [0, 1, 2]
 
 
-def test_rows_of_equal_length_are_compared_without_their_encrypted_values(client, until, caplog):
+def test_rows_of_equal_length_are_compared_without_their_encrypted_values(client):
     vault = waltz.Vault(client, waltz.testing.MemoryKeyStore())
-    for towns in ["Oslo", "Rome", "Bern"], ["Oslo", "Riga", "Bern"]:
-        people = [f"{vault.encrypt('7', 'Ada')}, {town}" for town in towns]
-        client.import_rows("people", [waltz.Row(key, data, partition=0) for key, data in enumerate(people)])
-    until(lambda: "1 rows were left out although they differ" in caplog.text)
+
+    def people(*towns):
+        return [waltz.Row(key, f"{vault.encrypt('7', 'Ada')}, {town}", partition=0) for key, town in enumerate(towns)]
+
+    client.import_rows("people", people("Oslo", "Rome", "Bern"))
+    with pytest.raises(ValueError, match=r"^row 2, .*other data"):
+        client.import_rows("people", people("Oslo", "Riga", "Bern"))
 
 
 def test_a_row_that_its_entity_would_never_read_is_refused(client):
@@ -224,6 +231,7 @@ def test_an_import_that_is_killed_20_times_with_node_kills_in_between_gives_each
             kills += importer.returncode != 0
             stored.append(client.import_rows("numbers", []).stored)
         count = len(stored) * step
-        total = client.import_rows("numbers", (waltz.Row(key, str(key), partition=key % 2) for key in range(count)))
+        source = (waltz.Row(key, str(key).ljust(100), partition=key % 2) for key in range(count))
+        total = client.import_rows("numbers", source)
         assert total.appended < count == total.stored, stored
         assert logged(client) == list(range(count))

@@ -11,6 +11,7 @@
 
 use std::time::SystemTime;
 
+use waltz_core_client::EventKind;
 use waltz_protocol::codec::hash::stable_hash;
 use waltz_protocol::id::{ClientId, Generation, Mark, PartitionId, ReqId};
 use waltz_protocol::locks::{LockKind, PartitionLocalLock};
@@ -18,9 +19,8 @@ use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
 use waltz_protocol::record::NewRecord;
 
-use super::{ImportError, ImportRow};
+use super::{ImportError, ImportRow, NOT_STRICT};
 use crate::values::context::AppendRequest;
-use crate::values::event_kind::EventKind;
 use crate::values::import_labels::{IMPORT_LABEL, JOB_LABEL, TIME_LABEL};
 use crate::values::planted::ClientBug;
 use crate::values::transaction::Transaction;
@@ -101,7 +101,11 @@ impl Prepared {
     }
 
     /// Fails unless this row may be left out for an `earlier` row with its key. Returns whether their contents differ.
-    pub(super) fn check_repeat(&self, earlier: &Outline) -> Result<bool, ImportError> {
+    pub(super) fn check_repeat(
+        &self,
+        earlier: &Outline,
+        is_strict: bool,
+    ) -> Result<bool, ImportError> {
         let own = self.outline();
         let (own_kind, earlier_kind) = match (&own.event, &earlier.event) {
             (Some(own), Some(earlier)) if own != earlier => {
@@ -115,6 +119,11 @@ impl Prepared {
                 return Err(self.refused(format!(
                     "it names partition {}, but its key already belongs to partition {}; choose the partition as before, or make the keys unique",
                     own.partition.0, earlier.partition.0
+                )));
+            }
+            _ if is_strict && own != *earlier => {
+                return Err(self.refused(format!(
+                    "its key already belongs to a row with other data, and an import never replaces a row. Make the keys unique, or append the change as an event. To leave such rows out, {NOT_STRICT}"
                 )));
             }
             _ => return Ok(own != *earlier),
@@ -166,6 +175,8 @@ impl Format {
             .lock(self.lock_kind, self.lock)
             .append_lock(lock)
             .label(IMPORT_LABEL, &self.id);
+        // Readers of 0.1.5 take the last stored lock for the row's key.
+        request.draft.labels.drop_aliases();
         if self.makes_jobs {
             request = request.label(JOB_LABEL, "");
         }

@@ -92,9 +92,10 @@ impl ImportOptions {
         Self { makes_jobs, ..self }
     }
 
-    /// Whether mistakes are refused, as they are by default: an entity's event that the entity would never read, or an
-    /// id that seems to be a misspelling of an import that the client's database skips. A rehearsal also refuses the
-    /// rows for which an import logs a warning, and rows that need the rows of another partition.
+    /// Whether mistakes are refused, as they are by default: a key that is repeated with other data, an entity's event
+    /// that the entity would never read, or an id that seems to be a misspelling of an import that the client's
+    /// database skips. A rehearsal also refuses the rows for which an import logs a warning, and rows that need the
+    /// rows of another partition.
     #[must_use]
     pub fn strict(self, is_strict: bool) -> Self {
         Self { is_strict, ..self }
@@ -244,7 +245,8 @@ impl Client {
 
 impl Import {
     /// Appends the rows whose keys the log lacks, and returns once they are committed. The rows of a partition keep
-    /// their order. Of rows with the same key, the first is taken. A later one with another event is an error.
+    /// their order. Of rows with the same key, the first is taken. A later one with another event is an error, and
+    /// so is one with other data, unless [`ImportOptions::strict`] is off.
     ///
     /// The iterator may be of any length. To show progress or to read from a stream, call this for each few thousand
     /// rows. It is cancel safe, and continues through failovers.
@@ -325,7 +327,7 @@ impl Import {
 
     /// Also returns the number of the last row that it has taken.
     fn take_batch(
-        &self,
+        &mut self,
         rows: &mut dyn Iterator<Item = ImportRow>,
     ) -> Result<(Batch, u64), ImportError> {
         let mut number = self.read;
@@ -341,7 +343,7 @@ impl Import {
             let mut row = self.stored.format.prepare(number, row)?;
             let rehearsed = self.rehearsal.as_ref().and_then(|it| it.outlines.get(&row.lock.id()));
             if let Some(earlier) = outlines.get(&row.key).or(rehearsed) {
-                row.check_repeat(earlier)?;
+                self.changed += u64::from(row.check_repeat(earlier, self.options.is_strict)?);
                 continue;
             }
             row.doubt = self.entity_kinds.doubt(&row).or(row.doubt.take());
@@ -389,7 +391,7 @@ impl Import {
                     rows.push(row);
                     continue;
                 };
-                self.changed += u64::from(row.check_repeat(&stored)?);
+                self.changed += u64::from(row.check_repeat(&stored, self.options.is_strict)?);
                 self.accepts_doubts |= row.doubt.is_some_and(|doubt| self.is_grave(&doubt));
             }
         }
@@ -500,8 +502,8 @@ impl Import {
     ) -> (usize, Result<TransactionId, AppendError>) {
         let (length, group) = first_group(rows, self.group_bytes);
         let mark = self.stored.mark(partition).expect("the batch has only known partitions");
-        let append =
-            self.stored.client.append_when_ready(partition, group.at(mark).retries(u32::MAX));
+        let group = group.at(mark).retries(u32::MAX).accepting_inexact();
+        let append = self.stored.client.append_when_ready(partition, group);
         (length, append.await.await)
     }
 }

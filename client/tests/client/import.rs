@@ -93,9 +93,21 @@ async fn a_second_run_in_another_order_appends_only_what_is_missing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_repeated_key_is_appended_once_and_shows_in_the_counts() {
+async fn a_key_that_is_repeated_with_other_data_is_refused() {
     let (_cluster, client) = start().await;
-    let mut import = client.import(customers()).await.unwrap();
+    let changed = ImportRow::new("0", P, AppendRequest::new("changed").event("order"));
+    let in_one_batch = run(&client, customers(), vec![row("0", P), changed.clone()]).await;
+    assert_eq!(run(&client, customers(), vec![row("0", P), row("0", P)]).await, Ok((2, 1, 1)));
+    for result in [in_one_batch, run(&client, customers(), vec![changed]).await] {
+        let error = result.unwrap_err().to_string();
+        assert!(error.contains("already belongs to a row with other data"), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_strict_a_repeated_key_is_appended_once_and_shows_in_the_counts() {
+    let (_cluster, client) = start().await;
+    let mut import = client.import(customers().strict(false)).await.unwrap();
     let again = || ImportRow::new("0", P, AppendRequest::new("changed"));
     import.add([row("0", P), again()]).await.unwrap();
     let progress = import.add([again(), row("1", P)]).await.unwrap();

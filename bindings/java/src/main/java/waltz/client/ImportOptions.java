@@ -36,8 +36,9 @@ public final class ImportOptions {
     }
 
     /**
-     * Sets whether mistakes are refused, as they are by default: an entity's event that the entity would never read,
-     * or an id that seems to be a misspelling of an import that the client's database skips.
+     * Sets whether mistakes are refused, as they are by default: a key that is repeated with other data, an entity's
+     * event that the entity would never read, or an id that seems to be a misspelling of an import that the client's
+     * database skips.
      */
     public ImportOptions strict(boolean isStrict) {
         strict = isStrict;

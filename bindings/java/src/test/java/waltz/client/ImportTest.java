@@ -44,7 +44,9 @@ class ImportTest extends OnCluster {
         Transaction ada = client.history(0, -1, ofAda).transactions().get(0);
         assertEquals(List.of("customers", founded), List.of(ada.getImportId(), ada.getOriginalTime()));
         ImportOptions again = new ImportOptions("customers").since(Map.of(0, -1L));
-        assertEquals(new ImportProgress(2100, 2099, 2100), client.importRows(again, rows(0, 2100)));
+        // The stored row with this key has other data.
+        assertThrows(IllegalArgumentException.class, () -> client.importRows(again, rows(16, 17)));
+        assertEquals(new ImportProgress(2100, 2099, 2100), client.importRows(again.strict(false), rows(0, 2100)));
         assertEquals(2099, client.getHighWaterMark(0));
         assertNull(client.fetch(0, 1).getOriginalTime());
         assertNull(client.fetch(0, append(0, "live")).getImportId());
