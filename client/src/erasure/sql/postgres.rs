@@ -7,7 +7,7 @@
 use std::sync::atomic::Ordering;
 
 use super::attempt::{Attempt, Kind, Outcome, Request};
-use super::{KeyDriver, KeyRules, LOCK_TIMEOUT, TIMEOUTS};
+use super::{KeyDriver, KeyFailure, KeyRules, LOCK_TIMEOUT, TIMEOUTS};
 
 pub(super) async fn perform<D: KeyDriver>(
     rules: &KeyRules,
@@ -15,7 +15,7 @@ pub(super) async fn perform<D: KeyDriver>(
     request: Request,
 ) -> Outcome<D> {
     if request.kind != Kind::Read {
-        return in_transaction(rules, attempt, request).await;
+        return in_transaction(attempt, request).await;
     }
     let request = with_isolation_level::<D>(request);
     let needs_transaction = rules.may_be_locked.load(Ordering::Relaxed)
@@ -27,7 +27,7 @@ pub(super) async fn perform<D: KeyDriver>(
         }
         rules.has_snapshot_isolation.store(true, Ordering::Relaxed);
     }
-    let mut found = in_transaction(rules, attempt, request).await?;
+    let mut found = in_transaction(attempt, request).await?;
     take_isolation_level(&mut found.rows);
     Ok(found)
 }
@@ -62,7 +62,6 @@ fn take_isolation_level(rows: &mut Vec<Vec<String>>) -> Option<String> {
 }
 
 async fn in_transaction<D: KeyDriver>(
-    rules: &KeyRules,
     attempt: &mut Attempt<'_, D>,
     request: Request,
 ) -> Outcome<D> {
@@ -71,16 +70,19 @@ async fn in_transaction<D: KeyDriver>(
     // connection that was lost silently.
     let settings = format!(
         "SELECT current_setting('fsync') AS fsync, \
+         COALESCE(current_setting('waltz.disposable_keys', true), '') AS disposable, \
          set_config('synchronous_commit', COALESCE(NULLIF(current_setting('synchronous_commit'), 'off'), 'on'), true) AS commits, \
          set_config('lock_timeout', '{LOCK_TIMEOUT}s', true) AS locks, \
          set_config('idle_in_transaction_session_timeout', '{}s', true) AS idle",
         TIMEOUTS[0]
     );
-    let [fsync, _, _, _] = attempt.row(&settings).await?;
-    if fsync == "off" {
-        rules.warn_once(
-            "PostgreSQL runs with `fsync = off`, which no session can override; turn it on",
-        );
+    let [fsync, disposable, _, _, _] = attempt.row(&settings).await?;
+    if request.kind == Kind::Write && fsync == "off" && disposable != "on" {
+        return Err(KeyFailure::Refused(
+            "nothing was written to waltz_keys, because PostgreSQL runs with `fsync = off` and a crash would lose \
+             keys; turn it on or, if the data is disposable, start the server with `-c waltz.disposable_keys=on`"
+                .to_owned(),
+        ));
     }
     let result = attempt.send(request).await?;
     attempt.commit().await?;

@@ -49,7 +49,6 @@ impl Postgres {
             format!("unix_socket_directories={sockets}"),
             format!("port={PORT}"),
             "max_connections=200".to_owned(),
-            "fsync=on".to_owned(),
         ];
         let mut arguments = vec!["-D".to_owned(), data.display().to_string()];
         arguments.extend(settings.into_iter().flat_map(|setting| ["-c".to_owned(), setting]));

@@ -50,8 +50,9 @@ class Postgres(Daemon):
             f"--port={self.port}",
             f"--listen_addresses={self.host if has_tcp else ''}",
             f"--max_connections={max_connections}",
-            f"--fsync={'on' if is_durable else 'off'}",
         ]
+        if not is_durable:
+            settings += ["--fsync=off", "--waltz.disposable_keys=on"]
         command = _program("postgres"), "-D", "data", "-k", str(self.folder), *settings
         self.start(*command, ready="ready to accept", end=signal.SIGQUIT)
 

@@ -60,6 +60,23 @@ async fn keys_and_erasures_survive_a_crash_of_postgres_with_asynchronous_commits
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn postgres_without_fsync_takes_only_disposable_keys() {
+    needs!(Kind::Postgres.programs());
+    let place = OnServer::alone(Kind::Postgres).await;
+    let admin = Postgres::connect(&place).await;
+    admin.execute("ALTER SYSTEM SET fsync = off").await.unwrap();
+    admin.close().await;
+    crash(&place).await;
+
+    let store = SqlKeyStore::open(Postgres::connect(&place).await).await.unwrap();
+    let refusal = store.insert("a", "key").await.unwrap_err().to_string();
+    assert!(refusal.contains("`fsync = off`"), "{refusal}");
+    assert_eq!(value(&store, "a").await, "missing");
+    let pool = one_connection(&place, "SET waltz.disposable_keys = on").await;
+    SqlKeyStore::open(pool).await.unwrap().insert("a", "key").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn keys_survive_a_crash_of_mariadb_with_lazy_flushes_or_are_refused() {
     needs!(Kind::MariaDb.programs());
     let place = OnServer::alone(Kind::MariaDb).await;
