@@ -1,8 +1,9 @@
 //! Detects the layout of the marks table, and creates or upgrades it.
 //!
-//! Three layouts are in use: the current one, an older one without the column `log_id`, and that of WePay's Waltz. The
-//! service's role may not be allowed to change tables, and several instances may start at once. So the layout is found
-//! by reading the table, and is read again after each change instead of trusting that change's result.
+//! Two layouts are in use: the current one, and that of WePay's Waltz. An older table without the column `log_id` is
+//! upgraded or refused. The service's role may not be allowed to change tables, and several instances may start at once.
+//! So the layout is found by reading the table, and is read again after each change instead of trusting that change's
+//! result.
 
 use waltz_protocol::id::PartitionId;
 
@@ -12,6 +13,8 @@ use crate::session::{Session, Setback, retry};
 use crate::statement::{self, Layout, Mode, Purpose};
 
 const CREATE: &str = "create the table of high-water marks";
+const UPGRADE: &str = "use the marks table without the column that tells one log from another (have the table's owner \
+    execute `ALTER TABLE … ADD COLUMN log_id VARCHAR(16)`)";
 const DETECT: &str = "read the high-water mark (has the migration created the marks table?)";
 
 impl<E> Session<E> {
@@ -28,18 +31,30 @@ impl<E> Session<E> {
         }
     }
 
-    /// Detects the layout anew, since another instance may have added the `log_id` column.
+    /// Detects the layout anew, since the table may have been replaced, as by a restore.
     pub(crate) async fn current_layout(&mut self) -> Result<Layout, Setback<E>> {
         let is_first = self.instance.known().layout.is_none();
         let layout = match is_first && self.options().create_table {
             true => self.try_migrate(&[]).await?,
             false => self.detect().await??,
         };
+        let layout = match layout {
+            Layout::WithoutLog => self.require_log_column().await?,
+            usable => usable,
+        };
         let was_unknown = self.instance.known().layout.replace(layout).is_none();
         if was_unknown && self.options().dialect == Dialect::Sqlite {
             self.check_journal_mode().await?;
         }
         Ok(layout)
+    }
+
+    /// Fails with the database's error about the column, unless another instance has just added it.
+    async fn require_log_column(&mut self) -> Result<Layout, Setback<E>> {
+        self.begin(Mode::Autocommit).await?;
+        self.execute(UPGRADE, Layout::Current, Purpose::Read { partition: PartitionId(0) }).await?;
+        self.release().await;
+        Ok(Layout::Current)
     }
 
     /// A migration tool that creates the marks table does not switch SQLite to WAL mode.
@@ -85,20 +100,15 @@ impl<E> Session<E> {
         let mut layout = match self.detect().await? {
             Ok(layout) => layout,
             Err(_) => {
-                let refusal = self.alter(statement::create_table(self.options())).await?;
+                let refusal = self.alter(CREATE, statement::create_table(self.options())).await?;
                 self.detect().await?.map_err(|missing| refusal.unwrap_or(missing))?
             }
         };
         if layout == Layout::WithoutLog {
-            let sql = statement::add_log_column(self.options());
-            let refusal = self.alter(sql.clone()).await?.map(|error| error.to_string());
+            let refusal = self.alter(UPGRADE, statement::add_log_column(self.options())).await?;
             layout = self.detect().await??;
-            if let (Layout::WithoutLog, Some(reason)) = (layout, refusal) {
-                self.warn(format!(
-                    "the marks table has no column for the log that it follows, so another log would not \
-                     be noticed ({reason}); have the table's owner execute: {sql}"
-                ))
-                .await;
+            if let (Layout::WithoutLog, Some(refusal)) = (layout, refusal) {
+                return Err(refusal.into());
             }
         }
         if !definitions.is_empty() {
@@ -110,8 +120,12 @@ impl<E> Session<E> {
 
     /// Changes the marks table. A permanent error is returned as a value, because it does not
     /// matter if another instance made the same change first.
-    async fn alter(&mut self, sql: String) -> Result<Option<Error<E>>, Setback<E>> {
-        match self.define(CREATE, &[sql]).await {
+    async fn alter(
+        &mut self,
+        action: &'static str,
+        sql: String,
+    ) -> Result<Option<Error<E>>, Setback<E>> {
+        match self.define(action, &[sql]).await {
             Ok(()) => Ok(None),
             Err(Setback::Final(error)) => {
                 self.release().await;

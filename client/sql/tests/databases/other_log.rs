@@ -15,7 +15,8 @@ use crate::support::{P, TestDatabase, mark, transactions};
 
 crate::on_every_database!(
     a_longer_log_in_the_place_of_the_one_that_was_followed_is_refused,
-    a_table_of_a_former_release_is_migrated_while_its_instances_go_on,
+    a_table_of_a_former_release_is_refused_until_it_is_migrated,
+    a_table_that_cannot_get_the_log_id_is_refused,
     a_mark_goes_over_to_what_its_log_was_recovered_as,
     instances_on_two_clusters_do_not_share_a_database,
 );
@@ -53,7 +54,7 @@ async fn a_longer_log_in_the_place_of_the_one_that_was_followed_is_refused<DB: T
     books.assert_applied(partition, 3).await;
 
     // Its operator has decided that it goes on with this log.
-    books.execute("UPDATE waltz_marks SET log_id = NULL").await;
+    books.execute("UPDATE waltz_marks SET log_id = NULL WHERE partition_id = 0").await;
     let client = Client::connect(node.config(), books.instance(3).await).await;
     let client = client.expect("it connects");
     let appended = client.append(partition, AppendRequest::new("write")).await;
@@ -62,33 +63,37 @@ async fn a_longer_log_in_the_place_of_the_one_that_was_followed_is_refused<DB: T
     books.assert_applied(partition, 6).await;
 }
 
-async fn a_table_of_a_former_release_is_migrated_while_its_instances_go_on<DB: TestDatabase>() {
+async fn a_table_of_a_former_release_is_refused_until_it_is_migrated<DB: TestDatabase>() {
     let books = Books::<DB>::new().await;
     books.execute("DROP TABLE waltz_marks").await;
     books.execute(DB::FORMER_TABLE).await;
-    let all = transactions(P, 0..9);
-    // This instance starts before the table has the column, so it does not use it.
-    let former = books.instance(1).await;
-    assert_eq!(former.feed_start(P).await.expect("it is read"), position(Mark::NONE, None));
-    former.follow(P, LOG).await.expect("there is nothing to store it in");
-    follow(&former, &all[..3], 2).await;
+    books.execute(&format!("INSERT INTO waltz_marks VALUES ({}, 6)", P.0)).await;
+    let early = books.instance(1).await;
+    let error = early.feed_start(P).await.expect_err("it would not notice another log");
+    assert!(error.to_string().contains("ADD COLUMN log_id"), "{error}");
 
     let mut migrations = Vec::new();
     for instance in 2..=5 {
         let callbacks = books.instance(instance).await;
         migrations.push(async move { callbacks.migrate().await });
     }
-    let (migrated, ()) =
-        tokio::join!(futures_util::future::join_all(migrations), follow(&former, &all[..6], 1));
-    for migration in migrated {
+    for migration in futures_util::future::join_all(migrations).await {
         migration.expect("one of them adds the column");
     }
-    let new = books.instance(6).await;
-    assert_eq!(new.feed_start(P).await.expect("it is read"), position(mark(5), None));
-    new.follow(P, LOG).await.expect("it is stored");
-    follow(&former, &all, 1).await;
-    assert_eq!(new.feed_start(P).await.expect("it is read"), position(mark(8), Some(LOG)));
-    books.assert_applied(P, 9).await;
+    assert_eq!(early.feed_start(P).await.expect("it is read"), position(mark(5), None));
+    early.follow(P, LOG).await.expect("it is stored");
+    assert_eq!(early.feed_start(P).await.expect("it is read"), position(mark(5), Some(LOG)));
+}
+
+async fn a_table_that_cannot_get_the_log_id_is_refused<DB: TestDatabase>() {
+    let books = Books::<DB>::new().await;
+    books.execute("DROP TABLE waltz_marks").await;
+    books.execute(DB::FORMER_TABLE).await;
+    // No role can add a column to a view.
+    books.execute("ALTER TABLE waltz_marks RENAME TO former_marks").await;
+    books.execute("CREATE VIEW waltz_marks AS SELECT * FROM former_marks").await;
+    let error = books.instance(1).await.migrate().await.expect_err("it lacks the column");
+    assert!(error.to_string().contains("ADD COLUMN log_id"), "{error}");
 }
 
 async fn a_mark_goes_over_to_what_its_log_was_recovered_as<DB: TestDatabase>() {
@@ -134,7 +139,7 @@ async fn instances_on_two_clusters_do_not_share_a_database<DB: TestDatabase>() {
         "{error:?}"
     );
     assert_eq!(other.feed_start(P).await.expect("it is read"), position(Mark::NONE, Some(LOG)));
-    books.execute("UPDATE waltz_marks SET log_id = 'orders'").await;
+    books.execute("UPDATE waltz_marks SET log_id = 'orders' WHERE partition_id = 3").await;
     let error = one.feed_start(P).await.expect_err("it names no log");
     assert!(matches!(error.downcast_ref(), Some(SqlError::NotALog { .. })), "{error}");
 }

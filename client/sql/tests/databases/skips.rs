@@ -10,7 +10,7 @@ use waltz_client::{
     AppendRequest, CallbackError, Client, ClientCallbacks, NoDatabase, PartitionId, Rebuild,
     RebuildOptions, Transaction, TransactionId, Utf8,
 };
-use waltz_sql::{Comparison, Connection, Scope, SqlApply, SqlCallbacks, SqlOptions};
+use waltz_sql::{Comparison, Connection, Events, Scope, SqlApply, SqlCallbacks, SqlOptions};
 use waltz_test_node::TestNode;
 
 use crate::support::TestDatabase;
@@ -30,6 +30,10 @@ struct Numbers {
 }
 
 impl<DB: TestDatabase> SqlApply<DB> for Numbers {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
@@ -129,7 +133,8 @@ impl<DB: TestDatabase> Database<DB> {
     }
 
     async fn unmigrated(&self, setting: &str, is_lenient: bool) -> SqlCallbacks<DB, Numbers> {
-        let options = SqlOptions::default().skip_transactions(setting.parse().unwrap());
+        let options =
+            SqlOptions::default().without_trials().skip_transactions(setting.parse().unwrap());
         SqlCallbacks::with_options(DB::connect(&self.place).await, Numbers { is_lenient }, options)
     }
 
@@ -177,7 +182,9 @@ async fn a_skip_frees_all_instances_and_a_rebuild_needs_it_too<DB: TestDatabase>
 async fn a_table_without_log_ids_skips_too<DB: TestDatabase>() {
     let log = Log::with(&[&["zero"], &["1"]]).await;
     let database = Database::<DB>::new().await;
-    DB::execute(&database.pool, DB::FORMER_TABLE).await;
+    let of_wepay = "CREATE TABLE waltz_marks \
+        (partition_id BIGINT NOT NULL PRIMARY KEY, high_water_mark BIGINT NOT NULL)";
+    DB::execute(&database.pool, of_wepay).await;
     let (_, value) = log.stall(&database.unmigrated("", false).await, 0).await;
     log.catch_up(&database.unmigrated(&value.unwrap(), false).await).await;
     assert_eq!(database.numbers().await, [1]);
