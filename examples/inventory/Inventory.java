@@ -11,7 +11,6 @@ import javax.sql.DataSource;
 import waltz.client.AbstractClientCallbacksForJDBC;
 import waltz.client.Draft;
 import waltz.client.JdbcOptions;
-import waltz.client.NotYetKnownException;
 import waltz.client.PartitionLocalLock;
 import waltz.client.Serializer;
 import waltz.client.Transaction;
@@ -45,12 +44,9 @@ public final class Inventory extends AbstractClientCallbacksForJDBC {
 
     @Override
     protected void applyTransaction(Transaction transaction, Connection rows) throws SQLException {
-        String event = String.valueOf(transaction.getEvent());
+        String event = transaction.getEvent();
         if (!SIGNS.containsKey(event)) {
-            // Later versions give their new events this prefix. Any other event is not the inventory's.
-            if (event.startsWith("inventory.")) {
-                throw new NotYetKnownException("event " + event);
-            }
+            // Erasures and repairs arrive although they are not declared.
             return;
         }
         String[] words = transaction.getTransactionData(Serializer.UTF_8).split(" ");
@@ -118,7 +114,7 @@ public final class Inventory extends AbstractClientCallbacksForJDBC {
 
     // Plumbing
     Inventory(DataSource pool) {
-        super(pool, new JdbcOptions().trials("inventory"));
+        super(pool, new JdbcOptions().events("delivered", "reserved", "released"));
     }
 
     public static void main(String[] arguments) {

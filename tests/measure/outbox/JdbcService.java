@@ -99,8 +99,9 @@ public final class JdbcService extends AbstractClientCallbacksForJDBC {
     }
 
     private static Instance.Transfer withWaltz(String nodes, Instance.Settings settings, DataSource pool) {
-        JdbcOptions options = settings.kind().equals("trials") ? new JdbcOptions().trials("bank") : new JdbcOptions();
-        JdbcService service = new JdbcService(pool, options);
+        JdbcOptions options = new JdbcOptions().events("*");
+        boolean hasTrials = settings.kind().equals("trials");
+        JdbcService service = new JdbcService(pool, hasTrials ? options : options.withoutTrials());
         WaltzClient client = settings.own(new WaltzClient(service, new WaltzClientConfig(
             Map.of("client.server", nodes, "client.partitions", Integer.toString(settings.partition())))));
         client.flushTransactions();

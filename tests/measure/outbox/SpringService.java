@@ -63,10 +63,11 @@ public class SpringService {
             return withOutbox(settings.pool());
         }
         SpringApplicationBuilder application = new SpringApplicationBuilder(SpringService.class)
+            .properties("waltz.database.owned-tables=accounts")
             .initializers((GenericApplicationContext beans) -> registerBeans(beans, settings));
         switch (settings.kind()) {
-            case "waltz" -> { }
-            case "trials" -> application.properties("waltz.database.trials=bank");
+            case "waltz" -> application.properties("waltz.database.events=*", "waltz.database.trials=false");
+            case "trials" -> application.properties("waltz.database.events=*");
             default -> application.properties("waltz.client.log=" + settings.database());
         }
         if (settings.timeoutMillis() > 0) {

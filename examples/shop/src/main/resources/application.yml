@@ -2,8 +2,8 @@
 waltz.client.log: shop
 # Products are spread over this many partitions, even if the log gets more.
 waltz.partitions: 4
-# With trials, a value that a table refuses fails only its own request.
-waltz.database: {trials: shop, skip: workers}
+# `apply` gets these events, and none of other services.
+waltz.database.events: delivered, ordered, paid, confirmed, cancelled, expired, waltz-erased
 # Only `apply` may write these tables.
 waltz.database.owned-tables: stock, movements
 # The log can't rebuild the customers' keys, so they have a database of their own.

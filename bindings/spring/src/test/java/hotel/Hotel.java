@@ -47,7 +47,7 @@ class Hotel implements TransactionApplier {
     public void apply(Transaction transaction) {
         String data = new String(transaction.getData(), UTF_8);
         Map<String, String> labels = transaction.getLabels();
-        switch (String.valueOf(transaction.getEvent())) {
+        switch (transaction.getEvent()) {
             case "held" -> jdbc.update("INSERT INTO hold VALUES (?, ?, ?, ?, ?)",
                 labels.get("id"), OffsetDateTime.parse(labels.get("since")), labels.get("room"), labels.get("guest"),
                 vault.decrypt(data).map(email -> new String(email, UTF_8)).orElse(null));

@@ -34,6 +34,7 @@ import waltz.spring.test.WithTestCluster;
 /** Tests as an application writes them. {@code docs/spring.md} links to this file. */
 @Timeout(300)
 @SpringBootTest(properties = {"waltz.partitions=2", "waltz.client.server=127.0.0.1:1", "waltz.timeout=2m",
+    "waltz.database.events=held,expired,waltz-erased,cleaned:ignored", "waltz.database.owned-tables=hold",
     "spring.sql.init.schema-locations=classpath:hotel.sql", "spring.main.banner-mode=off", "logging.level.root=error"})
 @WithTestCluster
 @WithChecks

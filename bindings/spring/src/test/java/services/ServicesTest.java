@@ -29,6 +29,7 @@ import waltz.spring.test.WithTestCluster;
 @SpringBootTest(properties = {"waltz.partitions=1", "waltz.timeout=2m", "spring.flyway.enabled=false",
     "spring.jpa.hibernate.ddl-auto=create-drop", "spring.jpa.properties.hibernate.cache.use_second_level_cache=false",
     "waltz.database.owned-tables=author,book,book_authors,reader,follow,bay,gift_card,quote,quote_items,memo,line",
+    "waltz.database.events=*", "waltz.database.generated-columns=follow.id",
     "spring.main.banner-mode=off", "logging.level.root=error"})
 @ContextConfiguration(classes = ServicesTest.Application.class)
 @WithTestCluster

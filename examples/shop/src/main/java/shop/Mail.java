@@ -29,7 +29,7 @@ class Mail {
             .POST(HttpRequest.BodyPublishers.ofString(body)).build();
         int status = http.send(request, HttpResponse.BodyHandlers.discarding()).statusCode();
         if (status / 100 != 2) {
-            // The log stores a job's errors, so this must not name the recipient.
+            // Operators see a job's errors, so this does not name the recipient.
             throw new IOException("the mail provider has answered " + status);
         }
     }

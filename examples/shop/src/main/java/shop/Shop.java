@@ -13,7 +13,6 @@ import org.springframework.web.server.ResponseStatusException;
 import tools.jackson.databind.json.JsonMapper;
 import waltz.client.Draft;
 import waltz.client.JobTimer;
-import waltz.client.NotYetKnownException;
 import waltz.client.PartitionLocalLock;
 import waltz.client.RefusedException;
 import waltz.client.Transaction;
@@ -67,7 +66,7 @@ record Shop(WaltzTemplate waltz, Vault vault, MovementRepository movements, Stoc
     /** The repositories write in the database transaction that moves the mark, so their writes commit once. */
     @Override
     public void apply(Transaction transaction) {
-        String event = String.valueOf(transaction.getEvent());
+        String event = transaction.getEvent();
         if (SIGNS.containsKey(event)) {
             Item item = json.readValue(transaction.getData(), Item.class);
             if (item.email() != null) {
@@ -79,9 +78,6 @@ record Shop(WaltzTemplate waltz, Vault vault, MovementRepository movements, Stoc
             stocks.save(stock);
         } else if (event.equals(Vault.ERASED)) {
             movements.eraseEmail(new String(transaction.getData(), UTF_8));
-        } else if (event.startsWith("shop.")) {
-            // Later versions give their new events this prefix. Any other event is a schedule's or another service's.
-            throw new NotYetKnownException(event);
         }
     }
 

@@ -82,7 +82,6 @@ class ShopTest {
     void theEventsOfOthersAreIgnored() {
         int partition = waltz.partitionOf("pears");
         waltz.append(partition, new Draft("not JSON").event("parking.paid"));
-        waltz.append(partition, new Draft("no event name"));
         orderTwoOfThree("pears");
         assertEquals(1, inStock("pears"));
     }

@@ -5,6 +5,7 @@ import java.sql.SQLException;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicInteger;
 import javax.sql.DataSource;
@@ -19,6 +20,7 @@ import javax.sql.DataSource;
  */
 public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallbacks {
     private final MarksTable marks;
+    private final List<String> readModelKinds;
     /** The position that was last read of each partition. */
     private final Map<Integer, Position> positions = new ConcurrentHashMap<>();
     /** A subclass that has its own {@link #applyTransaction(Transaction)} gets every transaction there. */
@@ -26,29 +28,53 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
     /** False for a subclass that overrides where the mark comes from. */
     private final boolean readsMarkFromTable;
 
-    /** Stores the marks in the table {@code waltz_marks}, like the clients for other languages. */
-    public AbstractClientCallbacksForJDBC(DataSource dataSource) {
-        this(dataSource, new JdbcOptions());
-    }
-
-    /** Stores the marks in the named table, which is created on first use. */
+    /** Applies all transactions of applications, and stores the marks in the named table, as in WePay's API. */
     public AbstractClientCallbacksForJDBC(DataSource dataSource, String clientHighWaterMarkTableName) {
-        this(dataSource, new JdbcOptions().table(clientHighWaterMarkTableName));
+        this(dataSource, new JdbcOptions().events("*").table(clientHighWaterMarkTableName));
     }
 
-    /** Takes all settings from the options. Later changes to the options have no effect. */
+    /** Takes all settings from the options, which must declare the events. Later changes to them have no effect. */
     public AbstractClientCallbacksForJDBC(DataSource dataSource, JdbcOptions options) {
-        this.marks = new MarksTable(dataSource, options);
+        this(dataSource, options, null);
+    }
+
+    /**
+     * Creates callbacks that pass their transactions to {@link ReadModel#apply}. A read model declares no events.
+     *
+     * @param model null for the callbacks of any other database
+     */
+    protected AbstractClientCallbacksForJDBC(DataSource dataSource, JdbcOptions options, ReadModel model) {
+        readModelKinds = model == null ? List.of() : model.kinds();
         appliesOneByOne = overrides("applyTransaction", Transaction.class);
         readsMarkFromTable = !overrides("getClientHighWaterMark", int.class) && !overrides("getPosition", int.class);
-        if (marks.hasTrials) {
+        boolean hasTrials = Objects.requireNonNullElse(options.hasTrials, model == null && !hasBypassedOverrides());
+        if (hasTrials) {
             requireNoBypassedOverrides("trials");
         }
+        marks = new MarksTable(dataSource, options, eventsOf(options, model), hasTrials);
+    }
+
+    private static List<String> eventsOf(JdbcOptions options, ReadModel model) {
+        if (model != null && !options.events.isEmpty()) {
+            throw new IllegalArgumentException("a read model gets the changes of its entity types, so it declares no "
+                + "events. Remove them from its options");
+        } else if (model != null) {
+            return List.of("*", "waltz-erased");
+        } else if (options.events.isEmpty()) {
+            throw new IllegalArgumentException("the callbacks declare no events. Name those that applyTransaction "
+                + "handles, as in new JdbcOptions().events(\"ordered\", \"paid\"). Add \"(none)\" for transactions "
+                + "without an event, or write \"*\" for all transactions");
+        }
+        return options.events;
     }
 
     /** Trials and checks call only the methods that take a connection. */
+    private boolean hasBypassedOverrides() {
+        return appliesOneByOne || !readsMarkFromTable || overrides("applySome", List.class);
+    }
+
     final void requireNoBypassedOverrides(String feature) {
-        if (appliesOneByOne || !readsMarkFromTable || overrides("applySome", List.class)) {
+        if (hasBypassedOverrides()) {
             throw new IllegalArgumentException(getClass().getName() + " overrides applyTransaction(Transaction), "
                 + "applySome, getClientHighWaterMark or getPosition, which " + feature + " would bypass. Move that "
                 + "code to applyTransaction(Transaction, Connection), or turn " + feature + " off");
@@ -66,8 +92,8 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
     /**
      * Updates the database for one transaction, inside the serializable database transaction that advances the mark.
      * This method may be retried, so it must have no other side effects. The connection refuses {@code commit} and
-     * anything else that would end the database transaction; savepoints are allowed. It is not called for the records
-     * that {@link JdbcOptions#skip} names, so ids can have gaps.
+     * anything else that would end the database transaction; savepoints are allowed. It is called only for the declared
+     * {@linkplain JdbcOptions#events events}, erasures and repairs, so ids can have gaps.
      */
     protected abstract void applyTransaction(Transaction transaction, Connection connection) throws SQLException;
 
@@ -85,11 +111,6 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
         return false;
     }
 
-    /** Returns the {@linkplain ReadModel#kinds kinds} of the read model that gets all transactions, if any. */
-    protected List<String> readModelKinds() {
-        return List.of();
-    }
-
     /** Called for each failed attempt to read a mark. The attempt is repeated. */
     protected void onErrorGettingClientHighWaterMark(int attempts, SQLException exception) {
     }
@@ -98,7 +119,8 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
      * Returns a connection that reads a consistent snapshot until it is closed. The snapshot's mark is passed to the
      * builder, so changes that the snapshot lacks are checked for conflicts. Closing the connection throws
      * {@link StaleSnapshotException} if a migration has invalidated its reads. It is closed at the latest when the
-     * decision or handler returns.
+     * decision or handler returns. A decision that executes a statement on it fails if it appends without a read lock,
+     * a write lock or a condition.
      *
      * <p>With {@linkplain JdbcOptions#trials trials}, a decision gets the connection of its trial, which shows the
      * earlier decisions and refuses writes. A decision that also reads other state, such as a cache or another
@@ -133,6 +155,11 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
     @Override
     public int applySome(List<Transaction> ready) {
         return appliesOneByOne ? WaltzClientCallbacks.super.applySome(ready) : applyBatch(ready);
+    }
+
+    /** Empty unless these are the callbacks of a read model. */
+    final List<String> readModelKinds() {
+        return readModelKinds;
     }
 
     final MarksTable marksTable() {

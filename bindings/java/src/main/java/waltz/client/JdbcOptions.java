@@ -9,17 +9,39 @@ public final class JdbcOptions {
     String table = "waltz_marks";
     boolean createTable = true;
     Duration retryTimeout = Duration.ofSeconds(10);
-    SkipRecords skip = SkipRecords.BOOKKEEPING;
+    List<String> events = List.of();
     List<String> skipImports = List.of();
     List<String> skipTransactions = List.of();
     List<String> ownedTables = List.of();
+    List<String> generatedColumns = List.of();
     TransactionFramework framework;
-    /** Null without trials. */
-    String service;
+    /** Null leaves the choice to the callbacks. */
+    Boolean hasTrials;
+    /** Empty for the default name. */
+    String service = "";
     boolean independentPartitions;
 
-    /** Starts from the defaults. */
+    /** Starts from the defaults. Only the {@link #events} are required. */
     public JdbcOptions() {
+    }
+
+    /**
+     * Declares the events that {@code applyTransaction} gets. Erasures and repairs always arrive, and Waltz's own
+     * records never do. The database remembers its events, so an instance waits at one that only a newer release has
+     * declared. A decision fails if its event is not declared.
+     *
+     * <ul>
+     * <li>{@code refund}: this event is applied.
+     * <li>{@code (none)}: transactions without an event are applied. If they are not declared, they stall.
+     * <li>{@code *}: all transactions of applications are applied.
+     * <li>{@code viewed:ignored}: this event is not applied, but decisions may append it.
+     * <li>{@code refund:confirmed}: this event is applied, although the database has already passed some of them.
+     * <li>{@code refund:retired}: this event is passed, although a newer release has declared it.
+     * </ul>
+     */
+    public JdbcOptions events(String... declarations) {
+        events = List.of(declarations);
+        return this;
     }
 
     /** Names the marks table. The default is {@code waltz_marks}, as in the other languages. */
@@ -40,12 +62,6 @@ public final class JdbcOptions {
             throw new IllegalArgumentException("the retry timeout must not be negative, but is " + timeout);
         }
         retryTimeout = timeout;
-        return this;
-    }
-
-    /** Which of Waltz's own records the application does not get. The default is the bookkeeping of workers. */
-    public JdbcOptions skip(SkipRecords records) {
-        skip = Objects.requireNonNull(records, "the records to skip");
         return this;
     }
 
@@ -70,7 +86,8 @@ public final class JdbcOptions {
 
     /**
      * Names the tables that belong to the log, such as {@code orders} or {@code sales.orders}. Comparisons and
-     * {@link TestChecks} then read only these tables. Database roles or a {@link WriteGuard} can refuse other writes.
+     * {@link TestChecks} then read only these tables, and a trial fails if {@code applyTransaction} writes another one.
+     * Database roles or a {@link WriteGuard} can refuse the writes of other code.
      */
     public JdbcOptions ownedTables(String... names) {
         ownedTables = List.of(names);
@@ -78,19 +95,39 @@ public final class JdbcOptions {
     }
 
     /**
-     * Tries each decision before it is appended: the decision and {@code applyTransaction} run in one database
-     * transaction, which commits after the log does. If the database refuses a transaction, its caller gets that
-     * exception, and nothing is appended. The decisions of a partition run one after another, so they must be short,
-     * and can't submit, append or flush. Trials are off by default.
+     * Allows the database to generate these keys, each named as {@code table.column} or by its sequence. They can
+     * differ after a rebuild, so nothing may refer to them. A trial fails if {@code applyTransaction} draws any other.
+     */
+    public JdbcOptions generatedColumns(String... names) {
+        generatedColumns = List.of(names);
+        return this;
+    }
+
+    /**
+     * Names the service for its trials, and turns them on. In a trial, the decision and {@code applyTransaction} run in
+     * one database transaction, which commits after the log does. If the database refuses a transaction, its caller
+     * gets that exception, and nothing is appended. The decisions of a partition run one after another, so they must be
+     * short, and can't submit, append or flush.
+     *
+     * <p>Trials are on by default, under a name that is derived from the {@link #events}. They are off by default for a
+     * {@link ReadModel}, and for callbacks that override the methods of {@link WaltzClientCallbacks} which apply
+     * transactions or read the mark.
      *
      * @param serviceName the name of the service, which all of its instances and copies share
      */
     public JdbcOptions trials(String serviceName) {
         if (Objects.requireNonNull(serviceName, "the name of the service").matches("(?i)\\s*|true|false")) {
             throw new IllegalArgumentException("trials takes the name of the service, such as \"bank\", but got \""
-                + serviceName + "\". To turn trials off, leave the option out");
+                + serviceName + "\". Leave the option out for the default name, or call withoutTrials()");
         }
+        hasTrials = true;
         service = serviceName;
+        return this;
+    }
+
+    /** Turns {@link #trials} off. A transaction that the database refuses is then committed, and causes a stall. */
+    public JdbcOptions withoutTrials() {
+        hasTrials = false;
         return this;
     }
 

@@ -206,6 +206,11 @@ final class MarksOperation implements AutoCloseable {
         return guarded.lent();
     }
 
+    /** Makes the statements of a finished "snapshot" count as reads of the decision that answers this asker. */
+    void reportReadsTo(Handle asker) {
+        asker.ask("reads_through", operation);
+    }
+
     /** Runs a query of the native library in the read transaction that a finished "snapshot" leaves open. */
     List<Object> firstRowOf(String sql) throws SQLException {
         return transaction.execute(sql).firstRow();
@@ -290,7 +295,10 @@ final class MarksOperation implements AutoCloseable {
                 return Request.of("next", result.count(), result.firstRow());
             }
             case "begin" -> begin(!step.get(1).equals("autocommit"), (List<?>) step.get(2), (String) step.get(3));
-            case "apply" -> apply(ready.get(intAt(step, 1)).withGroupContinues(intAt(step, 2) != 0));
+            case "apply" -> {
+                apply(ready.get(intAt(step, 1)).withGroupContinues(intAt(step, 2) != 0));
+                skipRepeatedHooks();
+            }
             case "apply_tried" -> applyTried(Transaction.listOf(step.get(1), source).get(0));
             case "apply_together" -> {
                 List<Transaction> some = transactionsOf(step);
@@ -299,6 +307,7 @@ final class MarksOperation implements AutoCloseable {
                 if (!application.applyTogether(given, lendToApply())) {
                     return Request.of("decline");
                 }
+                skipRepeatedHooks();
             }
             case "apply_all" -> {
                 if (!application.applyTogether(Transaction.listOf(step.get(1), source), lendToApply())) {
@@ -344,6 +353,13 @@ final class MarksOperation implements AutoCloseable {
         }
     }
 
+    /** A trial does not need this, because no other process has applied its transactions. */
+    private void skipRepeatedHooks() {
+        if (participant != null && participant.hasNewCommitHooks() && operation.askNumber("request_commit") == 0) {
+            participant.skipNewCommitHooks();
+        }
+    }
+
     private void applyTried(Transaction tried) throws SQLException {
         if (recorded != null) {
             application.applyTransaction(tried, lendToApply());
@@ -351,8 +367,11 @@ final class MarksOperation implements AutoCloseable {
         }
         guesses = guesses == null ? new Guesses(operation) : guesses;
         apply(guesses.track(tried));
-        if (participant != null && participant.mayHaveGeneratedKeys()) {
-            operation.ask("request_commit");
+        if (participant != null) {
+            participant.checkTried();
+            if (participant.mayHaveGeneratedKeys()) {
+                operation.ask("request_commit");
+            }
         }
     }
 
@@ -455,6 +474,7 @@ final class MarksOperation implements AutoCloseable {
         }
         throw switch (kind) {
             case "went_back" -> new DatabaseWentBackException(message);
+            case "not_yet_known" -> new NotYetKnownException(message);
             case "stale" -> new StaleSnapshotException(message);
             case "other_log" -> new OtherLogException(message);
             default -> new WaltzClientRuntimeException(message, cause);

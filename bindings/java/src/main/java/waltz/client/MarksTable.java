@@ -3,7 +3,7 @@ package waltz.client;
 import java.lang.ref.Cleaner;
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.util.Locale;
+import java.util.List;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
 import javax.sql.DataSource;
@@ -38,15 +38,16 @@ final class MarksTable {
     private final Lock firstUse = new ReentrantLock();
     private volatile boolean isPrepared;
 
-    MarksTable(DataSource dataSource, JdbcOptions options) {
+    MarksTable(DataSource dataSource, JdbcOptions options, List<String> events, boolean hasTrials) {
         Native.LIBRARY.ask("check_marks_table", options.table);
+        Native.LIBRARY.ask("check_events", events);
         this.connections = new ConnectionSource(dataSource);
         this.framework = options.framework;
-        this.hasTrials = options.service != null;
+        this.hasTrials = hasTrials;
         this.createTable = options.createTable;
         this.createMachine = Request.of("marks", OTHER, false, options.table, false, createTable, options.retryTimeout,
-            options.skip.name().toLowerCase(Locale.ROOT), options.skipImports, options.service,
-            options.independentPartitions, options.skipTransactions, options.ownedTables);
+            events, options.skipImports, hasTrials ? options.service : null, options.independentPartitions,
+            options.skipTransactions, options.ownedTables, options.generatedColumns);
     }
 
     synchronized Handle machine() {
@@ -63,11 +64,12 @@ final class MarksTable {
         return machine();
     }
 
-    /** Throws if decisions would run untried although the application has asked for trials. */
+    /** Throws if decisions would run untried although the callbacks have trials. */
     void requireAttachedForTrials() {
         if (hasTrials && !isAttached) {
             throw new IllegalStateException("these callbacks have trials, but no client knows that, so the decision "
-                + "would not be tried. Pass the callbacks themselves to new WaltzClient, without a wrapper");
+                + "would not be tried. Pass the callbacks themselves to new WaltzClient, without a wrapper, or turn "
+                + "trials off with JdbcOptions.withoutTrials()");
         }
     }
 
@@ -105,9 +107,14 @@ final class MarksTable {
         }
     }
 
+    /** Whether the next operation may have to learn the dialect, or to exclude all others while it runs. */
+    boolean awaitsFirstUse() {
+        return !knowsDialect() || (!isPrepared && createTable && dialect().equals(OTHER));
+    }
+
     /** Waits while another operation may be changing the table. If it returns true, call {@link #endFirstUse}. */
     boolean beginFirstUse() {
-        if (isPrepared || !createTable || !dialect().equals(OTHER)) {
+        if (!awaitsFirstUse()) {
             return false;
         }
         firstUse.lock();

@@ -78,7 +78,7 @@ public final class ReadModel {
 
     /** Like {@link #callbacks(DataSource)}, with options. */
     public AbstractClientCallbacksForJDBC callbacks(DataSource dataSource, JdbcOptions options) {
-        return new AbstractClientCallbacksForJDBC(dataSource, options) {
+        return new AbstractClientCallbacksForJDBC(dataSource, options, this) {
             @Override
             protected void applyTransaction(Transaction transaction, Connection connection) throws SQLException {
                 apply(List.of(transaction), connection);
@@ -89,20 +89,14 @@ public final class ReadModel {
                 apply(transactions, connection);
                 return true;
             }
-
-            @Override
-            protected List<String> readModelKinds() {
-                return kinds();
-            }
         };
     }
 
-    /** Returns the kinds of its entity types, for {@link AbstractClientCallbacksForJDBC#readModelKinds}. */
-    public List<String> kinds() {
+    List<String> kinds() {
         return parts.stream().map(part -> part.type.kind()).toList();
     }
 
-    /** Applies what callbacks have got that report these {@link #kinds}. Only such callbacks may call this. */
+    /** Applies the transactions of callbacks that were created with this read model. Only those may call this. */
     public void apply(List<Transaction> transactions, Connection connection) throws SQLException {
         List<?> resolved =
             transactions.stream().map(it -> Arrays.asList(it.getPartitionId(), it.getEvent(), it.getData())).toList();

@@ -9,7 +9,8 @@ record RecordedDecisions(Map<Long, Submission.Code> byNumber, List<MarksTable> t
     void decideAgain(List<?> step, DatabaseTransaction transaction, Handle operation) {
         Submission.Code code = byNumber.get(step.get(1));
         Handle asker = (Handle) step.get(4);
-        Snapshots snapshots = new Snapshots(Cancellation.NEVER, Lease.ofChecks(tables, transaction, operation), null);
+        Lease lease = Lease.ofChecks(tables, transaction, operation);
+        Snapshots snapshots = new Snapshots(Cancellation.NEVER, lease, null, null);
         Execution execution = new Execution(((Long) step.get(2)).intValue(), (Long) step.get(3), asker, snapshots);
         try {
             boolean appends = snapshots.around(() -> code.execute(execution));

@@ -19,18 +19,21 @@ final class Snapshots {
     private final Cancellation cancellation;
     /** Null unless a client executes a decision. */
     private final PoolWait poolWait;
+    /** Takes the answer of a submitted decision, which needs a lock if it reads. Null for jobs and the checks. */
+    private final Handle asker;
     private final List<MarksOperation> open = new CopyOnWriteArrayList<>();
     private final Lock ending = new ReentrantLock();
     private volatile Exception failure;
 
     Snapshots(Cancellation cancellation) {
-        this(cancellation, null, null);
+        this(cancellation, null, null, null);
     }
 
-    Snapshots(Cancellation cancellation, Lease lease, PoolWait poolWait) {
+    Snapshots(Cancellation cancellation, Lease lease, PoolWait poolWait, Handle asker) {
         this.cancellation = cancellation;
         this.lease = lease;
         this.poolWait = poolWait;
+        this.asker = asker;
     }
 
     /** The lease of the tried decision that this thread is running, or null. */
@@ -76,6 +79,9 @@ final class Snapshots {
             Request.of("snapshot", builder.getPartitionId(), builder.getHighWaterMark())).limitedBy(poolWait);
         try {
             builder.computedAt((Long) operation.run());
+            if (asker != null) {
+                operation.reportReadsTo(asker);
+            }
         } catch (SQLException | RuntimeException | Error error) {
             operation.close();
             throw error;

@@ -13,7 +13,7 @@ final class Submission {
     private final Submissions all;
     private final Handle submitted;
     private final long number;
-    private final boolean isContext;
+    private final Kind kind;
     private final int partition;
     private final Code code;
     /** The submitter's trace context. */
@@ -32,6 +32,9 @@ final class Submission {
     private volatile boolean isOver;
     private volatile QueuedExecution queued;
 
+    /** What was submitted. A final decision belongs to a job. */
+    enum Kind { CONTEXT, DECISION, FINAL_DECISION }
+
     /** The application's part. */
     interface Code {
         /** Returns whether there is something to append. */
@@ -45,12 +48,12 @@ final class Submission {
     record End(Long transactionId, boolean isApplied) {
     }
 
-    Submission(Submissions all, Handle submitted, long number, boolean isContext, int partition, Code code,
+    Submission(Submissions all, Handle submitted, long number, Kind kind, int partition, Code code,
         Map<String, String> trace, Duration timeout) {
         this.all = all;
         this.submitted = submitted;
         this.number = number;
-        this.isContext = isContext;
+        this.kind = kind;
         this.partition = partition;
         this.code = code;
         this.trace = trace;
@@ -136,7 +139,7 @@ final class Submission {
         if (isLast(step)) {
             release();
             all.results.execute(() -> complete(step, failure));
-        } else if (isContext) {
+        } else if (kind == Kind.CONTEXT) {
             all.decisions.execute(() -> {
                 performTraced(step, 0);
                 runInBackground();
@@ -197,8 +200,8 @@ final class Submission {
         try {
             if (step.get(0).equals("execute")) {
                 Handle asker = (Handle) step.get(1);
-                Snapshots snapshots = new Snapshots(cancellation,
-                    Lease.find(step.size() > 3 ? step.get(3) : null), new PoolWait(timeout, submittedAt, queuedNanos));
+                Snapshots snapshots = new Snapshots(cancellation, Lease.find(step.size() > 3 ? step.get(3) : null),
+                    new PoolWait(timeout, submittedAt, queuedNanos), kind == Kind.FINAL_DECISION ? null : asker);
                 execute(asker, new Execution(partition, (Long) step.get(2), asker, snapshots));
             } else {
                 Threads.tell(code::conflicted);

@@ -4,6 +4,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicLong;
+import waltz.client.Submission.Kind;
 
 /** Starts a client's submissions, and holds what they share. */
 final class Submissions {
@@ -44,26 +45,27 @@ final class Submissions {
 
     /** The target is the client, or the job whose final decision this is. */
     Submission submitDecision(Handle target, int partition, CallLimits limits, Submission.Code code) {
-        return submit(target, nextNumber(), false, partition, limits, code);
+        Kind kind = target == client ? Kind.DECISION : Kind.FINAL_DECISION;
+        return submit(target, nextNumber(), kind, partition, limits, code);
     }
 
     /** The client's tasks report under the number when the context is committed and applied. */
     Submission submitContext(long number, int partition, Submission.Code code) {
-        return submit(client, number, true, partition, CallLimits.DEFAULT, code);
+        return submit(client, number, Kind.CONTEXT, partition, CallLimits.DEFAULT, code);
     }
 
-    private Submission submit(Handle target, long number, boolean isContext, int partition, CallLimits limits,
+    private Submission submit(Handle target, long number, Kind kind, int partition, CallLimits limits,
         Submission.Code code) {
         deadlocks.checkAppend(partition);
         Map<String, String> trace = tracing.capture();
+        boolean isContext = kind == Kind.CONTEXT;
         Handle submitted = (Handle) target.ask("submit", partition, limits.timeout(), limits.retries(),
             isContext ? number : null, isContext ? orderKey() : null);
         // A job's final decision commits at most once, so repeating it would show races that can't happen.
-        if (checks != null && target == client) {
+        if (checks != null && kind != Kind.FINAL_DECISION) {
             checks.record(submitted, code);
         }
-        Submission submission =
-            new Submission(this, submitted, number, isContext, partition, code, trace, limits.timeout());
+        Submission submission = new Submission(this, submitted, number, kind, partition, code, trace, limits.timeout());
         pending.add(submission);
         return submission;
     }

@@ -175,8 +175,9 @@ public final class TestChecks {
     }
 
     private void checkDatabase(Instance instance) {
-        if (!instance.callbacks.marksTable().knowsDialect()) {
-            // An operation that learns the dialect starts over, which a run of the checks can't do.
+        if (instance.callbacks.marksTable().awaitsFirstUse()) {
+            // A run of the checks can't be the first use. It can't start over once it has learned the dialect, and it
+            // waits for the client's operations, which the first use excludes.
             instance.callbacks.storedMark(0);
         }
         try (MarksOperation operation = start(instance)) {

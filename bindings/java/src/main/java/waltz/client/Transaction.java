@@ -163,7 +163,7 @@ public final class Transaction {
 
     /**
      * Returns whether the next transaction belongs to the same atomic group. In the callbacks for JDBC, members that
-     * are {@linkplain JdbcOptions#skip skipped} don't count.
+     * are not {@linkplain JdbcOptions#events declared} don't count.
      */
     public boolean groupContinues() {
         return groupContinues;
@@ -180,14 +180,6 @@ public final class Transaction {
             return onRead.get().getTime();
         }
         return micros < 0 ? null : Instant.EPOCH.plus(micros, ChronoUnit.MICROS);
-    }
-
-    /**
-     * Returns whether the log has committed this transaction before a time. In a trial that is false, and unlike
-     * {@link #getTime}, this call does not make the trial depend on the commit time.
-     */
-    public boolean wasCommittedBefore(Instant time) {
-        return onRead == null && (micros < 0 || getTime().isBefore(time));
     }
 
     /** Returns the id of the import that appended this transaction, or null if it was not imported. */

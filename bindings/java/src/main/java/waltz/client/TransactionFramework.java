@@ -39,6 +39,19 @@ public interface TransactionFramework {
             return false;
         }
 
+        /** Called after {@code applyTransaction} has returned in a trial. An exception refuses the decision. */
+        default void checkTried() {
+        }
+
+        /** Whether the latest call that applied transactions has registered hooks that run after the commit. */
+        default boolean hasNewCommitHooks() {
+            return false;
+        }
+
+        /** Keeps these hooks from running, because they may have run before. They may still release resources. */
+        default void skipNewCommitHooks() {
+        }
+
         /** Replaces {@link #close} for work of {@link TestChecks}, which the application's listeners must not see. */
         default void closeForChecks() {
             close();

@@ -20,7 +20,7 @@ public final class WorkerOptions {
     private List<String> events;
     private String key;
     private Integer version;
-    private Object start = "beginning";
+    private Object start;
     private Integer attempts;
     private Duration backoff;
     private Duration maxBackoff;
@@ -55,7 +55,16 @@ public final class WorkerOptions {
         return this;
     }
 
-    /** Lets a new worker skip all existing events. By default it starts at the log's beginning. */
+    /**
+     * Lets a new worker run all existing events as jobs. If the log already has events of a new worker, this method,
+     * {@link #startAtEnd} or {@link #startAt} is required. An existing worker ignores all three.
+     */
+    public WorkerOptions startAtBeginning() {
+        start = "beginning";
+        return this;
+    }
+
+    /** Lets a new worker skip all existing events. */
     public WorkerOptions startAtEnd() {
         start = "end";
         return this;

@@ -14,7 +14,7 @@ import java.util.List;
 
 /**
  * Refuses writes to the tables that belong to the log, on the application's own connections to one database. The Spring
- * starter puts one around each data source if {@code waltz.database.owned-tables} is set. The rules are in the native
+ * starter puts one around each data source, for {@code waltz.database.owned-tables}. The rules are in the native
  * library.
  */
 public final class WriteGuard {
@@ -60,24 +60,6 @@ public final class WriteGuard {
         return new Protected(connection).proxy;
     }
 
-    /** Learns the kind of database from the first connection. A protected connection does this by itself. */
-    public void learnDialect(Connection connection) throws SQLException {
-        if (guard == null) {
-            open(MarksTable.dialectOf(connection));
-        }
-    }
-
-    /** The tables that SQL text names as its targets, in lower case. It is empty until the dialect is known. */
-    public List<String> writtenTables(String sql) {
-        List<?> tables = guard == null ? List.of() : (List<?>) guard.ask("written_tables", sql);
-        return tables.stream().map(String.class::cast).toList();
-    }
-
-    /** Whether one of the {@link #writtenTables} is missing from a declaration that is not empty. */
-    public boolean isUndeclared(String table) {
-        return !ownedTables.isEmpty() && guard != null && guard.askNumber("is_owned", table) == 0;
-    }
-
     /** Turns off the guards around a connection that the client has borrowed, or closes it if that fails. */
     static Connection exempt(Connection connection) throws SQLException {
         try {
@@ -102,7 +84,9 @@ public final class WriteGuard {
     }
 
     private void check(Connection connection, String sql) throws SQLException {
-        learnDialect(connection);
+        if (guard == null) {
+            open(MarksTable.dialectOf(connection));
+        }
         List<?> answer = (List<?>) guard.ask("check", sql);
         if (answer == null || IS_BYPASSING.get() || isInMigration()) {
             return;

@@ -6,12 +6,17 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import static waltz.client.OnDatabaseServer.execute;
 
 import com.zaxxer.hikari.HikariDataSource;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Proxy;
 import java.nio.file.Path;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.List;
+import java.util.Map;
 import java.util.UUID;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.UnaryOperator;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -31,7 +36,7 @@ class ChecksTest extends OnCluster {
     String driver;
 
     private final HikariDataSource pool = new HikariDataSource();
-    private final JdbcOptions options = new JdbcOptions();
+    private final JdbcOptions options = new JdbcOptions().events("paid").withoutTrials();
     private UnaryOperator<Draft> locking = draft -> draft.writeLock(ACCOUNT);
     private UnaryOperator<String> storedId = id -> id;
     private boolean hasWrongBatches;
@@ -39,7 +44,11 @@ class ChecksTest extends OnCluster {
     /** Each payment takes 60 from an account that starts with 130. */
     private final class Wallet extends AbstractClientCallbacksForJDBC {
         Wallet() {
-            super(pool, options);
+            this(pool);
+        }
+
+        Wallet(DataSource source) {
+            super(source, options);
         }
 
         @Override
@@ -91,7 +100,7 @@ class ChecksTest extends OnCluster {
     @Test
     void aMissingLockIsFoundAlthoughATrialHidesIt() {
         options.trials("wallet");
-        locking = draft -> draft;
+        locking = draft -> draft.readLock(UNRELATED);
         assertFinds("lock is missing", this::payTwice);
     }
 
@@ -116,6 +125,30 @@ class ChecksTest extends OnCluster {
             first.submitAndWait(0, wallet::pay);
             assertFinds("wrong kind", new WaltzClient(new Wallet(), config)::close);
         }
+    }
+
+    /** On a database without a dialect, the first operation excludes all others, and the checks wait for those. */
+    @Test
+    void theChecksCanStartBeforeTheClientHasReadItsFirstMark() throws Exception {
+        client.append(0, new Draft("1").event("paid")).join();
+        AtomicBoolean isFirst = new AtomicBoolean(true);
+        // The client returns its first connection after it has learned the dialect, and before its first operation.
+        Wallet wallet = new Wallet(proxy(DataSource.class, (self, method, arguments) -> {
+            Connection connection = pool.getConnection();
+            return !isFirst.getAndSet(false) ? connection : proxy(Connection.class, (unused, call, values) -> {
+                Object result = call.invoke(connection, values);
+                Thread.sleep(call.getName().equals("close") ? 500 : 0);
+                return result;
+            });
+        }));
+        WaltzClientConfig config = cluster.config(Map.of(WaltzClientConfig.NUM_CONSUMER_THREADS, 1));
+        try (WaltzClient service = new WaltzClient(wallet, config.withChecks(new TestChecks().locks(false)))) {
+            until(wallet.marksTable()::knowsDialect);
+        }
+    }
+
+    private static <T> T proxy(Class<T> type, InvocationHandler handler) {
+        return type.cast(Proxy.newProxyInstance(ChecksTest.class.getClassLoader(), new Class<?>[] {type}, handler));
     }
 
     @Test

@@ -37,7 +37,7 @@ class ComparisonTest extends OnCluster {
     }
 
     private static AbstractClientCallbacksForJDBC callbacks(HikariDataSource pool) {
-        return new AbstractClientCallbacksForJDBC(pool) {
+        return new AbstractClientCallbacksForJDBC(pool, "waltz_marks") {
             @Override
             protected void applyTransaction(Transaction transaction, Connection connection) throws SQLException {
                 OnDatabaseServer.execute(connection, transaction.getTransactionData(Serializer.UTF_8));

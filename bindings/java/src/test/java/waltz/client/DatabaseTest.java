@@ -52,6 +52,9 @@ import waltz.client.AbstractClientCallbacksForJDBC.ForbiddenJdbcCallException;
 @ParameterizedClass
 @ValueSource(strings = {"SQLITE", "H2", "POSTGRES", "MARIADB"})
 class DatabaseTest extends OnCluster {
+    /** The other rows of the table have facts about the database. */
+    private static final String PARTITIONS = "marks WHERE partition_id < 4";
+
     @Parameter
     String kind;
     @TempDir
@@ -68,7 +71,7 @@ class DatabaseTest extends OnCluster {
         private final Use afterThird;
 
         Noting(Use afterThird) {
-            super(pool, "marks");
+            super(pool, untried().table("marks"));
             this.afterThird = afterThird;
         }
 
@@ -208,7 +211,7 @@ class DatabaseTest extends OnCluster {
         for (int partition = 0; partition < 4; partition++) {
             assertEquals(counts, applied(partition));
         }
-        assertEquals(List.of("46", "46", "46", "46"), execute("SELECT next_id + LENGTH(log_id) FROM marks"));
+        assertEquals(List.of("46", "46", "46", "46"), execute("SELECT next_id + LENGTH(log_id) FROM " + PARTITIONS));
         assertEquals(List.of(), errors);
     }
 
@@ -353,7 +356,7 @@ class DatabaseTest extends OnCluster {
             String error = assertThrows(WaltzClientRuntimeException.class, () -> noting.applySome(batch)).getMessage();
             assertTrue(error.contains("The partition is stopped"), error);
         }
-        assertEquals(List.of(left, List.of("-2")), List.of(applied(0), execute("SELECT next_id FROM marks")));
+        assertEquals(List.of(left, List.of("-2")), List.of(applied(0), execute("SELECT next_id FROM " + PARTITIONS)));
     }
 
     @Test
@@ -463,7 +466,7 @@ class DatabaseTest extends OnCluster {
             single.setMaximumPoolSize(1);
             single.setConnectionTimeout(250);
             Connection held = single.getConnection();
-            JdbcOptions options = new JdbcOptions().retryTimeout(Duration.ofMinutes(4));
+            JdbcOptions options = untried().retryTimeout(Duration.ofMinutes(4));
             WaltzClientCallbacks callbacks = new AbstractClientCallbacksForJDBC(single, options) {
                 @Override
                 protected void applyTransaction(Transaction transaction, Connection connection) {
@@ -530,7 +533,7 @@ class DatabaseTest extends OnCluster {
             catchUp(new Noting());
             assertEquals("1", applied(0));
             assertEquals(IntStream.of(1, -1, -1, -1).mapToObj(mark -> String.valueOf(mark + first)).toList(),
-                execute("SELECT " + column + " FROM marks ORDER BY partition_id"));
+                execute("SELECT " + column + " FROM " + PARTITIONS + " ORDER BY partition_id"));
             execute("DROP TABLE marks");
             execute("DELETE FROM applied");
             pool.getHikariPoolMXBean().softEvictConnections();
@@ -544,7 +547,7 @@ class DatabaseTest extends OnCluster {
         Noting noting = new Noting();
         noting.getPosition(0);
         noting.follow(0, former, null);
-        execute("UPDATE marks SET next_id = 5");
+        execute("UPDATE marks SET next_id = 5 WHERE partition_id = 0");
         assertThrows(OtherLogException.class, () -> noting.follow(0, forked, null));
         assertThrows(OtherLogException.class, () -> noting.follow(0, forked, new Position(3, former)));
         noting.follow(0, forked, new Position(4, former));

@@ -56,13 +56,12 @@ class DatabaseWithWorkersTest extends OnCluster {
     }
 
     @ParameterizedTest
-    @CsvSource({", '[1, 2, 3, 4]'", "WORKERS, '[1, 3, 4]'", "NOTHING, '[0, 1, 2, 3, 4, 5]'"})
-    void theMarkAdvancesOverSkippedRecords(SkipRecords skip, String ids) throws Exception {
+    @CsvSource({"charged (none), '[1, 3, 4]'", "*, '[1, 3, 4]'", "other (none):ignored, [3]"})
+    void theMarkAdvancesOverUndeclaredEventsAndOwnRecords(String events, String ids) throws Exception {
         client.append(0, event("waltz-jobs").followedBy(event("charged")).followedBy(event("waltz-timer"))).join();
         Stream.of(Vault.ERASED, null, "waltz-checkpoint")
             .forEach(name -> client.append(0, name == null ? new Draft("") : event(name)).join());
-        JdbcOptions options = skip == null ? new JdbcOptions() : new JdbcOptions().skip(skip);
-        Ids callbacks = new Ids(options);
+        Ids callbacks = new Ids(new JdbcOptions().events(events.split(" ")));
         try (WaltzClient service = new WaltzClient(callbacks, cluster.config())) {
             until(() -> callbacks.getClientHighWaterMark(0) == 5);
             assertEquals(ids, numbers(APPLIED).toString());
@@ -74,7 +73,7 @@ class DatabaseWithWorkersTest extends OnCluster {
     void theLastMemberThatTheApplicationGetsEndsItsGroup(boolean together) {
         client.append(0, event("charged").followedBy(event("shipped")).followedBy(event("waltz-jobs"))).join();
         List<String> seen = new CopyOnWriteArrayList<>();
-        WaltzClientCallbacks callbacks = new AbstractClientCallbacksForJDBC(pool) {
+        WaltzClientCallbacks callbacks = new AbstractClientCallbacksForJDBC(pool, untried()) {
             @Override
             protected void applyTransaction(Transaction transaction, Connection connection) {
                 seen.add(transaction.getEvent() + " " + transaction.groupContinues());
@@ -99,7 +98,7 @@ class DatabaseWithWorkersTest extends OnCluster {
         client.importRows(new ImportOptions("other"), List.of(new ImportRow("a", 0, event("ordered"))).iterator());
         client.importRows(new ImportOptions("old"), List.of(new ImportRow("b", 0, event("ordered"))).iterator());
         commit("INSERT INTO applied VALUES (-1)");
-        Ids callbacks = new Ids(new JdbcOptions().skipImports("old:confirmed"));
+        Ids callbacks = new Ids(untried().skipImports("old:confirmed"));
         try (WaltzClient service = new WaltzClient(callbacks, cluster.config())) {
             until(() -> callbacks.getClientHighWaterMark(0) == 3);
             assertEquals(List.of(-1L, 1L, 2L), numbers(APPLIED));
@@ -108,7 +107,7 @@ class DatabaseWithWorkersTest extends OnCluster {
 
     @Test
     void onlyTheNamedTransactionIsSkipped() throws Exception {
-        try (WaltzClient service = new WaltzClient(new Ids(new JdbcOptions()), cluster.config())) {
+        try (WaltzClient service = new WaltzClient(new Ids(untried()), cluster.config())) {
             service.flushTransactions();
         }
         Stream.of("a", "b", "c").forEach(name -> client.append(0, event(name)).join());
@@ -118,7 +117,7 @@ class DatabaseWithWorkersTest extends OnCluster {
             assertTrue(row.next());
             log = row.getString(1);
         }
-        Ids callbacks = new Ids(new JdbcOptions().skipTransactions("0/1@" + log));
+        Ids callbacks = new Ids(untried().skipTransactions("0/1@" + log));
         try (WaltzClient service = new WaltzClient(callbacks, cluster.config())) {
             service.flushTransactions();
             assertEquals(List.of(0L, 2L), numbers(APPLIED));
@@ -140,12 +139,13 @@ class DatabaseWithWorkersTest extends OnCluster {
             client.append(0, event("ordered")).join();
         }
         List<Boolean> rowsAtStart = new CopyOnWriteArrayList<>();
-        try (WaltzClient service = new WaltzClient(new Ids(new JdbcOptions()), cluster.config())) {
-            service.worker(new WorkerOptions("charge").events("ordered").concurrency(1), (job, result) -> {
+        try (WaltzClient service = new WaltzClient(new Ids(untried()), cluster.config())) {
+            WorkerOptions options = new WorkerOptions("charge").events("ordered").startAtBeginning();
+            service.worker(options.concurrency(1), (job, result) -> {
                 long id = job.transaction().transactionId;
                 rowsAtStart.add(numbers(APPLIED).contains(id));
                 if (rowsAtStart.size() == 1) {
-                    commit("UPDATE waltz_marks SET next_id = 0", "DELETE FROM applied");
+                    commit("UPDATE waltz_marks SET next_id = 0 WHERE partition_id = 0", "DELETE FROM applied");
                     // Jobs start on a mark that was read in the last 2 ms. The next job needs a new one.
                     Thread.sleep(10);
                 }

@@ -113,7 +113,7 @@ class HandlerTest extends OnCluster {
         public static void main(String[] arguments) throws InterruptedException {
             WorkerOptions options = new WorkerOptions("w").events("placed").attempts(2).backoff(Duration.ZERO);
             try (WaltzClient service = RealNode.connect(arguments[0])) {
-                service.worker(options.lease(Duration.ofMillis(500)), (job, result) -> {
+                service.worker(options.startAtBeginning().lease(Duration.ofMillis(500)), (job, result) -> {
                     if (textOf(job.transaction()).equals("fatal")) {
                         Runtime.getRuntime().halt(1);
                     }

@@ -29,13 +29,13 @@ class JobResultTest extends OnCluster {
     Path folder;
 
     private final HikariDataSource pool = new HikariDataSource();
-    private final WorkerOptions options = new WorkerOptions("charge").events("ordered").attempts(1);
+    private final WorkerOptions options = new WorkerOptions("charge").events("ordered").startAtBeginning().attempts(1);
     private final AtomicInteger charges = new AtomicInteger();
     private final AtomicInteger reads = new AtomicInteger();
 
     private final class Events extends AbstractClientCallbacksForJDBC {
         Events(boolean hasTrials) {
-            super(pool, hasTrials ? new JdbcOptions().trials("shop") : new JdbcOptions());
+            super(pool, hasTrials ? new JdbcOptions().events("*") : untried());
         }
 
         @Override

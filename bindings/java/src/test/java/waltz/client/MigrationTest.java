@@ -65,7 +65,7 @@ class MigrationTest extends OnDatabaseServer {
             isMigrationDue.set(true);
             assertEquals("1", service.submitAndWait(0, reader).value());
             isMigrationDue.set(true);
-            service.submit(0, builder -> appending(reader.decide(builder)).decide(builder)).join();
+            service.submit(0, builder -> appendingWithLock(reader.decide(builder)).decide(builder)).join();
         }
         assertEquals(List.of("1", "1", "1", "1"), read(FeedOptions.partition(0)));
     }

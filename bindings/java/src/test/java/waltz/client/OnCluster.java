@@ -15,6 +15,7 @@ import org.junit.jupiter.api.Timeout;
 @Timeout(300)
 abstract class OnCluster {
     static final PartitionLocalLock ACCOUNT = new PartitionLocalLock("account", 7);
+    static final PartitionLocalLock UNRELATED = new PartitionLocalLock("unrelated", 0);
 
     final long held = Native.held();
     final TestCluster cluster = new TestCluster(4, 1);
@@ -48,6 +49,19 @@ abstract class OnCluster {
             builder.set(new Draft(text));
             return null;
         };
+    }
+
+    /** Like {@link #appending}, for a decision that has read. Nobody writes its lock. */
+    static Decision<Void> appendingWithLock(String text) {
+        return builder -> {
+            builder.set(new Draft(text).readLock(UNRELATED));
+            return null;
+        };
+    }
+
+    /** The options of a database that applies everything, and does not try decisions. */
+    static JdbcOptions untried() {
+        return new JdbcOptions().events("*").withoutTrials();
     }
 
     long append(int partition, String text) {

@@ -80,7 +80,7 @@ abstract class OnDatabaseServer extends OnCluster {
     }
 
     JdbcOptions options() {
-        return new JdbcOptions();
+        return untried();
     }
 
     void apply(Transaction transaction, Connection connection) throws SQLException {

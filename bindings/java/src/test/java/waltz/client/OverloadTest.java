@@ -59,7 +59,7 @@ class OverloadTest extends OnDatabaseServer {
         // The decision has spent all but a hundredth of its timeout in the queue for a thread.
         long queued = Duration.ofMillis(990).toNanos();
         PoolWait wait = new PoolWait(Duration.ofSeconds(1), System.nanoTime() - queued, queued);
-        Execution late = new Execution(0, -1, null, new Snapshots(Cancellation.NEVER, null, wait));
+        Execution late = new Execution(0, -1, null, new Snapshots(Cancellation.NEVER, null, wait, null));
         assertThrows(ClientTimeoutException.class, () -> callbacks.snapshot(late));
         assertEquals(0, pool.getHikariPoolMXBean().getActiveConnections());
     }

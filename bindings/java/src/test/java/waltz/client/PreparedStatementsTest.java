@@ -50,7 +50,7 @@ class PreparedStatementsTest extends OnDatabaseServer {
 
     @Override
     JdbcOptions options() {
-        return hasTrials ? new JdbcOptions().trials("bank") : new JdbcOptions();
+        return hasTrials ? new JdbcOptions().events("*") : untried();
     }
 
     @Override
@@ -65,7 +65,7 @@ class PreparedStatementsTest extends OnDatabaseServer {
     private void deposit(int count) {
         for (int done = 0; done < count; done++) {
             Decided<String> decided = service.submitAndWait(0, builder -> {
-                builder.set(new Draft("deposit"));
+                builder.set(new Draft("deposit").writeLock(ACCOUNT));
                 return inSnapshot(builder, BALANCE);
             });
             assertEquals(Integer.toString(deposits), decided.value());

@@ -39,7 +39,7 @@ class SqliteTrialTest extends OnCluster {
         volatile Transaction latest;
 
         Notes() {
-            super(pool, new JdbcOptions().trials("notes"));
+            super(pool, new JdbcOptions().events("*", Vault.ERASED).trials("notes"));
         }
 
         @Override

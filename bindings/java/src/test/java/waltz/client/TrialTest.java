@@ -25,7 +25,7 @@ class TrialTest extends OnDatabaseServer {
 
     @Override
     JdbcOptions options() {
-        return new JdbcOptions().trials("bank");
+        return new JdbcOptions().events("*");
     }
 
     @Override
@@ -33,8 +33,8 @@ class TrialTest extends OnDatabaseServer {
         execute(connection, "UPDATE account SET balance = " + transaction.getTransactionData(Serializer.UTF_8));
     }
 
-    private Void depositWithoutLock(TransactionBuilder builder) throws SQLException {
-        builder.set(new Draft(inSnapshot(builder, BALANCE) + " + 1"));
+    private Void depositWithWrongLock(TransactionBuilder builder) throws SQLException {
+        builder.set(new Draft(inSnapshot(builder, BALANCE) + " + 1").readLock(UNRELATED));
         return null;
     }
 
@@ -43,7 +43,7 @@ class TrialTest extends OnDatabaseServer {
         List<CompletableFuture<?>> good = new ArrayList<>();
         List<CompletableFuture<?>> bad = new ArrayList<>();
         for (int number = 0; number < 20; number++) {
-            good.add(service.submit(0, this::depositWithoutLock));
+            good.add(service.submit(0, this::depositWithWrongLock));
             if (number % 10 == 5) {
                 bad.add(service.submit(0, appending("99999999999")));
             }
@@ -63,7 +63,7 @@ class TrialTest extends OnDatabaseServer {
                 .createStatement(ResultSet.TYPE_FORWARD_ONLY, ResultSet.CONCUR_UPDATABLE).executeQuery(BALANCE);
             row.next();
             assertThrows(ForbiddenJdbcCallException.class, row::deleteRow);
-            return depositWithoutLock(builder);
+            return depositWithWrongLock(builder);
         });
         assertEquals("1", execute(BALANCE));
     }
@@ -80,7 +80,7 @@ class TrialTest extends OnDatabaseServer {
         until(() -> aborted.isDone() || execute(running + " = '" + endless + "'") != null);
         slow.cancel(false);
         assertInstanceOf(SQLException.class, aborted.join());
-        service.submitAndWait(0, this::depositWithoutLock);
+        service.submitAndWait(0, this::depositWithWrongLock);
         assertEquals("1", execute(BALANCE));
     }
 }

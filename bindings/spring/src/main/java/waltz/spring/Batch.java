@@ -5,10 +5,10 @@ import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
+import java.util.Set;
 import java.util.concurrent.Callable;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronization;
-import waltz.client.Transaction;
 import waltz.client.TransactionFramework;
 
 /** Spring's part in a database transaction that applies several transactions of the log and moves the mark. */
@@ -17,21 +17,19 @@ final class Batch implements TransactionFramework.Participant {
 
     private final PlatformTransactionManager manager;
     private final SharedConnection connection;
-    private final AppliedTables appliedTables;
     private final boolean generatesKeys;
-    private final CommitHooks commitHooks;
+    private final Set<String> generatedColumns;
     /** One for each transaction of the log, in order. */
     private final List<DeferredHooks> deferred = new ArrayList<>();
-    /** Null until the batch has applied a transaction. */
-    private Transaction first;
+    /** The column of a key that JPA has generated for the latest transaction without permission, or null. */
+    private String forbiddenKey;
     private int outcome = TransactionSynchronization.STATUS_ROLLED_BACK;
     private volatile boolean mayHaveGeneratedKeys;
 
-    Batch(PlatformTransactionManager manager, String dataSourceName, Connection guarded, AppliedTables appliedTables,
-        boolean generatesKeys, CommitHooks commitHooks) {
-        this.commitHooks = commitHooks;
+    Batch(PlatformTransactionManager manager, String dataSourceName, Connection guarded, boolean generatesKeys,
+        Set<String> generatedColumns) {
         this.generatesKeys = generatesKeys;
-        this.appliedTables = appliedTables;
+        this.generatedColumns = generatedColumns;
         this.manager = manager;
         this.connection = new SharedConnection(dataSourceName, SharedConnection.Purpose.APPLY, () -> guarded);
         CURRENT.set(this);
@@ -43,18 +41,41 @@ final class Batch implements TransactionFramework.Participant {
     }
 
     /** Applies one transaction of the log in a Spring transaction of its own. */
-    void apply(Transaction transaction, Callable<Void> code) throws Exception {
-        if (first == null) {
-            first = transaction;
-        }
+    void apply(Callable<Void> code) throws Exception {
+        forbiddenKey = null;
         DeferredHooks hooks = new DeferredHooks();
         deferred.add(hooks);
         new JoinedTransaction(manager, connection, hooks).run(code);
     }
 
+    /** Called when JPA inserts a row whose key it has generated. The column is named as {@code table.column}. */
+    void onGeneratedKey(String column) {
+        if (!generatedColumns.contains(column)) {
+            forbiddenKey = column;
+        }
+    }
+
+    @Override
+    public void checkTried() {
+        if (forbiddenKey != null) {
+            throw new IllegalStateException("apply inserts a row whose key " + forbiddenKey + " is generated, so a "
+                + "rebuild would give the row another key. Remove @GeneratedValue and take the key from the "
+                + "transaction, or add the column to waltz.database.generated-columns if nothing refers to it");
+        }
+    }
+
+    @Override
+    public boolean hasNewCommitHooks() {
+        return !deferred.isEmpty() && deferred.get(deferred.size() - 1).hasEffectsAfterCommit();
+    }
+
+    @Override
+    public void skipNewCommitHooks() {
+        deferred.get(deferred.size() - 1).skipEffects();
+    }
+
     @Override
     public void onStatement(String sql) {
-        appliedTables.learnFrom(sql);
         if (generatesKeys && sql.toLowerCase(Locale.ROOT).contains("insert")) {
             mayHaveGeneratedKeys = true;
         }
@@ -92,11 +113,7 @@ final class Batch implements TransactionFramework.Participant {
             connection.close();
         }
         try {
-            if (outcome == TransactionSynchronization.STATUS_COMMITTED && first != null) {
-                commitHooks.afterCommit(first, deferred);
-            } else {
-                deferred.forEach(hooks -> hooks.completeAndLogFailure(outcome));
-            }
+            deferred.forEach(hooks -> hooks.completeAndLogFailure(outcome));
         } finally {
             connection.close();
             CURRENT.remove();

@@ -5,9 +5,12 @@ import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import org.apache.commons.logging.LogFactory;
+import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.core.OrderComparator;
 import org.springframework.transaction.event.TransactionPhase;
+import org.springframework.transaction.event.TransactionalApplicationListener;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionSynchronizationUtils;
@@ -15,9 +18,14 @@ import org.springframework.util.ClassUtils;
 
 /** The hooks of a {@link JoinedTransaction} that has ended, which wait for the outcome of its batch or decision. */
 final class DeferredHooks {
+    private static final Set<TransactionPhase> AFTER_COMMIT =
+        Set.of(TransactionPhase.AFTER_COMMIT, TransactionPhase.AFTER_COMPLETION);
+    private static final String LISTENER = "listener";
+
     private final List<TransactionSynchronization> synchronizations = new ArrayList<>();
     /** What the hooks have bound to the thread. They usually unbind it when they complete. */
     private final Map<Object, Object> resources = new HashMap<>();
+    private boolean skipsAfterCommit;
 
     /** Adds a hook that runs before the others. */
     void addFirst(TransactionSynchronization synchronization) {
@@ -49,12 +57,29 @@ final class DeferredHooks {
         synchronizations.removeIf(DeferredHooks::isEventListener);
     }
 
-    /** Whether the application has registered a synchronization of its own that has {@code afterCommit}. */
-    boolean hasAfterCommitOfApplication() {
+    /** Whether a listener, or a synchronization of the application with {@code afterCommit}, waits for the commit. */
+    boolean hasEffectsAfterCommit() {
         return synchronizations.stream()
-            .filter(one -> !(one instanceof HibernateCompletion))
-            .map(one -> ClassUtils.getMethod(one.getClass(), "afterCommit").getDeclaringClass())
-            .anyMatch(type -> !type.getName().startsWith("org.springframework."));
+            .anyMatch(one -> isEventListener(one) ? listensAfterCommit(one) : hasAfterCommitOfApplication(one));
+    }
+
+    /** Drops the events and {@code afterCommit}. {@code afterCompletion} still runs, and may release resources. */
+    void skipEffects() {
+        dropEventListeners();
+        skipsAfterCommit = true;
+    }
+
+    /** Spring has no getter for the listener. If its field is missing, any listener may have effects. */
+    private static boolean listensAfterCommit(TransactionSynchronization synchronization) {
+        DirectFieldAccessor fields = new DirectFieldAccessor(synchronization);
+        return !(fields.isReadableProperty(LISTENER)
+            && fields.getPropertyValue(LISTENER) instanceof TransactionalApplicationListener<?> listener)
+            || AFTER_COMMIT.contains(listener.getTransactionPhase());
+    }
+
+    private static boolean hasAfterCommitOfApplication(TransactionSynchronization synchronization) {
+        Class<?> declaring = ClassUtils.getMethod(synchronization.getClass(), "afterCommit").getDeclaringClass();
+        return declaring != HibernateCompletion.class && !declaring.getName().startsWith("org.springframework.");
     }
 
     /** The class of these synchronizations is not public. */
@@ -67,23 +92,13 @@ final class DeferredHooks {
      * transaction that this thread has. As in Spring, only an exception of {@code afterCommit} is thrown.
      */
     void complete(int status) {
-        complete(status, status == TransactionSynchronization.STATUS_COMMITTED);
-    }
-
-    /** Ends a commit without events and {@code afterCommit}. {@code afterCompletion} may release resources. */
-    void completeWithoutEffects() {
-        dropEventListeners();
-        complete(TransactionSynchronization.STATUS_COMMITTED, false);
-    }
-
-    private void complete(int status, boolean runsAfterCommit) {
         if (synchronizations.isEmpty()) {
             return;
         }
         Runnable resume = suspendThread();
         try {
             resources.forEach(TransactionSynchronizationManager::bindResource);
-            if (runsAfterCommit) {
+            if (status == TransactionSynchronization.STATUS_COMMITTED && !skipsAfterCommit) {
                 TransactionSynchronizationUtils.invokeAfterCommit(synchronizations);
             }
         } finally {

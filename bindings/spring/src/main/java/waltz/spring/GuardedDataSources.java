@@ -22,7 +22,7 @@ import waltz.client.WriteGuard;
 /**
  * Puts a proxy of the same class around every {@link DataSource} bean. On a thread that has a {@link SharedConnection}
  * the proxy hands that one out, so no code on the thread can write through another one. Elsewhere it returns the
- * pool's connections, behind a {@link WriteGuard} if the application has declared the log's tables.
+ * pool's connections, behind a {@link WriteGuard} for the log's tables.
  */
 final class GuardedDataSources implements BeanPostProcessor, DisposableBean {
     /** These lead to connections too, but not to ones that a shared connection could stand in for. */

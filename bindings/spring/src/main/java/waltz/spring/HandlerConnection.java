@@ -117,7 +117,7 @@ final class HandlerConnection implements InvocationHandler {
     private Connection targetOf(String sql) throws Throwable {
         if (sql != null && !isClosed) {
             if (!SqlText.isRead(sql)) {
-                scope.beforeWrite(sql);
+                scope.beforeWrite();
             }
             hasSessionState |= SqlText.changesSession(sql);
         }

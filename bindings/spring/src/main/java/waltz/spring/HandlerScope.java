@@ -21,17 +21,15 @@ import org.springframework.transaction.support.TransactionSynchronizationUtils;
 final class HandlerScope implements TransactionSynchronization {
     private final SharedConnection snapshot;
     private final DataSource pool;
-    private final AppliedTables appliedTables;
     private final List<HandlerConnection> connections = new CopyOnWriteArrayList<>();
     /** Null without JPA. */
     private HandlerEntityManagers entityManagers;
     private boolean hasLeftSnapshot;
     private boolean hasTransaction;
 
-    HandlerScope(SharedConnection snapshot, DataSource pool, AppliedTables appliedTables) {
+    HandlerScope(SharedConnection snapshot, DataSource pool) {
         this.snapshot = snapshot;
         this.pool = pool;
-        this.appliedTables = appliedTables;
     }
 
     static boolean supports(PlatformTransactionManager manager) {
@@ -101,8 +99,7 @@ final class HandlerScope implements TransactionSynchronization {
         return hasLeftSnapshot;
     }
 
-    void beforeWrite(String sql) throws SQLException {
-        appliedTables.refuseWrite(sql);
+    void beforeWrite() {
         leaveSnapshot();
         if (entityManagers != null && !hasTransaction) {
             entityManagers.detachAll();

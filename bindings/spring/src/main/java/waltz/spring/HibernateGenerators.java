@@ -3,9 +3,19 @@ package waltz.spring;
 import jakarta.persistence.EntityManagerFactory;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Locale;
+import java.util.Set;
+import java.util.stream.Collectors;
 import org.hibernate.engine.spi.SessionFactoryImplementor;
+import org.hibernate.event.service.spi.EventListenerGroup;
+import org.hibernate.event.spi.EventType;
+import org.hibernate.event.spi.PreInsertEvent;
+import org.hibernate.event.spi.PreInsertEventListener;
 import org.hibernate.generator.Generator;
 import org.hibernate.id.CompositeNestedGeneratedValueGenerator;
+import org.hibernate.id.enhanced.SequenceStyleGenerator;
+import org.hibernate.metamodel.mapping.EntityAssociationMapping;
+import org.hibernate.metamodel.mapping.SelectableMapping;
 import org.hibernate.persister.entity.EntityPersister;
 import org.springframework.beans.DirectFieldAccessor;
 
@@ -17,6 +27,7 @@ final class HibernateGenerators {
         "org.hibernate.generator.internal.VersionGeneration");
     /** The generated parts of a composite key. Hibernate 6 has no getter for this field. */
     private static final String GENERATED_PARTS = "generationPlans";
+    private static final PreInsertEventListener KEY_REPORTER = HibernateGenerators::reportKey;
 
     private HibernateGenerators() {
     }
@@ -27,6 +38,75 @@ final class HibernateGenerators {
         factory.unwrap(SessionFactoryImplementor.class).getMappingMetamodel()
             .forEachEntityDescriptor(entity -> collect(entity, generators));
         return generators.stream().anyMatch(HibernateGenerators::runsInMemory);
+    }
+
+    /**
+     * Reports each insert with a key that Hibernate has generated. The database sees an ordinary value there, and a
+     * pooled sequence is called for only a few of them.
+     */
+    static void watchKeys(EntityManagerFactory factory) {
+        EventListenerGroup<PreInsertEventListener> listeners = factory.unwrap(SessionFactoryImplementor.class)
+            .getEventEngine().getListenerRegistry().getEventListenerGroup(EventType.PRE_INSERT);
+        // A restart of the application context keeps the factory, which refuses a second listener of the same class.
+        List<PreInsertEventListener> present = new ArrayList<>();
+        listeners.fireEventOnEachListener(present, (listener, list) -> list.add(listener));
+        if (!present.contains(KEY_REPORTER)) {
+            listeners.appendListener(KEY_REPORTER);
+        }
+    }
+
+    /** Returns the key column and the sequence of each entity that is a link, or of which either one is listed. */
+    static List<String> allowedKeys(Set<String> listed, EntityManagerFactory factory) {
+        List<EntityPersister> entities = new ArrayList<>();
+        factory.unwrap(SessionFactoryImplementor.class).getMappingMetamodel().forEachEntityDescriptor(entities::add);
+        Set<String> referenced = entities.stream().flatMap(entity -> targetsOf(entity).stream())
+            .collect(Collectors.toSet());
+        List<String> allowed = new ArrayList<>();
+        entities.removeIf(entity -> !runsInMemory(entity.getGenerator()));
+        for (EntityPersister entity : entities) {
+            List<String> names = new ArrayList<>(List.of(keyColumnOf(entity)));
+            if (entity.getGenerator() instanceof SequenceStyleGenerator generator) {
+                names.add(plain(generator.getDatabaseStructure().getPhysicalName().getObjectName().getText()));
+            }
+            int targets = targetsOf(entity).size();
+            boolean isLink = targets >= 2 && targets == entity.getNumberOfAttributeMappings()
+                && !referenced.contains(entity.getEntityName());
+            if (isLink || names.stream().anyMatch(listed::contains)) {
+                allowed.addAll(names);
+            }
+        }
+        return allowed;
+    }
+
+    /** The names of the entities that the to-one associations of an entity refer to. */
+    private static List<String> targetsOf(EntityPersister entity) {
+        List<String> targets = new ArrayList<>();
+        entity.getAttributeMappings().forEach(attribute -> {
+            if (attribute instanceof EntityAssociationMapping association) {
+                targets.add(association.getAssociatedEntityMappingType().getEntityName());
+            }
+        });
+        return targets;
+    }
+
+    private static boolean reportKey(PreInsertEvent event) {
+        Batch batch = Batch.current();
+        if (batch != null && runsInMemory(event.getPersister().getGenerator())) {
+            batch.onGeneratedKey(keyColumnOf(event.getPersister()));
+        }
+        // True would veto the insert.
+        return false;
+    }
+
+    /** A composite key is named by its first column. */
+    private static String keyColumnOf(EntityPersister entity) {
+        SelectableMapping key = entity.getIdentifierMapping().getSelectable(0);
+        String table = key.getContainingTableExpression();
+        return plain(table.substring(table.lastIndexOf('.') + 1) + "." + key.getSelectionExpression());
+    }
+
+    private static String plain(String identifier) {
+        return identifier.replaceAll("[\"`]", "").toLowerCase(Locale.ROOT);
     }
 
     private static void collect(EntityPersister entity, List<Generator> generators) {

@@ -5,6 +5,9 @@ import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.PersistenceException;
 import java.util.List;
+import java.util.Locale;
+import java.util.Set;
+import java.util.TreeSet;
 import org.hibernate.CacheMode;
 import org.hibernate.Session;
 import org.hibernate.engine.spi.SessionImplementor;
@@ -97,6 +100,21 @@ final class PersistenceContexts {
     /** Whether JPA can generate an entity's key without the database, as for a UUID or from a pooled sequence. */
     static boolean generatesKeys(PlatformTransactionManager manager) {
         return HAS_JPA && Jpa.generatesKeys(manager);
+    }
+
+    /**
+     * Makes Hibernate report the keys that it generates to the current {@link Batch}. Returns the columns and
+     * sequences that may be generated, in lower case: the listed ones, their counterparts, and those of link entities.
+     */
+    static Set<String> watchGeneratedKeys(PlatformTransactionManager manager, List<String> listed) {
+        Set<String> names = new TreeSet<>();
+        listed.forEach(name -> names.add(name.toLowerCase(Locale.ROOT)));
+        if (HAS_HIBERNATE && manager instanceof JpaTransactionManager jpa
+            && jpa.getEntityManagerFactory().getMetamodel() instanceof JpaMetamodel) {
+            HibernateGenerators.watchKeys(jpa.getEntityManagerFactory());
+            names.addAll(HibernateGenerators.allowedKeys(names, jpa.getEntityManagerFactory()));
+        }
+        return names;
     }
 
     /** Converts an exception of JPA to Spring's, and returns any other one as it is. */

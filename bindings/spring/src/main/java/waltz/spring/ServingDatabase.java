@@ -21,7 +21,7 @@ final class ServingDatabase extends AbstractClientCallbacksForJDBC {
     private final CompareOptions options;
 
     ServingDatabase(WaltzProperties.Compare properties) {
-        super(dataSource(properties), new JdbcOptions().table(properties.marks()).createTable(false));
+        super(dataSource(properties), new JdbcOptions().events("*").table(properties.marks()).createTable(false));
         this.properties = properties;
         options = new CompareOptions().tables(properties.tables().toArray(String[]::new))
             .ignore(properties.ignore().toArray(String[]::new));

@@ -18,6 +18,8 @@ record SnapshotHandler(SpringCallbacks callbacks, JobHandler handler, HandlerMod
     /** By name, because JPA is optional. */
     private static final Set<String> TRANSACTION_ERRORS =
         Set.of("IllegalTransactionStateException", "TransactionRequiredException", "LazyInitializationException");
+    /** The SQLSTATE of a write in a read-only transaction. */
+    private static final String READ_ONLY_STATE = "25006";
     private static final int MAX_CAUSES = 20;
 
     /** A handler that has chosen its mode. */
@@ -83,7 +85,7 @@ record SnapshotHandler(SpringCallbacks callbacks, JobHandler handler, HandlerMod
     private Exception withAdvice(Exception error) {
         Throwable cause = error;
         for (int depth = 0; cause != null && depth < MAX_CAUSES; depth++) {
-            boolean isWrite = cause instanceof SQLException sql && AppliedTables.READ_ONLY.equals(sql.getSQLState());
+            boolean isWrite = cause instanceof SQLException sql && READ_ONLY_STATE.equals(sql.getSQLState());
             if (isWrite || TRANSACTION_ERRORS.contains(cause.getClass().getSimpleName())) {
                 return new IllegalTransactionStateException(cause.getMessage() + ". " + WITHOUT_SNAPSHOT
                     + (isWrite || mode == HandlerMode.READ_ONLY ? "" : ". " + READ_ONLY), error);

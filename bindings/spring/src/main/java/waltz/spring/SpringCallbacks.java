@@ -4,6 +4,7 @@ import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.Callable;
 import javax.sql.DataSource;
 import org.springframework.aop.support.AopUtils;
@@ -15,6 +16,7 @@ import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
 import waltz.client.AbstractClientCallbacksForJDBC;
+import waltz.client.JdbcOptions;
 import waltz.client.Transaction;
 import waltz.client.TransactionBuilder;
 import waltz.client.WaltzClientRuntimeException;
@@ -26,21 +28,13 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
     private final PlatformTransactionManager manager;
     private final String dataSourceName;
     private final DataSource pool;
-    private final AppliedTables appliedTables;
     private final HandlerMode handlerMode;
     private final boolean hasTrials;
 
     SpringCallbacks(TransactionApplier applier, NamedBeanHolder<DataSource> dataSource,
-        PlatformTransactionManager manager, WaltzProperties.Database properties, CommitHooks commitHooks) {
-        this(applier, dataSource, manager, properties, commitHooks, new AppliedTables(properties.ownedTables()));
-    }
-
-    private SpringCallbacks(TransactionApplier applier, NamedBeanHolder<DataSource> dataSource,
-        PlatformTransactionManager manager, WaltzProperties.Database properties, CommitHooks commitHooks,
-        AppliedTables appliedTables) {
-        super(dataSource.getBeanInstance(), properties.jdbcOptions()
-            .framework(new SpringTransactions(manager, dataSource.getBeanName(), appliedTables,
-                properties.trials() != null && PersistenceContexts.generatesKeys(manager), commitHooks)));
+        PlatformTransactionManager manager, WaltzProperties.Database properties) {
+        super(dataSource.getBeanInstance(), optionsOf(applier, dataSource.getBeanName(), manager, properties),
+            applier instanceof ReadModelApplier it ? it.model() : null);
         refuseAsync(AopUtils.getTargetClass(applier), "apply", Transaction.class);
         if (applier instanceof BatchApplier) {
             refuseAsync(AopUtils.getTargetClass(applier), "applyTogether", List.class);
@@ -49,9 +43,18 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
         this.manager = manager;
         this.dataSourceName = dataSource.getBeanName();
         this.pool = dataSource.getBeanInstance();
-        this.appliedTables = appliedTables;
         this.handlerMode = HandlerScope.supports(manager) ? HandlerMode.SNAPSHOT_UNTIL_WRITE : HandlerMode.READ_ONLY;
-        this.hasTrials = properties.trials() != null;
+        this.hasTrials = properties.hasTrials(applier instanceof ReadModelApplier);
+    }
+
+    private static JdbcOptions optionsOf(TransactionApplier applier, String dataSourceName,
+        PlatformTransactionManager manager, WaltzProperties.Database properties) {
+        boolean isReadModel = applier instanceof ReadModelApplier;
+        JdbcOptions options = properties.jdbcOptions(isReadModel);
+        Set<String> generated = PersistenceContexts.watchGeneratedKeys(manager, properties.generatedColumns());
+        boolean generatesKeys = properties.hasTrials(isReadModel) && PersistenceContexts.generatesKeys(manager);
+        return options.generatedColumns(generated.toArray(String[]::new))
+            .framework(new SpringTransactions(manager, dataSourceName, generatesKeys, generated));
     }
 
     boolean hasTrials() {
@@ -82,14 +85,9 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
         return true;
     }
 
-    @Override
-    protected List<String> readModelKinds() {
-        return applier instanceof ReadModelApplier it ? it.model().kinds() : List.of();
-    }
-
     private static void inBatch(Transaction first, Callable<Void> code) throws SQLException {
         try {
-            Batch.current().apply(first, code);
+            Batch.current().apply(code);
         } catch (SQLException | RuntimeException error) {
             throw error;
         } catch (Exception error) {
@@ -126,7 +124,7 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
     void inSnapshotUntilWrite(TransactionBuilder builder, DeferredHooks deferred, Callable<?> code) throws Exception {
         SharedConnection snapshot = new SharedConnection(dataSourceName, Purpose.JOB, () -> openSnapshot(builder));
         try {
-            new HandlerScope(snapshot, pool, appliedTables).run(manager, deferred, code);
+            new HandlerScope(snapshot, pool).run(manager, deferred, code);
         } finally {
             snapshot.close();
         }

@@ -2,6 +2,7 @@ package waltz.spring;
 
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.Set;
 import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.UncategorizedSQLException;
 import org.springframework.jdbc.support.SQLExceptionSubclassTranslator;
@@ -9,14 +10,13 @@ import org.springframework.transaction.PlatformTransactionManager;
 import waltz.client.TransactionFramework;
 
 /** Connects Spring to the database transactions of batches and trials. */
-record SpringTransactions(PlatformTransactionManager manager, String dataSourceName, AppliedTables appliedTables,
-    boolean generatesKeys, CommitHooks commitHooks) implements TransactionFramework {
+record SpringTransactions(PlatformTransactionManager manager, String dataSourceName, boolean generatesKeys,
+    Set<String> generatedColumns) implements TransactionFramework {
     private static final String TASK = "trying a decision";
 
     @Override
-    public Participant join(Connection connection) throws SQLException {
-        appliedTables.learnDialect(connection);
-        return new Batch(manager, dataSourceName, connection, appliedTables, generatesKeys, commitHooks);
+    public Participant join(Connection connection) {
+        return new Batch(manager, dataSourceName, connection, generatesKeys, generatedColumns);
     }
 
     /** A failed flush or deferred constraint becomes a {@link DataAccessException}, as in an ordinary commit. */

@@ -9,6 +9,7 @@ import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.AutowireCapableBeanFactory;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.beans.factory.support.BeanDefinitionRegistryPostProcessor;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.availability.ApplicationAvailabilityAutoConfiguration;
@@ -29,6 +30,7 @@ import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.core.env.Environment;
+import org.springframework.scheduling.config.TaskManagementConfigUtils;
 import org.springframework.transaction.PlatformTransactionManager;
 import waltz.client.ReadModel;
 import waltz.client.Rebuild;
@@ -57,8 +59,24 @@ public final class WaltzAutoConfiguration {
                 + "without-snapshot, wrap each handler in WaltzTemplate.withoutSnapshot. In place of read-only, make "
                 + "each handler a @WaltzWorker method");
         }
+        if (environment.containsProperty("waltz.database.skip")) {
+            throw new IllegalArgumentException("waltz.database.skip no longer exists, so remove it. The "
+                + "TransactionApplier gets only the events in waltz.database.events, and none of Waltz's own records");
+        }
         return new GuardedDataSources(
             Binder.get(environment).bindOrCreate("waltz.database", WaltzProperties.Database.class));
+    }
+
+    /** A rebuild runs no {@code @Scheduled} methods. They would repeat the service's work, on an incomplete copy. */
+    @Bean
+    static BeanDefinitionRegistryPostProcessor waltzSchedulingRemover(Environment environment) {
+        return registry -> {
+            String scheduling = TaskManagementConfigUtils.SCHEDULED_ANNOTATION_PROCESSOR_BEAN_NAME;
+            if (registry.containsBeanDefinition(scheduling)
+                && Binder.get(environment).bindOrCreate("waltz.rebuild", WaltzProperties.Copy.class).isRequested()) {
+                registry.removeBeanDefinition(scheduling);
+            }
+        };
     }
 
     @Bean
@@ -68,22 +86,20 @@ public final class WaltzAutoConfiguration {
 
     @Bean
     WaltzLifecycle waltzLifecycle(WaltzProperties properties, AutowireCapableBeanFactory beans,
-        ApplicationContext context, ObjectProvider<RebuildRunner> rebuild, ObjectProvider<RehearsalRunner> rehearsal) {
-        boolean isRebuild =
-            rebuild.getIfAvailable() != null || rehearsal.getIfAvailable() != null || properties.rebuild().replay();
+        ApplicationContext context) {
+        boolean isRebuild = properties.rebuild().isRequested();
         Duration shutdownTimeout = Binder.get(context.getEnvironment())
             .bind("spring.lifecycle.timeout-per-shutdown-phase", Duration.class).orElse(DEFAULT_SHUTDOWN_TIMEOUT);
         return new WaltzLifecycle(() -> clientConfig(properties, beans),
-            () -> isRebuild ? null : callbacks(properties, beans, context), shutdownTimeout, isRebuild);
+            () -> isRebuild ? null : callbacks(properties, beans), shutdownTimeout, isRebuild);
     }
 
     @Bean
     @ConditionalOnProperty("waltz.rebuild.name")
-    RebuildRunner waltzRebuildRunner(WaltzProperties properties, AutowireCapableBeanFactory beans,
-        ApplicationContext context) {
+    RebuildRunner waltzRebuildRunner(WaltzProperties properties, AutowireCapableBeanFactory beans) {
         String name = properties.rebuild().name();
         return new RebuildRunner(properties.rebuild().compare(), () -> {
-            SpringCallbacks callbacks = callbacks(properties, beans, context);
+            SpringCallbacks callbacks = callbacks(properties, beans);
             if (callbacks == null) {
                 throw new IllegalStateException("waltz.rebuild.name is set, but there is no TransactionApplier bean");
             }
@@ -92,7 +108,6 @@ public final class WaltzAutoConfiguration {
                     + "waltz.database.skip-imports. Clear that property for the rebuild");
             }
             WaltzClientConfig config = clientConfig(properties, beans);
-            RepeatedEffects.warn(context);
             return properties.rebuild().adopt() ? Rebuild.adopt(name, callbacks, config)
                 : Rebuild.start(name, callbacks, config);
         });
@@ -100,16 +115,14 @@ public final class WaltzAutoConfiguration {
 
     @Bean
     @ConditionalOnProperty("waltz.rebuild.rehearse")
-    RehearsalRunner waltzRehearsalRunner(WaltzProperties properties, AutowireCapableBeanFactory beans,
-        ApplicationContext context) {
+    RehearsalRunner waltzRehearsalRunner(WaltzProperties properties, AutowireCapableBeanFactory beans) {
         return new RehearsalRunner(() -> {
-            SpringCallbacks copy = callbacks(properties, beans, context);
+            SpringCallbacks copy = callbacks(properties, beans);
             if (copy == null) {
                 throw new IllegalStateException("a rehearsal needs a TransactionApplier bean");
             }
             ImportSource source = beans.getBean(properties.rebuild().rehearse(), ImportSource.class);
             ServingDatabase original = new ServingDatabase(properties.rebuild().compare());
-            RepeatedEffects.warn(context);
             return original.rehearse(source, copy, clientConfig(properties, beans));
         });
     }
@@ -119,11 +132,10 @@ public final class WaltzAutoConfiguration {
     ReplayRunner waltzReplayRunner(WaltzProperties properties, AutowireCapableBeanFactory beans,
         ApplicationContext context, ObjectProvider<ReplayRunner.Exit> exit) {
         Runnable replay = () -> {
-            SpringCallbacks callbacks = callbacks(properties, beans, context);
+            SpringCallbacks callbacks = callbacks(properties, beans);
             if (callbacks == null) {
                 throw new IllegalStateException("waltz.rebuild.replay is set, but there is no TransactionApplier bean");
             }
-            RepeatedEffects.warnOfScheduledTasks(context);
             boolean adopts = properties.rebuild().adopt();
             Rebuild.replay(callbacks, clientConfig(properties, beans), adopts, LogFactory.getLog("waltz")::info);
         };
@@ -143,8 +155,7 @@ public final class WaltzAutoConfiguration {
     }
 
     /** Null if the application has neither an applier nor a read model. */
-    private static SpringCallbacks callbacks(WaltzProperties properties, AutowireCapableBeanFactory beans,
-        ApplicationContext context) {
+    private static SpringCallbacks callbacks(WaltzProperties properties, AutowireCapableBeanFactory beans) {
         TransactionApplier applier = beans.getBeanProvider(TransactionApplier.class).getIfAvailable();
         ReadModel model = beans.getBeanProvider(ReadModel.class).orderedStream().reduce(ReadModel::and).orElse(null);
         if (model != null) {
@@ -154,10 +165,8 @@ public final class WaltzAutoConfiguration {
             }
             applier = new ReadModelApplier(model, beans.getBean(DataSource.class));
         }
-        CommitHooks hooks =
-            new CommitHooks(properties.rebuild(), !RepeatedEffects.afterCommitListeners(context).isEmpty());
         return applier == null ? null : new SpringCallbacks(applier, beans.resolveNamedBean(DataSource.class),
-            beans.getBean(PlatformTransactionManager.class), properties.database(), hooks);
+            beans.getBean(PlatformTransactionManager.class), properties.database());
     }
 
     @Bean

@@ -9,7 +9,6 @@ import java.util.Set;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 import waltz.client.JdbcOptions;
-import waltz.client.SkipRecords;
 import waltz.client.WaltzClientConfig;
 
 /**
@@ -57,6 +56,11 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
                 throw new IllegalArgumentException("waltz.rebuild.compare needs waltz.rebuild.name");
             }
         }
+
+        /** Whether this process only applies the log to a copy, and does not serve. */
+        boolean isRequested() {
+            return name != null || rehearse != null || replay;
+        }
     }
 
     /**
@@ -100,25 +104,51 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
      * @param createTable whether the marks table is created on first use; false leaves it to a migration
      * @param retryTimeout how long deadlocks and lost connections are retried before they are reported
      * @param unguardedDataSources names of other DataSource beans that apply may use, and that have no owned tables
-     * @param skip which of Waltz's own records the TransactionApplier does not get
+     * @param events the events that the TransactionApplier gets, which are required; a read model has none
      * @param skipImports the ids of the imports whose rows the database has already
-     * @param trials the name of the service, which turns trials on: a decision is applied before it is appended
+     * @param trials whether a decision is applied before it is appended: true, false, or the name of the service
      * @param independentPartitions a promise that partitions share no rows, so that their trials can run in parallel
      * @param skipTransactions the transactions that the TransactionApplier does not get, as reports of stalls name them
-     * @param ownedTables the tables that belong to the log, which only apply and migrations may write
+     * @param ownedTables the tables that belong to the log, which only apply and migrations may write; required
+     * @param generatedColumns the generated keys that apply may insert, as table.column or the name of a sequence
      */
     public record Database(@DefaultValue("waltz_marks") String table, @DefaultValue("true") boolean createTable,
         @DefaultValue("10s") Duration retryTimeout, @DefaultValue Set<String> unguardedDataSources,
-        @DefaultValue("bookkeeping") SkipRecords skip, @DefaultValue Set<String> skipImports,
+        @DefaultValue List<String> events, @DefaultValue Set<String> skipImports,
         String trials, @DefaultValue("false") boolean independentPartitions,
-        @DefaultValue List<String> skipTransactions, @DefaultValue List<String> ownedTables) {
+        @DefaultValue List<String> skipTransactions, @DefaultValue List<String> ownedTables,
+        @DefaultValue List<String> generatedColumns) {
 
-        JdbcOptions jdbcOptions() {
+        boolean hasTrials(boolean isReadModel) {
+            return trials == null || trials.isBlank() ? !isReadModel : !trials.equalsIgnoreCase("false");
+        }
+
+        /** Throws if a required property is missing. */
+        JdbcOptions jdbcOptions(boolean isReadModel) {
+            if (events.isEmpty() && !isReadModel) {
+                throw new IllegalStateException("set waltz.database.events to the events that the TransactionApplier "
+                    + "handles, such as ordered,paid. Add (none) for transactions without an event, or write * for all "
+                    + "transactions");
+            }
+            if (ownedTables.isEmpty()) {
+                throw new IllegalStateException("set waltz.database.owned-tables to the tables that apply writes, such "
+                    + "as orders,stock. Other code then can't write them, because a rebuild would lose its changes");
+            }
             JdbcOptions options = new JdbcOptions().table(table).createTable(createTable).retryTimeout(retryTimeout)
-                .skip(skip).skipImports(skipImports.toArray(String[]::new))
+                .events(events.toArray(String[]::new)).skipImports(skipImports.toArray(String[]::new))
                 .skipTransactions(skipTransactions.toArray(String[]::new))
                 .ownedTables(ownedTables.toArray(String[]::new)).independentPartitions(independentPartitions);
-            return trials == null ? options : options.trials(trials);
+            if (!hasTrials(isReadModel)) {
+                return options.withoutTrials();
+            }
+            if (trials != null && !trials.isBlank() && !trials.equalsIgnoreCase("true")) {
+                return options.trials(trials);
+            }
+            if (isReadModel) {
+                throw new IllegalStateException("a read model has no events from which its trials could take a name, "
+                    + "so set waltz.database.trials to the name of the service");
+            }
+            return options;
         }
     }
 

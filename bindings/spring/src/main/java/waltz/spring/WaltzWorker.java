@@ -48,7 +48,10 @@ public @interface WaltzWorker {
     /** The version of the events and the key. */
     String version() default "";
 
-    /** Where a new worker starts: {@code beginning}, {@code end}, or a time such as {@code 2026-01-01T00:00:00Z}. */
+    /**
+     * Where a new worker starts: {@code beginning}, {@code end}, or a time such as {@code 2026-01-01T00:00:00Z}. It is
+     * required if the log already has events of the worker. An existing worker ignores it.
+     */
     String start() default "";
 
     /** How many threads of this process run the method. */

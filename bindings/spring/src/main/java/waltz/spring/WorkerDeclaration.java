@@ -144,10 +144,10 @@ final class WorkerDeclaration {
     }
 
     private void startAt(String text) {
-        if (text.equals("end")) {
-            options.startAtEnd();
-        } else if (!text.equals("beginning")) {
-            options.startAt(Instant.parse(text));
+        switch (text) {
+            case "beginning" -> options.startAtBeginning();
+            case "end" -> options.startAtEnd();
+            default -> options.startAt(Instant.parse(text));
         }
     }
 

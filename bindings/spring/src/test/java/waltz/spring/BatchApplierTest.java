@@ -8,6 +8,7 @@ import javax.sql.DataSource;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.springframework.boot.test.util.TestPropertyValues;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
@@ -43,6 +44,7 @@ class BatchApplierTest {
         try (TestCluster cluster = new TestCluster(4, 1);
             AnnotationConfigApplicationContext context = new AnnotationConfigApplicationContext()) {
             new JdbcTemplate(source).execute("CREATE TABLE sizes (size INTEGER)");
+            TestPropertyValues.of("waltz.database.events=*", "waltz.database.owned-tables=sizes").applyTo(context);
             context.register(WaltzAutoConfiguration.class);
             context.registerBean(WaltzClientConfig.class, () -> cluster.config());
             context.registerBean(DriverManagerDataSource.class, () -> source);

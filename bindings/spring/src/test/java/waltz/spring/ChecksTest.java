@@ -25,6 +25,7 @@ import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.event.TransactionPhase;
 import org.springframework.transaction.event.TransactionalEventListener;
 import waltz.client.Draft;
+import waltz.client.PartitionLocalLock;
 import waltz.client.Serializer;
 import waltz.client.TestChecks;
 import waltz.client.Transaction;
@@ -33,7 +34,8 @@ import waltz.spring.test.WithTestCluster;
 
 /** {@link WithChecks} with {@code JdbcTemplate}. The shop example plants each kind of mistake in a JPA service. */
 @Timeout(300)
-@SpringBootTest(properties = {"waltz.timeout=2m", "spring.main.banner-mode=off", "logging.level.root=error"})
+@SpringBootTest(properties = {"waltz.timeout=2m", "spring.main.banner-mode=off", "logging.level.root=error",
+    "waltz.database.events=unlocked,allowed", "waltz.database.owned-tables=claim", "waltz.database.trials=false"})
 @ContextConfiguration(classes = ChecksTest.Names.class)
 @WithTestCluster
 @WithChecks(ignore = "claim.id", allow = @WithChecks.Race(event = "allowed", with = "allowed"))
@@ -77,7 +79,7 @@ class ChecksTest {
         assertTrue(message.contains("MERGE_WITH_DEFAULTS"), message);
     }
 
-    /** A service with a generated id and without locks. */
+    /** A service with a generated id and without the locks that it needs. */
     @EnableTransactionManagement
     @ImportAutoConfiguration({WaltzAutoConfiguration.class, DataSourceAutoConfiguration.class,
         DataSourceTransactionManagerAutoConfiguration.class, JdbcTemplateAutoConfiguration.class})
@@ -96,7 +98,7 @@ class ChecksTest {
             waltz.submit(0, builder -> {
                 events.publishEvent("decided");
                 if (jdbc.queryForList("SELECT name FROM claim WHERE name = ?", name).isEmpty()) {
-                    builder.set(new Draft(name).event(event));
+                    builder.set(new Draft(name).event(event).readLock(new PartitionLocalLock("unrelated", 0)));
                 }
                 return null;
             });

@@ -9,9 +9,9 @@ import java.nio.charset.StandardCharsets;
 import java.util.Map;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
+import org.springframework.beans.BeansException;
 import org.springframework.beans.factory.BeanCreationException;
 import org.springframework.boot.env.YamlPropertySourceLoader;
-import org.springframework.context.ApplicationContextException;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.core.NestedExceptionUtils;
 import org.springframework.core.env.MutablePropertySources;
@@ -23,7 +23,6 @@ import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.scheduling.annotation.Async;
 import waltz.client.Draft;
-import waltz.client.SkipRecords;
 import waltz.client.TestCluster;
 import waltz.client.Transaction;
 import waltz.client.Vault;
@@ -79,17 +78,10 @@ class ConfigurationTest {
     }
 
     @Test
-    void bookkeepingIsSkippedUnlessThePropertyChoosesOtherRecords() throws IOException {
-        Map<String, SkipRecords> choices =
-            Map.of("", SkipRecords.BOOKKEEPING, "waltz.database.skip: workers", SkipRecords.WORKERS);
-        for (String yaml : choices.keySet()) {
-            try (TestCluster cluster = new TestCluster(4, 1);
-                AnnotationConfigApplicationContext context = configured(yaml, Map.of())) {
-                context.registerBean(WaltzClientConfig.class, () -> cluster.config());
-                context.refresh();
-                assertEquals(choices.get(yaml), context.getBean(WaltzProperties.class).database().skip());
-            }
-        }
+    void anApplierNeedsEventsAndOwnedTables() throws IOException {
+        assertApplierIsRefused("set waltz.database.events", "waltz.database.owned-tables: note");
+        assertApplierIsRefused("set waltz.database.owned-tables", "waltz.database.events: noted");
+        assertApplierIsRefused("waltz.database.skip no longer exists", "waltz.database.skip: workers");
     }
 
     @Test
@@ -125,12 +117,16 @@ class ConfigurationTest {
 
     @Test
     void anAsyncApplierStopsTheStart() throws IOException {
+        assertApplierIsRefused("@Async", "waltz.database: {events: noted, owned-tables: note}");
+    }
+
+    private static void assertApplierIsRefused(String expected, String yaml) throws IOException {
         DataSource unused = new DriverManagerDataSource();
-        try (AnnotationConfigApplicationContext context = configured("", Map.of())) {
+        try (AnnotationConfigApplicationContext context = configured(yaml, Map.of())) {
             context.registerBean(AsyncApplier.class);
             context.registerBean(DataSource.class, () -> unused);
             context.registerBean(DataSourceTransactionManager.class, () -> new DataSourceTransactionManager(unused));
-            assertMentions("@Async", assertThrows(ApplicationContextException.class, context::refresh));
+            assertMentions(expected, assertThrows(BeansException.class, context::refresh));
         }
     }
 }

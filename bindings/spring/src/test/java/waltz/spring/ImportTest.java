@@ -94,6 +94,7 @@ class ImportTest {
 
     private ConfigurableApplicationContext run(DataSource database, String... arguments) {
         SpringApplication spring = new SpringApplication(WaltzAutoConfiguration.class, Script.class);
+        spring.setDefaultProperties(Script.PROPERTIES);
         spring.addInitializers((GenericApplicationContext beans) -> {
             beans.registerBean(WaltzClientConfig.class, () -> cluster.config());
             beans.registerBean("initials", ImportSource.class, Initials::new);

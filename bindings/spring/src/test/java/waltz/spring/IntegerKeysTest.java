@@ -28,8 +28,8 @@ import waltz.spring.test.WithTestCluster;
 
 /** The guide's recipe for integer keys, under concurrent callers and with the replay and lock checks. */
 @Timeout(300)
-@SpringBootTest(properties = {"waltz.timeout=2m", "waltz.database.trials=library", "spring.main.banner-mode=off",
-    "logging.level.root=error"})
+@SpringBootTest(properties = {"waltz.timeout=2m", "waltz.database.events=library.lent",
+    "waltz.database.owned-tables=loan,counter", "spring.main.banner-mode=off", "logging.level.root=error"})
 @ContextConfiguration(classes = IntegerKeysTest.Loans.class)
 @WithTestCluster
 @WithChecks

@@ -62,6 +62,7 @@ import waltz.client.CallLimits;
 import waltz.client.Decision;
 import waltz.client.Draft;
 import waltz.client.JobHandler;
+import waltz.client.PartitionLocalLock;
 import waltz.client.RefusedException;
 import waltz.client.SqlKeyStore;
 import waltz.client.TestCluster;
@@ -102,12 +103,15 @@ abstract class OnApplication {
         }
 
         SpringApplication spring = new SpringApplication(application, Script.class, Boundaries.class, Listeners.class);
+        spring.setDefaultProperties(Script.PROPERTIES);
         spring.addInitializers((GenericApplicationContext beans) -> {
             beans.registerBean(WaltzClientConfig.class, () -> cluster.config());
             beans.registerBean("other", DriverManagerDataSource.class, () -> new DriverManagerDataSource(url),
                 definition -> definition.setAutowireCandidate(false));
         });
+        // The tests set up notes by themselves. OwnedTablesTest has the guard against that.
         context = spring.run(Stream.concat(Stream.of(arguments), Stream.of("--spring.datasource.url=" + url,
+            "--waltz.database.unguarded-data-sources=dataSource",
             "--spring.datasource.hikari.maximum-pool-size=" + POOL_SIZE, "--spring.main.banner-mode=off",
             "--logging.level.root=error", "--waltz.partitions=4", "--waltz.timeout=2m")).toArray(String[]::new));
         waltz = context.getBean(WaltzTemplate.class);
@@ -146,9 +150,10 @@ abstract class OnApplication {
         }
     }
 
+    /** Nobody writes its lock, which only allows the decision to read. */
     static Decision<Void> appending(String text) {
         return builder -> {
-            builder.set(new Draft(text));
+            builder.set(new Draft(text).readLock(new PartitionLocalLock("unrelated", 0)));
             return null;
         };
     }
@@ -399,7 +404,7 @@ abstract class OnApplication {
     }
 
     @Test
-    void aHandlerReadsOneSnapshotAndCannotWrite() throws Exception {
+    void aHandlerReadsOneSnapshotUntilItWaits() throws Exception {
         HikariPoolMXBean pool = context.getBean(HikariDataSource.class).getHikariPoolMXBean();
         assertEquals(List.of(List.of(), List.of(), List.of("meanwhile", "own")), inJob(result -> {
             // The snapshot opens at the first statement.
@@ -408,9 +413,7 @@ abstract class OnApplication {
             onOtherThread(() -> jdbc.update("INSERT INTO note (text) VALUES ('meanwhile')"));
             List<String> second = notes();
             waltz.submit(1, appending("own"));
-            List<String> afterSubmit = notes();
-            assertThrows(DataAccessException.class, () -> jdbc.update("DELETE FROM note"));
-            return List.of(first, second, afterSubmit);
+            return List.of(first, second, notes());
         }));
     }
 
@@ -508,12 +511,9 @@ abstract class OnApplication {
 
     @Test
     void aRefusedWriteOfAHandlerNamesTheOtherMode() throws Exception {
-        for (JobHandler refused : List.<JobHandler>of((job, result) -> script.insert("never"),
-            new SnapshotHandler.WithMode((job, result) -> send(1), HandlerMode.READ_ONLY))) {
-            String failure = failureOfJob(refused);
-            assertTrue(failure.contains("WaltzTemplate.withoutSnapshot"), failure);
-        }
-        assertEquals(List.of(List.of(), List.of()), List.of(notes(), sent()));
+        String failure = failureOfJob(new SnapshotHandler.WithMode((job, result) -> send(1), HandlerMode.READ_ONLY));
+        assertTrue(failure.contains("WaltzTemplate.withoutSnapshot"), failure);
+        assertEquals(List.of(), sent());
     }
 
     @Test
@@ -561,7 +561,8 @@ abstract class OnApplication {
             client.waitForJobs(Duration.ofMinutes(1));
             assertEquals(List.of("cause", "written"), notes());
         }
-        try (Worker publishing = client.worker(new WorkerOptions("publishing").events("both"), (job, result) -> {
+        WorkerOptions options = new WorkerOptions("publishing").events("both").startAtBeginning();
+        try (Worker publishing = client.worker(options, (job, result) -> {
             context.publishEvent(new AfterCommit(() -> script.insert("never")));
         })) {
             String failure = assertThrows(RefusedException.class, () -> client.waitForJobs(Duration.ofMinutes(1)))

@@ -18,11 +18,8 @@ import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
-import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.function.Executable;
 import org.springframework.boot.SpringApplication;
-import org.springframework.boot.test.system.CapturedOutput;
-import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.support.GenericApplicationContext;
@@ -43,7 +40,6 @@ import waltz.client.WriteGuard;
 
 /** {@code waltz.database.owned-tables} with JPA, {@code JdbcTemplate}, and migrations that write rows. */
 @Timeout(300)
-@ExtendWith(OutputCaptureExtension.class)
 class OwnedTablesTest {
     record Applier(Notes notes, JdbcTemplate jdbc) implements TransactionApplier {
         @Override
@@ -57,10 +53,10 @@ class OwnedTablesTest {
     }
 
     @Test
-    void onH2(CapturedOutput output) {
+    void onH2() {
         String serving = "jdbc:h2:mem:owned;DB_CLOSE_DELAY=-1";
         try (TestCluster cluster = new TestCluster(4, 1)) {
-            onlyApplyAndMigrationsWrite(cluster, serving, output);
+            onlyApplyAndMigrationsWrite(cluster, serving);
 
             // Both tables differ from the log by now.
             String message = assertThrows(Exception.class, () -> start("jdbc:h2:mem:owned-copy", cluster.config(),
@@ -71,7 +67,7 @@ class OwnedTablesTest {
     }
 
     @Test
-    void onPostgresql(CapturedOutput output) {
+    void onPostgresql() {
         assumeTrue(System.getenv("WALTZ_TEST_POSTGRES") != null, "WALTZ_TEST_POSTGRES names no server");
         URI server = URI.create(System.getenv("WALTZ_TEST_POSTGRES"));
         String url = "jdbc:postgresql://127.0.0.1:" + server.getPort() + "/%s?user=" + server.getUserInfo();
@@ -79,7 +75,7 @@ class OwnedTablesTest {
         new JdbcTemplate(new DriverManagerDataSource(url.formatted(server.getPath().substring(1))))
             .execute("CREATE DATABASE " + name);
         try (TestCluster cluster = new TestCluster(4, 1)) {
-            onlyApplyAndMigrationsWrite(cluster, url.formatted(name), output);
+            onlyApplyAndMigrationsWrite(cluster, url.formatted(name));
         }
     }
 
@@ -102,7 +98,7 @@ class OwnedTablesTest {
                     () -> new DataSourceTransactionManager(beans.getBean(DataSource.class)));
             });
             try (ConfigurableApplicationContext context = spring.run("--waltz.database.owned-tables=note,tag",
-                "--waltz.database.trials=notes", "--spring.main.banner-mode=off", "--logging.level.root=off")) {
+                "--waltz.database.events=noted", "--spring.main.banner-mode=off", "--logging.level.root=off")) {
                 onlyTheTrialWrites(context);
             }
         }
@@ -132,7 +128,7 @@ class OwnedTablesTest {
         }
     }
 
-    private static void onlyApplyAndMigrationsWrite(TestCluster cluster, String url, CapturedOutput output) {
+    private static void onlyApplyAndMigrationsWrite(TestCluster cluster, String url) {
         TestChecks checks = new TestChecks().locks(false).acrossTests();
         try (ConfigurableApplicationContext context = start(url, cluster.config().withChecks(checks))) {
             WaltzTemplate waltz = context.getBean(WaltzTemplate.class);
@@ -152,8 +148,14 @@ class OwnedTablesTest {
             WriteGuard.bypassLog(() -> notes.deleteById(2));
             assertEquals(1, notes.count());
 
-            waltz.awaitApplied(0, waltz.append(0, new Draft("").event("undeclared")));
-            assertTrue(output.getAll().contains("apply writes the table sent"));
+            Draft undeclared = new Draft("").event("undeclared");
+            String refusal = assertThrows(RuntimeException.class, () -> waltz.submit(0, builder -> {
+                builder.set(undeclared);
+                return null;
+            })).getMessage();
+            assertTrue(refusal.contains("sent"), refusal);
+            // A committed transaction never stalls on that.
+            waltz.awaitApplied(0, waltz.append(0, undeclared));
             String failure = assertThrows(AssertionError.class, checks::run).getMessage();
             assertTrue(failure.contains("sent, which is not among the owned tables"), failure);
             jdbc.update("UPDATE sent SET copies = 4");
@@ -184,11 +186,11 @@ class OwnedTablesTest {
         spring.addInitializers(
             (GenericApplicationContext beans) -> beans.registerBean(WaltzClientConfig.class, () -> config));
         Stream<String> arguments = Stream.of("--spring.datasource.url=" + url,
-            "--spring.flyway.locations=classpath:db/owned",
+            "--spring.flyway.locations=classpath:db/owned", "--waltz.database.events=noted,undeclared",
             "--waltz.database.owned-tables=Note", "--waltz.timeout=2m", "--spring.main.banner-mode=off",
             "--spring.jpa.properties.hibernate.javax.cache.missing_cache_strategy=create",
             "--spring.sql.init.mode=always", "--spring.sql.init.data-locations=classpath:db/owned-data.sql",
-            "--logging.level.root=off", "--logging.level.waltz=warn");
+            "--logging.level.root=off");
         return spring.run(Stream.concat(arguments, Stream.of(more)).toArray(String[]::new));
     }
 }

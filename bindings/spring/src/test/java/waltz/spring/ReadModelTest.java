@@ -31,7 +31,7 @@ import waltz.spring.test.WithChecks;
 import waltz.spring.test.WithTestCluster;
 
 /** A service that decides on entities, and queries a read model. The guide shows parts of it. */
-@SpringBootTest(properties = {
+@SpringBootTest(properties = {"waltz.database.owned-tables=balances",
     "waltz.timeout=2m", "waltz.partitions=4", "spring.main.banner-mode=off", "logging.level.root=error"})
 @ContextConfiguration(classes = ReadModelTest.Bank.class)
 @DirtiesContext

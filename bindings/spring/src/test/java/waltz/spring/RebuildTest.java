@@ -11,6 +11,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -28,9 +29,9 @@ import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.scheduling.annotation.EnableScheduling;
 import org.springframework.scheduling.annotation.Scheduled;
-import org.springframework.scheduling.annotation.ScheduledAnnotationBeanPostProcessor;
-import org.springframework.transaction.event.TransactionPhase;
+import org.springframework.scheduling.config.ScheduledTaskHolder;
 import org.springframework.transaction.event.TransactionalEventListener;
 import org.springframework.transaction.event.TransactionalEventListenerFactory;
 import waltz.client.Draft;
@@ -49,17 +50,17 @@ class RebuildTest {
     private final String url = "jdbc:h2:mem:" + UUID.randomUUID() + ";DB_CLOSE_DELAY=-1";
     private final JdbcTemplate jdbc = new JdbcTemplate(new DriverManagerDataSource(url));
 
+    @EnableScheduling
     static final class Jobs {
-        @WaltzWorker(name = "mail", events = "placed")
+        final List<String> effects = new CopyOnWriteArrayList<>();
+
+        @WaltzWorker(name = "mail", events = "placed", start = "end")
         void mail(Job job) {
         }
 
         @TransactionalEventListener
         void notifyCustomer(String event) {
-        }
-
-        @TransactionalEventListener(phase = TransactionPhase.BEFORE_COMMIT)
-        void writeAudit(String event) {
+            effects.add(event);
         }
 
         @Scheduled(fixedDelay = 3_600_000)
@@ -73,10 +74,10 @@ class RebuildTest {
 
     private Run run(String... arguments) {
         SpringApplication spring = new SpringApplication(WaltzAutoConfiguration.class, Script.class, Jobs.class);
+        spring.setDefaultProperties(Script.PROPERTIES);
         spring.addInitializers((GenericApplicationContext beans) -> {
             beans.registerBean(WaltzClientConfig.class, () -> cluster.config());
             beans.registerBean(TransactionalEventListenerFactory.class);
-            beans.registerBean(ScheduledAnnotationBeanPostProcessor.class);
             beans.registerBean(DataSource.class, () -> new DriverManagerDataSource(url));
             beans.registerBean(JdbcTemplate.class, () -> new JdbcTemplate(beans.getBean(DataSource.class)));
             beans.registerBean(DataSourceTransactionManager.class,
@@ -135,7 +136,7 @@ class RebuildTest {
     void aCopyThatDiffersFromTheServingDatabaseEndsTheProcess() {
         jdbc.execute("CREATE TABLE note (text VARCHAR(20))");
         jdbc.execute("CREATE TABLE old_note AS SELECT 'edited' text");
-        jdbc.execute("CREATE TABLE old_marks AS SELECT 0 partition_id, 1 next_id");
+        jdbc.execute("CREATE TABLE old_marks AS SELECT 0 partition_id, 1 next_id, CAST(NULL AS CHAR) log_id");
         writer.append(0, new Draft("a")).join();
         Run run = run("--waltz.rebuild.name=v2", "--waltz.rebuild.compare.url=" + url,
             "--waltz.rebuild.compare.marks=old_marks", "--waltz.rebuild.compare.tables=old_note=note");
@@ -144,12 +145,26 @@ class RebuildTest {
     }
 
     @Test
-    @ExtendWith(OutputCaptureExtension.class)
-    void aRebuildNamesTheListenersAndTasksThatItRepeats(CapturedOutput output) throws Exception {
-        run("--waltz.rebuild.name=v2", "--logging.level.waltz=warn").context().get().close();
-        String logged = output.getAll();
-        assertTrue(logged.contains("notifyCustomer") && logged.contains("sendReport"), logged);
-        assertFalse(logged.contains("writeAudit"), logged);
+    void aRebuildRunsNoListenersAndNoScheduledMethods() throws Exception {
+        jdbc.execute("CREATE TABLE note (text VARCHAR(20))");
+        writer.append(0, new Draft("old")).join();
+        Jobs jobs;
+        try (ConfigurableApplicationContext context = run("--waltz.rebuild.name=v2").context().get()) {
+            jobs = context.getBean(Jobs.class);
+            Script script = context.getBean(Script.class);
+            until(() -> notes().size() == 1);
+            script.step = text -> {
+                script.insert(text);
+                context.publishEvent(text);
+            };
+            writer.append(0, new Draft("new")).join();
+            until(() -> notes().size() == 2);
+            assertEquals(Map.of(), context.getBeansOfType(ScheduledTaskHolder.class));
+        }
+        assertEquals(List.of(), jobs.effects);
+        try (ConfigurableApplicationContext service = run().context().get()) {
+            assertEquals(1, service.getBean(ScheduledTaskHolder.class).getScheduledTasks().size());
+        }
     }
 
     @Test

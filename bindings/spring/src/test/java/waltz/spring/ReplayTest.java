@@ -1,7 +1,6 @@
 package waltz.spring;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static waltz.spring.OnApplication.until;
@@ -17,12 +16,9 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
-import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.SpringApplication;
-import org.springframework.boot.test.system.CapturedOutput;
-import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.ApplicationEventPublisher;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.support.GenericApplicationContext;
@@ -34,6 +30,7 @@ import org.springframework.transaction.event.TransactionalEventListenerFactory;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import waltz.client.Draft;
+import waltz.client.Metric;
 import waltz.client.Serializer;
 import waltz.client.TestCluster;
 import waltz.client.Transaction;
@@ -42,20 +39,16 @@ import waltz.client.WaltzClientConfig;
 
 /** A lost database is filled again, and new code is tested against an old log, on H2. */
 @Timeout(300)
-@ExtendWith(OutputCaptureExtension.class)
 class ReplayTest {
     private static final String REPLAY = "--waltz.rebuild.replay=true";
-    private static final String WARNING = "listeners of old transactions";
 
     private final TestCluster cluster = new TestCluster(4, 1);
     private final WaltzClient writer = new WaltzClient(cluster.config());
     private final DataSource database =
         new DriverManagerDataSource("jdbc:h2:mem:" + UUID.randomUUID() + ";DB_CLOSE_DELAY=-1");
     private final JdbcTemplate jdbc = new JdbcTemplate(database);
-    /** Each mail, with whether the warning was logged before it. */
     private final List<String> mails = new CopyOnWriteArrayList<>();
     private final AtomicInteger exits = new AtomicInteger();
-    private CapturedOutput output;
 
     /** Mails each member, in the way that the member's name says. */
     final class Members implements TransactionApplier {
@@ -85,7 +78,7 @@ class ReplayTest {
 
         @TransactionalEventListener
         void mail(String name) {
-            mails.add(output.getAll().contains(WARNING) ? name + " after the warning" : name);
+            mails.add(name);
         }
     }
 
@@ -101,14 +94,13 @@ class ReplayTest {
             beans.registerBean(DataSourceTransactionManager.class,
                 () -> new DataSourceTransactionManager(beans.getBean(DataSource.class)));
         });
-        Stream<String> quiet =
-            Stream.of("--spring.main.banner-mode=off", "--logging.level.root=off", "--logging.level.waltz=warn");
-        return spring.run(Stream.concat(Stream.of(arguments), quiet).toArray(String[]::new));
+        Stream<String> settings = Stream.of("--waltz.database.events=joined", "--waltz.database.owned-tables=member",
+            "--spring.main.banner-mode=off", "--logging.level.root=off");
+        return spring.run(Stream.concat(Stream.of(arguments), settings).toArray(String[]::new));
     }
 
     @BeforeEach
-    void createTable(CapturedOutput captured) {
-        output = captured;
+    void createTable() {
         jdbc.execute("CREATE TABLE member (name VARCHAR(30) UNIQUE)");
     }
 
@@ -119,7 +111,7 @@ class ReplayTest {
     }
 
     private void append(String... names) {
-        Stream.of(names).forEach(name -> writer.append(0, new Draft(name)).join());
+        Stream.of(names).forEach(name -> writer.append(0, new Draft(name).event("joined")).join());
     }
 
     private int members() {
@@ -141,9 +133,9 @@ class ReplayTest {
         assertEquals(3, members());
         assertEquals(List.of(), mails);
 
-        try (ConfigurableApplicationContext service = run("--waltz.database.trials=library")) {
+        try (ConfigurableApplicationContext service = run()) {
             service.getBean(WaltzTemplate.class).submit(0, builder -> {
-                builder.set(new Draft("listener 3"));
+                builder.set(new Draft("listener 3").event("joined"));
                 return null;
             });
             until(() -> !mails.isEmpty());
@@ -153,20 +145,19 @@ class ReplayTest {
 
     @ParameterizedTest
     @ValueSource(strings = {"listener", "synchronization"})
-    void aServiceOnAnEmptyDatabaseWarnsBeforeItSendsOldMails(String name) throws Exception {
-        append("without a mail");
-        runUntil(1);
-        assertFalse(output.getAll().contains(WARNING), output.getAll());
-        append(name);
-        runUntil(2);
-        assertEquals(List.of(name + " after the warning"), mails);
-    }
-
-    private void runUntil(int count) throws Exception {
+    void aServiceOnAnEmptyDatabaseSendsOnlyNewMailsAndCountsTheOthers(String name) {
+        append("without a mail", name + " 1", name + " 2");
         try (ConfigurableApplicationContext service = run()) {
-            service.getBean(WaltzTemplate.class).client().flushTransactions();
+            WaltzClient client = service.getBean(WaltzTemplate.class).client();
+            client.flushTransactions();
+            append(name + " 3");
+            client.flushTransactions();
+            assertEquals(2, client.getMetrics().stream()
+                .filter(metric -> metric.name().equals("waltz_client_skipped_hooks_total"))
+                .flatMap(metric -> metric.samples().stream()).mapToLong(Metric.Sample::value).sum());
         }
-        assertEquals(count, members());
+        assertEquals(4, members());
+        assertEquals(List.of(name + " 3"), mails);
     }
 
     @Test

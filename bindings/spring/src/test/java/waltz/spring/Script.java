@@ -1,5 +1,6 @@
 package waltz.spring;
 
+import java.util.Map;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -8,6 +9,10 @@ import waltz.client.Transaction;
 
 /** An applier whose behaviour each test chooses. */
 final class Script implements TransactionApplier {
+    /** The properties that this applier needs, for tests that are not about trials. */
+    static final Map<String, Object> PROPERTIES = Map.of("waltz.database.events", "*,waltz-erased",
+        "waltz.database.owned-tables", "note", "waltz.database.trials", false);
+
     final BlockingQueue<Failure> failures = new LinkedBlockingQueue<>();
     volatile Step step;
 

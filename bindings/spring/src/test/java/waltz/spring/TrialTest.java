@@ -62,7 +62,8 @@ class TrialTest {
 
     @BeforeAll
     void start() {
-        app.start(JpaTest.Application.class, "WALTZ_TEST_POSTGRES", "postgresql", "--waltz.database.trials=notes",
+        app.start(JpaTest.Application.class, "WALTZ_TEST_POSTGRES", "postgresql", "--waltz.database.trials=true",
+            "--waltz.database.owned-tables=note,voucher", "--waltz.database.generated-columns=note.id,voucher.id",
             "--logging.level.org.hibernate=off", "--spring.jpa.properties.hibernate.cache.use_query_cache=true",
             "--spring.jpa.properties.hibernate.javax.cache.missing_cache_strategy=create");
         waltz = app.waltz;

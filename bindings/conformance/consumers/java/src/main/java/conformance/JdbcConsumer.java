@@ -24,8 +24,13 @@ public final class JdbcConsumer implements Application {
 
     private JdbcConsumer(Settings settings, Pool pool) {
         this.pool = pool;
-        JdbcOptions options = new JdbcOptions().independentPartitions(settings.hasIndependentPartitions());
-        if (!settings.trials().isEmpty()) {
+        JdbcOptions options = new JdbcOptions().events("*").independentPartitions(settings.hasIndependentPartitions());
+        if (!settings.generatedColumns().isEmpty()) {
+            options.generatedColumns(settings.generatedColumns().split(","));
+        }
+        if (settings.trials().isEmpty()) {
+            options.withoutTrials();
+        } else {
             options.trials(settings.trials());
         }
         callbacks = new AbstractClientCallbacksForJDBC(pool, options) {

@@ -75,9 +75,10 @@ public final class SpringConsumer implements Application {
         Map<String, Object> properties = new HashMap<>();
         properties.put("waltz.client.mount-timeout", settings.mountTimeout());
         properties.put("waltz.database.independent-partitions", settings.hasIndependentPartitions());
-        if (!settings.trials().isEmpty()) {
-            properties.put("waltz.database.trials", settings.trials());
-        }
+        properties.put("waltz.database.events", "*");
+        properties.put("waltz.database.owned-tables", settings.ownedTables());
+        properties.put("waltz.database.generated-columns", settings.generatedColumns());
+        properties.put("waltz.database.trials", settings.trials().isEmpty() ? "false" : settings.trials());
         return properties;
     }
 
