@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use serde::{Deserialize, Serialize};
 use waltz_client::errors::{CallbackError, NotYetKnown, OutcomeError};
 use waltz_client::operator::Lineage;
-use waltz_client::workers::{Job, WorkerOptions};
+use waltz_client::workers::{Job, WorkerOptions, WorkerStart};
 use waltz_client::{
     Client, ClientCallbacks, CreationId, Json, Mark, Marks, PartitionId, PartitionLocalLock,
     RequestName, Transaction, TransactionId,
@@ -94,7 +94,11 @@ impl ClientCallbacks for Ledger {
 /// The options of the worker, which runs in the source log.
 pub fn options() -> WorkerOptions {
     // No transfer has this key, so all transfers of a partition share one key, and run in order.
-    WorkerOptions::new("relay").event("sent").key("no-such-key").attempts(u32::MAX)
+    WorkerOptions::new("relay")
+        .event("sent")
+        .key("no-such-key")
+        .attempts(u32::MAX)
+        .start(WorkerStart::Beginning)
 }
 
 /// What the worker's handler needs.

@@ -14,10 +14,10 @@ use futures_util::FutureExt;
 use futures_util::future::{poll_fn, select};
 use tokio::sync::watch;
 use tracing::dispatcher::{self, WeakDispatch};
+use waltz_client::Client;
 use waltz_client::workers::{
     self, FailedJob, JobError, JobFailures, JobState, WorkerOptions, WorkerStart,
 };
-use waltz_client::{Client, LockNames};
 
 use crate::asking::take_error;
 use crate::draft::{Draft, take_request_name};
@@ -32,7 +32,6 @@ use crate::value::{Arguments, Target, Value, list};
 const MOST_REPLACED: usize = 64;
 
 struct Worker {
-    lock_names: LockNames,
     inner: workers::Worker,
     concurrency: usize,
     /// The number of runners, including the stuck ones.
@@ -61,14 +60,7 @@ pub(crate) async fn open(
         .optional(|it| it.number("the version"))?
         .into_iter()
         .fold(options, WorkerOptions::version);
-    options = options.start(match given.value() {
-        Value::Text(word) if word == "beginning" => WorkerStart::Beginning,
-        Value::Text(word) if word == "end" => WorkerStart::End,
-        Value::Number(micros) => WorkerStart::Time(
-            SystemTime::UNIX_EPOCH + Duration::from_micros(micros.max(0).cast_unsigned()),
-        ),
-        _ => return Err(Fault::invalid("`start` has to be \"beginning\", \"end\" or a time")),
-    });
+    options = given.optional(take_start)?.into_iter().fold(options, WorkerOptions::start);
     options = given
         .optional(|it| it.number("attempts"))?
         .into_iter()
@@ -83,14 +75,21 @@ pub(crate) async fn open(
     }
     let concurrency = given.number("the concurrency")?;
     let inner = client.worker(options).await?;
-    let lock_names = client.lock_names().clone();
     let timeout = inner.timeout().as_micros() as u64;
     let runners = watch::Sender::new(0);
     let log = Log::of_this_thread();
-    Ok(list![
-        Arc::new(Worker { lock_names, inner, concurrency, runners, jobs, closing, log }),
-        timeout
-    ])
+    Ok(list![Arc::new(Worker { inner, concurrency, runners, jobs, closing, log }), timeout])
+}
+
+fn take_start(given: &mut Arguments) -> Result<WorkerStart, Fault> {
+    match given.value() {
+        Value::Text(word) if word == "beginning" => Ok(WorkerStart::Beginning),
+        Value::Text(word) if word == "end" => Ok(WorkerStart::End),
+        Value::Number(micros) => Ok(WorkerStart::Time(
+            SystemTime::UNIX_EPOCH + Duration::from_micros(micros.max(0).cast_unsigned()),
+        )),
+        _ => Err(Fault::invalid("`start` has to be \"beginning\", \"end\" or a time")),
+    }
 }
 
 /// Takes how failures are treated, waits for the jobs that are due, and returns the failed jobs.
@@ -235,7 +234,6 @@ impl Drop for Runner {
 }
 
 struct Job {
-    lock_names: LockNames,
     inner: Mutex<Option<workers::Job>>,
     jobs: RunningJobs,
     listed: OnceLock<Listed>,
@@ -248,14 +246,7 @@ impl Job {
         let jobs = worker.jobs.clone();
         let closing = worker.closing.clone();
         let log = worker.log.clone();
-        Self {
-            lock_names: worker.lock_names.clone(),
-            inner: Mutex::new(Some(job)),
-            jobs,
-            listed: OnceLock::new(),
-            closing,
-            log,
-        }
+        Self { inner: Mutex::new(Some(job)), jobs, listed: OnceLock::new(), closing, log }
     }
 
     fn number(&self) -> Result<u64, Fault> {
@@ -298,17 +289,13 @@ impl Target for Job {
                     let partition = given.partition()?;
                     let closing = self.closing.clone();
                     let job = job()?;
-                    let submitted =
-                        Submitted::start(partition, closing, &self.lock_names, None, |it| {
-                            job.submit(it)
-                        });
+                    let submitted = Submitted::start(partition, closing, None, |it| job.submit(it));
                     return Ok(Call::answer(Arc::new(submitted)));
                 }
                 "done" => job()?.complete(None),
                 "append" => {
                     let at = given.mark()?;
                     let mut draft = Draft::take(&mut given)?;
-                    draft.declare_locks(&self.lock_names);
                     match (draft.unless.take(), draft.into_request().at(at)) {
                         (Some(unless), result) => job()?.complete_unless(result, unless),
                         (None, result) => job()?.complete(Some(result)),

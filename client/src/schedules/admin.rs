@@ -97,6 +97,8 @@ impl Store<'_> {
             Phase::Resumed(_) => ScheduleState::Resuming,
             Phase::Removed => return Ok(None),
         };
+        let mut error = view.error;
+        self.client.explain_failures(self.partition, error.iter_mut().collect()).await;
         Ok(Some(ScheduleStatus {
             name: self.name.0.to_owned(),
             partition: self.partition,
@@ -104,7 +106,7 @@ impl Store<'_> {
             makes_up: !stored.state.definition.skips_missed,
             state,
             next: stored.deadline.filter(|deadline| *deadline != NEVER).map(system_time_of),
-            error: view.error,
+            error,
         }))
     }
 

@@ -3,6 +3,7 @@
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::query::Query;
 use waltz_workers::queue::format::Step;
+use waltz_workers::queue::reason;
 
 use super::convert::append_request;
 use super::status::Inspected;
@@ -30,7 +31,7 @@ pub(super) fn unknown(worker: &str) -> WorkerError {
 }
 
 fn parking(job: TransactionId) -> Step {
-    Step::Failed { job, retry_after: None, error: "an operator has parked it".to_owned() }
+    Step::Failed { job, retry_after: None, error: reason::stored("an operator has parked it") }
 }
 
 impl Inspected<'_> {

@@ -8,6 +8,7 @@ use waltz_protocol::query::Query;
 use waltz_workers::queue::claims::{Note, Watch};
 use waltz_workers::queue::definitions::Definition;
 use waltz_workers::queue::format::{self, CHECKPOINT, Name, PROGRESS, Progress, Step};
+use waltz_workers::queue::reason;
 use waltz_workers::queue::roster::Priority;
 
 use super::WorkerError;
@@ -53,7 +54,7 @@ pub enum BookkeepingEntry {
         job: TransactionId,
         /// The backoff, or `None` if the job is parked.
         retry_after: Option<Duration>,
-        /// The first 500 bytes of the error.
+        /// The reason. Only records of releases up to 0.1.5 have the text of the application's error.
         error: String,
     },
     /// An operator has given a parked job all its attempts again.
@@ -135,11 +136,14 @@ impl BookkeepingEntry {
         let other = |text: &str| Self::Other(text.to_owned());
         match step {
             Step::Done(job) => Self::Done { job },
-            Step::Failed { job, retry_after, error } => Self::Failed { job, retry_after, error },
+            Step::Failed { job, retry_after, error } => {
+                Self::Failed { job, retry_after, error: reason::shown(&error).to_owned() }
+            }
             Step::Retry(job) => Self::Retried { job },
             Step::Discard(job) => Self::Discarded { job },
             Step::Delivered { to, last } => Self::Delivered { to, last },
             Step::Divert { message, to, .. } => Self::Diverted { job: message, to },
+            Step::ExactKeys => other("the keys of later events are read exactly"),
             Step::Join => other("the process joined"),
             Step::Leave => other("the process left"),
             Step::RollCall => other("all processes were asked for a heartbeat"),

@@ -7,9 +7,10 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, Once};
 
 use futures_util::future::{Either, select};
-use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::sync::{Notify, OnceCell, Semaphore, oneshot};
 use waltz_protocol::id::{CreationId, PartitionId};
 use waltz_protocol::time::{Time, WallTime};
+use waltz_protocol::wire::job_errors::{JobErrorId, JobErrorReport};
 use waltz_workers::queue::Queue;
 use waltz_workers::queue::format::Name;
 use waltz_workers::{
@@ -18,6 +19,7 @@ use waltz_workers::{
 };
 
 use super::companion::Companion;
+use super::error_texts::ErrorTexts;
 use super::gauges::AttemptMetrics;
 use super::registry::{Permit, Registry};
 use super::{JobError, WorkerError, WorkerOptions, convert};
@@ -38,6 +40,8 @@ pub(super) struct Engine {
     pub(super) log: Client,
     pub(super) started_at: WallTime,
     pub(super) missing_key_warning: Once,
+    /// It is set once the process has found that it may create the worker without a `start`.
+    pub(super) start_check: OnceCell<()>,
     pub(super) options: WorkerOptions,
     pub(super) name: Name,
     pub(super) registry: Arc<Registry>,
@@ -73,6 +77,7 @@ pub(super) struct Loaded {
     pub(super) log: Option<CreationId>,
     pub(super) tap: Arc<Tap>,
     pub(super) metrics: AttemptMetrics,
+    pub(super) error_texts: ErrorTexts,
 }
 
 impl State {
@@ -85,6 +90,14 @@ impl State {
         let (sender, receiver) = oneshot::channel();
         self.waiters.insert(attempt, sender);
         receiver
+    }
+
+    pub(super) fn repeat_error_texts(&mut self, log: &Client, partition: PartitionId, now: Time) {
+        if let (Some(loaded), Some(queue)) =
+            (self.loaded.get_mut(&partition), self.machine.queue(partition))
+        {
+            loaded.error_texts.repeat(log, queue, now);
+        }
     }
 
     fn answer(&mut self, attempt: AttemptId, answer: Answer) {
@@ -139,6 +152,11 @@ impl Stepper<'_> {
                 Effect::Report(partition, Report::AttemptFailed) => {
                     state.loaded[&partition].metrics.failures.increment(1);
                 }
+                Effect::Report(partition, Report::ErrorText { job, reference, text }) => {
+                    let report = JobErrorReport { id: JobErrorId { partition, reference }, text };
+                    let loaded = state.loaded.get_mut(&partition).expect("it has an attempt");
+                    loaded.error_texts.report(&self.reports.engine.log, job, report, self.now);
+                }
                 Effect::Report(partition, report) => self.reports.pending.push((partition, report)),
             }
         }
@@ -185,7 +203,9 @@ impl Drop for Reports<'_> {
         for (partition, report) in self.pending.drain(..) {
             let number = partition.0;
             match report {
-                Report::AttemptFailed => unreachable!("it is counted under the lock"),
+                Report::AttemptFailed | Report::ErrorText { .. } => {
+                    unreachable!("it is handled under the lock")
+                }
                 Report::Notice { job, text } => {
                     tracing::warn!(worker, "job {number}/{job}: {text}")
                 }
@@ -220,6 +240,7 @@ impl Engine {
             log: companion.map_or(&client, |companion| &companion.0).clone(),
             started_at: client.clock().wall_time(),
             missing_key_warning: Once::new(),
+            start_check: OnceCell::new(),
             name: Name::new(&options.name),
             registry: client.shared.extensions.get::<Registry>(),
             state: Mutex::new(state),

@@ -124,7 +124,7 @@ impl From<IsolatedJob> for WorkerError {
 pub struct FinalFailure(#[source] CallbackError);
 
 impl FinalFailure {
-    /// Creates the error from its reason, which the log stores.
+    /// Creates the error from its reason, which admins see.
     pub fn new(reason: impl Into<CallbackError>) -> Self {
         Self(reason.into())
     }

@@ -83,7 +83,7 @@ impl AttemptHandle {
                 }
             }
             Err(error @ WorkerError::Read(FeedError::Trimmed { .. })) => {
-                drop(self.finish(Outcome::Failed(error.to_string())));
+                drop(self.finish(Outcome::Aborted(error.to_string())));
             }
             Err(error) => {
                 engine.report(self.partition(), error);
@@ -101,7 +101,7 @@ impl AttemptHandle {
             Err(error) if is_unfit(&error) => Outcome::Hopeless(format!(
                 "the message can't be delivered; raise the limit and retry it, or discard it: {error}"
             )),
-            Err(error) => Outcome::Failed(format!("the message was not delivered: {error}")),
+            Err(error) => Outcome::Aborted(format!("the message was not delivered: {error}")),
         };
         drop(self.finish(outcome));
     }
@@ -214,7 +214,7 @@ impl Drop for AttemptHandle {
         }
         let is_cancelled = self.is_cancellable && !std::thread::panicking();
         if self.began.is_some() && !is_cancelled {
-            drop(self.finish(Outcome::Failed("the handler ended without a result".to_owned())));
+            drop(self.finish(Outcome::Aborted("the handler ended without a result".to_owned())));
         } else {
             self.step(AttemptInput::PutBack);
         }

@@ -120,13 +120,13 @@ impl Client {
                 has_started |= inspected.has_started;
                 let (mut failed, due) = failed_and_due(&inspected, failures);
                 first_due = first_due.or(due);
+                inspected.describe(&mut failed).await?;
                 if let Some(job @ JobStatus { error: Some(error), .. }) = failed.first()
                     && failures == JobFailures::Raise
                 {
                     let job = name_of(job, &worker);
                     return Err(WorkerError::Unfinished(format!("{job} has failed: {error}")));
                 }
-                inspected.describe(&mut failed).await?;
                 unfinished.failed.extend(
                     failed.into_iter().map(|job| FailedJob { worker: worker.clone(), job }),
                 );

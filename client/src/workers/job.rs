@@ -312,8 +312,8 @@ impl Job {
         Completion(Err(refused))
     }
 
-    /// Records a failure, after which the job is retried or parked. The log stores the first 500 bytes of the error
-    /// permanently, so keep secrets and personal data out of it.
+    /// Records a failure, after which the job is retried or parked. The error stays out of the log. Nodes keep its
+    /// first 500 bytes in memory, and show them only to admins.
     pub fn fail(mut self, error: impl fmt::Display) -> Completion {
         self.handle.finish(Outcome::Failed(error.to_string()))
     }

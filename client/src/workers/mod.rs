@@ -30,6 +30,7 @@ pub(crate) mod convert;
 mod decoded_envelope;
 mod engine;
 mod error;
+mod error_texts;
 mod gauges;
 mod handle;
 mod idle;
@@ -43,6 +44,7 @@ mod registry;
 mod relay;
 mod removal;
 mod requests;
+mod start;
 mod status;
 mod store;
 mod submission;
@@ -89,14 +91,15 @@ impl Client {
     /// of the jobs once it asks for one.
     ///
     /// If some partitions don't answer for 3 s, the worker opens without them, and lists them in [`Worker::problems`]
-    /// until they are back. A change of the definition needs all partitions, and a new worker that starts at the end
-    /// needs partition 0.
+    /// until they are back. A change of the definition needs all partitions, and so does a new worker that has events and
+    /// no [`WorkerOptions::start`]. A new worker that starts at the end needs partition 0.
     ///
     /// A job starts only after this client's callbacks have applied its transaction. The database integrations pass
     /// over the worker's bookkeeping. Custom callbacks get it, and have to skip it.
     ///
     /// # Errors
-    /// When the options are invalid or conflict with the recorded definition, or the cluster refuses the worker. Other
+    /// When the options are invalid or conflict with the recorded definition, a new worker without
+    /// [`WorkerOptions::start`] already has events in the log, or the cluster refuses the worker. Other
     /// errors are retried for the client's [`connect_timeout`](crate::ClientConfig::connect_timeout).
     pub async fn worker(&self, options: WorkerOptions) -> Result<Worker, WorkerError> {
         let worker = self.start_worker(options)?;

@@ -82,7 +82,8 @@ mod tests {
     /// Creates the worker as 0.1.2 wrote it.
     async fn create_old_worker(client: &Client, options: WorkerOptions) {
         let store = Store::new(client, &options, P);
-        let definitions = Definitions { original: options.definition.clone(), changes: Vec::new() };
+        let definitions =
+            Definitions { original: options.definition.clone(), ..Definitions::default() };
         store.hold(STATE_CONSUMER, Mark::NONE).await.unwrap();
         let checkpoint = Checkpoint::empty(definitions, Mark::NONE, Mark::NONE);
         store.write_checkpoint(checkpoint, client.partitions()).await.unwrap();
@@ -104,6 +105,25 @@ mod tests {
 
         let worker = client.worker(options).await.unwrap();
         assert!(!client.worker_status("charge").await.unwrap().needs_upgrade);
+        let after = client.append(P, order()).await.unwrap();
+        for (id, key) in [(before, ""), (after, "7")] {
+            let job = worker.next().await.unwrap();
+            assert_eq!((job.transaction().id(), job.key().as_deref()), (id, Some(key)));
+            assert!(tokio::time::timeout(REFRESH, worker.next()).await.is_err());
+            job.complete(None).await.unwrap();
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_worker_of_format_2_gets_exact_keys_and_its_unfinished_jobs_keep_theirs() {
+        let cluster = TestCluster::start();
+        let client = cluster.client(NoDatabase::newest()).await;
+        let options = options().key("k");
+        create_old_worker(&client, options.clone()).await;
+        client.upgrade_worker("charge").await.unwrap();
+        let order = || AppendRequest::new(r#"{"k": 7, "x": NaN}"#).event("order");
+        let before = client.append(P, order()).await.unwrap();
+        let worker = client.worker(options).await.unwrap();
         let after = client.append(P, order()).await.unwrap();
         for (id, key) in [(before, ""), (after, "7")] {
             let job = worker.next().await.unwrap();

@@ -1,14 +1,15 @@
 //! Opens a worker in one partition: creates it or changes its definition, also while other partitions are unavailable.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_workers::opening::{Opening, inherited_definitions};
+use waltz_workers::queue::Queue;
 use waltz_workers::queue::checkpoint::Checkpoint;
 use waltz_workers::queue::definitions::{Definition, Definitions};
 use waltz_workers::queue::format::{BACKLOG_CONSUMER, PROGRESS};
-use waltz_workers::queue::{Queue, Scan};
 use waltz_workers::{Input, PartitionInput};
 
 use super::engine::Engine;
@@ -28,13 +29,10 @@ const CREATION_TOLERANCE: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many partitions are searched for an existing worker while partition 0 is unavailable.
 const SEARCHED_PARTITIONS: u32 = 8;
-/// A new worker stops counting its past events at this number, or after [`PROBE_TIMEOUT`].
-const COUNTED_EVENTS: usize = 1000;
-/// A few events usually precede a worker's first start. From this number or age on, they are worth a warning.
-const MANY_EVENTS: u64 = 10;
-const OLD_EVENT: Duration = Duration::from_secs(600);
+/// The time between two checks whether the cluster's upgrade is finished, while a worker waits for that.
+const UPGRADE_INTERVAL: Duration = Duration::from_secs(10);
 
-async fn is_available(client: &Client, partition: PartitionId) -> bool {
+pub(super) async fn is_available(client: &Client, partition: PartitionId) -> bool {
     matches!(client.clock().timeout(PROBE_TIMEOUT, client.end_of(partition)).await, Some(Ok(_)))
 }
 
@@ -57,8 +55,8 @@ pub(super) async fn watch_availability(engine: &Engine, partition: PartitionId) 
 }
 
 impl Store<'_> {
-    /// Reads the state. Creates the worker first if it is new, upgrades it if it is in format 1, and records this process's
-    /// definition if that is newer.
+    /// Reads the state. Creates the worker first if it is new, upgrades it if it has an older format, and records this
+    /// process's definition if that is newer.
     pub(super) async fn open(&self, engine: &Engine) -> Result<Queue, WorkerError> {
         let own = &self.options.definition;
         let name = &self.name.text;
@@ -67,7 +65,15 @@ impl Store<'_> {
                 self.create(engine).await?;
                 continue;
             };
-            match Opening::of(own, &queue.definitions, self.client.planted) {
+            let opening = Opening::of(own, &queue.definitions, self.client.planted);
+            // This comes before a new definition, so that all events with a new key have it exactly.
+            if opening != Opening::Conflicting
+                && self.may_begin_exact_keys(&queue.definitions).await?
+            {
+                self.begin_exact_keys(queue.mark).await?;
+                continue;
+            }
+            match opening {
                 Opening::Ready => return Ok(queue),
                 Opening::Upgrade => self.upgrade(&queue).await?,
                 Opening::Define => {
@@ -97,15 +103,32 @@ impl Store<'_> {
         }
     }
 
+    /// Gives the loaded worker exact keys once the cluster's upgrade is finished, so that it needs no restart.
+    pub(super) async fn await_exact_keys(&self, engine: &Engine) -> Infallible {
+        let state = || engine.with_queue(self.partition, |it| (it.definitions.clone(), it.mark));
+        let own = &self.options.definition;
+        while state().is_some_and(|(definitions, _)| definitions.needs_exact_keys(own)) {
+            self.client.clock().sleep(UPGRADE_INTERVAL).await;
+            // After an error, the next round tries again.
+            if let Some((definitions, mark)) = state()
+                && self.may_begin_exact_keys(&definitions).await == Ok(true)
+            {
+                let _ = self.begin_exact_keys(mark).await;
+            }
+        }
+        std::future::pending().await
+    }
+
     async fn create(&self, engine: &Engine) -> Result<(), WorkerError> {
         let Self { client, partition, .. } = *self;
-        if matches!(self.options.start, WorkerStart::Time(time) if wall_time_of(time) > client.clock().wall_time())
+        if matches!(self.options.start, Some(WorkerStart::Time(time)) if wall_time_of(time) > client.clock().wall_time())
         {
             return Err(WorkerError::Invalid(format!(
                 "worker {:?} can't start at a future time",
                 self.name.text
             )));
         }
+        self.check_start(engine).await?;
         self.hold(STATE_CONSUMER, Mark::NONE).await?;
         let (None, History { after: first, newest: end, .. }) = self.find_head().await? else {
             return Ok(());
@@ -122,7 +145,11 @@ impl Store<'_> {
             }
             None => (None, Definitions::new(self.options.definition.clone()), client.partitions()),
         };
-        let start = match self.options.start {
+        let definitions = match self.may_begin_exact_keys(&definitions).await? {
+            true => definitions.with_exact_keys(),
+            false => definitions,
+        };
+        let start = match self.options.start.unwrap_or(WorkerStart::Beginning) {
             WorkerStart::End if partition.0 >= partitions => WorkerStart::Beginning,
             WorkerStart::End => self.end_at_creation(engine, sibling.as_ref()).await?,
             start => start,
@@ -133,7 +160,6 @@ impl Store<'_> {
             WorkerStart::Time(time) => client.mark_before(partition, time).await?.clamp(first, end),
         };
         let queue = self.replay(Checkpoint::empty(definitions, first, scanned), end).await?;
-        self.log_past_events(&queue).await;
         self.write_checkpoint(queue.checkpoint(), partitions).await?;
         self.hold(BACKLOG_CONSUMER, Mark::NONE).await
     }
@@ -166,7 +192,7 @@ impl Store<'_> {
     async fn find_sibling(&self, engine: &Engine) -> Result<Option<(Self, Queue)>, WorkerError> {
         let client = self.client;
         let first = PartitionId(0);
-        let starts_at_end = self.options.start == WorkerStart::End;
+        let starts_at_end = self.options.start == Some(WorkerStart::End);
         if self.partition != first && is_available(client, first).await {
             let store = Self::new(client, self.options, first);
             return Ok(store.load().await?.map(|queue| (store, queue)));
@@ -219,41 +245,5 @@ impl Store<'_> {
         } else {
             WorkerStart::End
         })
-    }
-
-    /// Logs how many existing events a new worker is about to run.
-    async fn log_past_events(&self, queue: &Queue) {
-        let mut count = 0;
-        let mut oldest = None;
-        let mut after = queue.scanned;
-        let search = async {
-            while let Some(scan) =
-                queue.next_scan().filter(|_| after < queue.mark && count < COUNTED_EVENTS)
-                && let Ok(page) =
-                    self.event_page(Scan { after, limit: COUNTED_EVENTS as u64, ..scan }).await
-            {
-                for job in page.records.iter().filter(|it| queue.is_unscanned_job(&it.view())) {
-                    count += 1;
-                    oldest = oldest.or(job.time());
-                }
-                after = page.upto;
-            }
-        };
-        self.client.clock().timeout(PROBE_TIMEOUT, search).await;
-        let worker = &self.name.text;
-        let partition = self.partition.0;
-        let unread = queue.mark.count().saturating_sub(after.count());
-        let rest = match unread {
-            0 => String::new(),
-            _ => format!(", and all its events among {unread} later transactions"),
-        };
-        let text =
-            format!("the new worker will run {count} past events of partition {partition}{rest}");
-        let age = oldest.map(|time| self.client.clock().wall_time().since(time));
-        if count as u64 + unread >= MANY_EVENTS || age >= Some(OLD_EVENT) {
-            tracing::warn!(worker, "{text}; the option `start` sets where a new worker begins");
-        } else {
-            tracing::info!(worker, "{text}");
-        }
     }
 }

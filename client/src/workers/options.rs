@@ -14,10 +14,9 @@ use crate::values::envelope::is_valid_name;
 
 /// The first event that a new worker handles. An existing worker continues where it was. Timers and messages are never
 /// skipped, nor are the events of partitions that are added later.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WorkerStart {
     /// The oldest event that the log or its archive has.
-    #[default]
     Beginning,
     /// The first event after the worker is created.
     End,
@@ -31,7 +30,7 @@ pub enum WorkerStart {
 pub struct WorkerOptions {
     pub(super) name: String,
     pub(super) definition: Definition,
-    pub(super) start: WorkerStart,
+    pub(super) start: Option<WorkerStart>,
     pub(super) policy: Policy,
     pub(super) memory: Option<MemoryBudget>,
     pub(super) lease: Duration,
@@ -48,7 +47,7 @@ impl WorkerOptions {
         Self {
             name: name.into(),
             definition: Definition::default(),
-            start: WorkerStart::default(),
+            start: None,
             policy: Policy {
                 attempts: 10,
                 backoff: Duration::from_secs(1),
@@ -76,7 +75,8 @@ impl WorkerOptions {
     }
 
     /// Runs the jobs of a partition in order if they have the same value in the label, tag or JSON field of this
-    /// name, which may be nested as in `customer.id`. Jobs without the value share one key. By default jobs are not ordered.
+    /// name, which may be nested as in `customer.id`. Jobs without the value share one key, and a job whose value can't
+    /// be read is parked. By default jobs are not ordered.
     ///
     /// The label `key.0` has the key of a changed entity. The key of an erasure is the person's id.
     #[must_use]
@@ -93,10 +93,11 @@ impl WorkerOptions {
         self
     }
 
-    /// Sets where a new worker begins.
+    /// Sets where a new worker begins. It is required if the log already has events of the worker, because a renamed
+    /// worker would otherwise run them again. An existing worker ignores it.
     #[must_use]
     pub fn start(self, start: WorkerStart) -> Self {
-        Self { start, ..self }
+        Self { start: Some(start), ..self }
     }
 
     /// Parks a job after this many failed attempts; 10 by default. If the worker has several processes, the last two

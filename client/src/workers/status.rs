@@ -69,6 +69,7 @@ impl WorkerStatus {
     pub fn key_of(&self, job: &Transaction) -> Option<String> {
         let selection = Selection { events: Vec::new(), key: self.key.clone() };
         Definitions::new(Definition { selection, version: self.version })
+            .with_exact_keys()
             .key_of(&job.view())
             .map(String::from)
     }
@@ -86,7 +87,7 @@ pub struct ParkedJob {
     pub key: Option<String>,
     /// The number of failed attempts.
     pub attempts: u32,
-    /// The last attempt's error.
+    /// The last attempt's error, as in [`JobStatus::error`].
     pub error: String,
 }
 
@@ -108,7 +109,8 @@ pub struct JobStatus {
     pub attempts: u32,
     /// When its backoff ends, or the deadline of a timer that has not fired.
     pub next: Option<SystemTime>,
-    /// The last attempt's error.
+    /// The last attempt's error. Only admins get the application's text, and only while the partition's server has it
+    /// in memory. Otherwise this is a fixed reason.
     pub error: Option<String>,
 }
 
@@ -236,7 +238,7 @@ impl<'a> Inspected<'a> {
         }
     }
 
-    /// All that is unfinished and in memory, still without events and keys.
+    /// All that is unfinished and in memory, still without events and keys, and with the stored form of errors.
     pub(super) fn jobs(&self) -> impl Iterator<Item = JobStatus> {
         let queue = &self.queue;
         let partitions = self.store.client.partitions();
@@ -261,8 +263,10 @@ impl<'a> Inspected<'a> {
             .chain(misaddressed)
     }
 
-    /// Adds the events and keys.
+    /// Adds the events, the keys and the texts of errors.
     pub(super) async fn describe(&self, jobs: &mut [JobStatus]) -> Result<(), WorkerError> {
+        let errors = jobs.iter_mut().filter_map(|job| job.error.as_mut()).collect();
+        self.store.client.explain_failures(self.store.partition, errors).await;
         let mut fetches = self.store.fetch_all(jobs.iter().map(|job| job.id).collect());
         for job in jobs {
             if let Some(transaction) = fetches.next().await.map_or(Ok(None), unless_trimmed)? {

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
+use waltz_protocol::id::{CreationId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_protocol::locks::PartitionLocalLock;
 use waltz_protocol::query::Query;
-use waltz_protocol::wire::OperatorRefusal;
+use waltz_protocol::wire::{OperatorRefusal, Version};
 use waltz_workers::queue::checkpoint::Checkpoint;
 use waltz_workers::queue::claims::Note;
 use waltz_workers::queue::definitions::{Definition, Definitions};
@@ -39,6 +39,18 @@ pub(super) async fn append(
     Append { request, unless, at }: Append,
 ) -> Result<TransactionId, AppendError> {
     client.append_unless(partition, append_request(request).retries(u32::MAX), &unless, at).await
+}
+
+fn no_server(partition: PartitionId) -> ClientError {
+    ClientError::TimedOut(format!("partition {partition} has no server"))
+}
+
+impl Client {
+    pub(super) async fn server_of(&self, partition: PartitionId) -> Result<NodeId, ClientError> {
+        let view = self.formed_cluster().await?;
+        let served = view.partitions.iter().find(|it| it.partition == partition);
+        served.and_then(|it| it.owner).ok_or_else(|| no_server(partition))
+    }
 }
 
 pub(super) struct Store<'a> {
@@ -190,6 +202,23 @@ impl<'a> Store<'a> {
         self.define(queue.mark, queue.definitions.current().clone()).await
     }
 
+    /// Whether the worker needs format 3, and the cluster's upgrade is finished, so that no process of 0.1.5 can run it.
+    pub(super) async fn may_begin_exact_keys(
+        &self,
+        definitions: &Definitions,
+    ) -> Result<bool, ClientError> {
+        if !definitions.needs_exact_keys(&self.options.definition) {
+            return Ok(false);
+        }
+        let server = self.client.server_of(self.partition).await?;
+        Ok(self.client.status(Some(server)).await?.protocol > Version::PREVIOUS)
+    }
+
+    /// Begins format 3, unless that was done or a definition was appended after `mark`.
+    pub(super) async fn begin_exact_keys(&self, mark: Mark) -> Result<(), WorkerError> {
+        self.publish(Step::ExactKeys, self.name.definition_lock(), mark).await
+    }
+
     /// Appends a step and changes a lock, unless the lock has changed after `mark`.
     async fn publish(
         &self,
@@ -218,13 +247,13 @@ impl<'a> Store<'a> {
     /// Asks only this partition's server, because other partitions may be unavailable.
     async fn has_consumer(&self, consumer: &str) -> Result<bool, ClientError> {
         let Self { client, partition, .. } = *self;
-        let no_server = || ClientError::TimedOut(format!("partition {partition} has no server"));
-        let view = client.formed_cluster().await?;
-        let server =
-            view.partitions.iter().find(|it| it.partition == partition).and_then(|it| it.owner);
-        let status = client.status(Some(server.ok_or_else(no_server)?)).await?;
+        let status = client.status(Some(client.server_of(partition).await?)).await?;
         let served = status.partitions.iter().find(|it| it.partition == partition);
-        Ok(served.ok_or_else(no_server)?.consumers.iter().any(|(name, _)| name == consumer))
+        Ok(served
+            .ok_or_else(|| no_server(partition))?
+            .consumers
+            .iter()
+            .any(|(name, _)| name == consumer))
     }
 
     /// Appends a checkpoint. It is not published if another one was published after its mark.

@@ -18,6 +18,7 @@ use waltz_workers::{Input, Io, IoOutcome, PartitionInput, Reply, Surroundings};
 
 use super::budget::Usage;
 use super::engine::{Engine, Loaded, Stepper};
+use super::error_texts::ErrorTexts;
 use super::gauges::{AttemptMetrics, Gauges};
 use super::opening::watch_availability;
 use super::store::{Store, append};
@@ -41,7 +42,11 @@ pub(super) async fn run(engine: &Engine, partition: PartitionId) {
     while let Some(Some((store, tap, queue))) =
         engine.unless_closing(Box::pin(keep_loading(engine, partition))).await
     {
-        let result = Task::new(engine, &store, tap, queue).serve().await;
+        let serve = Task::new(engine, &store, tap, queue).serve();
+        let result = match select(pin!(serve), pin!(store.await_exact_keys(engine))).await {
+            Either::Left((result, _)) => result,
+            Either::Right((never, _)) => match never {},
+        };
         engine.change(|state| state.unload(partition));
         or_report(engine, partition, result).await;
     }
@@ -134,7 +139,10 @@ impl<'a> Task<'a> {
         let metrics = AttemptMetrics::register(&engine.name.text);
         engine.change(|state| {
             state.problems.remove(&partition);
-            state.loaded.insert(partition, Loaded { log, tap: tap.clone(), metrics });
+            state.loaded.insert(
+                partition,
+                Loaded { log, tap: tap.clone(), metrics, error_texts: ErrorTexts::default() },
+            );
             let loaded = PartitionInput::Loaded { queue: Box::new(queue), seed };
             state.step(Input::Partition(partition, loaded));
         });
@@ -228,6 +236,7 @@ impl<'a> Task<'a> {
     fn update_diagnostics(&mut self, state: &mut Stepper<'_>) {
         let Store { client, partition, .. } = *self.store;
         let now = state.now;
+        state.repeat_error_texts(client, partition, now);
         if state
             .problems
             .get(&partition)

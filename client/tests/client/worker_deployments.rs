@@ -112,7 +112,12 @@ async fn restarts_of_a_node_that_hosts_a_worker_isolate_no_job() {
 
 #[tokio::test(start_paused = true)]
 async fn isolation_is_reported_and_other_jobs_move_to_another_process() {
-    let reports = || WorkerOptions::new("reports").event("report").timeout(3600 * SECOND);
+    let reports = || {
+        WorkerOptions::new("reports")
+            .event("report")
+            .start(WorkerStart::Beginning)
+            .timeout(3600 * SECOND)
+    };
     let (cluster, client, _) = start(reports()).await;
     client.append(P, AppendRequest::new("long").event("report")).await.unwrap();
     for _ in 0..2 {
@@ -250,6 +255,19 @@ async fn a_worker_starts_without_a_partition_that_is_down() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn without_a_start_only_an_existing_worker_opens_while_a_partition_is_down() {
+    let named = |name| WorkerOptions::new(name).event("order");
+    let (cluster, client, node) = unreplicated(PartitionId(1)).await;
+    client.worker(named("old")).await.unwrap().close().await;
+    cluster.stop_node(node).await;
+    client.worker(named("new")).await.unwrap_err();
+    client.worker(named("old")).await.unwrap();
+    cluster.start_node(node);
+    client.end_of(PartitionId(1)).await.unwrap();
+    assert!(matches!(client.worker_status("new").await, Err(WorkerError::NotFound(_))));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_partition_that_was_down_skips_no_event_since_the_workers_creation() {
     let down = PartitionId(1);
     let at_end = || options().start(WorkerStart::End);
@@ -332,7 +350,8 @@ async fn a_final_failure_parks_its_job_and_is_decoded() {
     let entries = records.iter().flat_map(|it| Bookkeeping::decode(it).unwrap().unwrap().entries);
     let of_job: Vec<_> =
         entries.filter(|it| it.job() == Some(id)).map(|it| it.to_string()).collect();
-    assert_eq!(of_job, [format!("job {id} is parked: declined")]);
+    let parked = format!("job {id} is parked: the handler has failed finally; ");
+    assert!(matches!(&of_job[..], [only] if only.starts_with(&parked)), "{of_job:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -17,7 +17,7 @@ pub(crate) const P: PartitionId = PartitionId(0);
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
 pub(crate) fn options() -> WorkerOptions {
-    WorkerOptions::new("w").event("order").key("k")
+    WorkerOptions::new("w").event("order").key("k").start(WorkerStart::Beginning)
 }
 
 pub(crate) async fn start(options: WorkerOptions) -> (TestCluster, Client, Worker) {
@@ -215,6 +215,93 @@ async fn a_trim_of_its_state_is_an_error_and_no_new_start() {
     client.operate(OperatorRequest::Trim { partition: P, start: upto }).await.unwrap();
     sleep(5 * SECOND).await;
     assert_eq!(client.worker(options()).await.unwrap_err(), WorkerError::StateTrimmed(P));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_renamed_worker_needs_a_start_and_is_created_nowhere_without_one() {
+    let named = |name| WorkerOptions::new(name).event("order");
+    let (_cluster, client, worker) = start(named("old")).await;
+    client.append(PartitionId(1), AppendRequest::new("paid").event("order")).await.unwrap();
+    expect(&worker, "paid").await.complete(None).await.unwrap();
+    worker.close().await;
+    let ends = async || (client.end_of(P).await, client.end_of(PartitionId(1)).await);
+    let before = ends().await;
+
+    let refusal = client.worker(named("new")).await.unwrap_err();
+    assert!(
+        matches!(&refusal, WorkerError::Invalid(it) if it.contains("set `start`")),
+        "{refusal}"
+    );
+    sleep(5 * SECOND).await;
+    assert_eq!(ends().await, before);
+    assert!(client.workers().await.unwrap().iter().eq(["old"]));
+
+    client.worker(named("new").start(WorkerStart::End)).await.unwrap().close().await;
+    for name in ["old", "new"] {
+        expect_none(&client.worker(named(name)).await.unwrap()).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_without_a_start_continues_in_a_partition_that_it_has_not_run_in() {
+    let options = || WorkerOptions::new("w").event("order");
+    let cluster = TestCluster::with_partitions(2);
+    let client = cluster.client(NoDatabase::newest()).await;
+    client.set_partitions([PartitionId(1)].into_iter().collect()).await.unwrap();
+    client.worker(options()).await.unwrap().close().await;
+    let other = cluster.client(NoDatabase::newest()).await;
+    order(&other, "a", "a1").await;
+    expect(&other.worker(options()).await.unwrap(), "a1").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_has_its_exact_key_or_is_parked() {
+    let (_cluster, client, worker) = start(WorkerOptions::new("w").event("order").key("k")).await;
+    let orders = [
+        r#"{"k": NaN}"#,
+        r#"{"k": 12345678901234567890123}"#,
+        r#"{"x": NaN, "s": "\ud83d", "k": 12345678901234567890123}"#,
+    ];
+    for data in orders {
+        client.append(P, AppendRequest::new(data).event("order")).await.unwrap();
+    }
+    for data in &orders[1..] {
+        let job = expect(&worker, data).await;
+        assert_eq!(job.key().as_deref(), Some("12345678901234567890123"));
+        expect_none(&worker).await;
+        job.complete(None).await.unwrap();
+    }
+    let parked = client.worker_status("w").await.unwrap().parked_jobs;
+    assert_eq!((parked.len(), &parked[0].key), (1, &None));
+    assert!(parked[0].error.starts_with("its key can't be read"), "{parked:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_error_of_a_job_stays_out_of_the_log_and_reaches_admins() {
+    const ERROR: &str = "no mailbox for ada@example.com";
+    let (cluster, client, worker) = start(options().attempts(1).tiny()).await;
+    order(&client, "ada", "mail").await;
+    expect(&worker, "mail").await.fail(ERROR).await.unwrap();
+    for _ in 0..40 {
+        order(&client, "bo", "other").await;
+        expect(&worker, "other").await.complete(None).await.unwrap();
+    }
+    let log = client.history(P, &Query::new()).await.unwrap().transactions;
+    assert!(log.iter().filter(|it| it.event() == Some("waltz-checkpoint")).count() > 1);
+    for record in log {
+        assert!(!String::from_utf8_lossy(record.loaded_bytes().unwrap()).contains("ada@"));
+    }
+
+    // The process tells restarted nodes again, and they keep the text after it has gone.
+    cluster.restart().await;
+    sleep(90 * SECOND).await;
+    worker.close().await;
+    client.close().await;
+    let admin = cluster.client(NoDatabase::newest()).await;
+    assert_eq!(admin.worker_status("w").await.unwrap().parked_jobs[0].error, ERROR);
+    cluster.restart().await;
+    let error = admin.worker_status("w").await.unwrap().parked_jobs.remove(0).error;
+    assert!(error.starts_with("the handler has failed; "), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

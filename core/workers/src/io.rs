@@ -294,6 +294,12 @@ pub enum Relayed {
 #[derive(Debug)]
 pub enum Report {
     AttemptFailed,
+    /// The text of an application's error, which the log has only a [reference](crate::queue::reason) to.
+    ErrorText {
+        job: TransactionId,
+        reference: u64,
+        text: String,
+    },
     /// Something has happened to a job that its handler does not know of.
     Notice {
         job: TransactionId,

@@ -44,12 +44,15 @@ pub fn job_id(
 #[derive(Debug)]
 pub enum Outcome {
     Done(Box<Output>),
+    /// The handler has failed with this error, which stays out of the log.
     Failed(String),
+    /// The worker itself has failed the attempt. The log stores this reason.
+    Aborted(String),
     /// The handler has read a stale snapshot. The job runs again, as after a conflict.
     Stale(String),
     /// The handler says that no retry can help.
     FinalFailure(String),
-    /// The worker itself knows that no retry can help.
+    /// The worker itself knows that no retry can help. The log stores this reason.
     Hopeless(String),
 }
 
@@ -183,7 +186,7 @@ pub enum AttemptError {
     InDoubt,
 }
 
-/// The error that the log stores for an attempt whose result was refused.
+/// The error of an attempt whose result was refused.
 pub fn refusal_text(reason: &str) -> String {
     format!("the job's result was refused: {reason}")
 }

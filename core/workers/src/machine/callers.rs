@@ -131,7 +131,7 @@ impl WorkerMachine {
             None
         } else if would_pile_up {
             let error = "two earlier attempts have timed out, and their handlers still run";
-            member.finish(ticket, Outcome::Failed(error.to_owned()), now, effects);
+            member.finish(ticket, Outcome::Aborted(error.to_owned()), now, effects);
             None
         } else if let Some(record) = cached {
             member.triage(ticket, record, now, effects)

@@ -118,6 +118,8 @@ impl Attempt {
 pub(super) struct Finished {
     pub(super) attempt: Attempt,
     pub(super) step: Step,
+    /// Why the attempt has failed, for the process's log. It is empty for a result.
+    pub(super) error: String,
     pub(super) note: Option<Note>,
     pub(super) output: Output,
     /// The check of the database that has to pass before the outcome is sent.

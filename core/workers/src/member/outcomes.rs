@@ -12,9 +12,11 @@ use crate::io::{Effect, Report, Ticket};
 use crate::planted::WorkerBug;
 use crate::queue::claims::Note;
 use crate::queue::format::Step;
+use crate::queue::reason;
+use crate::queue::roster::mix;
 use crate::results::{AttemptError, Discard, Outcome, Output, refusal_text};
 
-/// The log stores at most so many bytes of an error.
+/// An error is cut to so many bytes.
 const LONGEST_ERROR: usize = 500;
 /// So many conflicts in a row count as one failed attempt.
 const MOST_CONFLICTS: u32 = 16;
@@ -26,6 +28,24 @@ const LONGEST_CONFLICT_WAIT: Duration = Duration::from_millis(200);
 pub(super) enum Rerun {
     Conflict(TransactionId),
     Stale(String),
+}
+
+/// Why an attempt has failed.
+struct Cause {
+    text: String,
+    /// What the log stores instead, if `text` may come from the application.
+    substitute: Option<&'static str>,
+}
+
+impl Cause {
+    /// A reason in Waltz's own words.
+    fn own(text: String) -> Self {
+        Self { text, substitute: None }
+    }
+
+    fn of_application(text: String, substitute: &'static str) -> Self {
+        Self { text, substitute: Some(substitute) }
+    }
 }
 
 impl Member {
@@ -48,9 +68,17 @@ impl Member {
         let check_deadline = now + attempt.policy.timeout;
         let done = |attempt: Attempt, output| {
             let step = Step::Done(attempt.job);
-            Finished { attempt, step, note: None, output, check, check_deadline }
+            Finished {
+                attempt,
+                step,
+                error: String::new(),
+                note: None,
+                output,
+                check,
+                check_deadline,
+            }
         };
-        let failure = match outcome {
+        let cause = match outcome {
             Outcome::Done(output) => {
                 self.attempts.count_result(&output);
                 self.attempts.finished.push_back(done(attempt, *output));
@@ -61,20 +89,29 @@ impl Member {
                 return true;
             }
             Outcome::Failed(error) => {
-                // A handler logs its own failure.
+                Cause::of_application(error, "the handler has failed; see the log of its process")
+            }
+            Outcome::FinalFailure(error) => {
+                if !self.has_bug(WorkerBug::RetryFinalFailure) {
+                    attempt.make_last();
+                }
+                Cause::of_application(
+                    error,
+                    "the handler has failed finally; see the log of its process",
+                )
+            }
+            Outcome::Aborted(error) => {
                 if !has_begun {
                     self.notice(attempt.job, error.clone(), effects);
                 }
-                self.failure(attempt, error, effects)
+                Cause::own(error)
             }
-            Outcome::FinalFailure(error) if self.has_bug(WorkerBug::RetryFinalFailure) => {
-                self.failure(attempt, error, effects)
-            }
-            Outcome::FinalFailure(error) | Outcome::Hopeless(error) => {
+            Outcome::Hopeless(error) => {
                 attempt.make_last();
-                self.failure(attempt, error, effects)
+                Cause::own(error)
             }
         };
+        let failure = self.failure(attempt, cause, effects);
         self.attempts.finished.push_back(Finished { check, check_deadline, ..failure });
         true
     }
@@ -85,17 +122,26 @@ impl Member {
         let error = "the process ended while this job was the only one that it ran";
         self.notice(attempt.job, error, effects);
         let note = Some(Note::Suspected(attempt.job));
-        let failure = self.failure(attempt, error.to_owned(), effects);
+        let failure = self.failure(attempt, Cause::own(error.to_owned()), effects);
         self.attempts.finished.push_back(Finished { note, ..failure });
     }
 
     fn failure(
         &mut self,
         attempt: Attempt,
-        mut error: String,
+        Cause { mut text, substitute }: Cause,
         effects: &mut Vec<Effect>,
     ) -> Finished {
-        error.truncate(error.floor_char_boundary(LONGEST_ERROR));
+        text.truncate(text.floor_char_boundary(LONGEST_ERROR));
+        let error = match substitute {
+            None => reason::stored(&text),
+            Some(substitute) => {
+                let reference = mix(self.identity.id.0 ^ mix(attempt.ticket));
+                let report = Report::ErrorText { job: attempt.job, reference, text: text.clone() };
+                self.report(report, effects);
+                reason::stored_with_reference(substitute, reference)
+            }
+        };
         let number = self.queue.backlog.attempts(attempt.job).saturating_add(1);
         let backoff = attempt.policy.backoff_after(number);
         self.report(Report::AttemptFailed, effects);
@@ -106,6 +152,7 @@ impl Member {
         let retry_after = backoff.map(|wait| self.random.between(wait, wait + wait / 4));
         Finished {
             step: Step::Failed { job: attempt.job, retry_after, error },
+            error: text,
             attempt,
             note: None,
             output: Output::default(),
@@ -115,15 +162,15 @@ impl Member {
     }
 
     /// Fails an attempt for a reason that its handler does not know, and logs that reason.
-    fn fail(&mut self, attempt: Attempt, error: String, effects: &mut Vec<Effect>) {
-        self.notice(attempt.job, error.clone(), effects);
-        let failure = self.failure(attempt, error, effects);
+    fn fail(&mut self, attempt: Attempt, cause: Cause, effects: &mut Vec<Effect>) {
+        self.notice(attempt.job, cause.text.clone(), effects);
+        let failure = self.failure(attempt, cause, effects);
         self.attempts.finished.push_back(failure);
     }
 
     pub(super) fn time_out(&mut self, attempt: Attempt, effects: &mut Vec<Effect>) {
         let error = format!("the handler did not finish within {:?}", attempt.policy.timeout);
-        self.fail(attempt, error, effects);
+        self.fail(attempt, Cause::own(error), effects);
     }
 
     /// Runs a job again after a short wait, or fails the attempt if that has happened too often in a row.
@@ -146,15 +193,16 @@ impl Member {
         }
         let count = self.attempts.conflicts.remove(&job).unwrap_or(0) + 1;
         if count >= MOST_CONFLICTS && !self.has_bug(WorkerBug::ConflictForEver) {
-            let stored = match cause {
-                Rerun::Conflict(rival) => format!(
+            let cause = match cause {
+                Rerun::Conflict(rival) => Cause::own(format!(
                     "its result had {count} conflicts in a row, the last with transaction {rival}"
+                )),
+                Rerun::Stale(error) => Cause::of_application(
+                    format!("its snapshot was still stale after {count} runs: {error}"),
+                    "its snapshot was stale; see the log of its process",
                 ),
-                Rerun::Stale(error) => {
-                    format!("its snapshot was still stale after {count} runs: {error}")
-                }
             };
-            return self.fail_result(result, error, stored, effects);
+            return self.fail_result(result, error, cause, effects);
         }
         self.attempts.conflicts.insert(job, count);
         // A single conflict is common, and needs no wait. After that, random waits keep two jobs from colliding again.
@@ -174,21 +222,23 @@ impl Member {
 
     /// Fails an attempt because its result was refused.
     pub(super) fn refuse(&mut self, result: Finished, reason: String, effects: &mut Vec<Effect>) {
-        // Databases quote the refused row after the first line, and an error can't be erased from the log.
-        let stored = refusal_text(reason.lines().next().unwrap_or_default());
-        self.fail_result(result, AttemptError::Refused(reason), stored, effects);
+        // Databases quote the refused row after the first line.
+        let text = refusal_text(reason.lines().next().unwrap_or_default());
+        let cause =
+            Cause::of_application(text, "its result was refused; see the log of its process");
+        self.fail_result(result, AttemptError::Refused(reason), cause, effects);
     }
 
-    /// Replaces a result with a failure. The attempt's caller gets `error` at once, and the log gets `stored`.
+    /// Replaces a result with a failure. The attempt's caller gets `error` at once.
     fn fail_result(
         &mut self,
         result: Finished,
         error: AttemptError,
-        stored: String,
+        cause: Cause,
         effects: &mut Vec<Effect>,
     ) {
         self.discard_result(&result, error, effects);
-        self.fail(result.attempt, stored, effects);
+        self.fail(result.attempt, cause, effects);
     }
 
     /// Every outcome that is not committed passes through this call, so no result is discarded without a report.
@@ -226,8 +276,8 @@ impl Member {
         self.application.on_committed(ticket, is_result, self.queue.mark);
         match result.step {
             Step::Done(_) => {}
-            Step::Failed { retry_after: None, error, .. } if self.queue.backlog.is_parked(job) => {
-                self.notice(job, format!("it is parked: {error}"), effects);
+            Step::Failed { retry_after: None, .. } if self.queue.backlog.is_parked(job) => {
+                self.notice(job, format!("it is parked: {}", result.error), effects);
             }
             // Its backoff may be over already, or an operator may have retried it.
             _ => self.queue.backlog.release(job),

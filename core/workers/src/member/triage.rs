@@ -15,8 +15,8 @@ use crate::queue::format::{
 use crate::record::Record;
 use crate::results::Outcome;
 
-/// How long an erasure waits before it looks for earlier jobs of its person again.
-const ERASURE_WAIT: Duration = Duration::from_millis(100);
+/// How long a job waits before it looks again for earlier jobs that have its key in an older format.
+const OLD_KEY_WAIT: Duration = Duration::from_millis(100);
 
 impl Member {
     /// Returns what the caller has to do with the attempt, or `None` if the attempt has ended.
@@ -39,9 +39,16 @@ impl Member {
         if !self.is_for_handler(&record) {
             return self.start_without_handler(ticket, record, now, effects);
         }
-        if self.would_overtake_its_person(&record) {
+        if self.queue.has_unreadable_key(&record.view()) {
+            let error = "its key can't be read; append a corrected event, and discard this job";
+            self.finish(ticket, Outcome::Hopeless(error.to_owned()), now, effects);
+            return None;
+        }
+        if self.would_overtake_its_person(&record)
+            || self.queue.follows_job_with_inexact_key(&record.view())
+        {
             self.withdraw(ticket, effects);
-            self.queue.backlog.postpone(job, now + ERASURE_WAIT);
+            self.queue.backlog.postpone(job, now + OLD_KEY_WAIT);
             return None;
         }
         Some(Start::Run(Assignment {

@@ -103,7 +103,7 @@ impl Member {
         // A checkpoint that has scanned less than its predecessor could refer to trimmed events.
         if is_due && queue.scanned >= queue.head.scanned {
             self.upkeep.checkpointed_at = None;
-            let checkpoint = Box::new(queue.checkpoint());
+            let checkpoint = Box::new(queue.checkpoint().without_error_texts());
             let partitions = queue.head.partitions;
             effects.push(Effect::Io(Io::WriteCheckpoint { checkpoint, partitions }));
         }

@@ -11,7 +11,8 @@ use waltz_protocol::time::WallTime;
 use super::backlog::{Entry, Failure};
 use super::claims::Claims;
 use super::definitions::{Definition, Definitions, Selection};
-use super::format::{self, CheckpointHead, KeyHash, MemberId, Sent};
+use super::format::{self, CheckpointHead, Format, KeyHash, MemberId, Sent};
+use super::reason;
 use super::roster::{Priority, Roster};
 use crate::planted::WorkerBug;
 
@@ -19,6 +20,8 @@ use crate::planted::WorkerBug;
 pub struct Checkpoint {
     pub base: Base,
     pub extension: Extension,
+    /// Only format 3 has it, between the two parts.
+    pub exact_keys_after: Option<Mark>,
 }
 
 /// The first part of a checkpoint. Release 0.1.2 wrote only this part.
@@ -49,19 +52,38 @@ pub struct Extension {
 impl Checkpoint {
     /// The state of a new worker. Its jobs are the events after `scanned`, and the timers and messages after `mark`.
     pub fn empty(definitions: Definitions, mark: Mark, scanned: Mark) -> Self {
-        let Definitions { original: Definition { selection, version }, changes } = definitions;
+        let Definitions { original: Definition { selection, version }, changes, exact_keys_after } =
+            definitions;
         Self {
             base: Base { original: selection, mark, scanned, ..Base::default() },
             extension: Extension { original_version: version, changes, ..Extension::default() },
+            exact_keys_after,
         }
     }
 
     pub fn encode(&self) -> Bytes {
-        format::encode(!self.extension.changes.is_empty(), &self.base, &self.extension)
+        let Self { base, extension, exact_keys_after } = self;
+        match exact_keys_after {
+            Some(mark) => format::encode(Format::ExactKeys, &(base, mark), extension),
+            None if extension.changes.is_empty() => format::encode(Format::First, base, extension),
+            None => format::encode(Format::Definitions, base, extension),
+        }
     }
 
     pub fn decode(data: &[u8]) -> Result<Self, String> {
-        format::decode(data).map(|(base, extension)| Self { base, extension })
+        if data.first() == Some(&(Format::ExactKeys as u8)) {
+            let ((base, mark), extension) = format::decode(data)?;
+            return Ok(Self { base, extension, exact_keys_after: Some(mark) });
+        }
+        let (base, extension) = format::decode(data)?;
+        Ok(Self { base, extension, exact_keys_after: None })
+    }
+
+    /// Leaves out the applications' errors that releases up to 0.1.5 have stored.
+    #[must_use]
+    pub(crate) fn without_error_texts(mut self) -> Self {
+        self.base.failures.values_mut().for_each(|it| reason::remove_text(&mut it.error));
+        self
     }
 
     /// Returns the checkpoint's head, still without parts.

@@ -2,7 +2,8 @@
 //!
 //! All processes must agree on the jobs, so a definition begins at a record in the log and applies only to later
 //! transactions. The first such record also upgrades the worker from format 1, which 0.1.2 wrote. The transactions before
-//! that record keep the rules of format 1, so that a replay gives their jobs the same keys and ids.
+//! that record keep the rules of format 1, so that a replay gives their jobs the same keys and ids. For the same
+//! reason, the transactions before format 3 keep their inexact keys.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -13,6 +14,7 @@ use waltz_protocol::id::{Mark, TransactionId};
 use waltz_protocol::record::RecordView;
 
 use super::format::{DELIVERY, MESSAGE, PART_LABEL, TIMER, erased_person};
+use super::json_key::{self, UnreadableKey};
 
 /// What format 1 stores of a definition.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -51,17 +53,36 @@ pub struct Definitions {
     /// Each change applies to the transactions after its mark. The first change of a worker that was created in format 2
     /// is at [`Mark::NONE`].
     pub changes: Vec<(Mark, Definition)>,
+    /// The events after this mark have exact keys. `None` before format 3.
+    pub exact_keys_after: Option<Mark>,
 }
 
 impl Definitions {
     pub fn new(definition: Definition) -> Self {
-        Self { original: definition.clone(), changes: vec![(Mark::NONE, definition)] }
+        Self {
+            original: definition.clone(),
+            changes: vec![(Mark::NONE, definition)],
+            exact_keys_after: None,
+        }
+    }
+
+    /// Gives all events exact keys. Only a partition in which the worker has no state yet can do that.
+    #[must_use]
+    pub fn with_exact_keys(self) -> Self {
+        Self { exact_keys_after: Some(Mark::NONE), ..self }
+    }
+
+    /// Whether the worker should begin format 3 for a process with this definition, once the cluster allows that.
+    pub fn needs_exact_keys(&self, own: &Definition) -> bool {
+        let has_key = [own, self.current()].iter().any(|it| it.selection.key.is_some());
+        has_key && self.is_upgraded() && self.exact_keys_after.is_none()
     }
 
     /// The definitions of a partition that is added to a worker. Earlier ones are kept to recognize outdated processes.
     pub fn for_new_partition(&self) -> Self {
         let changes = self.changes.iter().map(|(_, one)| (Mark::NONE, one.clone())).collect();
-        Self { original: self.original.clone(), changes }
+        let exact_keys_after = self.exact_keys_after.map(|_| Mark::NONE);
+        Self { original: self.original.clone(), changes, exact_keys_after }
     }
 
     /// The definitions with which the worker was created, in its current format.
@@ -134,31 +155,59 @@ impl Definitions {
     }
 
     /// Returns a job's key: a label, a tag, the person of an erasure, or a JSON field. Jobs that lack it share the
-    /// empty key. All processes must agree on it, so a job in format 1, which 0.1.2 wrote, has no nested key and no person.
+    /// empty key. Returns `None` for an event of a worker without a key, and if the key can't be read.
     pub fn key_of<'a>(&self, job: &RecordView<'a>) -> Option<Cow<'a, str>> {
-        let labels = job.labels();
-        if matches!(labels.event(), Some(TIMER | MESSAGE | DELIVERY)) {
-            return labels.get("key").map(Cow::from);
+        self.read_key(job).ok().flatten()
+    }
+
+    pub(super) fn read_key<'a>(
+        &self,
+        job: &RecordView<'a>,
+    ) -> Result<Option<Cow<'a, str>>, UnreadableKey> {
+        match self.exact_keys_after.is_some_and(|mark| !mark.includes(job.id())) {
+            true => self.key_with(job, json_key::read),
+            false => Ok(self.inexact_key_of(job)),
         }
-        let name = self.at(job.id()).0.key.as_deref()?;
-        let tagged =
-            || labels.tags().find_map(|tag| tag.strip_prefix(name)?.strip_prefix(['=', ':']));
-        let field = || {
-            // Some editors and Windows tools begin JSON with a byte order mark.
-            let data = job.data();
-            let data = data.strip_prefix("\u{feff}".as_bytes()).unwrap_or(data);
+    }
+
+    /// The key before format 3, as releases up to 0.1.5 read it. It is empty if any field is not strict JSON, and long
+    /// numbers are rounded. A job in format 1, which 0.1.2 wrote, has no nested key.
+    pub(super) fn inexact_key_of<'a>(&self, job: &RecordView<'a>) -> Option<Cow<'a, str>> {
+        let field = |data: &[u8], name: &str| {
             let json = serde_json::from_slice::<Value>(data).ok()?;
             let nested = || {
                 let root = Some(&json).filter(|_| self.is_upgraded_at(job.id()))?;
                 name.split('.').try_fold(root, |object, field| object.get(field))
             };
             match json.get(name).or_else(nested)? {
-                Value::String(text) => Some(text.clone().into()),
-                other => Some(other.to_string().into()),
+                Value::String(text) => Some(text.clone()),
+                other => Some(other.to_string()),
             }
         };
+        self.key_with(job, |data, name| Ok(field(data, name))).ok().flatten()
+    }
+
+    /// Finds the key, with a function that reads a JSON field. In format 1, an erasure does not have its person as its key.
+    fn key_with<'a>(
+        &self,
+        job: &RecordView<'a>,
+        field: impl FnOnce(&[u8], &str) -> Result<Option<String>, UnreadableKey>,
+    ) -> Result<Option<Cow<'a, str>>, UnreadableKey> {
+        let labels = job.labels();
+        if matches!(labels.event(), Some(TIMER | MESSAGE | DELIVERY)) {
+            return Ok(labels.get("key").map(Cow::from));
+        }
+        let Some(name) = self.at(job.id()).0.key.as_deref() else { return Ok(None) };
+        let tagged =
+            || labels.tags().find_map(|tag| tag.strip_prefix(name)?.strip_prefix(['=', ':']));
         let person = || erased_person(job).filter(|_| self.is_upgraded_at(job.id()));
         let named = labels.get(name).filter(|_| name != PART_LABEL).or_else(tagged).map(Cow::from);
-        Some(named.or_else(person).or_else(field).unwrap_or_default())
+        if let Some(key) = named.or_else(person) {
+            return Ok(Some(key));
+        }
+        // Some editors and Windows tools begin JSON with a byte order mark.
+        let data = job.data();
+        let data = data.strip_prefix("\u{feff}".as_bytes()).unwrap_or(data);
+        Ok(Some(field(data, name)?.unwrap_or_default().into()))
     }
 }

@@ -14,6 +14,9 @@
 //! 1 until its first [`Step::Define`], which every process appends before it runs such a worker. The byte is 2 on the
 //! checkpoints after that step, and on progress records with a step that format 1 lacks. Other progress records still have
 //! the byte 1.
+//!
+//! Format 3 begins at [`Step::ExactKeys`], or at the creation of a worker with a key. Release 0.1.5 can't read it, so it
+//! begins only once the cluster's upgrade is finished. The byte is 3 on that step's record and on all later checkpoints.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -35,8 +38,16 @@ use super::roster::Priority;
 use crate::planted::WorkerBug;
 use crate::record::{Record, Request};
 
-const FIRST_FORMAT: u8 = 1;
-const NEWEST_FORMAT: u8 = 2;
+/// The first byte of a progress record or checkpoint.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Format {
+    First = 1,
+    Definitions = 2,
+    ExactKeys = 3,
+}
+
+const FIRST_FORMAT: u8 = Format::First as u8;
+const NEWEST_FORMAT: u8 = Format::ExactKeys as u8;
 /// 1,000 years, in microseconds.
 pub const LONGEST_DELAY: u64 = 1000 * 366 * 86_400 * 1_000_000;
 /// The start of the year 9999, and the deadline of a paused schedule. Such a schedule keeps a timer, because the timer
@@ -149,6 +160,7 @@ pub enum Step {
     Failed {
         job: TransactionId,
         retry_after: Option<Duration>,
+        /// See [`reason`](super::reason).
         error: String,
     },
     /// Also a roll call, unless the roster is quiet.
@@ -181,11 +193,17 @@ pub enum Step {
         to: PartitionId,
         key: u64,
     },
+    /// The keys of later events are read exactly. This step needs format 3.
+    ExactKeys,
 }
 
 impl Step {
-    fn needs_upgrade(&self) -> bool {
-        matches!(self, Self::Define(_) | Self::Prioritize(_) | Self::Divert { .. })
+    fn format(&self) -> Format {
+        match self {
+            Self::ExactKeys => Format::ExactKeys,
+            Self::Define(_) | Self::Prioritize(_) | Self::Divert { .. } => Format::Definitions,
+            _ => Format::First,
+        }
     }
 }
 
@@ -320,8 +338,8 @@ impl Name {
         steps: Vec<Step>,
         notes: Vec<Note>,
     ) -> Request {
-        let data =
-            encode(steps.iter().any(Step::needs_upgrade), &Progress { member, steps }, &notes);
+        let format = steps.iter().map(Step::format).max().unwrap_or(Format::First);
+        let data = encode(format, &Progress { member, steps }, &notes);
         self.record(PROGRESS, data).label("worker", &self.text)
     }
 
@@ -374,13 +392,12 @@ impl Name {
 }
 
 /// Encodes a progress record or a checkpoint. An extension that equals its default is left out.
-pub fn encode<E: Serialize + Default + PartialEq>(
-    is_upgraded: bool,
+pub(super) fn encode<E: Serialize + Default + PartialEq>(
+    format: Format,
     value: &impl Serialize,
     extension: &E,
 ) -> Bytes {
-    let format = if is_upgraded { NEWEST_FORMAT } else { FIRST_FORMAT };
-    let encoded = postcard::to_extend(value, vec![format]).and_then(|bytes| {
+    let encoded = postcard::to_extend(value, vec![format as u8]).and_then(|bytes| {
         if *extension == E::default() { Ok(bytes) } else { postcard::to_extend(extension, bytes) }
     });
     encoded.expect("these types can be encoded").into()

@@ -18,6 +18,8 @@ pub mod claims;
 pub mod definitions;
 pub mod envelope;
 pub mod format;
+mod json_key;
+pub mod reason;
 pub mod roster;
 #[cfg(test)]
 mod tests;
@@ -108,7 +110,7 @@ pub struct Queue {
 
 impl Queue {
     pub fn new(name: Name, stored: Checkpoint, window: usize, planted: Planted) -> Self {
-        let Checkpoint { base, extension } = stored;
+        let Checkpoint { base, extension, exact_keys_after } = stored;
         let mut timers: BTreeMap<_, _> =
             base.pending.iter().map(|(timer, key)| (*key, *timer)).collect();
         let mut backlog = Backlog::new(base.mark, planted);
@@ -120,7 +122,8 @@ impl Queue {
             backlog.insert(id, entry, None);
         }
         let original = Definition { selection: base.original, version: extension.original_version };
-        let definitions = Arc::new(Definitions { original, changes: extension.changes });
+        let definitions =
+            Arc::new(Definitions { original, changes: extension.changes, exact_keys_after });
 
         let mut queue = Self {
             name,
@@ -154,7 +157,8 @@ impl Queue {
 
     pub fn checkpoint(&self) -> Checkpoint {
         let kept = if self.planted.has(WorkerBug::CheckpointDropsTimers) { 0 } else { usize::MAX };
-        let Definitions { original, changes } = Definitions::clone(&self.definitions);
+        let Definitions { original, changes, exact_keys_after } =
+            Definitions::clone(&self.definitions);
         let mut roster = self.roster.clone();
         let extension = Extension {
             claims: self.claims.clone(),
@@ -175,7 +179,7 @@ impl Queue {
             outbox: self.outbox.clone(),
             inbox: self.inbox.clone(),
         };
-        Checkpoint { base, extension }
+        Checkpoint { base, extension, exact_keys_after }
     }
 
     /// Whether a job is unfinished and not parked.
@@ -223,6 +227,24 @@ impl Queue {
         {
             self.barriers.pop_front();
         }
+    }
+
+    /// Whether a job's key can't be read.
+    pub(crate) fn has_unreadable_key(&self, job: &RecordView<'_>) -> bool {
+        let has_own_key = self.backlog.entry(job.id()).is_some_and(|it| it.key == mix(job.id().0));
+        has_own_key && self.definitions.read_key(job).is_err()
+    }
+
+    /// Whether an unfinished job from before [`Step::ExactKeys`] has the key that this later job would have had then.
+    /// The two may belong together although their keys differ.
+    pub(crate) fn follows_job_with_inexact_key(&self, job: &RecordView<'_>) -> bool {
+        let Some(change) = self.definitions.exact_keys_after else { return false };
+        !change.includes(job.id())
+            && self.backlog.jobs().next().is_some_and(|(oldest, _)| change.includes(oldest))
+            && self
+                .definitions
+                .inexact_key_of(job)
+                .is_some_and(|key| self.backlog.has_job_before(KeyHash::of(&key).0, change.next()))
     }
 
     /// Whether this partition has received a message.
@@ -412,7 +434,7 @@ impl Queue {
             }
             // The record becomes a parked job, so that an operator sees it.
             Some(Control::Malformed) => {
-                let error = MALFORMED.to_owned();
+                let error = reason::stored(MALFORMED);
                 self.backlog.fail(id, Failure { attempts: 0, retry_at: None, error });
                 self.backlog.insert(
                     id,
@@ -426,7 +448,8 @@ impl Queue {
 
     fn add_event(&mut self, event: Record) {
         let id = event.id();
-        // A job without a key gets a key of its own, so that it waits for no other job.
+        // A job without a key gets a key of its own, so that it waits for no other job. So does a job whose key is
+        // unreadable, which is parked when its turn comes.
         let key =
             self.definitions.key_of(&event.view()).map_or(mix(id.0), |key| KeyHash::of(&key).0);
         self.backlog.insert(id, Entry { key, due_at: id, source: Source::Event }, Some(event));
@@ -514,6 +537,9 @@ impl Queue {
             (Step::Define(definition), _) => {
                 Arc::make_mut(&mut self.definitions).changes.push((self.mark, definition));
                 self.barriers = self.definitions.key_changes().collect();
+            }
+            (Step::ExactKeys, _) => {
+                Arc::make_mut(&mut self.definitions).exact_keys_after.get_or_insert(self.mark);
             }
             (Step::Retry(job), _) if self.backlog.is_parked(job) => {
                 self.backlog.forget_failure(job);

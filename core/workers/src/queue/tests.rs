@@ -30,7 +30,7 @@ fn new_queue(window: usize) -> Queue {
 }
 
 fn queue_of(original: Definition, window: usize) -> Queue {
-    let definitions = Definitions { original, changes: Vec::new() };
+    let definitions = Definitions { original, ..Definitions::default() };
     let checkpoint = Checkpoint::empty(definitions, Mark::NONE, Mark::NONE);
     Queue::new(Name::new("w"), checkpoint, window, Planted::NONE)
 }
@@ -119,7 +119,7 @@ fn version_1_keeps_its_bytes() {
     assert_eq!(hex(&stored), include_str!("golden/version-1.hex"));
     assert_eq!(load(&stored[1]).checkpoint(), queue.checkpoint());
     assert!((0..stored[1].len()).all(|length| Checkpoint::decode(&stored[1][..length]).is_err()));
-    assert!(Checkpoint::decode(&[3]).unwrap_err().contains("upgrade the client"));
+    assert!(Checkpoint::decode(&[4]).unwrap_err().contains("upgrade the client"));
 }
 
 fn hex(records: &[Bytes]) -> String {
@@ -157,6 +157,60 @@ fn a_checkpoint_of_format_1_is_upgraded_and_format_2_keeps_its_bytes() {
     stored.extend([commit(&mut queue, record).data(), queue.checkpoint().encode()]);
     assert_eq!(hex(&stored), include_str!("golden/version-2.hex"));
     assert_eq!(load(&stored[2]).checkpoint(), queue.checkpoint());
+}
+
+#[test]
+fn a_checkpoint_of_format_2_is_upgraded_and_format_3_keeps_its_bytes() {
+    let golden = include_str!("golden/version-2.hex").lines().nth(2).unwrap();
+    let mut queue = load(&hex::decode(golden).unwrap());
+    let before = queue.checkpoint();
+    let record = commit(&mut queue, exact_keys());
+    let after = queue.checkpoint();
+    assert_eq!((&after.base.jobs, &after.extension), (&before.base.jobs, &before.extension));
+    let stored = [record.data(), after.encode()];
+    assert_eq!(hex(&stored), include_str!("golden/version-3.hex"));
+    assert_eq!(load(&stored[1]).checkpoint(), after);
+    assert_eq!(after.exact_keys_after, Some(record.id().mark()));
+}
+
+fn exact_keys() -> Request {
+    Name::new("w").progress(None, vec![Step::ExactKeys])
+}
+
+#[test]
+fn exact_keys_begin_at_their_first_record_and_wait_for_jobs_with_the_inexact_key() {
+    let mut queue = new_queue(16);
+    commit(&mut queue, define(definition(&["order"], "k", 0)));
+    let orders = |queue: &mut Queue| {
+        [r#"{"k": 12345678901234567890123}"#, r#"{"k": 7, "x": NaN}"#, r#"{"k": NaN}"#]
+            .map(|data| commit(queue, Request::new(data).event("order")))
+    };
+    let before = orders(&mut queue);
+    commit(&mut queue, exact_keys());
+    let after = orders(&mut queue);
+    commit(&mut queue, exact_keys());
+
+    let mut queue = load(&queue.checkpoint().encode());
+    let key = |job: &Record| queue.definitions.key_of(&job.view()).map(String::from);
+    let [rounded, lost, _] = before.each_ref().map(|job| key(job).unwrap());
+    assert!(rounded.starts_with("1.2345678901234568e") && lost.is_empty());
+    let exact = [Some("12345678901234567890123".to_owned()), Some("7".to_owned()), None];
+    assert_eq!(after.each_ref().map(key), exact);
+    assert!(!queue.has_unreadable_key(&before[2].view()));
+    assert!(queue.has_unreadable_key(&after[2].view()));
+
+    assert!(queue.follows_job_with_inexact_key(&after[0].view()));
+    commit(&mut queue, progress(1, vec![Step::Done(before[0].id())]));
+    assert!(!queue.follows_job_with_inexact_key(&after[0].view()));
+}
+
+#[test]
+fn a_new_checkpoint_leaves_out_the_error_that_an_earlier_release_has_stored() {
+    let golden = include_str!("golden/version-1.hex").lines().nth(1).unwrap();
+    let queue = load(&hex::decode(golden).unwrap());
+    let error = |checkpoint: Checkpoint| checkpoint.base.failures[&TransactionId(1)].error.clone();
+    assert_eq!(error(queue.checkpoint()), "no");
+    assert!(error(queue.checkpoint().without_error_texts()).contains("an earlier release"));
 }
 
 #[test]

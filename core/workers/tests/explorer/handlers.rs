@@ -13,7 +13,7 @@ use waltz_workers::{
 
 use crate::log::OVERSIZED;
 use crate::oracle::{
-    Behaviour, CHANGES_SEEN, FINAL_ERROR, FROM_STALE_DATABASE, INVALID, Kind, RESULT, number_of,
+    Behaviour, CHANGES_SEEN, FROM_STALE_DATABASE, INVALID, Kind, PRIVATE_ERROR, RESULT, number_of,
 };
 use crate::world::{Event, LEASE, ProcessId, World};
 
@@ -141,12 +141,12 @@ impl World {
     fn deliver_late(&mut self, process: ProcessId, message: Record) -> Outcome {
         let to = PartitionId(message.label("to").unwrap().parse().unwrap());
         let Ok(delivery) = self.processes[process].machine.delivery(to, &[message], true) else {
-            return Outcome::Failed("the destination is not loaded".to_owned());
+            return Outcome::Aborted("the destination is not loaded".to_owned());
         };
         match delivery.map(|delivery| self.append_unreliably(process, to, &delivery)) {
             None | Some(AppendOutcome::Committed(_)) => Outcome::Done(Box::default()),
             Some(AppendOutcome::Unfit(reason)) => Outcome::Hopeless(reason),
-            Some(_) => Outcome::Failed("the message was not delivered".to_owned()),
+            Some(_) => Outcome::Aborted("the message was not delivered".to_owned()),
         }
     }
 
@@ -252,8 +252,10 @@ impl World {
                 return Some(Outcome::Failed("this process is broken".to_owned()));
             }
             Behaviour::KillsProcess => return None,
-            Behaviour::Fails => return Some(Outcome::Failed("a long stack trace ".repeat(30))),
-            Behaviour::FailsFinally => return Some(Outcome::FinalFailure(FINAL_ERROR.to_owned())),
+            Behaviour::Fails => return Some(Outcome::Failed(PRIVATE_ERROR.to_owned())),
+            Behaviour::FailsFinally => {
+                return Some(Outcome::FinalFailure(PRIVATE_ERROR.to_owned()));
+            }
             Behaviour::Flaky if assignment.number == 1 => {
                 return Some(Outcome::Failed("not yet".to_owned()));
             }

@@ -22,8 +22,8 @@ pub(crate) const CHANGES_SEEN: &str = "changes-seen";
 pub(crate) const FROM_STALE_DATABASE: &str = "stale-database";
 /// The database refuses a result with this label in its trial.
 pub(crate) const INVALID: &str = "invalid";
-/// The error of a handler that calls its failure final.
-pub(crate) const FINAL_ERROR: &str = "final";
+/// The error of a handler, which must stay out of the log.
+pub(crate) const PRIVATE_ERROR: &str = "no mailbox for ada@example.com";
 
 /// Two deaths isolate a job, and each of its attempts costs one more.
 const MOST_DEATHS: u32 = 8;
@@ -204,7 +204,11 @@ impl Oracle {
                 Step::Done(_) => state.work += 1,
                 Step::Failed { job, retry_after, error } => {
                     let number = number_of(log.get(*job));
-                    let is_final = error == FINAL_ERROR;
+                    assert!(
+                        !error.contains(PRIVATE_ERROR),
+                        "the log has the error of job {number}"
+                    );
+                    let is_final = error.contains("has failed finally");
                     assert!(
                         !is_final || retry_after.is_none(),
                         "the final failure of job {number} is retried"

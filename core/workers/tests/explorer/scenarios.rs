@@ -219,7 +219,7 @@ impl Script {
 
     fn many_failures(&mut self) {
         self.add("start a threads=4 attempts=3");
-        for _ in 0..20 {
+        for _ in 0..40 {
             self.lone_event("does=fails");
             self.run(0, 30);
         }

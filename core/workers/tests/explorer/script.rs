@@ -27,6 +27,7 @@ use waltz_protocol::time::WallTime;
 use waltz_workers::queue::claims::Note;
 use waltz_workers::queue::envelope::Envelope;
 use waltz_workers::queue::format::{Control, IMPORT_LABEL, NEVER, Step, micros};
+use waltz_workers::queue::reason;
 use waltz_workers::schedules::Operation;
 use waltz_workers::{Policy, Record, Request};
 
@@ -296,8 +297,12 @@ impl World {
     fn describe_step(&self, step: &Step) -> String {
         match step {
             Step::Done(job) => format!("done {job}"),
-            Step::Failed { job, retry_after: Some(_), error } => format!("failed {job} ({error})"),
-            Step::Failed { job, error, .. } => format!("parked {job} ({error})"),
+            Step::Failed { job, retry_after, error } => {
+                let verb = if retry_after.is_some() { "failed" } else { "parked" };
+                let reason = reason::shown(error).split(';').next().unwrap_or_default();
+                format!("{verb} {job} ({reason})")
+            }
+            Step::ExactKeys => "begin exact keys".to_owned(),
             Step::Join => "join".to_owned(),
             Step::Leave => "leave".to_owned(),
             Step::RollCall => "roll call".to_owned(),

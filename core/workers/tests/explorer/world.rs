@@ -331,7 +331,7 @@ impl World {
             Report::Discarded { job, why } => {
                 self.tell_of(process, || format!("discards a result of {partition}/{job}, {why}"));
             }
-            Report::AttemptFailed | Report::Problem(_) => {}
+            Report::AttemptFailed | Report::ErrorText { .. } | Report::Problem(_) => {}
         }
     }
 

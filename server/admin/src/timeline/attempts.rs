@@ -107,7 +107,11 @@ impl Search<'_> {
                     && job.awaited.remove(&decoded.worker);
             job.steps += 1;
             if is_outcome || job.steps <= MOST_STEPS {
-                self.timeline.entries.push(Entry::of_job(record, &decoded, step, id, attempt));
+                let mut step = step.clone();
+                if let BookkeepingEntry::Failed { error, .. } = &mut step {
+                    self.reader.client.explain_failures(id.0, vec![error]).await;
+                }
+                self.timeline.entries.push(Entry::of_job(record, &decoded, &step, id, attempt));
             } else {
                 self.note(format!("only the first {MOST_STEPS} steps of job {id} are shown"));
             }

@@ -84,7 +84,7 @@ impl TakeRequest {
         let events = query.all("event", EVENTS, NAME_BYTES)?;
         let key = query.text("key", NAME_BYTES, str::parse::<String>)?;
         let version = query.one("version", str::parse)?.unwrap_or_default();
-        let start = query.one("start", read_start)?.unwrap_or_default();
+        let start = query.one("start", read_start)?;
         let attempts = query.one("attempts", str::parse)?;
         let backoff = query.one("backoff", parse_duration)?;
         let timeout = query.one("timeout", parse_duration)?.unwrap_or(DEFAULT_TIMEOUT);
@@ -92,7 +92,8 @@ impl TakeRequest {
         let limit = read_limit(&mut query, JOBS)?.unwrap_or(1);
         query.end()?;
         let worker = events.into_iter().fold(WorkerOptions::new(name), WorkerOptions::event);
-        let worker = key.into_iter().fold(worker, WorkerOptions::key).version(version).start(start);
+        let worker = key.into_iter().fold(worker, WorkerOptions::key).version(version);
+        let worker = start.into_iter().fold(worker, WorkerOptions::start);
         let attempt = attempts.into_iter().fold(worker.clone(), WorkerOptions::attempts);
         let attempt = backoff.into_iter().fold(attempt, WorkerOptions::backoff).timeout(timeout);
         attempt.check()?;
