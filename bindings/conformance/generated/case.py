@@ -150,7 +150,7 @@ class Case:
     """The items begin in this order, and overlap. An item's position is its number."""
     partitions: int = 1
     callers: int = 1
-    omits_locks: bool = False
+    has_wrong_locks: bool = False
     declares_independence: bool = False
 
 

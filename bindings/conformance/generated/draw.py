@@ -69,7 +69,7 @@ class _Drawing:
             schedule=self._schedule(),
             partitions=self._one_of(1, 2, 2, 3, 4),
             callers=self._one_of(2, 4, 6, 8, 8),
-            omits_locks=self._chance(0.5),
+            has_wrong_locks=self._chance(0.5),
             declares_independence=self._chance(0.5),
         )
 

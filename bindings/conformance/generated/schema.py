@@ -36,6 +36,10 @@ def insertion(dialect: Dialect, table: Table, number: int, values: dict[str, str
     return f"INSERT INTO t{number} ({', '.join(values)}) {rows}"
 
 
+def generated_columns(case: Case) -> list[str]:
+    return [f"t{n}.id" for n, table in enumerate(case.tables) if table.key not in ("given", "statement")]
+
+
 class Schema:
     """The current definitions. Planning a migration updates them."""
 

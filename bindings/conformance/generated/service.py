@@ -11,6 +11,7 @@ from .events import Event, Readings, conclude
 from .footprints import append_locks, read_locks
 from .history import Application, History
 from .reading import read_rows
+from .schema import generated_columns
 
 
 class Declined(Exception):
@@ -29,7 +30,9 @@ class Service:
             lambda: engine.connect_instance(instance),
             self._apply,
             apply_together=self._apply_together if instance.applies_together else None,
-            trials="generated" if instance.has_trials else None,
+            events=["*"],
+            trials=instance.has_trials,
+            generated_columns=generated_columns(case),
             independent_partitions=case.declares_independence,
         )
         self.client = waltz.connect(node, callbacks=self._database, partitions=",".join(map(str, partitions)))
@@ -70,8 +73,8 @@ class Service:
         if event is None:
             if operation.declines == "by_raising":
                 raise Declined(readings)
-        elif case.omits_locks:
-            decision.append(event.encode())
+        elif case.has_wrong_locks:
+            decision.append(event.encode(), read_locks=[waltz.Lock("unrelated", 0)])
         else:
             steps = (*operation.steps, Step(table=call.flawed_table)) if call.flaw else operation.steps
             changed = append_locks(case, steps, call.slot)

@@ -16,7 +16,7 @@ def made_valid(case: Case) -> Case:
     all_have_trials = all(instance.has_trials for instance in case.instances)
     case = replace(
         case,
-        omits_locks=case.omits_locks and all_have_trials,
+        has_wrong_locks=case.has_wrong_locks and all_have_trials,
         declares_independence=case.declares_independence and not shares_rows(case),
     )
     return replace(case, schedule=tuple(_item(case, item) for item in case.schedule))
@@ -51,7 +51,7 @@ def _item(case: Case, item: Item) -> Item:
     if isinstance(item, Call | Append):
         item = replace(item, partition=item.partition % case.partitions)
     # Only locks protect a decision against another writer.
-    if isinstance(item, Append) and case.omits_locks:
+    if isinstance(item, Append) and case.has_wrong_locks:
         return replace(item, operation=None)
     if isinstance(item, Call):
         item = replace(item, instance=item.instance % len(case.instances))

@@ -11,6 +11,9 @@ from .pgbouncer import pgbouncer
 from .proxy import Proxy
 from .servers import MySqlServer, PostgresServer, Server, execute
 
+TABLES = ("applied", "accounts", "bank", "counters", "checked_at_commit", "items", "orders")
+"""The application's tables that all scenarios share."""
+
 
 class Database(abc.ABC):
     """The scenarios of one driver share a database. Each scenario has a partition of its own in it."""
@@ -27,8 +30,7 @@ class Database(abc.ABC):
 
     def reset(self) -> None:
         """Leaves only the application's tables. `applied` has no unique key, so that duplicates become visible."""
-        of_scenarios = "checked_at_commit", "items", "orders"
-        for table in ("applied", "accounts", "bank", "counters", *of_scenarios, "waltz_marks", "django_migrations"):
+        for table in (*TABLES, "waltz_marks", "django_migrations"):
             self.execute(f"DROP TABLE IF EXISTS {table}")
         self.execute(
             f"CREATE TABLE applied (id {self._generated_key},"

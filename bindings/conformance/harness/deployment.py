@@ -10,13 +10,17 @@ from pathlib import Path
 import waltz
 
 from .consumer import Consumer
-from .databases import Database, Postgres
+from .databases import TABLES, Database, Postgres
 from .drivers import Driver
 from .node import start_node
 from .waiting import IS_LONG, TIMEOUT, until
 
 _PARTITIONS = 384 if IS_LONG else 192
 """Each scenario takes one or a few."""
+_SUFFIXES = range(64)
+"""A scenario that creates tables takes the next one for their names. An instance has to declare them at its start."""
+_TRIED_PREFIXES = ("days", "lines", "orders", "prices", "products", "sales", "stock", "tokens")
+"""The tables of scenarios that `apply` writes in a trial."""
 
 
 @dataclass(frozen=True)
@@ -30,7 +34,9 @@ class Options:
 
     def arguments(self) -> list[str]:
         partitions = "independent" if self.has_independent_partitions else "shared"
-        return ["bank" if self.has_trials else "", partitions, f"{self.mount_timeout}s"]
+        of_scenarios = [f"{prefix}_{n}" for prefix in _TRIED_PREFIXES for n in _SUFFIXES] if self.has_trials else []
+        owned = ",".join([*TABLES, *of_scenarios])
+        return ["bank" if self.has_trials else "", partitions, f"{self.mount_timeout}s", "applied.id", owned]
 
 
 class Processes:
@@ -74,6 +80,7 @@ class Deployment:
         """The exceptions from `options`, by the number of the instance."""
         self._started_with: dict[Consumer, Options] = {}
         self.unused_partitions = iter(range(1, _PARTITIONS))
+        self.suffixes = itertools.cycle(_SUFFIXES)
         self._statements = "prepared"
         database.reset()
         self.node = start_node(folder, _PARTITIONS)

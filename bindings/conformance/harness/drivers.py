@@ -29,6 +29,8 @@ class Driver:
     """The most demanding `pool_mode` that the driver supports."""
     hooks: tuple[str, ...] = ()
     """The framework's hooks that can write, as arguments of the verb `hook`."""
+    after_commit_hooks: tuple[str, ...] = ()
+    """Those of `hooks` that run after the database transaction."""
     reads: tuple[str, ...] = ()
     """Which of the optional verbs `cursor`, `copy` and `call` its API offers to a decision."""
 
@@ -39,11 +41,12 @@ def _python(
     program: str,
     *arguments: str,
     hooks: tuple[str, ...] = (),
+    after_commit_hooks: tuple[str, ...] = (),
     has_callproc: bool = False,
 ) -> Driver:
     command = sys.executable, str(_CONSUMERS / "python" / program), *arguments
     reads = ("cursor", "copy", "call") if has_callproc else ("cursor", "copy")
-    return Driver(name, command, dialects, hooks=hooks, reads=reads)
+    return Driver(name, command, dialects, hooks=hooks, after_commit_hooks=after_commit_hooks, reads=reads)
 
 
 def _java(name: str, dialects: tuple[str, ...], main: str, *arguments: str, hooks: tuple[str, ...] = ()) -> Driver:
@@ -73,7 +76,14 @@ DRIVERS = [
     _python(
         "sqlalchemy_async_psycopg", ("postgresql",), "sqlalchemy_async_consumer.py", "psycopg", hooks=_SQLALCHEMY_HOOKS
     ),
-    _python("django", _ALL, "django_consumer.py", hooks=("on_commit", "post_save"), has_callproc=True),
+    _python(
+        "django",
+        _ALL,
+        "django_consumer.py",
+        hooks=("on_commit", "post_save"),
+        after_commit_hooks=("on_commit",),
+        has_callproc=True,
+    ),
     _java("jdbc", _ALL, "JdbcConsumer"),
     _java("spring_template", _ALL, "SpringConsumer", "template", hooks=_SPRING_HOOKS),
     _java("spring_jpa", _SERVERS, "SpringConsumer", "jpa", hooks=_SPRING_HOOKS),

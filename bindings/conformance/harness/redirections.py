@@ -55,7 +55,7 @@ class Redirection:
         return self.text(scenario, "SELECT COALESCE(MAX(price), 0) FROM {source}")
 
     def text(self, scenario: Scenario, template: str) -> str:
-        return template.replace("{source}", self.source).format(n=scenario.partition)
+        return template.replace("{source}", self.source).format(n=scenario.suffix)
 
 
 # As with Django's `RunPython`, `RemoveField` and `RenameField`, after an earlier migration has added the column.

@@ -1,5 +1,6 @@
 """What a scenario works with: one partition of the log, and its rows and mark in the database."""
 
+import functools
 import re
 from collections.abc import Sequence
 from pathlib import Path
@@ -39,6 +40,11 @@ class Scenario:
         assert isinstance(self.database, ServerDatabase), "SQLite has no server"
         return self.database
 
+    @functools.cached_property
+    def suffix(self) -> int:
+        """Makes a name that no recent scenario has used, so that no driver has a prepared statement for it."""
+        return next(self.deployment.suffixes)
+
     def sibling(self) -> "Scenario":
         """Another partition of the same log. Create switches on this scenario, which turns them off in the end."""
         return Scenario(self.deployment, self._folder)
@@ -61,8 +67,8 @@ class Scenario:
         self._cleanups.append(f"DROP {kind} IF EXISTS {name.partition('(')[0]}{cascade}")
 
     def create_table(self, prefix: str, columns: str, *rows: str) -> str:
-        """Returns the table's name, which is new, so that no driver has a prepared statement for it."""
-        name = f"{prefix}_{self.partition}"
+        """Returns the table's name. If a trial writes the table, `deployment.py` has to list the prefix."""
+        name = f"{prefix}_{self.suffix}"
         self.create("TABLE", name, f"({columns})")
         for row in rows:
             self.database.execute(f"INSERT INTO {name} VALUES ({row})")

@@ -48,6 +48,7 @@ class Submission:
     reads_id: bool = False
     """Whether `apply` reads the transaction's id, which is a guess in a trial."""
     has_lock: bool = False
+    """Whether it locks the rows. Otherwise it names only a lock that nobody writes, which protects nothing."""
     gate: Switch | None = None
     timeout: int | None = None
     """In seconds."""

@@ -52,7 +52,7 @@ def promote_a_standby(scenario: Scenario, bank: Bank) -> None:
 
 
 @pytest.mark.long
-def test_a_bank_without_locks_keeps_its_invariants_through_kills(scenario: Scenario) -> None:
+def test_a_bank_with_wrong_locks_keeps_its_invariants_through_kills(scenario: Scenario) -> None:
     bank = Bank(scenario, instances=4, callers=6, has_locks=False)
     faults = [kill_an_instance, kill_the_node, freeze_the_node, kill_an_instance]
     if scenario.database.dialect != "sqlite":

@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 from harness.scenario import Scenario
-from harness.steps import Step, sql
+from harness.steps import Step, sql, wait
 
 
 @pytest.mark.parametrize("batch_size", [1, 3, 12])
@@ -12,13 +12,35 @@ def test_hooks_write_the_same_rows_in_batches_of_any_size(scenario: Scenario, ba
     """A hook that runs at the end of a batch, and not after its own transaction, counts the rows of later ones."""
     if not scenario.driver.hooks:
         pytest.skip("this driver has no hooks")
-    hooks = itertools.cycle(scenario.driver.hooks)
+    hooks = itertools.cycle(hook for hook in scenario.driver.hooks if hook not in scenario.driver.after_commit_hooks)
     for first in range(0, 12, batch_size):
         for id, hook in zip(range(first, first + batch_size), hooks, strict=False):
             scenario.append_script(Step("hook", hook), notes=[hook, str(2 * id)])
         consumer = scenario.mount()
         consumer.ask("flush")
         consumer.ask("unmount")
+
+    scenario.await_all_applied_once()
+    assert not consumer.events("raised")
+
+
+def test_after_commit_hooks_run_after_each_new_transaction_and_after_no_old_one(scenario: Scenario) -> None:
+    if not scenario.driver.after_commit_hooks:
+        pytest.skip("this driver has no after-commit hooks that can write")
+    for hook in scenario.driver.after_commit_hooks:
+        scenario.append_script(Step("hook", hook), notes=[hook])
+    consumer, gate = scenario.mount(), scenario.switch()
+    consumer.ask("flush")
+    scenario.await_all_applied_once()
+
+    # The transactions that arrive while `apply` waits at the gate reach it as one batch.
+    scenario.append_script(wait(gate), notes=[])
+    consumer.await_event("waiting")
+    old_rows, hooks = len(scenario.rows()), itertools.cycle(scenario.driver.hooks)
+    for number, hook in zip(range(12), hooks, strict=False):
+        scenario.append_script(Step("hook", hook), notes=[hook, str(old_rows + 2 * number)])
+    gate.turn_off()
+    consumer.ask("flush")
 
     scenario.await_all_applied_once()
     assert not consumer.events("raised")

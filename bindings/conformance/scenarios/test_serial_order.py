@@ -218,7 +218,7 @@ def test_a_batch_that_waits_for_a_row_is_reported_and_holds_up_no_trial(scenario
 @on_servers
 @pytest.mark.long
 def test_a_trial_whose_log_does_not_answer_holds_up_no_other(scenario: Scenario) -> None:
-    """All partitions are on the frozen node, but a decision that declines needs no answer from it."""
+    """All partitions are on the frozen node, so the other decision runs, but its answer has to wait for the node."""
     silent = scenario.sibling()
     consumer, call = scenario.mount(0, [silent]), appending(silent, "silent", sql("SELECT 1"))
     consumer.ask("flush")
@@ -227,8 +227,9 @@ def test_a_trial_whose_log_does_not_answer_holds_up_no_other(scenario: Scenario)
         consumer.submit(call)
         consumer.await_event("applying")
         consumer.begin_decision(scenario.partition, outcome="decline")
-        assert consumer.reply() == "declined 0"
+        consumer.await_event("counted")
 
+    assert consumer.reply() == "declined 0"
     assert consumer.await_outcomes(call) == ["0"]
 
 

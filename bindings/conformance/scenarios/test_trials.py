@@ -19,7 +19,7 @@ DELETE_ORDERS = "DELETE FROM items", "DELETE FROM orders"
 
 
 def counting(scenario: Scenario, name: object, *steps: Step, reads_id: bool = False) -> Submission:
-    """A decision without locks that inserts the number of rows that it saw. That number must be its own id.
+    """A decision with a wrong lock that inserts the number of rows that it saw. That number must be its own id.
 
     Unless `apply` reads the id, the row has an explicit key, because a generated key would end the trial.
     """

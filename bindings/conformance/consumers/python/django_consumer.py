@@ -30,12 +30,18 @@ def insert_count(row: Any) -> None:
     rows().create(partition_id=row.partition_id, transaction_id=row.transaction_id, note=str(others.count()))
 
 
+def insert_count_after_commit(row: Any) -> None:
+    """This write is outside of `apply`. It shows when the hook has run."""
+    with waltz.bypass_log():
+        insert_count(row)
+
+
 def after_save(instance: Any, **_: object) -> None:
     match getattr(instance, "note", None):
         case "post_save":
             insert_count(instance)
         case "on_commit":
-            on_commit(lambda: insert_count(instance))
+            on_commit(lambda: insert_count_after_commit(instance))
 
 
 @dataclass
@@ -109,8 +115,10 @@ class Application:
         settings.configure(
             DATABASES={"default": database_settings(given.url)},
             INSTALLED_APPS=["waltz.django", "django_app"],
+            OWNED_TABLES=given.tables,
             WALTZ={
                 "APPLY": lambda transaction: run_script(transaction, Actions(transaction)),
+                "OWNED_MODELS": ["django_app"],
                 "CLIENT": given.of_client(),
                 **{name.upper(): value for name, value in given.of_database().items()},
             },

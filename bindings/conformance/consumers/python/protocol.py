@@ -14,6 +14,7 @@ from typing import Any, Protocol
 import waltz
 
 ALL_ROWS = waltz.Lock("rows", 0)
+UNRELATED = waltz.Lock("unrelated", 0)
 POLL_INTERVAL = 0.005
 ENFORCE_FOREIGN_KEYS = "PRAGMA foreign_keys = ON"
 
@@ -54,15 +55,25 @@ class Settings:
     trials: str
     partitions: str
     mount_timeout: str
+    generated_columns: str
+    owned_tables: str
 
     @property
     def prepares(self) -> bool:
         return self.statements == "prepared"
 
+    @property
+    def tables(self) -> list[str]:
+        return self.owned_tables.split(",")
+
     def of_database(self) -> dict[str, Any]:
-        """The keyword arguments of a `Database` that differ from their defaults."""
-        options = {"trials": self.trials, "independent_partitions": self.partitions == "independent"}
-        return {name: value for name, value in options.items() if value}
+        """The keyword arguments that every `Database` takes."""
+        return {
+            "events": ["*"],
+            "trials": self.trials or False,
+            "independent_partitions": self.partitions == "independent",
+            "generated_columns": self.generated_columns.split(","),
+        }
 
     def of_client(self) -> dict[str, Any]:
         """The keyword arguments of `waltz.connect`, apart from the callbacks."""
@@ -124,7 +135,8 @@ class Submission:
     def conclude(self, decision: waltz.Decision, value: int) -> int:
         if value >= 0:
             script = self.script.replace("|", "\t").replace("~", "\n").replace("{}", str(value))
-            decision.append(script, header=int(self.header), write_locks=[ALL_ROWS] if self.lock == "locked" else [])
+            read, write = ([], [ALL_ROWS]) if self.lock == "locked" else ([UNRELATED], [])
+            decision.append(script, header=int(self.header), read_locks=read, write_locks=write)
         return value
 
 

@@ -168,7 +168,7 @@ async def serve() -> None:
     arguments = {} if settings.prepares else UNPREPARED[DRIVERS["postgresql"]]
     engine = create_async_engine(url_with_driver(settings.url, DRIVERS), connect_args=arguments)
     enforce_foreign_keys(engine.sync_engine)
-    database = AsyncDatabase(engine, apply, **settings.of_database())
+    database = AsyncDatabase(engine, apply, owned_tables=settings.tables, **settings.of_database())
     async with await waltz.connect_async(callbacks=database, **settings.of_client()) as client:
         emit("ok", "")
         while (command := await asyncio.to_thread(read_command)) != ["stop"]:

@@ -78,7 +78,7 @@ class Application:
         arguments = {} if settings.prepares else UNPREPARED["psycopg"]
         engine = create_engine(url_with_driver(settings.url, DRIVERS), connect_args=arguments)
         enforce_foreign_keys(engine)
-        self.database = Database(engine, apply, **settings.of_database())
+        self.database = Database(engine, apply, owned_tables=settings.tables, **settings.of_database())
         self.client = waltz.connect(callbacks=self.database, **settings.of_client())
 
     def decide(self, request: Request) -> waltz.Decided[int]:

@@ -1,5 +1,6 @@
-"""The Django model of the conformance consumer. The harness creates its table, so there is no migration."""
+"""The Django models of the conformance consumer. The harness creates their tables, so there is no migration."""
 
+from django.conf import settings
 from django.db import models
 
 
@@ -12,3 +13,9 @@ class Applied(models.Model):
     class Meta:
         db_table = "applied"
         managed = False
+
+
+# Scripts write the other tables with SQL. Their models only declare them as owned.
+for table in set(settings.OWNED_TABLES) - {"applied"}:
+    meta = type("Meta", (), {"db_table": table, "managed": False})
+    type(table, (models.Model,), {"__module__": __name__, "Meta": meta})

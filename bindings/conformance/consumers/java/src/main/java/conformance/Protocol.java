@@ -43,7 +43,8 @@ final class Protocol {
                 if (command[0].equals("start")) {
                     Pool pool = new Pool(command[2], command[3].equals("prepared"));
                     boolean isIndependent = command[5].equals("independent");
-                    application = starter.start(new Settings(command[1], command[4], isIndependent, command[6]), pool);
+                    application = starter.start(
+                        new Settings(command[1], command[4], isIndependent, command[6], command[7], command[8]), pool);
                     emit("ok", "");
                 } else {
                     emit("ok", answer(application, command));

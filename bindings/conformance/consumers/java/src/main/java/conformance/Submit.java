@@ -21,7 +21,8 @@ record Submit(int partition, CallLimits limits, int header, boolean isLocked, St
         if (value >= 0) {
             String data = script.replace('|', '\t').replace('~', '\n').replace("{}", Long.toString(value));
             Draft draft = new Draft(data).header(header);
-            builder.set(isLocked ? draft.writeLock(new PartitionLocalLock("rows", 0)) : draft);
+            builder.set(isLocked ? draft.writeLock(new PartitionLocalLock("rows", 0))
+                : draft.readLock(new PartitionLocalLock("unrelated", 0)));
         }
         return value;
     }

@@ -1,0 +1,1 @@
+"""Without this package, `migrate` would take the time to copy every model."""
