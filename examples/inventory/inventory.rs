@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use waltz_client::{
-    CallbackError, Client, ClientConfig, Decision, FromSettings, NotYetKnown, PartitionLocalLock,
-    Transaction, TransactionBuilder, Utf8, partition_of,
+    CallbackError, Client, ClientConfig, Decision, FromSettings, PartitionLocalLock, Transaction,
+    TransactionBuilder, Utf8, partition_of,
 };
 use waltz_sql::sqlx::{self, PgPool, Postgres};
-use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlOptions};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks};
 
 const POST: &str =
     "INSERT INTO stock VALUES ($1, $2, $3) ON CONFLICT (warehouse, product) DO UPDATE
@@ -43,6 +43,10 @@ fn words<const N: usize>(line: &str) -> [&str; N] {
 struct Inventory;
 
 impl SqlApply<Postgres> for Inventory {
+    fn events(&self) -> Events {
+        Events::new(["delivered", "reserved", "released"])
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
@@ -51,10 +55,7 @@ impl SqlApply<Postgres> for Inventory {
         let (event, sign) = match transaction.event() {
             Some(event @ ("delivered" | "released")) => (event, 1),
             Some(event @ "reserved") => (event, -1),
-            // Later versions give their new events this prefix. Any other event is not the inventory's.
-            Some(event) if event.starts_with("inventory.") => {
-                return Err(NotYetKnown::new(format!("event {event}")).into());
-            }
+            // Erasures and repairs always arrive, but don't concern these tables.
             _ => return Ok(()),
         };
         let data = transaction.data(&Utf8).await?;
@@ -117,8 +118,7 @@ async fn answer(client: &Client, database: &Database, line: Arc<str>) -> anyhow:
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let pool = PgPool::connect(&std::env::var("DATABASE_URL")?).await?;
-    let options = SqlOptions::default().trials("inventory");
-    let database = SqlCallbacks::with_options(pool, Inventory, options);
+    let database = SqlCallbacks::new(pool, Inventory);
     database.migrate().await?;
     let client = Client::connect(ClientConfig::from_env()?, database.clone()).await?;
     for line in std::io::stdin().lines() {

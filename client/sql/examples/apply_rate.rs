@@ -23,7 +23,7 @@ use waltz_core::id::Generation;
 use waltz_core::limits::Limits;
 use waltz_core::record::{Labels, NewRecord, RecordView, append_with_id};
 use waltz_databases::{Kind, Server};
-use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlDatabase};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks, SqlDatabase, SqlOptions};
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -46,6 +46,10 @@ where
     for<'q> &'q str: Encode<'q, DB> + Type<DB>,
     DB::Arguments: IntoArguments<DB>,
 {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
@@ -61,6 +65,10 @@ where
 struct StoreTogether(Store);
 
 impl SqlApply<Postgres> for StoreTogether {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
@@ -80,6 +88,14 @@ impl SqlApply<Postgres> for StoreTogether {
         connection.execute(insert.bind(ids).bind(vec![DATA; transactions.len()])).await?;
         Ok(true)
     }
+}
+
+/// Each batch is then serializable, like the transactions with which it is compared.
+fn without_trials<DB: SqlDatabase, A: SqlApply<DB>>(
+    pool: Pool<DB>,
+    application: A,
+) -> SqlCallbacks<DB, A> {
+    SqlCallbacks::with_options(pool, application, SqlOptions::default().without_trials())
 }
 
 #[tokio::main]
@@ -119,7 +135,7 @@ where
     DB::Arguments: IntoArguments<DB>,
 {
     pool.execute("CREATE TABLE stored (id BIGINT PRIMARY KEY, data VARCHAR(200) NOT NULL)").await?;
-    let callbacks = SqlCallbacks::new(pool.clone(), Store { insert });
+    let callbacks = without_trials(pool.clone(), Store { insert });
     callbacks.migrate().await?;
     // The row that the database moves by itself.
     callbacks.high_water_mark(PartitionId(1)).await?;
@@ -141,8 +157,8 @@ where
 }
 
 async fn measure_together(pool: PgPool, out: &mut impl Write) -> Outcome<()> {
-    let each = SqlCallbacks::new(pool.clone(), Store { insert: DOLLARS });
-    let all = SqlCallbacks::new(pool, StoreTogether(Store { insert: DOLLARS }));
+    let each = without_trials(pool.clone(), Store { insert: DOLLARS });
+    let all = without_trials(pool, StoreTogether(Store { insert: DOLLARS }));
     let mut apart = 0.0;
     let mut together = 0.0;
     for _ in 0..ROUNDS {

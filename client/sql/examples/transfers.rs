@@ -14,7 +14,7 @@ use waltz_client::{
     Client, ClientConfig, Decision, Entities, Entity, NoDatabase, PartitionId, PartitionLocalLock,
     SubmitOptions, Transaction, TransactionBuilder, Utf8,
 };
-use waltz_sql::{ApplyChange, Connection, ReadModel, SqlApply, SqlCallbacks, SqlOptions};
+use waltz_sql::{ApplyChange, Connection, Events, ReadModel, SqlApply, SqlCallbacks, SqlOptions};
 
 const CONCURRENT_READS: usize = 8;
 const READ: &str = "SELECT cents FROM accounts WHERE id = $1";
@@ -33,6 +33,10 @@ type Database = SqlCallbacks<Postgres, Accounts>;
 struct Accounts;
 
 impl SqlApply<Postgres> for Accounts {
+    fn events(&self) -> Events {
+        Events::new(["(none)"])
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
@@ -205,7 +209,7 @@ async fn open(
             client.flush().await?;
             return Ok(Way::ReadModel(client));
         }
-        "waltz" => SqlOptions::default(),
+        "waltz" => SqlOptions::default().without_trials(),
         "trials" => SqlOptions::default().trials("bank"),
         _ => return Err(format!("{kind:?} is not a kind of service").into()),
     };

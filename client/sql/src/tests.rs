@@ -4,19 +4,23 @@ use bytes::BytesMut;
 use sqlx::sqlite::SqlitePoolOptions;
 use sqlx::{Sqlite, SqlitePool};
 use waltz_client::{
-    AppendRequest, CallbackError, ClientCallbacks, ClientId, Mark, PartitionId, ReqId, SkipRecords,
-    Transaction, TransactionId,
+    AppendRequest, CallbackError, ClientCallbacks, ClientId, Mark, PartitionId, ReqId, Transaction,
+    TransactionId,
 };
 use waltz_protocol::id::Generation;
 use waltz_protocol::limits::Limits;
 use waltz_protocol::record::{Labels, NewRecord, RecordView, append_with_id};
 
-use crate::{Connection, SqlApply, SqlCallbacks, SqlError, SqlOptions};
+use crate::{Connection, Events, SqlApply, SqlCallbacks, SqlError, SqlOptions};
 
 /// Has found a way around the checks of statements.
 struct Cheating(&'static str);
 
 impl SqlApply<Sqlite> for Cheating {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         _: &Transaction,
@@ -37,6 +41,10 @@ struct AtOnce {
 }
 
 impl SqlApply<Sqlite> for AtOnce {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
@@ -94,7 +102,7 @@ async fn only_the_named_import_is_skipped_and_live_transactions_in_between_are_a
     let pool = memory().await;
     sqlx::query("CREATE TABLE stored (id, how)").execute(&pool).await.unwrap();
     sqlx::query("INSERT INTO stored VALUES (-1, 0)").execute(&pool).await.unwrap();
-    let options = SqlOptions::default().skip_import("old:confirmed").skip(SkipRecords::Nothing);
+    let options = SqlOptions::default().skip_import("old:confirmed");
     let callbacks = SqlCallbacks::with_options(pool.clone(), AtOnce { answer: Ok(false) }, options);
     callbacks.migrate().await.unwrap();
     callbacks.apply_batch(&batch).await.1.unwrap();
@@ -105,7 +113,7 @@ async fn only_the_named_import_is_skipped_and_live_transactions_in_between_are_a
 }
 
 #[tokio::test]
-async fn skipped_records_reach_neither_apply_nor_apply_together_and_the_mark_passes_them() {
+async fn records_of_waltz_reach_neither_apply_nor_apply_together_and_the_mark_passes_them() {
     let events = [
         "waltz-jobs",
         "charged",
@@ -117,6 +125,9 @@ async fn skipped_records_reach_neither_apply_nor_apply_together_and_the_mark_pas
         "waltz-erased",
         "waltz-repair",
         "waltz-lessons-booked",
+        "waltz-layout",
+        "waltz-claim",
+        "waltz-snapshot",
         "waltz-jobs",
     ];
     let batch = (0..).zip(events).map(|(id, event)| {
@@ -124,31 +135,23 @@ async fn skipped_records_reach_neither_apply_nor_apply_together_and_the_mark_pas
             .unwrap()
     });
     let batch: Vec<_> = batch.collect();
-    let choices = [
-        (SqlOptions::default(), vec![1, 3, 4, 5, 6, 7, 8, 9]),
-        (SqlOptions::default().skip(SkipRecords::Workers), vec![1, 7, 8, 9]),
-        (SqlOptions::default().skip(SkipRecords::Nothing), (0..11).collect()),
-    ];
-    for (options, ids) in choices {
-        // With a limit of one, some database transactions only move the mark.
-        for (answer, most, how) in
-            [(true, 256, "together"), (false, 256, "alone"), (true, 1, "alone")]
-        {
-            let pool = memory().await;
-            sqlx::query("CREATE TABLE stored (id, how)").execute(&pool).await.unwrap();
-            let options = options.clone().max_transactions(most.try_into().unwrap());
-            let callbacks =
-                SqlCallbacks::with_options(pool.clone(), AtOnce { answer: Ok(answer) }, options);
-            callbacks.migrate().await.unwrap();
-            assert_eq!(callbacks.stored_mark(PartitionId(0)).await.unwrap(), Some(Mark::NONE));
-            let (applied, ended) = callbacks.apply_batch(&batch).await;
-            assert_eq!((applied, ended.is_ok()), (batch.len(), true));
-            let stored: Vec<(i64, String)> =
-                sqlx::query_as("SELECT * FROM stored ORDER BY id").fetch_all(&pool).await.unwrap();
-            assert_eq!(stored, ids.iter().map(|id| (*id, how.to_owned())).collect::<Vec<_>>());
-            let mark = callbacks.stored_mark(PartitionId(0)).await.unwrap();
-            assert_eq!(mark, Some(TransactionId(10).mark()));
-        }
+    // With a limit of one, some database transactions only move the mark.
+    for (answer, most, how) in [(true, 256, "together"), (false, 256, "alone"), (true, 1, "alone")]
+    {
+        let pool = memory().await;
+        sqlx::query("CREATE TABLE stored (id, how)").execute(&pool).await.unwrap();
+        let options = SqlOptions::default().max_transactions(most.try_into().unwrap());
+        let callbacks =
+            SqlCallbacks::with_options(pool.clone(), AtOnce { answer: Ok(answer) }, options);
+        callbacks.migrate().await.unwrap();
+        assert_eq!(callbacks.stored_mark(PartitionId(0)).await.unwrap(), Some(Mark::NONE));
+        let (applied, ended) = callbacks.apply_batch(&batch).await;
+        assert_eq!((applied, ended.is_ok()), (batch.len(), true));
+        let stored: Vec<(i64, String)> =
+            sqlx::query_as("SELECT * FROM stored ORDER BY id").fetch_all(&pool).await.unwrap();
+        assert_eq!(stored, [1, 7, 8, 9].map(|id| (id, how.to_owned())));
+        let mark = callbacks.stored_mark(PartitionId(0)).await.unwrap();
+        assert_eq!(mark, Some(TransactionId(13).mark()));
     }
 }
 
@@ -186,7 +189,10 @@ async fn a_transaction_that_was_ended_stops_the_partition_for_every_instance() {
         let error = repaired.apply_transaction(&transaction(0)).await.expect_err(cheat);
         assert!(error.to_string().contains("from transaction 0 on"), "{cheat}: {error}");
         repaired.feed_start(PartitionId(0)).await.expect_err(cheat);
-        sqlx::query("UPDATE waltz_marks SET next_id = 0").execute(&pool).await.unwrap();
+        sqlx::query("UPDATE waltz_marks SET next_id = 0 WHERE partition_id = 0")
+            .execute(&pool)
+            .await
+            .unwrap();
         repaired.apply_transaction(&transaction(0)).await.expect("an operator has reset the row");
     }
 }

@@ -12,15 +12,13 @@ use clap::Parser;
 use serde::{Deserialize, Serialize};
 use waltz_client::errors::CallbackError;
 use waltz_client::{
-    AppendRequest, Client, Json, Rebuild, RebuildOptions, Transaction, partition_of,
+    AppendRequest, Client, EventKind, Json, Rebuild, RebuildOptions, Transaction, partition_of,
 };
 use waltz_examples::own_log;
 use waltz_sql::sqlx::sqlite::SqliteConnectOptions;
 use waltz_sql::sqlx::{self, Sqlite, SqlitePool};
-use waltz_sql::{Connection, Scope, SqlApply, SqlCallbacks};
+use waltz_sql::{Connection, Events, Scope, SqlApply, SqlCallbacks};
 
-/// The header of readings. Others use the log, too: their transactions are passed over.
-const READING: u32 = u32::from_be_bytes(*b"metr");
 const METERS: i64 = 8;
 
 /// Builds a second copy of a database.
@@ -52,12 +50,17 @@ type Usage = Vec<(i64, i64, i64)>;
 struct Meters;
 
 impl SqlApply<Sqlite> for Meters {
+    fn events(&self) -> Events {
+        Events::new(["meter.read"])
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
         connection: &mut Connection<'_, Sqlite>,
     ) -> Result<(), CallbackError> {
-        if transaction.header() != READING {
+        // Erasures and repairs always arrive, but don't concern these tables.
+        if transaction.event_kind() != EventKind::Application {
             return Ok(());
         }
         let Reading { meter, kilowatt_hours } = transaction.data(&Json).await?;
@@ -122,7 +125,7 @@ async fn append(client: &Client, readings: i64) -> anyhow::Result<()> {
     for n in 0..readings {
         let reading = Reading { meter: n % METERS, kilowatt_hours: 1 + n * n % 17 };
         let partition = partition_of(format!("meter/{}", reading.meter), partitions);
-        let request = AppendRequest::new(serde_json::to_vec(&reading)?).header(READING);
+        let request = AppendRequest::new(serde_json::to_vec(&reading)?).event("meter.read");
         appends.push(client.append(partition, request));
     }
     for append in appends {

@@ -8,7 +8,7 @@ use waltz_client::Utf8;
 use waltz_client::erasure::{ERASED_EVENT, Vault};
 use waltz_client::prelude::*;
 use waltz_sql::sqlx::{self, Sqlite, SqlitePool};
-use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlKeyStore, SqlOptions};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks, SqlKeyStore};
 
 use super::event::{Event, Request};
 use super::{locks, tables};
@@ -21,6 +21,10 @@ pub type Database = SqlCallbacks<Sqlite, Applier>;
 pub struct Applier(SetOnce<Vault<SqlKeyStore<Sqlite>>>);
 
 impl SqlApply<Sqlite> for Applier {
+    fn events(&self) -> Events {
+        Events::new(["store.registered", "store.ordered", "store.withdrawn", ERASED_EVENT])
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
@@ -29,10 +33,9 @@ impl SqlApply<Sqlite> for Applier {
         match transaction.event().unwrap_or_default() {
             ERASED_EVENT => tables::erase(transaction.data(&Utf8).await?.parse()?, rows).await,
             name if name.starts_with("store.") => {
-                let event = transaction.data(&Json).await.map_err(NotYetKnown::new)?;
-                tables::apply(event, self.0.wait().await, rows).await
+                tables::apply(transaction.data(&Json).await?, self.0.wait().await, rows).await
             }
-            // Timers, schedules and other services append to the log too.
+            // The repairs of entities always arrive.
             _ => Ok(()),
         }
     }
@@ -59,8 +62,7 @@ impl Store {
     ) -> Result<Self, CallbackError> {
         sqlx::raw_sql(tables::SCHEMA).execute(&pool).await?;
         let keys = SqlKeyStore::open(keys).await?;
-        let options = SqlOptions::default().trials("store");
-        let database = SqlCallbacks::with_options(pool, Applier::default(), options);
+        let database = SqlCallbacks::new(pool, Applier::default());
         database.migrate().await?;
         let client = connect(database.clone()).await;
         database.application().0.set(client.vault(keys))?;

@@ -17,7 +17,7 @@ use waltz_client::{
 use waltz_sql::sqlx::{
     self, AssertSqlSafe, Encode, FromRow, IntoArguments, MySql, Pool, Postgres, Sqlite, Type,
 };
-use waltz_sql::{Connection, Reader, SqlApply, SqlCallbacks, SqlDatabase, SqlOptions};
+use waltz_sql::{Connection, Events, Reader, SqlApply, SqlCallbacks, SqlDatabase, SqlOptions};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The header of transactions whose id `apply` must not read.
@@ -46,6 +46,10 @@ where
     for<'q> String: Encode<'q, DB> + Type<DB>,
     DB::Arguments: IntoArguments<DB>,
 {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
@@ -213,6 +217,8 @@ where
             }
             if lock == "locked" {
                 builder.write_lock(PartitionLocalLock::new("rows", 0));
+            } else {
+                builder.read_lock(PartitionLocalLock::new("unrelated", 0));
             }
             let script = script.replace('|', "\t").replace('~', "\n");
             builder.header(header).data_bytes(script.replace("{}", &value.to_string()));
@@ -296,13 +302,15 @@ async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let line = std::io::stdin().lines().next().context("there is no command")??;
     let fields: Vec<_> = line.split('\t').collect();
-    let ["start", server, url, _, trials, partitions, mount_timeout] = fields[..] else {
+    let ["start", server, url, _, trials, partitions, mount_timeout, generated, _] = fields[..]
+    else {
         bail!("the first command must be `start`, not {line:?}");
     };
-    let mut options = SqlOptions::default();
-    if !trials.is_empty() {
-        options = options.trials(trials);
-    }
+    let mut options = match trials {
+        "" => SqlOptions::default().without_trials(),
+        name => SqlOptions::default().trials(name),
+    };
+    options = options.generated_columns(generated.split(','));
     if partitions == "independent" {
         options = options.independent_partitions();
     }

@@ -23,7 +23,6 @@ enum Mistake {
     LockOfWrongKind,
     LockOnWrongKey,
     LockInAnotherPartition,
-    LockWithTextKey,
 }
 
 thread_local! {
@@ -57,7 +56,6 @@ mod locks {
             Some(LockMisspelt) => (LockKind::Write, Lock::new("walet", customer.into())),
             Some(LockOfWrongKind) => (LockKind::Read, Lock::new("wallet", customer.into())),
             Some(LockOnWrongKey) => (LockKind::Write, Lock::new("wallet", cents.cast_unsigned())),
-            Some(LockWithTextKey) => (LockKind::Write, Lock::keyed("wallet", customer.to_string())),
             _ => return store::locks::locks(customer, request),
         }]
     }
@@ -112,10 +110,9 @@ is_named! {
     clock: Clock => "reads the clock",
     orders_on_another_partition: OrdersOnAnotherPartition => "rows that another partition writes",
     erased_row_omitted: ErasedRowOmitted => "a person was erased",
-    lock_missing: LockMissing => "Likely cause: a lock is missing.",
+    lock_missing: LockMissing => "NoLock",
     lock_misspelt: LockMisspelt => "walet:7 and wallet:7 is misspelt",
     lock_of_wrong_kind: LockOfWrongKind => "wallet:7 is of the wrong kind",
     lock_on_wrong_key: LockOnWrongKey => "wallet:40 and wallet:7 are on the wrong key",
     lock_in_another_partition: LockInAnotherPartition => "a lock only protects its own partition",
-    lock_with_text_key: LockWithTextKey => "wallet=7 and wallet:7 are different locks",
 }

@@ -10,9 +10,9 @@ use waltz_client::testing::TestCluster;
 use waltz_client::{RequestName, Utf8};
 use waltz_marks::Dialect;
 use waltz_sql::testing::{Checked, Checks};
-use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlOptions};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks, SqlOptions};
 
-use crate::support::{P, TestDatabase};
+use crate::support::{P, TestDatabase, generated_id};
 
 crate::on_every_database!(
     fixtures_and_other_tables_raise_no_alarm_and_stay_unchanged,
@@ -34,6 +34,10 @@ const DEBIT: &str = "UPDATE wallets SET cents = cents - 30 WHERE id = 7";
 struct Statements;
 
 impl<DB: TestDatabase> SqlApply<DB> for Statements {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         one: &Transaction,
@@ -68,7 +72,7 @@ impl<DB: TestDatabase> Service<DB> {
     async fn owning(tables: &[&str], schema: &str) -> Self {
         let place = DB::place().await;
         let cluster = TestCluster::with_partitions(4);
-        let options = SqlOptions::default().owned_tables(tables);
+        let options = SqlOptions::default().without_trials().owned_tables(tables);
         let database = SqlCallbacks::with_options(DB::connect(&place).await, Statements, options);
         database.migrate().await.unwrap();
         DB::execute(database.pool(), schema).await;
@@ -169,14 +173,6 @@ async fn fixtures_and_other_tables_raise_no_alarm_and_stay_unchanged<DB: TestDat
     assert_eq!(DB::integers(pool, &state).await, [[0, 3, 1]]);
 }
 
-fn generated_id<DB: TestDatabase>() -> &'static str {
-    match DB::DIALECT {
-        Dialect::Postgres => "BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY",
-        Dialect::MySql => "BIGINT AUTO_INCREMENT PRIMARY KEY",
-        _ => "INTEGER PRIMARY KEY AUTOINCREMENT",
-    }
-}
-
 async fn a_generated_id_is_found<DB: TestDatabase>() {
     let id = generated_id::<DB>();
     let insert = "INSERT INTO people (name) VALUES ('Ada')";
@@ -275,8 +271,12 @@ async fn a_row_of_another_partition_is_found<DB: TestDatabase>() {
 
 async fn equal_calls_that_overdraw_together_are_found<DB: TestDatabase>() {
     let service = Service::<DB>::start(WALLET).await;
-    let texts = ["4 calls at once", "lock is missing"];
-    service.fails(Checks::new(), &texts, service.decide(|balance, _| balance >= 30)).await;
+    let texts = ["4 calls at once", "wallet:7 is of the wrong kind"];
+    let deciding = service.decide(|balance, builder| {
+        builder.read_lock(PartitionLocalLock::new("wallet", 7));
+        balance >= 30
+    });
+    service.fails(Checks::new(), &texts, deciding).await;
 }
 
 #[tokio::test]
@@ -300,7 +300,7 @@ async fn a_stale_value_beside_a_random_one_is_found_unless_the_race_is_allowed()
 async fn conditions_and_request_names_protect_like_locks() {
     let protections: [fn(&mut TransactionBuilder); 2] = [
         |it| _ = it.unless(&Query::new().event("debited")),
-        |it| _ = it.once(RequestName::new("a")),
+        |it| _ = it.once(RequestName::new("a")).read_lock(PartitionLocalLock::new("wallet", 7)),
     ];
     for protect in protections {
         let service = Service::<Sqlite>::start(WALLET).await;
@@ -320,18 +320,6 @@ async fn a_decision_may_panic_on_an_earlier_state() {
         service.decide(debit).await;
     };
     service.passes(Checks::new(), test).await;
-}
-
-#[tokio::test]
-async fn a_key_of_two_types_is_found_without_a_race() {
-    let service = Service::<Sqlite>::start(WALLET).await;
-    let test = async {
-        service.decide(debit).await;
-        let request =
-            AppendRequest::new("SELECT 1").append_lock(PartitionLocalLock::keyed("wallet", "7"));
-        service.client.append(P, request).await.unwrap();
-    };
-    service.fails(Checks::new(), &["wallet:7 and wallet=7"], test).await;
 }
 
 #[tokio::test]
@@ -475,6 +463,8 @@ async fn checks_that_cannot_run_or_see_nothing_fail() {
 
     let service = Service::<Sqlite>::start(WALLET).await;
     let calls = Arc::new(AtomicI64::new(0));
-    let only_once = service.decide(move |_, _| calls.fetch_add(1, Ordering::Relaxed) == 0);
+    let only_once = service.decide(move |balance, builder| {
+        debit(balance, builder) && calls.fetch_add(1, Ordering::Relaxed) == 0
+    });
     service.fails(Checks::new(), &["could not run", "it now declines"], only_once).await;
 }

@@ -8,7 +8,7 @@ use waltz_client::{
     Outcome, PartitionId, PartitionLocalLock, Transaction, TransactionBuilder, TransactionContext,
     TransactionId,
 };
-use waltz_sql::{Connection, SqlApply, SqlCallbacks};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks};
 use waltz_test_node::TestNode;
 
 use crate::ledger::Books;
@@ -86,6 +86,10 @@ const READS_DATA: u32 = 1;
 struct Counter;
 
 impl<DB: TestDatabase> SqlApply<DB> for Counter {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,

@@ -6,7 +6,7 @@ use waltz_client::{
     AppendRequest, CallbackError, Client, Outcome, PartitionId, PartitionLocalLock, Transaction,
     TransactionBuilder, TransactionContext,
 };
-use waltz_sql::{Connection, SqlApply, SqlCallbacks};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks, SqlOptions};
 use waltz_test_node::TestNode;
 
 use crate::ledger::Books;
@@ -23,6 +23,10 @@ const P: PartitionId = PartitionId(0);
 struct Seats;
 
 impl<DB: TestDatabase> SqlApply<DB> for Seats {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         _: &Transaction,
@@ -62,7 +66,8 @@ impl<DB: TestDatabase> Service<DB> {
         let place = DB::place().await;
         let pool = DB::connect(&place).await;
         DB::execute(&pool, "CREATE TABLE seats (free BIGINT); INSERT INTO seats VALUES (1)").await;
-        let callbacks = SqlCallbacks::new(pool.clone(), Seats);
+        let options = SqlOptions::default().without_trials();
+        let callbacks = SqlCallbacks::with_options(pool.clone(), Seats, options);
         callbacks.migrate().await.expect("the table is made");
         let client = Client::connect(node.config(), callbacks.clone()).await.expect("it connects");
         Self { _place: place, pool, callbacks, client }
@@ -86,7 +91,11 @@ async fn the_last_seat_is_sold_once_though_a_database_goes_back<DB: TestDatabase
     assert!(matches!(bought, Outcome::Committed(_)), "{bought:?}");
     assert_eq!(one.free().await, 0);
 
-    DB::execute(&one.pool, "UPDATE seats SET free = 1; UPDATE waltz_marks SET next_id = 0").await;
+    DB::execute(
+        &one.pool,
+        "UPDATE seats SET free = 1; UPDATE waltz_marks SET next_id = 0 WHERE partition_id = 0",
+    )
+    .await;
     let bought = one.buy().await;
     assert!(matches!(bought, Outcome::Ignored), "it was sold: {bought:?}");
     for service in [one, other] {
@@ -108,7 +117,7 @@ async fn what_a_database_lost_is_applied_again<DB: TestDatabase>() {
     };
     write(5).await;
     let set_back = "DELETE FROM entries WHERE id >= 2; UPDATE counters SET entries = 2; \
-        UPDATE waltz_marks SET next_id = 2";
+        UPDATE waltz_marks SET next_id = 2 WHERE partition_id = 0";
     books.execute(set_back).await;
     write(1).await;
     books.assert_applied(P, 6).await;

@@ -4,7 +4,7 @@ use sqlx::Sqlite;
 use sqlx::sqlite::SqlitePoolOptions;
 use waltz_client::import::{ImportError, ImportOptions, ImportRow};
 use waltz_client::{AppendRequest, CallbackError, Client, PartitionId, Transaction};
-use waltz_sql::{Connection, Scope, SqlApply, SqlCallbacks, SqlOptions};
+use waltz_sql::{Connection, Events, Scope, SqlApply, SqlCallbacks, SqlOptions};
 use waltz_test_node::TestNode;
 
 /// Each person but the first refers to the previous one.
@@ -13,6 +13,10 @@ const INSERT: &str = "INSERT INTO people VALUES ($1, nullif($1 - 1, 0))";
 struct People;
 
 impl SqlApply<Sqlite> for People {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,

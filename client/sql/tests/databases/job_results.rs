@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use sqlx::{AssertSqlSafe, Pool};
-use waltz_client::workers::{Job, JobError, Worker, WorkerOptions};
+use waltz_client::workers::{Job, JobError, Worker, WorkerOptions, WorkerStart};
 use waltz_client::{AppendRequest, CallbackError, Client, LockId, PartitionId, Query, Transaction};
-use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlOptions};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks};
 use waltz_test_node::TestNode;
 
 use crate::support::TestDatabase;
@@ -22,6 +22,10 @@ const P: PartitionId = PartitionId(0);
 struct Receipts;
 
 impl<DB: TestDatabase> SqlApply<DB> for Receipts {
+    fn events(&self) -> Events {
+        Events::new(["charged"])
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
@@ -54,18 +58,16 @@ impl<DB: TestDatabase> Service<DB> {
         let node = TestNode::start(1);
         let pool = DB::connect(&place).await;
         DB::execute(&pool, "CREATE TABLE receipts (id BIGINT PRIMARY KEY)").await;
-        let callbacks = SqlCallbacks::with_options(
-            pool.clone(),
-            Receipts,
-            SqlOptions::default().trials("shop"),
-        );
+        let callbacks = SqlCallbacks::new(pool.clone(), Receipts);
         callbacks.migrate().await.expect("the table is made");
         let client = Client::connect(node.config(), callbacks).await.expect("it connects");
         for _ in 0..count {
             client.append(P, AppendRequest::new("").event("ordered")).await.expect("it commits");
         }
-        let options =
-            WorkerOptions::new("charge").event("ordered").backoff(Duration::from_millis(1));
+        let options = WorkerOptions::new("charge")
+            .event("ordered")
+            .backoff(Duration::from_millis(1))
+            .start(WorkerStart::Beginning);
         let worker = client.worker(options).await.expect("it starts");
         Self { client, worker, pool, _place: place, _node: node }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use sqlx::{AssertSqlSafe, Pool};
 use tokio::sync::{Notify, watch};
 use waltz_client::{CallbackError, ClientCallbacks, PartitionId, Transaction};
-use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlOptions, StatementError};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks, SqlOptions, StatementError};
 
 use crate::support::{TestDatabase, mark};
 
@@ -78,6 +78,7 @@ impl<DB: TestDatabase> Books<DB> {
     }
 }
 
+/// Creates an instance without trials.
 pub(crate) fn on_pool<DB: TestDatabase>(
     pool: Pool<DB>,
     instance: i64,
@@ -85,7 +86,7 @@ pub(crate) fn on_pool<DB: TestDatabase>(
 ) -> SqlCallbacks<DB, Ledger> {
     let waits = Arc::default();
     let go_on = watch::Sender::new(false);
-    SqlCallbacks::with_options(pool, Ledger { instance, waits, go_on }, options)
+    SqlCallbacks::with_options(pool, Ledger { instance, waits, go_on }, options.without_trials())
 }
 
 /// Applies a batch from the mark that the database has, as a client does.
@@ -107,6 +108,10 @@ pub(crate) async fn follow<DB: TestDatabase>(
 }
 
 impl<DB: TestDatabase> SqlApply<DB> for Ledger {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,

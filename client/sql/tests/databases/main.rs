@@ -3,6 +3,7 @@
 mod checks;
 mod comparison;
 mod crash;
+mod defaults;
 mod end_to_end;
 mod failover;
 mod imports;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use sqlx::{AssertSqlSafe, Executor, PgPool, Postgres};
 use waltz_client::{
-    CallbackError, Client, ClientCallbacks, Outcome, PartitionId, TransactionBuilder,
-    TransactionContext,
+    CallbackError, Client, ClientCallbacks, Outcome, PartitionId, PartitionLocalLock,
+    TransactionBuilder, TransactionContext,
 };
 use waltz_databases::Kind;
 use waltz_sql::{SqlCallbacks, SqlOptions};
@@ -94,7 +94,7 @@ impl TransactionContext for FindBalance {
 
     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
         let mut snapshot = self.0.snapshot(builder).await?;
-        builder.data_bytes("write");
+        builder.read_lock(PartitionLocalLock::new("account", 1)).data_bytes("write");
         let query = sqlx::query("SELECT balance FROM accounts WHERE balance IS NOT NULL");
         Ok(query.fetch_optional(&mut *snapshot).await?.is_some())
     }

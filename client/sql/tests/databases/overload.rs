@@ -44,7 +44,7 @@ fn read_balance(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn decisions_stop_waiting_for_the_pool_by_their_deadline() {
-    let service = Service::<Sqlite>::start(SqlOptions::default(), 1).await;
+    let service = Service::<Sqlite>::start(SqlOptions::default().without_trials(), 1).await;
     let held = service.database.pool().acquire().await;
     let (events, mut received) = unbounded_channel();
     let options = SubmitOptions::default().timeout(Duration::from_millis(500));
@@ -62,7 +62,7 @@ async fn decisions_stop_waiting_for_the_pool_by_their_deadline() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn applying_overtakes_the_decisions_that_wait_for_the_pool() {
-    let service = Service::<Sqlite>::start(SqlOptions::default(), 1).await;
+    let service = Service::<Sqlite>::start(SqlOptions::default().without_trials(), 1).await;
     let database = service.database.clone();
     database.high_water_mark(P).await.expect("its row is inserted");
     let held = database.pool().acquire().await;

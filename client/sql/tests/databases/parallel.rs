@@ -4,13 +4,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use sqlx::{MySql, Postgres, Sqlite};
+use sqlx::{MySql, Pool, Postgres, Sqlite};
 use tokio::sync::Barrier;
 use waltz_client::{CallbackError, ClientCallbacks, PartitionId, Transaction};
-use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlOptions};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks, SqlOptions};
 
 use crate::ledger::{Books, follow};
 use crate::support::{P, TestDatabase, transaction, transactions};
+
+fn without_trials<DB: TestDatabase, A: SqlApply<DB>>(
+    pool: Pool<DB>,
+    application: A,
+) -> SqlCallbacks<DB, A> {
+    SqlCallbacks::with_options(pool, application, SqlOptions::default().without_trials())
+}
 
 /// Has both partitions in the middle of their database transactions at the same time.
 struct Meeting {
@@ -19,6 +26,10 @@ struct Meeting {
 }
 
 impl<DB: TestDatabase> SqlApply<DB> for Meeting {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         _: &Transaction,
@@ -50,7 +61,7 @@ async fn check<DB: TestDatabase>(analyze: &str) {
     let one = PartitionId(1);
     let other = PartitionId(2);
     let meeting = Meeting { barrier: Barrier::new(2), calls: AtomicU64::new(0) };
-    let callbacks = SqlCallbacks::new(DB::connect(&books.place).await, meeting);
+    let callbacks = without_trials(DB::connect(&books.place).await, meeting);
     for partition in [one, other] {
         callbacks.high_water_mark(partition).await.expect("it is made");
     }
@@ -72,6 +83,10 @@ struct Colliding {
 }
 
 impl<DB: TestDatabase> SqlApply<DB> for Colliding {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         _: &Transaction,
@@ -101,7 +116,7 @@ async fn mariadb_partitions_that_collide_take_turns() {
 async fn take_turns<DB: TestDatabase>() {
     let books = Books::<DB>::new().await;
     let apply = async |partition| {
-        let callbacks = SqlCallbacks::new(DB::connect(&books.place).await, Colliding::default());
+        let callbacks = without_trials(DB::connect(&books.place).await, Colliding::default());
         callbacks.high_water_mark(partition).await.expect("its row is inserted");
         for transaction in transactions(partition, 0..20) {
             callbacks.apply_transaction(&transaction).await.expect("it is applied");
@@ -118,6 +133,10 @@ async fn postgres_applications_have_their_settings() {
     waltz_databases::needs!(waltz_databases::Kind::Postgres.programs());
     struct Settings;
     impl SqlApply<Postgres> for Settings {
+        fn events(&self) -> Events {
+            Events::all()
+        }
+
         async fn apply(
             &self,
             _: &Transaction,
@@ -131,7 +150,7 @@ async fn postgres_applications_have_their_settings() {
         }
     }
     let books = Books::<Postgres>::new().await;
-    let callbacks = SqlCallbacks::new(books.pool.clone(), Settings);
+    let callbacks = without_trials(books.pool.clone(), Settings);
     callbacks.high_water_mark(PartitionId(0)).await.expect("it is made");
     for id in 0..8 {
         let transaction = transaction(PartitionId(0), id, "");

@@ -1,5 +1,5 @@
 //! Tests a rolling upgrade: an old and a new version of a service share a database, and the new one writes
-//! events that the old one does not know.
+//! events that the old one does not know. Both get every event, so the old one has to fail with `NotYetKnown`.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use waltz_client::errors::AppendError;
 use waltz_client::{
     AppendRequest, CallbackError, Client, NoDatabase, NotYetKnown, PartitionId, Transaction,
 };
-use waltz_sql::{Connection, SqlApply, SqlCallbacks};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks};
 use waltz_test_node::TestNode;
 
 use crate::support::TestDatabase;
@@ -24,6 +24,10 @@ struct Version {
 }
 
 impl<DB: TestDatabase> SqlApply<DB> for Version {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
@@ -76,7 +80,10 @@ async fn new_events_are_left_to_the_version_that_knows_them<DB: TestDatabase>() 
     assert!(old.standstills()[&P].contains("transaction 3 is left"), "{:?}", old.standstills());
     let refused = old.append(P, AppendRequest::new("").event("deposited")).await;
     assert!(matches!(refused, Err(AppendError::TimedOut { .. })), "{refused:?}");
-    assert_eq!(DB::integers(&pool, "SELECT next_id FROM waltz_marks").await, [[3]]);
+    assert_eq!(
+        DB::integers(&pool, "SELECT next_id FROM waltz_marks WHERE partition_id = 0").await,
+        [[3]]
+    );
 
     let new = start(2, &["deposited", "refunded"]).await;
     new.flush().await.expect("everything is applied");

@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use sqlx::{AssertSqlSafe, Pool};
 use tokio::sync::Barrier;
 use waltz_client::{
-    CallbackError, Client, Deciding, PartitionId, Transaction, TransactionBuilder, Utf8,
+    CallbackError, Client, Deciding, PartitionId, PartitionLocalLock, Transaction,
+    TransactionBuilder, Utf8,
 };
-use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlOptions};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks, SqlOptions};
 use waltz_test_node::TestNode;
 
 use crate::support::TestDatabase;
@@ -31,6 +32,10 @@ impl Scripts {
 }
 
 impl<DB: TestDatabase> SqlApply<DB> for Scripts {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
@@ -92,8 +97,9 @@ impl<DB: TestDatabase> Service<DB> {
         Self { client, database, pool, node, _place: place }
     }
 
-    /// Submits a decision without locks, which runs the script `reads` and appends the script `writes`. It ignores the
-    /// error of a step that begins with `try`. Its value is the result of its last query, which replaces `{read}`.
+    /// Submits a decision that runs the script `reads` and appends the script `writes`. It ignores the error of a step
+    /// that begins with `try`. Its value is the result of its last query, which replaces `{read}`. Nothing writes its
+    /// lock, so only trials order such decisions.
     pub(crate) fn submit(&self, partition: u32, reads: &str, writes: &str) -> Deciding<i64> {
         let captured = (self.database.clone(), reads.to_owned(), writes.to_owned());
         self.client.submit_fn(PartitionId(partition), move |mut builder: TransactionBuilder| {
@@ -112,6 +118,7 @@ impl<DB: TestDatabase> Service<DB> {
                         row => row?.as_ref().map_or(value, DB::integer),
                     };
                 }
+                builder.read_lock(PartitionLocalLock::new("unwritten", 0));
                 builder.data_bytes(writes.replace("{read}", &value.to_string()));
                 Ok(builder.commit(value))
             }

@@ -165,7 +165,7 @@ async fn a_database_that_went_back_is_reported<DB: TestDatabase>() {
     assert!(error.is::<DatabaseWentBack>(), "{error:?}");
     let gap = error.source().and_then(|error| error.downcast_ref::<SqlError>());
     assert!(matches!(gap, Some(SqlError::Gap { mark: at, .. }) if *at == mark(1)), "{error}");
-    books.execute("UPDATE waltz_marks SET next_id = -1").await;
+    books.execute("UPDATE waltz_marks SET next_id = -1 WHERE partition_id = 3").await;
     let error = callbacks.high_water_mark(P).await.expect_err("it is no mark");
     assert!(matches!(error.downcast_ref(), Some(SqlError::NotAMark { stored: -1, .. })), "{error}");
 }

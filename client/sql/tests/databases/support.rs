@@ -17,6 +17,7 @@ use waltz_core::id::Generation;
 use waltz_core::limits::Limits;
 use waltz_core::record::{Labels, NewRecord, RecordView, append_with_id};
 use waltz_databases::{Kind, Server};
+use waltz_marks::Dialect;
 use waltz_sql::SqlDatabase;
 
 pub(crate) const P: PartitionId = PartitionId(3);
@@ -167,6 +168,15 @@ impl TestDatabase for Sqlite {
     }
 
     queries!(SqliteRow);
+}
+
+/// The definition of a key column whose values the database generates.
+pub(crate) fn generated_id<DB: TestDatabase>() -> &'static str {
+    match DB::DIALECT {
+        Dialect::Postgres => "BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY",
+        Dialect::MySql => "BIGINT AUTO_INCREMENT PRIMARY KEY",
+        _ => "INTEGER PRIMARY KEY AUTOINCREMENT",
+    }
 }
 
 pub(crate) fn postgres_at(url: &str) -> Pool<Postgres> {

@@ -4,19 +4,19 @@ use std::sync::Mutex;
 
 use futures_util::TryStreamExt;
 use sqlx::{AssertSqlSafe, Pool, Sqlite};
-use waltz_client::workers::{Job, Timer, WorkerOptions, message};
+use waltz_client::workers::{Job, Timer, WorkerOptions, WorkerStart, message};
 use waltz_client::{
     AppendRequest, CallbackError, Client, ClientCallbacks, EventKind, FeedOptions, Mark,
-    PartitionId, SkipRecords, Transaction,
+    PartitionId, Transaction,
 };
-use waltz_sql::{Connection, SqlApply, SqlCallbacks, SqlOptions};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks, SqlOptions};
 use waltz_test_node::TestNode;
 
 use crate::support::TestDatabase;
 
 crate::on_every_database!(
     no_job_starts_or_commits_without_its_row_after_the_database_went_back,
-    the_records_of_a_worker_are_classified_and_its_bookkeeping_is_skipped,
+    the_records_of_a_worker_are_classified_and_skipped,
 );
 
 const P: PartitionId = PartitionId(0);
@@ -25,6 +25,10 @@ const P: PartitionId = PartitionId(0);
 struct Ids;
 
 impl<DB: TestDatabase> SqlApply<DB> for Ids {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
@@ -50,7 +54,8 @@ impl<DB: TestDatabase> Service<DB> {
         let node = TestNode::start(1);
         let pool = DB::connect(&place).await;
         DB::execute(&pool, "CREATE TABLE applied (id BIGINT PRIMARY KEY)").await;
-        let callbacks = SqlCallbacks::new(pool.clone(), Ids);
+        let options = SqlOptions::default().without_trials();
+        let callbacks = SqlCallbacks::with_options(pool.clone(), Ids, options);
         callbacks.migrate().await.expect("the table is made");
         let client = Client::connect(node.config(), callbacks.clone()).await.expect("it connects");
         Self { client, callbacks, pool, _place: place, _node: node }
@@ -73,13 +78,14 @@ impl<DB: TestDatabase> Service<DB> {
 
 async fn no_job_starts_or_commits_without_its_row_after_the_database_went_back<DB: TestDatabase>() {
     const JOBS: usize = 10;
-    const GO_BACK: &str = "UPDATE waltz_marks SET next_id = 0; DELETE FROM applied";
+    const GO_BACK: &str =
+        "UPDATE waltz_marks SET next_id = 0 WHERE partition_id = 0; DELETE FROM applied";
     let service = Service::<DB>::start().await;
     for _ in 0..JOBS {
         let order = AppendRequest::new("").event("ordered");
         service.client.append(P, order).await.expect("it is committed");
     }
-    let options = WorkerOptions::new("charge").event("ordered");
+    let options = WorkerOptions::new("charge").event("ordered").start(WorkerStart::Beginning);
     let worker = service.client.worker(options).await.expect("it starts");
     let result =
         |has_row| Some(AppendRequest::new("").event(if has_row { "found" } else { "missed" }));
@@ -109,7 +115,7 @@ async fn no_job_starts_or_commits_without_its_row_after_the_database_went_back<D
     service.client.close().await;
 }
 
-async fn the_records_of_a_worker_are_classified_and_its_bookkeeping_is_skipped<DB: TestDatabase>() {
+async fn the_records_of_a_worker_are_classified_and_skipped<DB: TestDatabase>() {
     let service = Service::<DB>::start().await;
     let worker = service.client.worker(WorkerOptions::new("credit")).await.expect("it starts");
     let timer = Timer::new("credit", "later");
@@ -126,9 +132,11 @@ async fn the_records_of_a_worker_are_classified_and_its_bookkeeping_is_skipped<D
     let log = service.log().await;
     service.client.flush().await.expect("everything is applied");
     let own = log.iter().filter(|one| one.event_kind() == EventKind::Application);
-    assert_eq!(own.filter_map(Transaction::event).collect::<Vec<_>>(), ["sent", "received"]);
-    let wanted = log.iter().filter(|one| !one.is_bookkeeping()).map(|one| one.id().0);
-    assert_eq!(service.applied().await, wanted.collect::<Vec<_>>());
+    assert_eq!(
+        own.clone().filter_map(Transaction::event).collect::<Vec<_>>(),
+        ["sent", "received"]
+    );
+    assert_eq!(service.applied().await, own.map(|one| one.id().0).collect::<Vec<_>>());
     let last = log.last().expect("the log has transactions");
     assert!(last.is_bookkeeping(), "a worker that closes records that it has left");
     let stored = service.callbacks.stored_mark(P).await.expect("it is read");
@@ -141,6 +149,10 @@ async fn the_records_of_a_worker_are_classified_and_its_bookkeeping_is_skipped<D
 struct GroupEnds(Mutex<Vec<(bool, Option<u64>)>>);
 
 impl SqlApply<Sqlite> for GroupEnds {
+    fn events(&self) -> Events {
+        Events::all()
+    }
+
     async fn apply(
         &self,
         one: &Transaction,
@@ -157,8 +169,7 @@ async fn a_group_ends_with_its_last_member_that_is_not_skipped() {
     let place = Sqlite::place().await;
     let node = TestNode::start(1);
     let pool = Sqlite::connect(&place).await;
-    let options = SqlOptions::default().skip(SkipRecords::Workers);
-    let callbacks = SqlCallbacks::with_options(pool, GroupEnds::default(), options);
+    let callbacks = SqlCallbacks::new(pool, GroupEnds::default());
     callbacks.migrate().await.expect("the table is made");
     let client = Client::connect(node.config(), callbacks.clone()).await.expect("it connects");
     let pair = || AppendRequest::new("").followed_by(message("credit", P, "bo", ""));

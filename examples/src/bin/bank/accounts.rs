@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use waltz_client::errors::{CallbackError, Conflict, NotYetKnown};
-use waltz_client::{Json, PartitionId, Transaction, TransactionBuilder, TransactionContext};
+use waltz_client::errors::{CallbackError, Conflict};
+use waltz_client::{
+    EventKind, Json, PartitionId, Transaction, TransactionBuilder, TransactionContext,
+};
 use waltz_sql::sqlx::{self, PgPool, Postgres};
-use waltz_sql::{Connection, Reader, SqlApply, SqlCallbacks};
+use waltz_sql::{Connection, Events, Reader, SqlApply, SqlCallbacks};
 
 use crate::log::{self, Account, Entry};
 
@@ -21,16 +23,20 @@ pub(crate) struct Accounts;
 pub(crate) type Bank = SqlCallbacks<Postgres, Accounts>;
 
 impl SqlApply<Postgres> for Accounts {
+    fn events(&self) -> Events {
+        Events::new(log::EVENTS)
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
         connection: &mut Connection<'_, Postgres>,
     ) -> Result<(), CallbackError> {
-        if transaction.header() != log::BANK {
+        // Erasures and repairs always arrive, but don't concern these tables.
+        if transaction.event_kind() != EventKind::Application {
             return Ok(());
         }
-        // What this version can't read was written by a newer one.
-        let entry: Entry = transaction.data(&Json).await.map_err(NotYetKnown::new)?;
+        let entry: Entry = transaction.data(&Json).await?;
         for (account, cents) in entry.postings() {
             let post = sqlx::query(
                 "INSERT INTO accounts VALUES ($1, $2, $3) ON CONFLICT (account) DO UPDATE
@@ -81,7 +87,7 @@ impl TransactionContext for Open {
             return Ok(false);
         }
         let entry = Entry::Opened { account: self.account, cents: log::OPENING_CENTS };
-        builder.header(log::BANK).write_lock(log::lock(self.account)).data(&Json, &entry)?;
+        builder.event(entry.event()).write_lock(log::lock(self.account)).data(&Json, &entry)?;
         Ok(true)
     }
 }
@@ -110,7 +116,7 @@ impl TransactionContext for Transfer {
         }
         let entry = Entry::Transferred { from, to, cents };
         builder
-            .header(log::BANK)
+            .event(entry.event())
             // It depends on what the payer has, and changes it.
             .write_lock(log::lock(from))
             // It changes what the receiver has, and does not depend on it.

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use waltz_client::{PartitionId, PartitionLocalLock, partition_of};
 
-/// The header of the bank's transactions. Others use the log, too: theirs are passed over.
-pub(crate) const BANK: u32 = u32::from_be_bytes(*b"bank");
+/// The names of the bank's events.
+pub(crate) const EVENTS: [&str; 2] = ["opened", "transferred"];
 
 /// An account's number; the hundreds are its branch.
 pub(crate) type Account = i64;
@@ -22,6 +22,14 @@ pub(crate) enum Entry {
 }
 
 impl Entry {
+    /// The name of its event.
+    pub(crate) fn event(&self) -> &'static str {
+        match self {
+            Self::Opened { .. } => "opened",
+            Self::Transferred { .. } => "transferred",
+        }
+    }
+
     /// The accounts that it changes, and by how much.
     pub(crate) fn postings(&self) -> Vec<(Account, i64)> {
         match *self {

@@ -18,7 +18,7 @@ use clap::Parser;
 use waltz_client::{Client, Outcome};
 use waltz_examples::own_log;
 use waltz_sql::sqlx::{self, PgPool, Postgres};
-use waltz_sql::{SqlApply, SqlCallbacks, SqlOptions};
+use waltz_sql::{SqlApply, SqlCallbacks};
 
 use crate::accounts::{Accounts, Balance, Bank, Open, Transfer};
 use crate::log::{Account, OPENING_CENTS, branch};
@@ -50,10 +50,9 @@ struct Arguments {
 async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     let node = &arguments.node;
-    let (teller, bank) =
-        start(node, "accounts", &arguments.accounts, accounts::TABLE, Accounts).await?;
+    let (teller, bank) = start(node, &arguments.accounts, accounts::TABLE, Accounts).await?;
     let (printer, statements) =
-        start(node, "statements", &arguments.statements, statements::TABLE, Statements).await?;
+        start(node, &arguments.statements, statements::TABLE, Statements).await?;
 
     open_accounts(&teller, &bank).await?;
     transfer(&teller, &bank, arguments.transfers).await?;
@@ -71,15 +70,13 @@ async fn main() -> anyhow::Result<()> {
 /// An instance of a service: its client keeps its database up to date from now on.
 async fn start<A: SqlApply<Postgres>>(
     node: &str,
-    service: &str,
     url: &str,
     table: &'static str,
     application: A,
 ) -> anyhow::Result<(Client, SqlCallbacks<Postgres, A>)> {
     let pool = PgPool::connect(url).await.with_context(|| format!("could not connect to {url}"))?;
     create(&pool, table).await?;
-    let options = SqlOptions::default().trials(service);
-    let callbacks = SqlCallbacks::with_options(pool, application, options);
+    let callbacks = SqlCallbacks::new(pool, application);
     callbacks.migrate().await?;
     let client = Client::connect(own_log(node, "bank").await?, callbacks.clone()).await?;
     Ok((client, callbacks))

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use waltz_client::errors::{CallbackError, NotYetKnown};
-use waltz_client::{Json, Transaction};
+use waltz_client::errors::CallbackError;
+use waltz_client::{EventKind, Json, Transaction};
 use waltz_sql::sqlx::{self, PgPool, Postgres};
-use waltz_sql::{Connection, SqlApply};
+use waltz_sql::{Connection, Events, SqlApply};
 
-use crate::log::{Account, BANK, Entry};
+use crate::log::{Account, EVENTS, Entry};
 
 pub(crate) const TABLE: &str = "CREATE TABLE IF NOT EXISTS lines (
     account BIGINT, id BIGINT, cents BIGINT NOT NULL, balance BIGINT NOT NULL,
@@ -18,15 +18,20 @@ pub(crate) const TABLE: &str = "CREATE TABLE IF NOT EXISTS lines (
 pub(crate) struct Statements;
 
 impl SqlApply<Postgres> for Statements {
+    fn events(&self) -> Events {
+        Events::new(EVENTS)
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
         connection: &mut Connection<'_, Postgres>,
     ) -> Result<(), CallbackError> {
-        if transaction.header() != BANK {
+        // Erasures and repairs always arrive, but don't concern these tables.
+        if transaction.event_kind() != EventKind::Application {
             return Ok(());
         }
-        let entry: Entry = transaction.data(&Json).await.map_err(NotYetKnown::new)?;
+        let entry: Entry = transaction.data(&Json).await?;
         for (account, cents) in entry.postings() {
             let line = sqlx::query(
                 "INSERT INTO lines SELECT $1, $2, $3, $3 + COALESCE(

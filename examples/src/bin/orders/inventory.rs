@@ -4,16 +4,17 @@
 //! read the pending orders from the database and process them.
 
 use anyhow::bail;
-use waltz_client::errors::{CallbackError, NotYetKnown};
+use waltz_client::errors::CallbackError;
 use waltz_client::{
-    Client, Json, Outcome, PartitionId, Transaction, TransactionBuilder, TransactionContext,
+    Client, EventKind, Json, Outcome, PartitionId, Transaction, TransactionBuilder,
+    TransactionContext,
 };
 use waltz_sql::sqlx::query::QueryScalar;
 use waltz_sql::sqlx::sqlite::SqliteArguments;
 use waltz_sql::sqlx::{self, Sqlite};
-use waltz_sql::{Connection, SqlApply, SqlCallbacks};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks};
 
-use crate::log::{Event, ORDERS, Order};
+use crate::log::{EVENTS, Event, Order};
 
 /// How many there are of each item in the beginning.
 pub(crate) const OPENING_STOCK: i64 = 40;
@@ -31,15 +32,20 @@ pub(crate) struct Inventory;
 pub(crate) type Warehouse = SqlCallbacks<Sqlite, Inventory>;
 
 impl SqlApply<Sqlite> for Inventory {
+    fn events(&self) -> Events {
+        Events::new(EVENTS)
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
         connection: &mut Connection<'_, Sqlite>,
     ) -> Result<(), CallbackError> {
-        if transaction.header() != ORDERS {
+        // Erasures and repairs always arrive, but don't concern these tables.
+        if transaction.event_kind() != EventKind::Application {
             return Ok(());
         }
-        let event: Event = transaction.data(&Json).await.map_err(NotYetKnown::new)?;
+        let event: Event = transaction.data(&Json).await?;
         let (Event::Placed(order) | Event::Shipped(order) | Event::Rejected(order)) = event;
         if let Event::Placed(Order { number, item, quantity }) = event {
             let wait = sqlx::query("INSERT INTO waiting VALUES (?, ?, ?)");
@@ -118,7 +124,7 @@ impl TransactionContext for Settle {
             builder.read_lock(order.stock_lock());
             Event::Rejected(order)
         };
-        builder.header(ORDERS).data(&Json, &event)?;
+        builder.event(event.name()).data(&Json, &event)?;
         Ok(true)
     }
 }

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use waltz_client::{PartitionId, PartitionLocalLock, partition_of};
 
-/// The header of these transactions. Others use the log, too: theirs are passed over.
-pub(crate) const ORDERS: u32 = u32::from_be_bytes(*b"ordr");
+/// The names of the events of both services.
+pub(crate) const EVENTS: [&str; 3] = ["placed", "shipped", "rejected"];
 
 /// One thing that happened to an order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,6 +15,17 @@ pub(crate) enum Event {
     Shipped(Order),
     /// There are not enough of them.
     Rejected(Order),
+}
+
+impl Event {
+    /// Its name in the log.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Placed(_) => "placed",
+            Self::Shipped(_) => "shipped",
+            Self::Rejected(_) => "rejected",
+        }
+    }
 }
 
 /// An order; its number is chosen by who places it.

@@ -16,7 +16,7 @@ use waltz_client::{Client, Outcome};
 use waltz_examples::own_log;
 use waltz_sql::sqlx::sqlite::SqliteConnectOptions;
 use waltz_sql::sqlx::{self, Sqlite, SqlitePool};
-use waltz_sql::{SqlApply, SqlCallbacks, SqlOptions};
+use waltz_sql::{SqlApply, SqlCallbacks};
 
 use crate::inventory::Inventory;
 use crate::log::Order;
@@ -44,10 +44,10 @@ async fn main() -> anyhow::Result<()> {
     std::fs::create_dir_all(&directory)
         .with_context(|| format!("could not make {}", directory.display()))?;
     let shop_database = directory.join("orders.db");
-    let (seller, shop) = start(&node, "orders", &shop_database, orders::TABLES, Orders).await?;
+    let (seller, shop) = start(&node, &shop_database, orders::TABLES, Orders).await?;
     let warehouse_database = directory.join("inventory.db");
     let (keeper, warehouse) =
-        start(&node, "inventory", &warehouse_database, inventory::TABLES, Inventory).await?;
+        start(&node, &warehouse_database, inventory::TABLES, Inventory).await?;
 
     place(&seller, &shop, orders).await?;
     inventory::settle_all(&keeper, &warehouse).await?;
@@ -62,7 +62,6 @@ async fn main() -> anyhow::Result<()> {
 /// An instance of a service: its client keeps its database up to date from now on.
 async fn start<A: SqlApply<Sqlite>>(
     node: &str,
-    service: &str,
     database: &Path,
     tables: &'static [&'static str],
     application: A,
@@ -72,8 +71,7 @@ async fn start<A: SqlApply<Sqlite>>(
     for table in tables {
         sqlx::query(*table).execute(&pool).await?;
     }
-    let options = SqlOptions::default().trials(service);
-    let callbacks = SqlCallbacks::with_options(pool, application, options);
+    let callbacks = SqlCallbacks::new(pool, application);
     callbacks.migrate().await?;
     let client = Client::connect(own_log(node, "orders").await?, callbacks.clone()).await?;
     Ok((client, callbacks))

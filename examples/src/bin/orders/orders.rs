@@ -1,11 +1,13 @@
 //! The order service: accepts orders and tracks their status.
 
-use waltz_client::errors::{CallbackError, NotYetKnown};
-use waltz_client::{Json, PartitionId, Transaction, TransactionBuilder, TransactionContext};
+use waltz_client::errors::CallbackError;
+use waltz_client::{
+    EventKind, Json, PartitionId, Transaction, TransactionBuilder, TransactionContext,
+};
 use waltz_sql::sqlx::{self, Sqlite, SqlitePool};
-use waltz_sql::{Connection, SqlApply, SqlCallbacks};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks};
 
-use crate::log::{Event, ORDERS, Order};
+use crate::log::{EVENTS, Event, Order};
 
 pub(crate) const TABLES: &[&str] = &["CREATE TABLE IF NOT EXISTS orders (
     number INTEGER PRIMARY KEY, item INTEGER NOT NULL, quantity INTEGER NOT NULL,
@@ -18,19 +20,22 @@ pub(crate) struct Orders;
 pub(crate) type Shop = SqlCallbacks<Sqlite, Orders>;
 
 impl SqlApply<Sqlite> for Orders {
+    fn events(&self) -> Events {
+        Events::new(EVENTS)
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
         connection: &mut Connection<'_, Sqlite>,
     ) -> Result<(), CallbackError> {
-        if transaction.header() != ORDERS {
+        // Erasures and repairs always arrive, but don't concern these tables.
+        if transaction.event_kind() != EventKind::Application {
             return Ok(());
         }
-        let (order, state) = match transaction.data(&Json).await.map_err(NotYetKnown::new)? {
-            Event::Placed(order) => (order, "placed"),
-            Event::Shipped(order) => (order, "shipped"),
-            Event::Rejected(order) => (order, "rejected"),
-        };
+        let event: Event = transaction.data(&Json).await?;
+        let (Event::Placed(order) | Event::Shipped(order) | Event::Rejected(order)) = event;
+        let state = event.name();
         let change = sqlx::query(
             "INSERT INTO orders VALUES (?, ?, ?, ?)
              ON CONFLICT (number) DO UPDATE SET state = excluded.state",
@@ -82,7 +87,7 @@ impl TransactionContext for Place {
             return Ok(false);
         }
         let placed = Event::Placed(self.order);
-        builder.header(ORDERS).write_lock(self.order.lock()).data(&Json, &placed)?;
+        builder.event(placed.name()).write_lock(self.order.lock()).data(&Json, &placed)?;
         Ok(true)
     }
 }

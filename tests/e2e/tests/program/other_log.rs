@@ -9,7 +9,7 @@ use waltz_client::{
 };
 use waltz_sql::sqlx::sqlite::SqliteConnectOptions;
 use waltz_sql::sqlx::{self, Row, Sqlite, SqlitePool};
-use waltz_sql::{Connection, SqlApply, SqlCallbacks};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks};
 
 use super::support::Node;
 
@@ -19,6 +19,10 @@ const P: PartitionId = PartitionId(0);
 struct Orders;
 
 impl SqlApply<Sqlite> for Orders {
+    fn events(&self) -> Events {
+        Events::new(["(none)"])
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,

@@ -7,7 +7,7 @@ use sqlx::{MySqlPool, PgPool, SqlitePool};
 use waltz_bench::checked::Counters;
 use waltz_bench::checked::client::{self, ClientArgs};
 use waltz_client::{CallbackError, PartitionId, Transaction};
-use waltz_sql::{SqlApply, SqlCallbacks, sqlx};
+use waltz_sql::{SqlApply, SqlCallbacks, SqlOptions, sqlx};
 
 use super::ledger::{Book, COUNTERS, Ledger};
 
@@ -48,7 +48,9 @@ async fn serve<B: Book>(args: &InstanceArgs, book: B) -> anyhow::Result<ExitCode
 where
     Ledger: SqlApply<B::Database>,
 {
-    let callbacks = SqlCallbacks::new(book.pool(), Ledger);
+    // Trials would hide a missed conflict between the locks of two instances.
+    let options = SqlOptions::default().without_trials();
+    let callbacks = SqlCallbacks::with_options(book.pool(), Ledger, options);
     callbacks.migrate().await?;
     client::run(&args.client, callbacks, Applied(book), COUNTERS).await?;
     Ok(ExitCode::SUCCESS)

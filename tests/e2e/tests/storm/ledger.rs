@@ -8,7 +8,7 @@ use std::future::Future;
 use sqlx::{MySql, MySqlPool, PgPool, Postgres, Row, Sqlite, SqlitePool};
 use waltz_bench::checked::Step;
 use waltz_client::{CallbackError, Mark, PartitionId, Transaction, TransactionId};
-use waltz_sql::{Connection, SqlApply, SqlDatabase, sqlx};
+use waltz_sql::{Connection, Events, SqlApply, SqlDatabase, sqlx};
 
 /// How many partitions there are.
 pub(crate) const PARTITIONS: u32 = 4;
@@ -71,6 +71,10 @@ macro_rules! ledger {
     };
     (@ $database:ty, $pool:ty, $read:expr, $write:expr, $note:expr, $notes:expr) => {
         impl SqlApply<$database> for Ledger {
+            fn events(&self) -> Events {
+                Events::all()
+            }
+
             async fn apply(
                 &self,
                 transaction: &Transaction,

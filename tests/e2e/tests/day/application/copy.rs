@@ -8,7 +8,7 @@ use waltz_client::operator::Lineage;
 use waltz_client::{CallbackError, ClientCallbacks, Mark, PartitionId, Query, Transaction, Utf8};
 use waltz_sql::sqlx::sqlite::{SqliteConnectOptions, SqliteSynchronous};
 use waltz_sql::sqlx::{self, Sqlite, SqlitePool};
-use waltz_sql::{Connection, SqlApply, SqlCallbacks};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks};
 
 use super::EVENTS;
 
@@ -39,18 +39,18 @@ impl Row {
 struct Rows;
 
 impl SqlApply<Sqlite> for Rows {
+    fn events(&self) -> Events {
+        Events::new(EVENTS.into_iter().chain([ERASED_EVENT]))
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,
         connection: &mut Connection<'_, Sqlite>,
     ) -> Result<(), CallbackError> {
-        if transaction.matches(&Row::query()) {
-            let Row { partition, id, event, data } = Row::of(transaction).await?;
-            let insert = sqlx::query("INSERT INTO events VALUES (?, ?, ?, ?)");
-            connection
-                .execute(insert.bind(partition).bind(id as i64).bind(event).bind(data))
-                .await?;
-        }
+        let Row { partition, id, event, data } = Row::of(transaction).await?;
+        let insert = sqlx::query("INSERT INTO events VALUES (?, ?, ?, ?)");
+        connection.execute(insert.bind(partition).bind(id as i64).bind(event).bind(data)).await?;
         Ok(())
     }
 }

@@ -15,8 +15,7 @@ use waltz_core::cluster::ENTITY_HOLD;
 
 use super::copy::Row;
 use super::{
-    ACCOUNTS, Application, COPY_CONSUMER, EVENTS, LOG, ORDERS, PARTITIONS, Running, SALES_KEY,
-    Sales, WORKER,
+    ACCOUNTS, Application, EVENTS, LOG, ORDERS, PARTITIONS, Running, SALES_KEY, Sales, WORKER,
 };
 use crate::keys::Keys;
 use crate::site::{Site, has_kcat};
@@ -72,8 +71,6 @@ impl Application {
             let last = rows.iter().rfind(|row| row.partition == partition.0);
             let mark = last.map_or(Mark::NONE, |row| TransactionId(row.id).mark());
             self.consumed[partition.0 as usize] = format!("{mark}@{log}");
-            until(async || Ok(client.advance_consumer(partition, COPY_CONSUMER, mark).await?))
-                .await?;
         }
         Ok(())
     }

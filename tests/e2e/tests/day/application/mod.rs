@@ -18,7 +18,7 @@ pub(crate) use copy::SqlCopy;
 use tokio::sync::Mutex;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::sleep;
-use waltz_client::workers::{Job, Timer, Worker, WorkerOptions, message};
+use waltz_client::workers::{Job, Timer, Worker, WorkerOptions, WorkerStart, message};
 use waltz_client::{
     AppendRequest, CallbackError, Client, Entities, Entity, PartitionId, PartitionState,
     RequestName,
@@ -31,8 +31,6 @@ use crate::{say, until};
 /// The name of its log, and of its Kafka group.
 pub(crate) const LOG: &str = "shop";
 pub(crate) const WORKER: &str = "shipping";
-/// The consumer that retains what the SQL copy has not applied.
-const COPY_CONSUMER: &str = "copy";
 /// The partition with the entity and the erasures. Messages are sent to it.
 const ACCOUNTS: PartitionId = PartitionId(0);
 /// The partition with orders and timers. Of the application's holds, it has only the worker's.
@@ -149,16 +147,14 @@ impl Application {
         Ok(application)
     }
 
-    /// Registers the consumers of the SQL copy and the Kafka group. The manual leaves that to the operator, also after a
-    /// loss of the cluster metadata.
+    /// Registers the consumer of the Kafka group. The manual leaves that to the operator, also after a loss of the
+    /// cluster metadata. The SQL copy registers its own.
     pub(crate) async fn register_consumers(&self, site: &Site) -> anyhow::Result<()> {
         for (partition, mark) in self.consumed.iter().enumerate() {
-            for name in [COPY_CONSUMER.to_owned(), format!("__waltz.kafka.{LOG}")] {
-                let words = format!(
-                    "consumer set --log={LOG} --partition={partition} --name={name} --applied={mark} --back"
-                );
-                until(async || site.waltz(&words).await).await?;
-            }
+            let words = format!(
+                "consumer set --log={LOG} --partition={partition} --name=__waltz.kafka.{LOG} --applied={mark} --back"
+            );
+            until(async || site.waltz(&words).await).await?;
         }
         until(async || site.waltz(&format!("consumer hold --log={LOG} --group={LOG}")).await).await
     }
@@ -167,7 +163,8 @@ impl Application {
     pub(crate) async fn start(&mut self, site: &Site, may_have_forked: bool) -> anyhow::Result<()> {
         assert!(self.running.is_none(), "one client applies to the SQL copy");
         let client = self.mount(site, may_have_forked).await?;
-        let options = WorkerOptions::new(WORKER).event("ordered").tiny();
+        let options =
+            WorkerOptions::new(WORKER).event("ordered").start(WorkerStart::Beginning).tiny();
         let worker = until(async || Ok(client.worker(options.clone()).await?)).await?;
         let sales = client.entities::<Sales>(1);
         let is_over = Rc::new(Cell::new(false));

@@ -1,11 +1,33 @@
 //! Tests the marks table of a SQL service, with its record of a skipped import.
 
-use waltz_client::{AppendRequest, PartitionId};
-use waltz_sql::{SqlCallbacks, SqlOptions};
+use waltz_client::{
+    AppendRequest, CallbackError, PartitionId, Transaction, TransactionBuilder, Utf8,
+};
+use waltz_sql::sqlx::{self, Sqlite};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks, SqlOptions};
 
-use super::application::{Shop, applied, connect, sqlite};
+use super::application::{applied, connect, sqlite};
 use super::import::{CUSTOMERS, import_customers};
 use super::sample::{OLDEST, client_of, for_each_sample, until};
+
+/// The samples' service, after its upgrade. Its orders have no event, and its imported rows have the event `registered`.
+struct Shop;
+
+impl SqlApply<Sqlite> for Shop {
+    fn events(&self) -> Events {
+        Events::new(["(none)", "registered"])
+    }
+
+    async fn apply(
+        &self,
+        transaction: &Transaction,
+        connection: &mut Connection<'_, Sqlite>,
+    ) -> Result<(), CallbackError> {
+        let data: String = transaction.data(&Utf8).await?;
+        connection.execute(sqlx::query("INSERT INTO applied VALUES (?)").bind(data)).await?;
+        Ok(())
+    }
+}
 
 #[test]
 fn a_service_applies_each_order_once_and_goes_on_skipping_its_import() {
@@ -23,13 +45,22 @@ fn a_service_applies_each_order_once_and_goes_on_skipping_its_import() {
         let service = connect(&node.address, "shop", callbacks).await;
         let last = ["order 10", "order 11"];
         for (partition, order) in (0..).zip(last) {
-            service.append(PartitionId(partition), AppendRequest::new(order)).await.unwrap();
+            let of_another_service = AppendRequest::new("parked").event("parking.paid");
+            service.append(PartitionId(partition), of_another_service).await.unwrap();
+            let decide = move |mut builder: TransactionBuilder| async move {
+                builder.data_bytes(order);
+                Ok(builder.commit(()))
+            };
+            service.submit_fn(PartitionId(partition), decide).await.unwrap();
         }
         until(async || {
             let rows = applied(&pool).await;
             last.iter().all(|order| rows.iter().any(|row| row == order))
         })
         .await;
+        let consumers = service.consumers(None).await.unwrap();
+        let holds = consumers.iter().filter(|one| one.name.starts_with("database."));
+        assert_eq!(holds.count(), 2, "each partition has one among {consumers:?}");
         service.close().await;
 
         let mut rows = applied(&pool).await;

@@ -20,7 +20,8 @@ case $version in
   0.1.2) features=waltz-server/tls ;; # Its program does not compile without TLS.
   0.1.3) features=sample-writer/since-0-1-3 ;;
   0.1.4) features=sample-writer/since-0-1-4 ;;
-  *) features=sample-writer/since-0-1-5,waltz-sql/entities ;;
+  0.1.5) features=sample-writer/since-0-1-5,waltz-sql/entities ;;
+  *) features=sample-writer/since-0-2-0,waltz-sql/entities ;;
 esac
 CARGO_PROFILE_DEV_DEBUG=false cargo build -p waltz-server -p sample-writer --no-default-features \
   --features "waltz-server/http $features"

@@ -5,12 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use waltz_client::workers::WorkerOptions;
-use waltz_client::{
-    CallbackError, Client, ClientCallbacks, ClientConfig, Entities, Entity, Transaction, Utf8,
-};
+use waltz_client::{Client, ClientCallbacks, ClientConfig, Entities, Entity};
 use waltz_sql::sqlx::sqlite::SqliteConnectOptions;
-use waltz_sql::sqlx::{self, Sqlite, SqlitePool};
-use waltz_sql::{Connection, SqlApply};
+use waltz_sql::sqlx::{self, SqlitePool};
 
 pub(crate) async fn connect(server: &str, log: &str, callbacks: impl ClientCallbacks) -> Client {
     Client::connect(ClientConfig::new([server]).log(log), callbacks).await.unwrap()
@@ -19,22 +16,6 @@ pub(crate) async fn connect(server: &str, log: &str, callbacks: impl ClientCallb
 pub(crate) async fn sqlite(file: impl AsRef<Path>) -> SqlitePool {
     let options = SqliteConnectOptions::new().filename(file).create_if_missing(true);
     SqlitePool::connect_with(options).await.unwrap()
-}
-
-/// Inserts the data of each transaction into the table `applied`. The table has no unique key, so it shows a transaction
-/// that was applied twice.
-pub(crate) struct Shop;
-
-impl SqlApply<Sqlite> for Shop {
-    async fn apply(
-        &self,
-        transaction: &Transaction,
-        connection: &mut Connection<'_, Sqlite>,
-    ) -> Result<(), CallbackError> {
-        let data: String = transaction.data(&Utf8).await?;
-        connection.execute(sqlx::query("INSERT INTO applied VALUES (?)").bind(data)).await?;
-        Ok(())
-    }
 }
 
 /// The rows of the table `applied`, in the order of their insertion.

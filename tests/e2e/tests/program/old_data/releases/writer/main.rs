@@ -8,12 +8,14 @@ mod jobs;
 mod kafka;
 #[cfg(feature = "since-0-1-5")]
 mod read_model;
+mod shop;
 
 use std::ops::Range;
 use std::time::Duration;
 
-use application::{Account, Booked, Shop, accounts, book, connect, sqlite};
+use application::{Account, Booked, accounts, book, connect, sqlite};
 use serde_json::{Value, json};
+use shop::Shop;
 use waltz_client::{
     AppendRequest, Client, NoDatabase, PartitionId, PartitionLocalLock, Query, RequestName,
 };

@@ -1,0 +1,165 @@
+//! Tests the consumer with which a serving database holds back retention.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use sqlx::sqlite::SqlitePoolOptions;
+use sqlx::{AssertSqlSafe, Sqlite};
+use tokio::time::{pause, resume, sleep};
+use waltz_client::errors::FeedError;
+use waltz_client::operator::{LogChange, LogSettings, OperatorRequest};
+use waltz_client::{FeedOptions, Mark, RebuildOptions};
+use waltz_sql::SqlCallbacks;
+
+use super::{ACCOUNTS, Database, Log, Names, P, Statements, book};
+use crate::support::TestDatabase;
+
+crate::on_every_database!(instances_share_a_consumer_and_another_database_has_its_own);
+
+const EVENTS: Names = &["sale"];
+/// A consumer advances every 30 s.
+const LONG_ENOUGH: u32 = 100;
+
+/// Lets a second pass at once, and then gives the databases some real time.
+async fn skip_a_second() {
+    pause();
+    sleep(Duration::from_secs(1)).await;
+    resume();
+    sleep(Duration::from_millis(5)).await;
+}
+
+impl Log {
+    /// The consumers of databases, each with the number of transactions that it has released.
+    async fn consumers(&self) -> BTreeMap<String, u64> {
+        let all = self.writer.consumers(None).await.unwrap().into_iter();
+        let of_databases = all.filter(|one| one.name.starts_with("database."));
+        of_databases.map(|one| (one.name, one.applied.count())).collect()
+    }
+
+    /// Waits until there are consumers at exactly these positions, in ascending order.
+    async fn until_consumers_at(&self, expected: &[u64]) {
+        let mut positions = Vec::new();
+        for _ in 0..LONG_ENOUGH {
+            positions = self.consumers().await.into_values().collect();
+            positions.sort_unstable();
+            if positions == expected {
+                return;
+            }
+            skip_a_second().await;
+        }
+        panic!("the consumers are at {positions:?}, not at {expected:?}");
+    }
+
+    /// The number of transactions that were trimmed.
+    async fn trimmed(&self) -> u64 {
+        let mut feed = self.writer.feed_with(P, Mark::NONE, FeedOptions::new().until_now());
+        match feed.next().await {
+            Some(Err(FeedError::Trimmed { start, .. })) => start.count(),
+            _ => 0,
+        }
+    }
+
+    async fn until_trimmed(&self, count: u64) {
+        for _ in 0..LONG_ENOUGH {
+            if self.trimmed().await >= count {
+                return;
+            }
+            skip_a_second().await;
+        }
+        panic!("retention has not trimmed {count} transactions");
+    }
+}
+
+async fn instances_share_a_consumer_and_another_database_has_its_own<DB: TestDatabase>() {
+    let log = Log::new().await;
+    let databases = [Database::<DB>::new().await, Database::new().await];
+    let _instances =
+        tokio::join!(log.serve(&databases[0], EVENTS), log.serve(&databases[0], EVENTS));
+    assert_eq!(log.consumers().await.len(), 1);
+    log.serve(&databases[0], &["sale", "refund"]).await.close().await;
+    assert_eq!(log.consumers().await.len(), 1);
+    log.serve(&databases[1], EVENTS).await.close().await;
+    assert_eq!(log.consumers().await.len(), 2);
+}
+
+#[tokio::test]
+async fn retention_waits_for_a_service_that_has_paused() {
+    let log = Log::new().await;
+    let settings =
+        LogSettings { retain_age: Some(Duration::from_secs(1)), ..LogSettings::default() };
+    let change = LogChange { name: None, partitions: None, settings: Some(settings) };
+    log.writer
+        .operate(OperatorRequest::AlterLog { name: "default".to_owned(), change })
+        .await
+        .unwrap();
+    let database = Database::<Sqlite>::new().await;
+    let shop = log.serve(&database, EVENTS).await;
+    shop.submit("sale", book(1)).await.unwrap();
+    log.until_consumers_at(&[1]).await;
+    shop.close().await;
+
+    for _ in 0..5 {
+        log.append("sale", book(1)).await;
+    }
+    for _ in 0..LONG_ENOUGH {
+        skip_a_second().await;
+    }
+    assert_eq!(log.trimmed().await, 1);
+
+    let _shop = log.serve(&database, EVENTS).await;
+    assert_eq!(database.balance().await, 6);
+    log.until_trimmed(5).await;
+}
+
+#[tokio::test]
+async fn a_clone_does_not_advance_the_consumer_of_its_original() {
+    let log = Log::new().await;
+    let original = Database::<Sqlite>::new().await;
+    log.serve(&original, EVENTS).await.close().await;
+    log.until_consumers_at(&[0]).await;
+    let before = log.consumers().await;
+
+    let place = Sqlite::place().await;
+    let clone = Database::<Sqlite> { pool: Sqlite::connect(&place).await, place };
+    let copy = format!("VACUUM INTO '{}'", clone.pool.connect_options().get_filename().display());
+    sqlx::query(AssertSqlSafe(copy)).execute(&original.pool).await.unwrap();
+    log.serve(&clone, EVENTS).await.submit("sale", book(1)).await.unwrap();
+    let _staging = log.serve(&clone, EVENTS).await;
+    log.until_consumers_at(&[0, 1]).await;
+    let after = log.consumers().await;
+    assert!(before.iter().all(|(name, position)| after[name] == *position), "{after:?}");
+}
+
+#[tokio::test]
+async fn rebuilds_replays_and_databases_in_memory_register_no_such_consumer() {
+    let log = Log::new().await;
+    log.append("sale", book(1)).await;
+    let copies = [Database::<Sqlite>::new().await, Database::new().await];
+    let mut rebuilds = Vec::new();
+    for (copy, options) in copies.iter().zip([RebuildOptions::new("v2"), RebuildOptions::replay()])
+    {
+        let config = log.cluster.client_config();
+        let mut rebuild =
+            log.cluster.rebuild(config, copy.callbacks(EVENTS).await, options).await.unwrap();
+        while !rebuild.progress().await.unwrap().is_caught_up {}
+        rebuilds.push(rebuild);
+    }
+    let pool =
+        SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await.unwrap();
+    Sqlite::execute(&pool, ACCOUNTS).await;
+    let in_memory = SqlCallbacks::new(pool, Statements(EVENTS));
+    in_memory.migrate().await.unwrap();
+    let in_memory = log.connect(in_memory).await;
+    in_memory.client.flush().await.unwrap();
+    for _ in 0..LONG_ENOUGH {
+        skip_a_second().await;
+    }
+    assert_eq!(log.consumers().await, BTreeMap::new());
+
+    // A rebuilt copy registers once it serves.
+    for rebuild in rebuilds {
+        rebuild.close().await;
+    }
+    let _serving = log.serve(&copies[0], EVENTS).await;
+    log.until_consumers_at(&[1]).await;
+}
