@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use waltz_client::errors::{EmptyCondition, ReservedLabel};
 use waltz_client::{
-    AppendRequest, LockKind, LockNames, NumericLock, PartitionLocalLock, Query, RequestName,
-    SubmitOptions, Tag, TransactionBuilder,
+    AppendRequest, LockKind, PartitionLocalLock, Query, RequestName, SubmitOptions, Tag,
+    TransactionBuilder,
 };
 
 use crate::value::fault::Fault;
@@ -26,7 +26,6 @@ struct Member {
     event: Option<String>,
     labels: Vec<(String, String)>,
     locks: Vec<(LockKind, PartitionLocalLock, Option<Tag>)>,
-    numeric_locks: Vec<NumericLock>,
 }
 
 impl Draft {
@@ -37,13 +36,6 @@ impl Draft {
         let following = arguments
             .each("a group", |it| Member::take(&mut it.list("a transaction")?, &mut unless))?;
         Ok(Self { first, following, unless })
-    }
-
-    /// Tells the client the names of the locks, which a request has only as hashes.
-    pub(crate) fn declare_locks(&self, names: &LockNames) {
-        for member in std::iter::once(&self.first).chain(&self.following) {
-            names.declare(&member.numeric_locks);
-        }
     }
 
     /// All but its condition.
@@ -82,13 +74,8 @@ impl Member {
             ReservedLabel::check(name).map_err(Fault::invalid)?;
         }
         let mut locks = Vec::new();
-        let mut numeric_locks = Vec::new();
         for kind in LockKind::ALL {
-            locks.extend(arguments.each("locks", |it| {
-                let (lock, numeric) = take_lock_with_name(it)?;
-                numeric_locks.extend(numeric);
-                Ok((kind, lock, None))
-            })?);
+            locks.extend(arguments.each("locks", |it| Ok((kind, take_lock(it)?, None)))?);
         }
         *unless =
             unless.take().into_iter().chain(arguments.optional(take_condition)?).reduce(Query::or);
@@ -107,7 +94,7 @@ impl Member {
                 }
             }
         }
-        Ok(Self { data, header, event, labels, locks, numeric_locks })
+        Ok(Self { data, header, event, labels, locks })
     }
 
     fn into_request(self) -> AppendRequest {
@@ -178,22 +165,10 @@ fn take_name_and_key(arguments: &mut Arguments) -> Result<(String, Value), Fault
 }
 
 pub(crate) fn take_lock(arguments: &mut Arguments) -> Result<PartitionLocalLock, Fault> {
-    take_lock_with_name(arguments).map(|(lock, _)| lock)
-}
-
-fn take_lock_with_name(
-    arguments: &mut Arguments,
-) -> Result<(PartitionLocalLock, Option<NumericLock>), Fault> {
-    let keyed = |name: String, key: &[u8]| {
-        Ok((PartitionLocalLock::keyed(&name, key), NumericLock::of_key(name, key)))
-    };
     match take_name_and_key(arguments)? {
-        (name, Value::Number(number)) => {
-            let lock = PartitionLocalLock::new(&name, number.cast_unsigned());
-            Ok((lock, Some(NumericLock::of_number(name, number))))
-        }
-        (name, Value::Text(key)) => keyed(name, key.as_bytes()),
-        (name, Value::Bytes(key)) => keyed(name, &key),
+        (name, Value::Number(number)) => Ok(PartitionLocalLock::new(&name, number.cast_unsigned())),
+        (name, Value::Text(key)) => Ok(PartitionLocalLock::keyed(&name, key)),
+        (name, Value::Bytes(key)) => Ok(PartitionLocalLock::keyed(&name, key)),
         (name, _) => {
             Err(Fault::invalid(format!("the lock {name} needs a number, a string or bytes")))
         }

@@ -122,28 +122,18 @@ def test_a_uuid_is_the_same_key_as_its_text(client):
         client.append(0, "y", write_locks=[Lock("order", text)], at=waltz.NOTHING)
 
 
-class Reading(waltz.Callbacks):
-    def position(self, partition):
-        return waltz.Position(waltz.NOTHING)
+@pytest.mark.parametrize(("first", "second"), [(7, "7"), ("7", 7), (-7, "-7"), ("-7", -7)])
+def test_a_number_and_its_text_conflict(client, first, second):
+    client.append(0, "x", write_locks=[Lock("account", first)], at=waltz.NOTHING)
+    with pytest.raises(waltz.Conflict):
+        client.append(0, "y", write_locks=[Lock("account", second)], at=waltz.NOTHING)
 
-    def apply(self, transaction):
-        pass
 
-
-@pytest.mark.parametrize(("own", "foreign"), [(7, "7"), ("-7", -7)])
-def test_a_lock_that_is_used_with_a_number_and_with_its_text_is_reported(cluster, client, caplog, until, own, foreign):
-    def reported():
-        return sorted(text.split('"')[1] for text in caplog.messages if "both with numbers and with texts" in text)
-
-    with waltz.connect(cluster, callbacks=Reading()) as service:
-        for _ in range(2):
-            harmless = [Lock("seat", 7), Lock("seat", "007"), Lock("seat", "7a")]
-            service.submit(0, lambda decision, locks=harmless: decision.append("", write_locks=locks))
-            service.submit(0, lambda decision: decision.append("", write_locks=[Lock("wallet", own)]))
-            client.append(0, "", append_locks=[Lock("wallet", foreign)])
-        # A client knows all of its own locks, whatever their numbers are, and everyone's tags.
-        client.append(0, "", append_locks=[Lock("card", 1), Lock("card", "2")])
-        service.append(0, "", append_locks=[Lock("order", 1)])
-        client.append(0, "", tags=[Lock("order", "2")])
-        until(lambda: len(reported()) >= 3)
-    assert reported() == ["card", "order", "wallet"]
+def test_a_key_is_created_once_at_any_length_of_the_log(client):
+    client.append(0, "x", write_locks=[ACCOUNT], at=waltz.NOTHING)
+    for _ in range(40):
+        for append in [client.append_nowait(0, "") for _ in range(1000)]:
+            append.result()
+    client.append(0, "y", write_locks=[LIMIT], at=waltz.NOTHING)
+    with pytest.raises(waltz.Conflict):
+        client.append(0, "z", write_locks=[ACCOUNT], at=waltz.NOTHING)

@@ -117,8 +117,7 @@ impl Attachments {
     ) -> Result<(), EntityError> {
         let Built { draft, computed_at, unless } = &self.built;
         let locks = draft.checked_locks().skip(subject.keys.len());
-        let query =
-            locks.map(|lock| Query::new().lock(lock)).chain(unless.clone()).reduce(Query::or);
+        let query = locks.map(Query::conflicting).chain(unless.clone()).reduce(Query::or);
         let Some((query, after)) = query.zip(computed_at.filter(|mark| *mark < subject.at)) else {
             return Ok(());
         };

@@ -58,7 +58,7 @@ pub(super) const NO_KEY: &str = "no label key.0 says which entity it changes";
 const REPLACEMENT: u32 = 1;
 
 fn lock_of(name: &str, key: &str) -> PartitionLocalLock {
-    PartitionLocalLock::keyed(name, key)
+    PartitionLocalLock::keyed(name, key).without_alias()
 }
 
 /// The identity of an entity.
@@ -265,7 +265,7 @@ pub(super) fn unnamed_locks(
 ) -> Vec<LockId> {
     let has_changes = !matches!(transaction.event(), Some(CLAIM | REPAIR | SNAPSHOT | LAYOUT))
         && kinds.iter().any(|kind| may_change(kind, transaction.label(CHANGES)));
-    let locks = transaction.raw().locks();
+    let locks = transaction.locks().into_iter();
     let unnamed = locks.filter(|(how, lock)| has_changes && how.changes() && !named.contains(lock));
     unnamed.map(|(_, lock)| lock).collect()
 }

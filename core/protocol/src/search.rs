@@ -129,7 +129,7 @@ impl Search {
             let id = record.id();
             let is_next = !after.includes(id) && upto.includes(id) && count <= self.limit;
             let is_ours = record.req_id().partition == partition.within_log();
-            if !is_next || !is_ours || !self.query.matches(&record, self.with_readers) {
+            if !is_next || !is_ours || !self.query.may_match(&record, self.with_readers) {
                 return Err(format!("a search returned the unexpected record {id}"));
             }
             match self.order {

@@ -394,7 +394,9 @@ impl Appender {
     /// As it was given on the command line; the log knows its hash only.
     fn lock_name(&self, id: LockId) -> String {
         let mut locks = self.args.write_lock.iter().chain(&self.args.read_lock);
-        locks.find(|lock| lock.lock().id() == id).map_or_else(|| id.to_string(), Tag::to_string)
+        locks
+            .find(|lock| lock.lock().conflicts_as(id))
+            .map_or_else(|| id.to_string(), Tag::to_string)
     }
 
     /// Prints an answer, and tells what became of the record.

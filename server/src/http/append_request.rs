@@ -278,10 +278,16 @@ impl Wanted {
             .find_map(|lock| lock.strip_prefix("waltz-worker="))
     }
 
+    /// Whether a conflict that reports `lock` concerns a write or read lock of this transaction.
+    pub(super) fn checks(&self, lock: LockId) -> bool {
+        self.lock_tags().any(|(kind, tag)| kind.checks() && tag.lock().conflicts_as(lock))
+    }
+
     /// A lock as the caller wrote it.
     pub(super) fn name_of(&self, lock: LockId) -> Option<&str> {
-        let mut written = self.locks.iter().zip(self.lock_names.iter().flat_map(Texts::iter));
-        let written = written.find(|((_, id), _)| *id == lock).map(|(_, name)| name);
+        let mut written = self.lock_tags().zip(self.lock_names.iter().flat_map(Texts::iter));
+        let written =
+            written.find(|((_, tag), _)| tag.lock().conflicts_as(lock)).map(|(_, name)| name);
         let in_condition = || Some(self.unless.as_ref()?.1.name_of(lock)?.as_str());
         written.or_else(in_condition)
     }

@@ -188,7 +188,6 @@ impl Connection {
         let at = arguments.optional(Arguments::mark)?;
         let options = CallOptions::take(&mut arguments)?;
         let mut draft = Draft::take(&mut arguments)?;
-        draft.declare_locks(client.lock_names());
         let unless = draft.unless.take();
         let request = options.of_append(draft.into_request());
         let request = at.into_iter().fold(request, AppendRequest::at);

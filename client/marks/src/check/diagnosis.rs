@@ -34,7 +34,7 @@ impl Race {
         let Self { before, after, field, other, source } = self;
         let own = before.appended.as_ref().expect("only a decision that appends can race");
         let mut texts = texts.with_typos();
-        texts.search(&[own.clone(), other.clone()], |_| true);
+        texts.search(&[own.clone(), other.clone()]);
         let [mine, theirs] = [own, other].map(|group| application_locks(group, trial_lock));
         let cause = match own.partition() == other.partition() {
             true => likely_cause(&mine, &theirs, &texts),
@@ -73,7 +73,8 @@ impl Race {
 fn application_locks(group: &Group, trial_lock: Option<LockId>) -> Vec<(LockKind, LockId)> {
     let mut locks = BTreeSet::new();
     for record in group.records().iter().filter(|it| !it.event().starts_with("waltz-")) {
-        locks.extend(record.view().locks().filter(|(_, lock)| Some(*lock) != trial_lock));
+        let own = record.view().exact_locks().map(|(kind, lock)| (kind, lock.id()));
+        locks.extend(own.filter(|(_, lock)| Some(*lock) != trial_lock));
     }
     locks.into_iter().collect()
 }
@@ -99,10 +100,9 @@ fn likely_cause(mine: &Locks, theirs: &Locks, texts: &LockTexts) -> String {
             found.map(|(own, other)| [own.1, other.1].map(|it| texts.show(it)).join(" and "));
         found.take(SHOWN_PAIRS).reduce(|all, next| format!("{all}, or {next}"))
     };
-    if let Some(both) = find(|own, other| own == other) {
-        return mixed_types(&both);
-    }
-    if let Some(both) = find(|own, other| own.1 == other.1 && is_similar(own.0, other.0)) {
+    if let Some(both) =
+        find(|own, other| own.0 != other.0 && own.1 == other.1 && is_similar(own.0, other.0))
+    {
         return format!("one of the locks {both} is misspelt.");
     }
     if let Some(((own, lock), (other, _))) = pairs().find(|(own, other)| own.1 == other.1) {
@@ -131,24 +131,4 @@ fn is_similar(one: &str, other: &str) -> bool {
     let start = one.bytes().zip(other.bytes()).take_while(|(a, b)| a == b).count();
     let end = one.bytes().rev().zip(other.bytes().rev()).take_while(|(a, b)| a == b).count();
     start + end + 2 >= one.len().max(other.len())
-}
-
-fn mixed_types(both: &str) -> String {
-    format!(
-        "{both} are different locks, because a number and a text never conflict. Give the key the same type \
-         everywhere."
-    )
-}
-
-/// Reports a lock whose key is used both as a number and as a text. That needs no race.
-pub(super) fn find_mixed_types(groups: &[Group], mut texts: LockTexts) -> Option<String> {
-    texts.search(groups, |key| key.parse::<u64>().is_ok());
-    let locks: BTreeSet<_> = groups.iter().flat_map(Group::locks).map(|(_, lock)| lock).collect();
-    locks.iter().find_map(|lock| {
-        let (name, key) = texts.name_and_key(*lock)?;
-        let keyed = LockId::keyed(name, key.as_bytes());
-        (keyed != *lock && locks.contains(&keyed)).then(|| {
-            format!("Lock check: {}", mixed_types(&format!("{name}:{key} and {name}={key}")))
-        })
-    })
 }

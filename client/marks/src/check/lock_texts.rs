@@ -49,8 +49,8 @@ impl LockTexts {
         self
     }
 
-    /// Searches for the texts of the groups' locks, with the values that are a `wanted` key.
-    pub(super) fn search(&mut self, groups: &[Group], wanted: fn(&str) -> bool) {
+    /// Searches for the texts of the groups' locks, with the values in their data as keys.
+    pub(super) fn search(&mut self, groups: &[Group]) {
         let mut locks = BTreeSet::new();
         let mut keys = BTreeSet::from(["0"]);
         for record in groups.iter().flat_map(Group::records) {
@@ -60,7 +60,7 @@ impl LockTexts {
             self.names.insert(record.event().to_owned());
             locks.extend(view.locks().map(|(_, lock)| lock));
             let values = tokens(str::from_utf8(record.data()).unwrap_or_default());
-            keys.extend(values.filter(|it| wanted(it)).take(MAX_KEYS - keys.len()));
+            keys.extend(values.take(MAX_KEYS - keys.len()));
         }
         for name in &self.names {
             for key in &keys {

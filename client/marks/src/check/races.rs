@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::choice::Change;
-use super::diagnosis::{Race, find_mixed_types};
+use super::diagnosis::Race;
 use super::lock_texts::LockTexts;
 use super::outcome::{Field, Outcome};
 use super::record::{Group, Record};
@@ -117,9 +117,6 @@ impl<'a, 'b, E> Races<'a, 'b, E> {
                     return Ok(Err(race.describe(name, self.texts(), self.test.trial_lock)));
                 }
             }
-        }
-        if let Some(message) = find_mixed_types(self.log, self.texts()) {
-            return Ok(Err(message));
         }
         for Subject { decision, committed, deviation, .. } in &self.subjects {
             if let Some((group, Deviation { text: deviation, .. })) =

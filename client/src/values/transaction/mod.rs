@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::{Bytes, BytesMut};
+use waltz_core_client::EventKind;
 use waltz_protocol::id::{ClientId, Generation, Mark, PartitionId, ReqId, TransactionId};
 use waltz_protocol::limits::Limits;
 use waltz_protocol::locks::{LockId, LockKind, PartitionLocalLock};
@@ -23,7 +24,6 @@ pub(crate) use self::guessed::Guess;
 use self::guessed::Guesses;
 use crate::values::context::AppendRequest;
 use crate::values::error::{DataError, FetchError};
-use crate::values::event_kind::EventKind;
 use crate::values::serializer::Serializer;
 use crate::values::shared_group::{PART_LABEL, own_group, part_of};
 
@@ -137,7 +137,7 @@ impl Transaction {
             req_id: view.req_id(),
             header: view.header(),
             computed_at: view.computed_at(),
-            locks: &self.locks(),
+            locks: &view.locks().collect::<Vec<_>>(),
             labels: &labels,
             data,
         };
@@ -229,7 +229,7 @@ impl Transaction {
 
     /// The transaction's locks, with their kinds.
     pub fn locks(&self) -> Vec<(LockKind, LockId)> {
-        self.raw().locks().collect()
+        self.raw().exact_locks().map(|(kind, lock)| (kind, lock.id())).collect()
     }
 
     /// Whether the transaction has this lock, of any kind. Unlike a comparison of ids, it tells colliding keys apart.
@@ -283,7 +283,7 @@ impl Transaction {
     /// When the data can't be fetched.
     pub async fn to_request(&self) -> Result<AppendRequest, FetchError> {
         let mut request = AppendRequest::new(self.bytes().await?).header(self.header());
-        request.draft.locks = self.locks();
+        request.draft.locks = self.raw().locks().collect();
         request.draft.labels = Labels::from(self.raw().labels()).without_condition();
         if part_of(&self.raw()).is_some() {
             // An empty text counts as no label.

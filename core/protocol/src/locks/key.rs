@@ -2,6 +2,10 @@
 //!
 //! Conflicts and indexes use a lock's 64-bit id, for which collisions are easy to compute. Reads also compare a
 //! collision-resistant digest, whenever both the record and the query have one.
+//!
+//! `account:7` and `account=7` have different ids, but must conflict. So a lock whose key is an integer's text has an
+//! *alias*: the id of the lock with that number. A record stores the alias as a further lock of the same kind, with
+//! [`LockDigest::ALIAS`]. Servers check it like any other id, and readers leave it out of histories and conditions.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -11,6 +15,9 @@ use std::str::FromStr;
 use sha2::{Digest, Sha256};
 
 use super::id::{Key, LockId, NotALock, split};
+
+/// Waltz's own locks have names with this prefix. Their keys are never numbers, so they need no aliases.
+const OWN_PREFIX: &str = "waltz-";
 
 /// The first 24 bytes of the SHA-256 of: the name's length as a little-endian `u64`, the name, and either the byte 0
 /// and the little-endian number, or the byte 1 and the key. The top bit of each byte is cleared, so that a label can
@@ -22,6 +29,8 @@ impl LockDigest {
     pub(crate) const BYTES: usize = 24;
     /// Stands for the digest of a lock of which only the id is known.
     pub(crate) const UNKNOWN: Self = Self([0; Self::BYTES]);
+    /// Marks a stored lock as the alias of another one.
+    pub(crate) const ALIAS: Self = Self([1; Self::BYTES]);
 
     fn of(name: &str, kind: u8, key: &[u8]) -> Self {
         let length = (name.len() as u64).to_le_bytes();
@@ -41,10 +50,13 @@ impl LockDigest {
 ///
 /// A lock has a 64-bit [id](Self::id) and a digest. Locks with the same id conflict and compare equal. The digest
 /// keeps their histories apart, so pass the lock itself to appends and queries, and not its id.
+///
+/// `account:7` and `account=7` conflict with each other, but have separate histories.
 #[derive(Debug, Clone, Copy)]
 pub struct PartitionLocalLock {
     pub(crate) id: LockId,
     pub(crate) digest: LockDigest,
+    pub(crate) alias: Option<LockId>,
 }
 
 // SAFETY: the type has no lifetime or type parameters, which is all that the trait asserts.
@@ -57,6 +69,7 @@ impl PartitionLocalLock {
         Self {
             id: LockId::new(name, number),
             digest: LockDigest::of(name, 0, &number.to_le_bytes()),
+            alias: None,
         }
     }
 
@@ -71,7 +84,12 @@ impl PartitionLocalLock {
     /// ```
     pub fn keyed(name: &str, key: impl AsRef<[u8]>) -> Self {
         let key = key.as_ref();
-        Self { id: LockId::keyed(name, key), digest: LockDigest::of(name, 1, key) }
+        let number = printed_integer(key).filter(|_| !name.starts_with(OWN_PREFIX));
+        Self {
+            id: LockId::keyed(name, key),
+            digest: LockDigest::of(name, 1, key),
+            alias: number.map(|number| LockId::new(name, number)),
+        }
     }
 
     /// The lock of something that is named by a UUID, given as by `Uuid::as_u128`. Its key is the UUID's lower-case
@@ -107,6 +125,30 @@ impl PartitionLocalLock {
     pub fn id(self) -> LockId {
         self.id
     }
+
+    /// Whether a conflict that reports `id` concerns this lock. A lock such as `account=7` also conflicts under the id
+    /// of `account:7`.
+    pub fn conflicts_as(self, id: LockId) -> bool {
+        self.id == id || self.alias == Some(id)
+    }
+
+    /// Returns the lock without its alias, for a record of Waltz's own whose keys are always texts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_alias(self) -> Self {
+        Self { alias: None, ..self }
+    }
+}
+
+/// Parses a key that is exactly how an `i64` or a `u64` is printed. A negative number becomes its two's complement, as
+/// in the locks of Python and Java.
+fn printed_integer(key: &[u8]) -> Option<u64> {
+    let text = || str::from_utf8(key).ok();
+    match key {
+        [b'0'] | [b'1'..=b'9', ..] => text()?.parse().ok(),
+        [b'-', b'1'..=b'9', ..] => text()?.parse().ok().map(i64::cast_unsigned),
+        _ => None,
+    }
 }
 
 impl From<PartitionLocalLock> for LockId {
@@ -117,7 +159,7 @@ impl From<PartitionLocalLock> for LockId {
 
 impl From<LockId> for PartitionLocalLock {
     fn from(id: LockId) -> Self {
-        Self { id, digest: LockDigest::UNKNOWN }
+        Self { id, digest: LockDigest::UNKNOWN, alias: None }
     }
 }
 

@@ -8,7 +8,7 @@ mod split;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use condition::{Condition, HashedAlternative};
 use serde::{Deserialize, Serialize};
@@ -42,6 +42,9 @@ pub struct Query {
     /// matches by id, and the client drops the records of other keys.
     #[serde(skip)]
     pub(crate) digests: BTreeMap<(usize, usize), LockDigest>,
+    /// The indexes of the alternatives whose lock also matches as an alias. They are not sent either.
+    #[serde(skip)]
+    pub(crate) with_aliases: BTreeSet<usize>,
 }
 
 /// One branch of a [`Query`]. A transaction must satisfy both `events` and `locks` to match it.
@@ -71,6 +74,13 @@ impl Query {
     /// Creates a query that matches all transactions. Narrow it with [`Self::event`] and [`Self::lock`].
     pub fn new() -> Self {
         Self::from_iter([Alternative::default()])
+    }
+
+    /// Matches the transactions that conflict with a checked lock: those that changed it under its name or as an alias.
+    #[doc(hidden)]
+    pub fn conflicting(lock: PartitionLocalLock) -> Self {
+        let lock = if lock.digest == LockDigest::ALIAS { lock.id.into() } else { lock };
+        Self { with_aliases: BTreeSet::from([0]), ..Self::new().lock(lock) }
     }
 
     /// Matches transactions that have any of `events` and changed any of `locks`. An empty list matches every
@@ -114,7 +124,7 @@ impl Query {
     /// Adds a required lock to every alternative. With several locks, a transaction must have changed all of them.
     #[must_use]
     pub fn lock(mut self, lock: impl Into<LockId>) -> Self {
-        let PartitionLocalLock { id, digest } = PartitionLocalLock::of(lock);
+        let PartitionLocalLock { id, digest, .. } = PartitionLocalLock::of(lock);
         for (index, alternative) in self.alternatives.iter_mut().enumerate() {
             if digest != LockDigest::UNKNOWN {
                 self.digests.insert((index, alternative.locks.len()), digest);
@@ -134,6 +144,7 @@ impl Query {
                 .into_iter()
                 .map(|((index, lock), digest)| ((index + offset, lock), digest)),
         );
+        self.with_aliases.extend(other.with_aliases.into_iter().map(|index| index + offset));
         self.alternatives.extend(other.alternatives);
         self
     }
@@ -191,6 +202,10 @@ impl Default for Query {
 /// Without an alternative, nothing matches.
 impl FromIterator<Alternative> for Query {
     fn from_iter<All: IntoIterator<Item = Alternative>>(alternatives: All) -> Self {
-        Self { alternatives: alternatives.into_iter().collect(), digests: BTreeMap::new() }
+        Self {
+            alternatives: alternatives.into_iter().collect(),
+            digests: BTreeMap::new(),
+            with_aliases: BTreeSet::new(),
+        }
     }
 }

@@ -19,11 +19,11 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Adds a lock. A [`PartitionLocalLock`] keeps its digest.
+    /// Adds a lock. A [`PartitionLocalLock`] keeps its digest and its alias.
     #[inline]
     pub fn add_lock(&mut self, kind: LockKind, lock: impl Into<LockId>) {
         let lock = PartitionLocalLock::of(lock);
-        self.labels.add_digest(self.locks.len(), lock.digest);
+        self.labels.add_digest(self.locks.len(), lock);
         self.locks.push((kind, lock.id));
     }
 
@@ -48,14 +48,22 @@ impl Draft {
         self.labels.preceding.iter().chain([self])
     }
 
-    /// The write and read locks of all members.
+    /// The write and read locks of all members. A member's aliases follow its locks, as bare ids.
     pub fn checked_locks(&self) -> impl Iterator<Item = PartitionLocalLock> {
         self.members().flat_map(|member| {
-            let checked = member.locks.iter().enumerate().filter(|(_, (kind, _))| kind.checks());
-            checked.map(|(index, &(_, id))| PartitionLocalLock {
-                id,
-                digest: member.labels.digest(index),
-            })
+            let locks = member.locks.iter().enumerate().map(|(index, &(kind, id))| {
+                (kind, PartitionLocalLock { id, digest: member.labels.digest(index), alias: None })
+            });
+            let aliases = member.labels.aliases(&member.locks).map(|(kind, id)| (kind, id.into()));
+            locks.chain(aliases).filter(|(kind, _)| kind.checks()).map(|(_, lock)| lock)
+        })
+    }
+
+    /// The ids by which a server detects conflicts: the locks of all members, and their aliases.
+    #[doc(hidden)]
+    pub fn stored_locks(&self) -> impl Iterator<Item = (LockKind, LockId)> {
+        self.members().flat_map(|member| {
+            member.locks.iter().copied().chain(member.labels.aliases(&member.locks))
         })
     }
 

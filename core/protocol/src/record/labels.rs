@@ -13,7 +13,7 @@
 //! |---|---|
 //! | empty | the name of the record's event |
 //! | `\0group` | the record's position in an atomic group, as `INDEX/LENGTH` |
-//! | `\0k` | a digest of 24 bytes for each lock, in the record's order; zeros for a lock that has none |
+//! | `\0k` | a digest of 24 bytes for each lock, in the record's order; zeros for a lock that has none, and ones for an alias |
 //! | `\0tags` | for each [tag](crate::locks::Tag), its length in decimal, `:` and its text |
 //! | `\0unless` | the record's [condition](crate::query::Condition) |
 
@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::{Draft, GroupPosition};
-use crate::locks::{LockDigest, LockId, LockKind, Tag};
+use crate::locks::{LockDigest, LockId, LockKind, PartitionLocalLock, Tag};
 use crate::query::{Condition, Query};
 
 /// How many bytes say how long something is.
@@ -74,16 +74,16 @@ impl ReservedLabel {
 #[serde(transparent)]
 pub struct Labels {
     texts: BTreeMap<String, String>,
-    /// The digests of the record's first locks, in the order in which the locks were added.
+    /// The digests and aliases of the record's first locks, in the order in which the locks were added.
     #[serde(skip)]
-    digests: Vec<LockDigest>,
+    digests: Vec<(LockDigest, Option<LockId>)>,
     /// The earlier members of the group that the record ends. They are kept here because applications build and match
     /// [`Draft`] by its four public fields.
     #[serde(skip)]
     pub preceding: Vec<Draft>,
 }
 
-/// Ignores the digests, as a comparison of locks does.
+/// Ignores digests and aliases, as a comparison of locks does.
 impl PartialEq for Labels {
     fn eq(&self, other: &Self) -> bool {
         self.texts == other.texts && self.preceding == other.preceding
@@ -156,16 +156,40 @@ impl Labels {
         Ok(())
     }
 
-    /// Stores the digest of the newest lock, which has this index.
-    pub(crate) fn add_digest(&mut self, index: usize, digest: LockDigest) {
-        if digest != LockDigest::UNKNOWN {
-            self.digests.resize(index, LockDigest::UNKNOWN);
-            self.digests.push(digest);
+    /// Stores the digest and the alias of the newest lock, which has this index.
+    pub(crate) fn add_digest(&mut self, index: usize, lock: PartitionLocalLock) {
+        if lock.digest != LockDigest::UNKNOWN {
+            self.digests.resize(index, (LockDigest::UNKNOWN, None));
+            self.digests.push((lock.digest, lock.alias));
         }
     }
 
     pub(crate) fn digest(&self, index: usize) -> LockDigest {
-        self.digests.get(index).copied().unwrap_or(LockDigest::UNKNOWN)
+        self.digests.get(index).map_or(LockDigest::UNKNOWN, |(digest, _)| *digest)
+    }
+
+    /// The aliases of the record's `locks`, each with the kind of its lock.
+    #[inline]
+    pub(crate) fn aliases(
+        &self,
+        locks: &[(LockKind, LockId)],
+    ) -> impl Iterator<Item = (LockKind, LockId)> {
+        locks
+            .iter()
+            .zip(&self.digests)
+            .filter_map(|((kind, _), (_, alias))| Some((*kind, (*alias)?)))
+    }
+
+    /// How many locks are stored for the record's `locks`, with their aliases.
+    #[inline]
+    pub(crate) fn stored_locks(&self, locks: &[(LockKind, LockId)]) -> usize {
+        locks.len() + self.aliases(locks).count()
+    }
+
+    /// Has the record stored without the aliases of its locks.
+    #[doc(hidden)]
+    pub fn drop_aliases(&mut self) {
+        self.digests.iter_mut().for_each(|(_, alias)| *alias = None);
     }
 
     pub(crate) fn add_tag(&mut self, tag: &Tag) {
@@ -212,7 +236,8 @@ impl Labels {
 
     /// Appends them to `out`. The limit on records keeps all lengths within a `u32`.
     pub(crate) fn encode(&self, locks: &[(LockKind, LockId)], out: &mut BytesMut) {
-        let Some(length) = self.encoded_bytes(locks.len()).checked_sub(LENGTH_BYTES) else {
+        let stored = self.stored_locks(locks);
+        let Some(length) = self.encoded_bytes(stored).checked_sub(LENGTH_BYTES) else {
             return;
         };
         out.put_u32_le(length as u32);
@@ -221,12 +246,15 @@ impl Labels {
             put(name, out);
             put(text, out);
         }
-        if self.has_digests(locks.len()) {
+        if self.has_digests(stored) {
             put(DIGESTS, out);
-            out.put_u32_le((locks.len() * LockDigest::BYTES) as u32);
+            out.put_u32_le((stored * LockDigest::BYTES) as u32);
             for kind in LockKind::ALL {
                 for index in (0..locks.len()).filter(|index| locks[*index].0 == kind) {
                     out.put_slice(&self.digest(index).0);
+                }
+                for _ in self.aliases(locks).filter(|(its, _)| *its == kind) {
+                    out.put_slice(&LockDigest::ALIAS.0);
                 }
             }
         }
@@ -365,7 +393,7 @@ impl From<LabelsView<'_>> for Labels {
         let texts = texts.map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
         Self {
             texts,
-            digests: view.digests().iter().copied().map(LockDigest).collect(),
+            digests: view.digests().iter().map(|digest| (LockDigest(*digest), None)).collect(),
             preceding: Vec::new(),
         }
     }

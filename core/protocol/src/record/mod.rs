@@ -238,7 +238,7 @@ impl<'a> RecordView<'a> {
         self.head.time
     }
 
-    /// Its locks, with their kinds.
+    /// Its locks and their aliases, with their kinds.
     #[inline]
     pub fn locks(&self) -> impl Iterator<Item = (LockKind, LockId)> + use<'a> {
         let [writes, reads, _] = self.head.locks.map(usize::from);
@@ -249,11 +249,12 @@ impl<'a> RecordView<'a> {
         })
     }
 
-    /// Like [`Self::locks`], with the digest of each lock that was stored with one.
+    /// Like [`Self::locks`], without aliases, and with the digest of each lock that was stored with one.
     pub fn exact_locks(&self) -> impl Iterator<Item = (LockKind, PartitionLocalLock)> + use<'a> {
         let record = *self;
-        self.locks().enumerate().map(move |(index, (kind, id))| {
-            (kind, PartitionLocalLock { id, digest: record.digest(index) })
+        self.locks().enumerate().filter_map(move |(index, (kind, id))| {
+            let lock = PartitionLocalLock { id, digest: record.digest(index), alias: None };
+            (lock.digest != LockDigest::ALIAS).then_some((kind, lock))
         })
     }
 

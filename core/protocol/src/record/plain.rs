@@ -12,7 +12,7 @@
 //! 48  computed  u64  the client's high-water mark: number of ids it had seen
 //! 56  writes u16, reads u16, appends u16, version u16 (1 to 4)
 //! 64  time      u64  in versions 2 and 4: when the server numbered it, in µs since 1970
-//!  …  locks, 8 bytes each: writes, then reads, then appends
+//!  …  locks, 8 bytes each: writes, then reads, then appends; within a kind, aliases come last
 //!  …  labels, in versions 3 and 4
 //!  …  data
 //! ```
@@ -133,10 +133,8 @@ impl NewRecord<'_> {
     /// How long the record is, encoded, in bytes.
     #[inline]
     pub fn encoded_bytes(&self) -> usize {
-        HEADER_BYTES
-            + self.locks.len() * 8
-            + self.labels.encoded_bytes(self.locks.len())
-            + self.data.len()
+        let locks = self.labels.stored_locks(self.locks);
+        HEADER_BYTES + locks * 8 + self.labels.encoded_bytes(locks) + self.data.len()
     }
 
     /// Appends the encoded record to `out`, with no id yet: the server assigns it.
@@ -155,15 +153,15 @@ impl NewRecord<'_> {
     /// What it says beside its locks, labels and data, if it is within the limits.
     #[inline(always)]
     pub fn head(&self, limits: &Limits) -> Result<RecordHead, RecordError> {
+        let locks = self.labels.stored_locks(self.locks);
         let mut length = self.encoded_bytes();
         // Lock digests don't count towards the limit, as long as the record fits a frame.
         if length > limits.record as usize && length + TIME_BYTES <= limits.frame_payload as usize {
-            length -= self.labels.encoded_bytes(self.locks.len()) - self.labels.text_bytes();
+            length -= self.labels.encoded_bytes(locks) - self.labels.text_bytes();
         }
         if length > limits.record as usize {
             return Err(RecordError::TooLong { length, limit: limits.record });
         }
-        let locks = self.locks.len();
         let limit = limits.locks.min(u32::from(u16::MAX));
         if locks > limit as usize {
             return Err(RecordError::Locks { locks, limit });
@@ -173,7 +171,7 @@ impl NewRecord<'_> {
             header: self.header,
             computed_at: self.computed_at,
             locks: LockKind::ALL.map(|kind| self.locks_of(kind).count() as u16),
-            labels_bytes: self.labels.encoded_bytes(self.locks.len()) as u32,
+            labels_bytes: self.labels.encoded_bytes(locks) as u32,
             ..RecordHead::NONE
         })
     }
@@ -187,7 +185,8 @@ impl NewRecord<'_> {
     }
 
     fn locks_of(&self, kind: LockKind) -> impl Iterator<Item = LockId> {
-        self.locks.iter().filter(move |(one, _)| *one == kind).map(|(_, lock)| *lock)
+        let stored = self.locks.iter().copied().chain(self.labels.aliases(self.locks));
+        stored.filter(move |(one, _)| *one == kind).map(|(_, lock)| lock)
     }
 }
 

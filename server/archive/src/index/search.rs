@@ -252,7 +252,7 @@ impl PageWriter<'_> {
         let is_forward = *order == Order::OldestFirst;
         let records = block.views(ids.first).take_while(|record| record.id() <= ids.last);
         let mut found: Vec<_> =
-            records.filter(|record| query.matches(record, *with_readers)).collect();
+            records.filter(|record| query.may_match(record, *with_readers)).collect();
         if !is_forward {
             found.reverse();
         }

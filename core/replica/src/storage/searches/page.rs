@@ -274,7 +274,7 @@ impl Stretch {
             if record.id() != next {
                 return Err(format!("found record {} instead of {next}", record.id()));
             }
-            if next >= self.ids.first && search.query.matches(&record, search.with_readers) {
+            if next >= self.ids.first && search.query.may_match(&record, search.with_readers) {
                 let (head, body) = record.parts();
                 found.push((head, bytes.slice_ref(body)));
             }
