@@ -206,7 +206,8 @@ impl<'a, M: Model> Round<'a, M> {
                 continue;
             }
             let followers = request.draft.labels.preceding.len() as u64;
-            let request = self.with_latest_deadline(request.at(at).retries(u32::MAX));
+            let request =
+                self.with_latest_deadline(request.at(at).retries(u32::MAX).accepting_inexact());
             self.may_be_committed = true;
             let appended = client.append(self.partition, request).await.map_err(EntityError::from);
             self.may_be_committed = appended.as_ref().err().is_none_or(EntityError::is_in_doubt);

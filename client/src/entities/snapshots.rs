@@ -185,7 +185,7 @@ impl Snapshots {
             }
             let request =
                 SnapshotName::new(engine.name(key), self.version).request(data, mark, fields);
-            engine.client.append(partition, request).detach();
+            engine.client.append(partition, request.accepting_inexact()).detach();
             Ok::<Option<Difference>, EntityError>(None)
         };
         let (subject, problem) = match attempt.await {

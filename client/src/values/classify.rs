@@ -92,7 +92,8 @@ impl Classify for AppendError {
                 ErrorKind::TooLarge
             }
             Self::Refused(RefusedAppend::TooManyPending(_)) => ErrorKind::Busy,
-            Self::Failed(_) => ErrorKind::Unavailable,
+            Self::Refused(RefusedAppend::Unchecked(cause)) => cause.kind(),
+            Self::Failed(_) | Self::Refused(RefusedAppend::Outrun(_)) => ErrorKind::Unavailable,
             Self::NotMounted(_) => ErrorKind::NotFound,
             Self::TimedOut { .. } => ErrorKind::TimedOut,
             Self::AheadOfLog { .. } => ErrorKind::OtherLog,

@@ -172,6 +172,7 @@ impl SubmitError {
             }
             Failure::Trimmed { client, start } => Self::Trimmed { partition, client, start },
             Failure::Context => Self::Context("the context failed".into()),
+            Failure::Search | Failure::Outrun(_) => unreachable!("only plain appends search"),
             Failure::Closed => Self::Closed,
         }
     }
@@ -191,11 +192,11 @@ pub enum AppendError {
         id: TransactionId,
         /// The lock.
         lock: LockId,
-        /// Whether `id` is known to have changed the lock. If `false`, the mark was older than the server's lock table,
-        /// and the conflict may be a false positive.
+        /// Whether `id` is known to have changed the lock. It is `true` for a plain append. If `false`, the mark was
+        /// older than the server's lock table, and the conflict may be a false positive.
         exact: bool,
     },
-    /// The record is invalid, exceeds a limit or has a mark beyond the log's end, or the client or server is
+    /// The record is invalid, exceeds a limit or has a mark that can't be checked, or the client or server is
     /// overloaded.
     #[error("refused: {0}")]
     Refused(RefusedAppend),
@@ -289,6 +290,13 @@ pub enum RefusedAppend {
     /// The request is malformed. For example, it has a reserved label or an empty condition.
     #[error("{0}")]
     Invalid(String),
+    /// The append's mark is older than the server's lock window, and the log could not be searched for conflicts.
+    #[error("its locks can't be checked against its mark: {0}{advice}", advice = unchecked_advice(.0))]
+    Unchecked(FeedError),
+    /// The append's mark is older than the server's lock window. A search found no conflict, but came too late. It is
+    /// safe to append the record again.
+    #[error("{0}")]
+    Outrun(&'static str),
     /// The data, whose size in bytes is given, is larger than any node can be configured to accept.
     #[error(
         "{0} bytes of data are over the highest limit of a record, {limit} bytes; a retry can't help, so send less",
@@ -299,6 +307,15 @@ pub enum RefusedAppend {
     /// the append alone exceeds the limit.
     #[error("{}", no_room(*.0))]
     TooManyPending(usize),
+}
+
+fn unchecked_advice(error: &FeedError) -> &'static str {
+    match error {
+        FeedError::Trimmed { .. } => {
+            ". Set `at` to the mark of a state that you have read, or give the log an archive before it is trimmed"
+        }
+        _ => "",
+    }
 }
 
 fn no_room(pending: usize) -> String {
@@ -321,7 +338,8 @@ impl AppendError {
             Failure::Conflict(Conflict { id, lock, exact }) => Self::Conflict { id, lock, exact },
             Failure::Refused(refusal) => Self::Refused(RefusedAppend::Server(refusal)),
             Failure::Record(error) => Self::Refused(RefusedAppend::Record(error)),
-            Failure::Lost | Failure::Context => Self::Failed(partition),
+            Failure::Lost | Failure::Context | Failure::Search => Self::Failed(partition),
+            Failure::Outrun(reason) => Self::Refused(RefusedAppend::Outrun(reason)),
             Failure::NotMounted => Self::NotMounted(partition),
             Failure::MountTimeout(reason) => Self::TimedOut { partition, reason },
             Failure::Deadline => {

@@ -19,6 +19,10 @@ impl Client {
     /// through failovers and retries, so you can start many before awaiting the first. One that fails does not stop
     /// those after it. A record with a write or read lock needs [a mark](AppendRequest::at).
     ///
+    /// A conflict is always exact. If the mark is older than the server's lock window, the client searches the log and
+    /// its archive, and later calls for the partition wait meanwhile. The append fails with
+    /// [`RefusedAppend::Unchecked`] if that history is gone.
+    ///
     /// Dropping the [`Append`] cancels it, but a record that was already sent may still commit. [`Append::detach`] lets
     /// it continue.
     pub fn append(&self, partition: PartitionId, request: AppendRequest) -> Append {
@@ -68,7 +72,8 @@ impl Client {
         };
         // The mark is taken now: a later one could hide a change the caller has not seen.
         let at = request.at.or_else(|| self.high_water_mark(partition));
-        let AppendRequest { draft, limits, .. } = request;
+        let AppendRequest { draft, mut limits, accepts_inexact, .. } = request;
+        limits.searches = !accepts_inexact && draft.checked_locks().next().is_some();
         let span = append_span(partition, end.call());
         let span = (!span.is_disabled()).then(|| Box::new(span));
         let append = Appended { waiter, span };

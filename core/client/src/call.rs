@@ -31,6 +31,8 @@ pub struct CallLimits {
     /// For a context, how many times it may be executed again; `None` means no limit. For a plain append, how many
     /// times it may be resent after it was lost; `None` means never.
     pub retries: Option<u32>,
+    /// Whether the log is searched for the conflicts of a plain append whose mark is older than the server's lock window.
+    pub searches: bool,
 }
 
 impl CallLimits {
@@ -103,6 +105,17 @@ pub enum Executed {
     Failed,
     /// The context found that the application's database has lost transactions that were already applied.
     WentBack(String),
+}
+
+/// The result of a search for the conflicts of a plain append.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Searched {
+    /// There is no conflict up to this mark, which was the end of the log during the search.
+    Clear(Mark),
+    /// The search found a conflict.
+    Conflict(Conflict),
+    /// The log could not be searched. The driver keeps the error.
+    Failed,
 }
 
 /// A lock was changed after the mark a transaction was computed at.
@@ -250,6 +263,12 @@ pub enum Failure {
     /// The partition's server denies this client access.
     #[error("its server denies this client access: {0}")]
     TurnedAway(AccessRefusal),
+    /// The search for an append's conflicts failed.
+    #[error("the log could not be searched for conflicts")]
+    Search,
+    /// A search found no conflict, but the append could not be sent with the newer mark, for this reason.
+    #[error("{0}")]
+    Outrun(&'static str),
     /// The context failed to execute.
     #[error("the context failed")]
     Context,
@@ -297,6 +316,8 @@ pub enum Answer {
     Found(SearchPage),
     /// Whether a client is connected to the node.
     IsConnected(bool),
+    /// The text of a job's error, if the node has it and the client may see it.
+    JobError(Option<String>),
 }
 
 /// The first page of a search, verified.

@@ -1,6 +1,7 @@
 //! The inputs and effects that pass between the client's state machine and its driver.
 
 use waltz_protocol::id::{ClientId, CreationId, Mark, NodeId, PartitionId, TransactionId};
+use waltz_protocol::locks::PartitionLocalLock;
 use waltz_protocol::net::{Address, ConnectionId};
 use waltz_protocol::record::Run;
 use waltz_protocol::report::Report;
@@ -10,7 +11,7 @@ use waltz_protocol::wire::{Frame, OperatorRequest};
 
 use super::call::{
     Answer, CallId, CallLimits, Conflict, Draft, Ending, Executed, Failure, FeedStart, InDoubt,
-    LogFork, Unanswered,
+    LogFork, Searched, Unanswered,
 };
 use super::config::Partitions;
 
@@ -81,6 +82,15 @@ pub enum ClientInput {
         partition: PartitionId,
         /// The result of the execution.
         result: Executed,
+    },
+    /// Answers [`ClientEffect::SearchConflicts`].
+    Searched {
+        /// Which append.
+        call: CallId,
+        /// Its partition.
+        partition: PartitionId,
+        /// The result of the search.
+        result: Searched,
     },
     /// Execute a context until its transaction commits. The call ends with [`ClientEffect::End`], or when its committed
     /// transaction is passed to the application.
@@ -238,6 +248,8 @@ pub enum NodeQuestion {
     End(PartitionId),
     /// Whether a client of the same log is connected to the node.
     IsConnected(ClientId),
+    /// The text of a job's error.
+    JobError(waltz_protocol::wire::job_errors::JobErrorId),
     /// Like `Consumers`, once the coordinator has confirmed the consumers of this partition.
     ConfirmedConsumers(PartitionId),
 }
@@ -345,6 +357,18 @@ pub enum ClientEffect {
         partition: PartitionId,
         /// The mark that the application had applied when the execution was requested.
         at: Mark,
+    },
+    /// Search the log for a transaction that conflicts with a plain append; answered by `Searched`, unless the call ends
+    /// first. A call has at most one search at a time.
+    SearchConflicts {
+        /// Which append.
+        call: CallId,
+        /// Its partition.
+        partition: PartitionId,
+        /// Search from this mark to the end of the log.
+        after: Mark,
+        /// The append's write and read locks.
+        locks: Vec<PartitionLocalLock>,
     },
     /// A context's transaction conflicted. The context will be executed again, or fail if it has no retries left.
     LockFailed {

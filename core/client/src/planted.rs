@@ -21,6 +21,8 @@ waltz_protocol::planted_bugs! {
     ResendInReverse,
     /// A client resends a lost append although a later append has committed.
     ResendOvertaken,
+    /// A client resends an append after its search, although a later append is in flight or has committed.
+    ResendSearchedOutOfOrder,
     /// A client without callbacks fails permanently when retention passes its mark.
     StopWriterOnTrim,
     /// A client appends the rest of a trial although one of its calls has ended.

@@ -77,5 +77,5 @@ pub fn records(first: u64, by: &[(ClientId, u64)]) -> Bytes {
 }
 
 pub fn call_limits(timeout: Option<u64>, retries: Option<u32>) -> CallLimits {
-    CallLimits { timeout: timeout.map(seconds), retries }
+    CallLimits { timeout: timeout.map(seconds), retries, searches: false }
 }

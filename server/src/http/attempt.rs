@@ -47,6 +47,8 @@ pub(super) async fn append(
     let attempt =
         Attempt::prepare(caller, partition, std::slice::from_ref(wanted), Instant::now() + TIMEOUT)
             .await?;
+    // Other requests share the caller's client, and must not wait for this one's search.
+    let attempt = Attempt { append: attempt.append.unordered(), ..attempt };
     attempt.settle(attempt.send().await).await
 }
 
@@ -223,8 +225,7 @@ impl<'a> Attempt<'a> {
     }
 
     fn refuse(&self, id: TransactionId, lock: LockId, exact: bool) -> Refusal {
-        let mut locks = self.members.iter().flat_map(|wanted| &wanted.locks);
-        let is_checked = locks.any(|(kind, its)| kind.checks() && *its == lock);
+        let is_checked = self.members.iter().any(|wanted| wanted.checks(lock));
         let is_matched = self.members.iter().any(|wanted| wanted.unless.is_some()) && !is_checked;
         let name = self.members.iter().find_map(|wanted| wanted.name_of(lock));
         let lock = name.map_or_else(|| lock.to_string(), str::to_owned);

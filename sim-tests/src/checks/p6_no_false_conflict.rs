@@ -5,7 +5,7 @@
 //!
 //! An inexact, possibly false-positive conflict is allowed only below the lock table's window. The window's floor is at
 //! most that of the whole log (allowing for in-flight records that were later truncated), or the start of a trimmed
-//! log. A client that looks up evicted locks may get an inexact conflict only if the log was trimmed or unreadable.
+//! log. An append looks up evicted locks, and may get an inexact conflict only if the log was trimmed or unreadable.
 
 use std::collections::BTreeMap;
 

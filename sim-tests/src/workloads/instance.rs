@@ -229,7 +229,7 @@ impl<S: State> Instance<S> {
         self.operations.sends(number, &data);
         self.operations.set_lane(number, intent.unless.is_none().then_some(Lane::Appends));
         let is_at_limit = intent.is_at_limit();
-        let needs = Needs { reaches: computed_at, reads_after: None, is_at_limit };
+        let needs = Needs { reaches: computed_at, reads_after: Some(computed_at), is_at_limit };
         let call = self.calls.begin(partition, needs);
         let event = self.app.event_in(&data);
         let mut request = intent.request(data, event, computed_at);
@@ -255,13 +255,12 @@ impl<S: State> Instance<S> {
                 if let AppendError::Conflict { id, lock, exact } = error {
                     let conflict = Conflict { id, lock, exact };
                     let unless = intent.checked();
-                    let looks_up = intent.unless.is_some();
                     self.operations.meets(Met {
                         partition,
                         computed_at,
                         conflict,
                         unless,
-                        looks_up,
+                        looks_up: true,
                     });
                 }
                 Ending::Never(error.to_string())

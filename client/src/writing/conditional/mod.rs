@@ -5,6 +5,9 @@
 //! mark may be older than the window, or the id may be that of another key. If nothing matches, it sends the record
 //! again with the mark up to which it has searched.
 //!
+//! A plain append keeps its place among the client's appends, so the state machine decides when it is searched. Only
+//! the search itself is here.
+//!
 //! All attempts of a named request write the same lock, so only the first one commits:
 //!
 //! ```text
@@ -25,8 +28,9 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use waltz_core_client::{Conflict, Draft};
+use waltz_core_client::{Conflict, Draft, Searched};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::locks::PartitionLocalLock;
 use waltz_protocol::query::Query;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::AppendRefusal;
@@ -42,7 +46,8 @@ use crate::values::request_name::RequestName;
 /// How often an append is sent again with a newer mark, if the log grows faster than it is searched.
 const NEWER_MARKS: usize = 8;
 /// This keeps a query below its size limit.
-const LOCKS_PER_SEARCH: usize = 32;
+const LOCKS_PER_SEARCH: usize = 1024;
+const TOO_FAST: &str = "its mark is older than the server's lock window, and the log grows faster than it can be searched; append it again";
 
 /// The result of [`Client::append_once`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -158,19 +163,41 @@ impl Client {
             )
             .into());
         }
-        let locks: Vec<_> = draft.checked_locks().map(|lock| Query::new().lock(lock)).collect();
-        let locks = locks
-            .chunks(LOCKS_PER_SEARCH)
-            .filter_map(|some| some.iter().cloned().reduce(Query::or));
         let lookup = Lookup {
             client: self,
             partition,
             name: None,
-            conflicts: locks.chain(unless.cloned()).collect(),
+            conflicts: conflict_queries(draft.checked_locks(), unless),
         };
         let found = Box::pin(lookup.search(after, upto, false)).await;
         Ok(found.map_err(OnceError::Search)?.conflict.is_some())
     }
+
+    /// Searches from `after` to the end of the log for a change of one of a plain append's checked locks.
+    pub(crate) async fn search_conflicts(
+        &self,
+        partition: PartitionId,
+        locks: Vec<PartitionLocalLock>,
+        after: Mark,
+    ) -> Result<Searched, FeedError> {
+        let conflicts = conflict_queries(locks, None);
+        let lookup = Lookup { client: self, partition, name: None, conflicts };
+        let found = Box::pin(lookup.search(after, after, true)).await?;
+        Ok(match found.conflict {
+            Some((id, lock)) => Searched::Conflict(Conflict { id, lock, exact: true }),
+            None => Searched::Clear(found.upto),
+        })
+    }
+}
+
+/// Returns queries for the transactions that conflict with checked locks, or match a condition.
+fn conflict_queries(
+    locks: impl IntoIterator<Item = PartitionLocalLock>,
+    unless: Option<&Query>,
+) -> Vec<Query> {
+    let locks = Vec::from_iter(locks);
+    let any_of = |some: &[_]| some.iter().copied().map(Query::conflicting).reduce(Query::or);
+    locks.chunks(LOCKS_PER_SEARCH).filter_map(any_of).chain(unless.cloned()).collect()
 }
 
 /// Refuses a name's mark that is beyond the end of the log.
@@ -189,6 +216,8 @@ pub struct ConditionalAppend<'a> {
     request: AppendRequest,
     since: Option<Mark>,
     has_condition: bool,
+    /// Whether conflicts are confirmed here, and not by the state machine.
+    confirms: bool,
     deadline: Option<Time>,
     /// An earlier attempt that precedes the request's mark.
     earlier: Option<TransactionId>,
@@ -207,9 +236,7 @@ impl<'a> ConditionalAppend<'a> {
         unless: Option<&Query>,
     ) -> Result<Self, AppendError> {
         request.check()?;
-        let checked = request.draft.checked_locks().map(|lock| Query::new().lock(lock));
-        let conflicts: Vec<_> =
-            checked.reduce(Query::or).into_iter().chain(unless.cloned()).collect();
+        let conflicts = conflict_queries(request.draft.checked_locks(), unless);
         if let Some(query) = unless {
             EmptyCondition::check(query).map_err(AppendError::invalid)?;
             if request.at.is_none() {
@@ -236,10 +263,18 @@ impl<'a> ConditionalAppend<'a> {
             },
             since: name.map(|name| name.since),
             has_condition: unless.is_some(),
+            confirms: name.is_some() || unless.is_some(),
             deadline: request.limits.timeout.map(|timeout| client.clock().now() + timeout),
             earlier: None,
             request,
         })
+    }
+
+    /// Gives up a plain append's place in the order of the client's appends. If it needs a search, the others then
+    /// don't wait for that. This suits a client that unrelated callers share.
+    #[must_use]
+    pub fn unordered(self) -> Self {
+        Self { confirms: true, ..self }
     }
 
     /// Searches for an earlier attempt before the request's mark.
@@ -290,11 +325,14 @@ impl<'a> ConditionalAppend<'a> {
         mut sent: Result<AppendedOnce, AppendError>,
     ) -> Result<AppendedOnce, OnceError> {
         let is_named = self.since.is_some();
-        let Some(mut at) = self.request.at.filter(|_| is_named || self.has_condition) else {
+        let is_plain = !is_named && !self.has_condition;
+        let Some(mut at) = self.request.at.filter(|_| self.confirms) else {
             return Ok(sent?);
         };
         let mut newer_marks = 0..NEWER_MARKS;
-        while let Err(AppendError::Conflict { id, lock, exact }) = sent {
+        while let Err(AppendError::Conflict { id, lock, exact }) = sent
+            && !(is_plain && exact)
+        {
             let unconfirmed = AppendError::Conflict { id, lock, exact: false };
             match self
                 .in_time(Box::pin(self.lookup.explain(at, Conflict { id, lock, exact })))
@@ -317,6 +355,12 @@ impl<'a> ConditionalAppend<'a> {
                         AppendError::TimedOut { partition: self.lookup.partition, reason }.into()
                     );
                 }
+                Err(error) if is_plain => {
+                    return Err(AppendError::Refused(RefusedAppend::Unchecked(error)).into());
+                }
+                Ok(_) if is_plain => {
+                    return Err(AppendError::Refused(RefusedAppend::Outrun(TOO_FAST)).into());
+                }
                 Ok(_) | Err(_) => return Err(unconfirmed.into()),
             }
             sent = self.send_at(Some(at)).await;
@@ -326,7 +370,8 @@ impl<'a> ConditionalAppend<'a> {
 
     async fn send_at(&self, at: Option<Mark>) -> Result<AppendedOnce, AppendError> {
         let Lookup { client, partition, .. } = self.lookup;
-        let mut request = AppendRequest { at, ..self.request.clone() };
+        let mut request =
+            AppendRequest { at, accepts_inexact: self.confirms, ..self.request.clone() };
         request.limits.timeout = self.deadline.map(|deadline| deadline.since(client.clock().now()));
         Ok(AppendedOnce { id: client.append(partition, request).await?, is_repeated: false })
     }

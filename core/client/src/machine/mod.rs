@@ -14,6 +14,7 @@ use waltz_protocol::id::{ClientId, ClusterKey, LogId, Mark, NodeId, PartitionId,
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::report::Level;
 use waltz_protocol::time::Time;
+use waltz_protocol::wire::job_errors::JobErrorReport;
 use waltz_protocol::wire::stalls::StallReport;
 use waltz_protocol::wire::{ClientRequest, ClusterView, OperatorRequest, Refusal};
 
@@ -158,6 +159,12 @@ impl ClientMachine {
         effects.extend(self.links.broadcast(&self.base, ClientRequest::ReportStalls(report)));
     }
 
+    /// Tells the connected nodes the error of a failed job.
+    pub fn report_job_error(&self, mut report: JobErrorReport, effects: &mut Vec<ClientEffect>) {
+        report.truncate();
+        effects.extend(self.links.broadcast(&self.base, ClientRequest::ReportJobError(report)));
+    }
+
     /// The transaction of a call that is committed and waits for the application to finish an earlier batch.
     pub fn queued_commit(&self, partition: PartitionId, call: CallId) -> Option<TransactionId> {
         self.partitions.get(&partition)?.queued_commit(call)
@@ -260,6 +267,12 @@ impl ClientMachine {
                     if partition.executed(base, call, result) {
                         self.ask_again(id);
                     }
+                    self.touched.insert(id);
+                }
+            }
+            ClientInput::Searched { call, partition: id, result } => {
+                if let Some(partition) = self.partitions.get_mut(&id) {
+                    partition.searched(base, call, result);
                     self.touched.insert(id);
                 }
             }

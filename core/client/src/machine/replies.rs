@@ -123,6 +123,10 @@ impl ClientMachine {
                 self.requests.on_told(base, conn, call, Answer::IsConnected(is_connected));
                 self.stirred = true;
             }
+            ServerReply::JobError { call, text } => {
+                self.requests.on_told(base, conn, call, Answer::JobError(text));
+                self.stirred = true;
+            }
             ServerReply::Operated { call, result } => {
                 self.requests.on_operated(base, conn, call, result);
                 self.stirred = true;
@@ -191,6 +195,7 @@ impl ClientMachine {
             | ServerReply::Terms { .. }
             | ServerReply::Standing { .. }
             | ServerReply::IsConnected { .. }
+            | ServerReply::JobError { .. }
             | ServerReply::Trend { .. }
             | ServerReply::Kafka { .. }
             | ServerReply::Lineages { .. }
@@ -224,6 +229,7 @@ fn partition_of(reply: &ServerReply) -> Option<PartitionId> {
         | ServerReply::Terms { .. }
         | ServerReply::Standing { .. }
         | ServerReply::IsConnected { .. }
+        | ServerReply::JobError { .. }
         | ServerReply::Trend { .. }
         | ServerReply::Kafka { .. }
         | ServerReply::Lineages { .. }

@@ -41,6 +41,8 @@ pub(super) struct Feed {
     attachment: Attachment,
     pub(super) applied: Mark,
     pub(super) received: Mark,
+    /// The mark at which the feed's first mount became ready.
+    pub(super) backlog_end: Option<Mark>,
     /// The application ignores the transactions up to here, so `runs` lacks them.
     skipped: Mark,
     runs: VecDeque<Run>,
@@ -75,6 +77,7 @@ impl Feed {
             attachment,
             applied: start,
             received: start,
+            backlog_end: None,
             skipped: start,
             runs: VecDeque::new(),
             lent: 0,

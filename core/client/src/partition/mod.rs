@@ -25,7 +25,7 @@ use feed::Feed;
 use followed::Followed;
 use mount::Mount;
 use origin::Origin;
-pub use progress::{Obstacle, PartitionProgress};
+pub use progress::{Backlog, Obstacle, PartitionProgress};
 use waltz_protocol::id::{Mark, MountId, PartitionId, SessionId, TransactionId};
 use waltz_protocol::limits::Limits;
 use waltz_protocol::net::ConnectionId;
@@ -37,7 +37,8 @@ use window::{Gate, Window};
 
 use super::base::Base;
 use super::call::{
-    CallId, CallLimits, Conflict, Draft, Ending, Executed, Failure, InDoubt, LogFork, Unanswered,
+    CallId, CallLimits, Conflict, Draft, Ending, Executed, Failure, InDoubt, LogFork, Searched,
+    Unanswered,
 };
 use super::io::{Attachment, ClientEffect, NotApplied};
 use crate::planted::ClientMachineBug;
@@ -214,6 +215,10 @@ impl Partition {
         }
         self.pump(base);
         went_back.is_some()
+    }
+
+    pub(super) fn searched(&mut self, base: &mut Base, call: CallId, result: Searched) {
+        self.window.searched(base, call, result);
     }
 
     /// Returns the id of a request for the end of the log, if the refusals of contexts need one now.

@@ -234,6 +234,7 @@ impl Partition {
             return Ok(());
         }
         mount.ready = true;
+        self.feed.backlog_end.get_or_insert(mark);
         self.refusals = 0;
         self.window.settle(base);
         Ok(())

@@ -14,6 +14,17 @@ pub struct PartitionProgress {
     pub received: Option<Mark>,
     /// `None` while the partition is mounted and the application applies its transactions.
     pub obstacle: Option<Obstacle>,
+    /// See [`Backlog::end`].
+    pub backlog_end: Option<Mark>,
+}
+
+/// The transactions of a partition that a database may have applied before, and then lost.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Backlog {
+    /// Where the log ended when the feed started. `None` while the feed has not reached that mark.
+    pub end: Option<Mark>,
+    /// The newest transaction that the feed has delivered.
+    pub received: Mark,
 }
 
 /// Why a partition's transactions are not being applied as they are committed.
@@ -37,7 +48,7 @@ impl Partition {
         } else {
             self.unready_since().map(|_| Obstacle::Mounting(self.mounting_problem()))
         };
-        PartitionProgress { received, obstacle }
+        PartitionProgress { received, obstacle, backlog_end: received.and(self.feed.backlog_end) }
     }
 
     pub(crate) fn queued_commit(&self, call: CallId) -> Option<TransactionId> {

@@ -14,5 +14,6 @@ mod questions;
 mod refusals;
 mod resting;
 mod rig;
+mod searches;
 mod turns;
 mod twins;

@@ -288,6 +288,9 @@ fn words(effect: &ClientEffect) -> Option<String> {
         ClientEffect::Broken { attachment, .. } => format!("broken {}", attachment.number),
         ClientEffect::Detach { .. } => "detach".to_owned(),
         ClientEffect::Execute { call, at, .. } => format!("execute c{} at {at}", call.0),
+        ClientEffect::SearchConflicts { call, after, .. } => {
+            format!("search for c{} after {after}", call.0)
+        }
         ClientEffect::LockFailed { call, conflict } => {
             format!("c{} met {}", call.0, conflict.id)
         }
@@ -356,6 +359,8 @@ fn message_words(message: &Message, payload: &Bytes) -> String {
             ClientRequest::IsConnected { call, .. } => format!("is connected {call}"),
             ClientRequest::ReportUnreachable(node) => format!("unreachable {node}"),
             ClientRequest::ReportStalls(_) => "stalls".to_owned(),
+            ClientRequest::ReportJobError(_) => "job error".to_owned(),
+            ClientRequest::JobError { call, .. } => format!("job error {call}"),
             ClientRequest::Logs { call } => format!("logs {call}"),
         },
         other => format!("{other:?}").to_lowercase(),

@@ -123,6 +123,7 @@ impl World {
             }
             ClientEffect::FollowFork { .. } => panic!("the log does not fork"),
             ClientEffect::Skip { .. } => unreachable!("this client applies all records"),
+            ClientEffect::SearchConflicts { .. } => unreachable!("these appends don't search"),
             ClientEffect::Apply { attachment, runs, owned } => {
                 assert!(self.follows, "the log is known before anything of it is applied");
                 let first = runs[0].first;

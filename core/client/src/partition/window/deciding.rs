@@ -1,5 +1,6 @@
 //! Resolves appends in flight as committed, lost, refused or conflicting, based on the feed and the server's replies.
-//! Contexts are executed again if that can help. Plain appends fail, unless they were lost and have retries left.
+//! Contexts are executed again if that can help. Plain appends fail, unless they were lost and have retries left,
+//! or their conflict is inexact and they [search](super::searches).
 
 use std::ops::Range;
 use std::time::Duration;
@@ -38,6 +39,7 @@ impl Window {
         self.note_verdict(sequence, TrialVerdict::Committed(id));
         let lost = if index > 0 { self.decide_all(base, 0..index) } else { Vec::new() };
         let found = self.outstanding.pop_front();
+        found.iter().for_each(|one| self.searches.overtake(&one.attempt));
         let found = found.and_then(|one| self.decide(base, one, Resolution::Committed(id)));
         if let Some(attempt) = &found {
             self.forget_deadline(attempt);
@@ -45,6 +47,7 @@ impl Window {
             if !self.sent.is_empty() {
                 self.sent.remove(&attempt.call);
             }
+            self.searches.forget(attempt);
             self.turns.committed(id, attempt.call);
             if attempt.kind == Kind::Context {
                 self.pace.record(base.now.since(attempt.since));
@@ -62,6 +65,7 @@ impl Window {
     pub(in crate::partition) fn settle(&mut self, base: &mut Base) {
         let lost = self.decide_all(base, 0..self.outstanding.len());
         self.doubts.settled(base);
+        self.searches.restart();
         self.retry_all(base, lost);
         let blocked = std::mem::take(&mut self.blocked);
         self.wait_again(base, blocked.into_values());
@@ -98,6 +102,9 @@ impl Window {
         conflict: Conflict,
         applied: Mark,
     ) {
+        if attempt.searches && !conflict.exact {
+            return self.search_below(base, attempt, conflict.id.mark());
+        }
         if attempt.kind == Kind::Append {
             self.fail(base, &attempt, Failure::Conflict(conflict));
             return;

@@ -225,6 +225,7 @@ impl Window {
     /// Ends all outstanding calls in doubt and stops tracking them, because the feed will not reveal their outcome.
     pub(in crate::partition) fn doubt(&mut self, base: &mut Base) {
         while let Some(one) = self.outstanding.pop_front() {
+            self.searches.overtake(&one.attempt);
             if !one.given_up {
                 self.end_in_doubt(base, &one);
             }

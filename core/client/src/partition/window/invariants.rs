@@ -18,6 +18,7 @@ impl Window {
         let attempts: Vec<_> = sent.chain(unsent).collect();
         let calls: BTreeSet<_> = attempts.iter().map(|attempt| attempt.call).collect();
         assert_eq!(calls.len(), attempts.len(), "a call is in one place: {attempts:?}");
+        assert!(self.searches.calls().all(|call| calls.contains(&call)), "searches of ended calls");
         let deadlines = attempts.iter().filter_map(|one| Some((one.deadline?, one.call)));
         assert_eq!(self.deadlines, deadlines.collect(), "deadlines of calls that have not ended");
         let mounts = self.outstanding.iter().map(|one| one.sequence >> COUNT_BITS);

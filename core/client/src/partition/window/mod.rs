@@ -12,6 +12,9 @@
 //! to the next server. Appends commit in the order of their calls: a server keeps the order of one mount, a lost append
 //! waits ahead of all later calls, and an append that a later one has passed in the log is not resent.
 //!
+//! A plain append whose mark is older than the server's lock window keeps its place in `waiting` during a
+//! [search](searches) for its conflicts.
+//!
 //! A context that appends nothing ends only when the log has [confirmed](refusals) that it has read the current state. A
 //! context appends nothing while the application fails to apply a transaction: it is blocked until that is applied.
 //!
@@ -33,6 +36,7 @@ mod framing;
 mod giving_up;
 mod invariants;
 mod refusals;
+mod searches;
 mod shedding;
 mod trials;
 mod turns;
@@ -42,6 +46,7 @@ use std::time::Duration;
 
 use doubts::Doubts;
 use refusals::Refusals;
+use searches::Searches;
 use trials::LatestTrial;
 use turns::{Needs, Turns};
 use waltz_protocol::codec::by_number::ByNumber;
@@ -92,6 +97,7 @@ pub(super) struct Window {
     deadlines: BTreeSet<(Time, CallId)>,
     turns: Turns,
     refusals: Refusals,
+    searches: Searches,
     doubts: Doubts,
     latest_trial: LatestTrial,
     /// How long contexts take from their execution to their commit.
@@ -116,6 +122,8 @@ struct Attempt {
     retries: Option<u32>,
     /// When the call started waiting for a mount, or started executing.
     since: Time,
+    /// See [`CallLimits::searches`].
+    searches: bool,
     /// The context has read an older state than the client has applied.
     is_behind: bool,
     /// The end of the log at some time after the call was made, once a refusal has needed it.
@@ -173,6 +181,7 @@ impl Window {
             deadlines: BTreeSet::new(),
             turns: Turns::default(),
             refusals: Refusals::default(),
+            searches: Searches::default(),
             doubts: Doubts::default(),
             latest_trial: LatestTrial::Decided(TrialVerdict::Unconfirmed),
             pace: Pace::default(),
@@ -256,7 +265,9 @@ impl Window {
         }
         let attempt = self.attempt(base, call, Kind::Append, limits);
         match gate {
-            Some(gate) if !self.waits() && self.has_room(base) => {
+            Some(gate)
+                if !self.waits() && self.has_room(base) && !self.needs_search(&attempt, at) =>
+            {
                 self.send_draft(base, gate, attempt, draft, at);
             }
             _ => self.waiting.push_back(Waiting::Send(attempt, draft, at)),
@@ -282,9 +293,9 @@ impl Window {
         at: Option<Mark>,
     ) {
         let at = at.unwrap_or(self.start);
-        let goes = self.encode(base, gate, attempt, &draft, at);
+        let goes = self.encode(base, gate, attempt, &draft, self.searches.raise(&attempt, at));
         // A lost context is executed again. A stored draft could outlive its execution, and commit in place of a later one.
-        if goes && attempt.kind == Kind::Append && attempt.retries > Some(0) {
+        if goes && attempt.kind == Kind::Append && (attempt.retries > Some(0) || attempt.searches) {
             self.sent.insert(attempt.call, (draft, at));
         }
     }
@@ -309,6 +320,7 @@ impl Window {
             deadline,
             retries: limits.retries,
             since,
+            searches: limits.searches,
             is_behind: false,
             log_end: None,
         }
@@ -327,9 +339,16 @@ impl Window {
         while self.has_room(base) {
             match self.waiting.pop_front() {
                 None => break,
-                Some(Waiting::Send(attempt, draft, at)) => {
-                    self.send_draft(base, gate, attempt, draft, at);
-                }
+                Some(Waiting::Send(attempt, draft, at)) => match self.readiness(base, &attempt, at)
+                {
+                    Ok(true) => self.send_draft(base, gate, attempt, draft, at),
+                    Ok(false) => {
+                        self.waiting.push_front(Waiting::Send(attempt, draft, at));
+                        self.start_searches(base);
+                        break;
+                    }
+                    Err(failure) => self.fail(base, &attempt, failure),
+                },
                 Some(Waiting::Execute(attempt)) if self.is_hopeless(base, &attempt) => {
                     self.fail(base, &attempt, Failure::Deadline);
                     self.release_held(base);
@@ -506,6 +525,7 @@ impl Window {
     fn end(&mut self, base: &mut Base, attempt: &Attempt, ending: Ending) {
         self.turns.leave(attempt.call);
         self.sent.remove(&attempt.call);
+        self.searches.forget(attempt);
         self.forget_deadline(attempt);
         base.end(attempt.call, ending);
     }

@@ -33,7 +33,7 @@ pub(super) struct Needs(Vec<(LockKind, LockId)>);
 
 impl Needs {
     pub(super) fn of(draft: &Draft) -> Self {
-        Self(draft.members().flat_map(|member| &member.locks).copied().collect())
+        Self(draft.stored_locks().collect())
     }
 
     fn checked(&self) -> impl Iterator<Item = LockId> + '_ {
@@ -256,6 +256,7 @@ mod tests {
             deadline: None,
             retries: None,
             since,
+            searches: false,
             is_behind: false,
             log_end: None,
         }

@@ -41,6 +41,46 @@ fn a_transaction_is_appended_unless_a_lock_was_changed() {
 }
 
 #[test]
+fn a_number_and_its_text_conflict_in_either_order() {
+    let data = tempfile::tempdir().unwrap();
+    let (_node, address) = node(&data, &[]);
+    let create = |lock| post(&address, 0, &json!({"at": "none", "write": [lock], "data": "x"}));
+    for (first, second) in [("account:7", "account=7"), ("account=8", "account:8")] {
+        let id = &create(first).of_status(201)["id"];
+        assert_eq!(
+            create(second).of_status(409)["conflict"],
+            json!({"id": id, "lock": second, "exact": true})
+        );
+    }
+}
+
+#[test]
+fn a_key_is_created_once_at_any_length_of_the_log() {
+    let data = tempfile::tempdir().unwrap();
+    let (node, address) = node(&data, &[]);
+    let create = |lock| json!({"at": "none", "write": [lock], "data": "x"});
+    post(&address, 0, &create("user=ada")).of_status(201);
+    let grown = node.run_with_input(["append", "--partition=0", "-"], "x\n".repeat(40_000));
+    assert!(grown.status.success());
+
+    assert_eq!(post(&address, 0, &create("user=bob")).of_status(201)["id"], 40_001);
+    let refused = post(&address, 0, &create("user=ada")).of_status(409);
+    assert_eq!(refused["conflict"], json!({"id": 0, "lock": "user=ada", "exact": true}));
+
+    let mut all = [create("user=eve"), json!({"data": "x"})];
+    all.iter_mut().for_each(|one| one["partition"] = json!(0));
+    let body = json!({"transactions": all}).to_string();
+    let kind = [("Content-Type", "application/json")];
+    let answer = ask(&address, "POST /v1/transactions", &kind, body.as_bytes()).of_status(200);
+    assert_eq!([0, 1].map(|index| answer["results"][index]["id"].clone()), [40_002, 40_003]);
+
+    let run =
+        |lock| node.run(["append", "--partition=0", "--data=x", "--at=none", "--write-lock", lock]);
+    assert_eq!(run("user=tom").status.code(), Some(0));
+    assert_eq!(run("user=ada").status.code(), Some(3));
+}
+
+#[test]
 fn many_transactions_of_a_request_keep_their_order_and_end_one_by_one() {
     let data = tempfile::tempdir().unwrap();
     let (_node, address) = node(&data, &[]);
